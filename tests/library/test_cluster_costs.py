@@ -43,11 +43,20 @@ def send_all_at_once(_settings, transfers, _inventories, sends):
     ],
 )
 def test_each_record_is_sent_about_once_to_each_store_that_needs_it(case, needed, unguarded):
+    """Each `case` runs a workload of `SIZE` records, and counts the records sent between stores.
+
+    `needed` is the minimum: two followers need each record, or one after a failover or a lost disk.
+    With the wasteful rules in `unguarded`, the same workload sends over five times as many.
+    """
     assert needed <= case(SIZE) <= needed + 1
     assert case(SIZE, roles_with(unguarded)) > 5 * needed
 
 
 def test_an_empty_poll_does_not_grow_with_the_segments():
+    """`empty_poll(n)` counts the bytes sent for a caught-up consumer of a topic with n segments.
+
+    They grow only if the control plane replies with the topic's whole metadata.
+    """
     few = target_costs.empty_poll(5)
     assert target_costs.empty_poll(50) < 1.1 * few
     whole_views = roles_with({"views.fetched": lambda topic, _fetch: topic})
@@ -71,6 +80,10 @@ def moves_in(cluster):
 
 @pytest.mark.parametrize(("settings", "does_move"), [({}, False), ({"grace": 0}, True)])
 def test_a_short_absence_moves_nothing(settings, does_move):
+    """Three times, b1 is down for six ticks of the coordinator.
+
+    The default grace period is eight ticks, so its replicas move only if `grace` is 0.
+    """
     cluster = with_sealed_segments(4, brokers=4, **settings)
     for _ in range(3):
         cluster.stop("b1")
@@ -113,6 +126,10 @@ def test_a_dead_broker_is_replaced_although_one_of_two_coordinators_is_down():
 
 
 def test_a_store_keeps_one_number_for_all_expired_segments():
+    """Of 20 segments, retention keeps two.
+
+    Each of the three stores then has those two copies, and a single entry for the 18 others.
+    """
     latest = {}
 
     def watched(state, event):

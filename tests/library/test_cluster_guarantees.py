@@ -1,4 +1,8 @@
-"""Races in which the target could break its promise. Each is played with and without its guard."""
+"""Races in which the target could break its promise. Each is played with and without its guard.
+
+A *head* is an active segment. A *vnode* is a shard of the control plane, and probes a head's disks
+before it opens the head. A disk is a pair (broker, id), and a broker's first disk has the id 0.
+"""
 
 from dataclasses import replace
 
@@ -110,6 +114,11 @@ def dead_topics(cluster):
     "story", [frontend_suspects_nobody, frontend_suspects_all, vnode_has_old_disks]
 )
 def test_a_head_that_is_chosen_on_two_lost_disks_stops_no_topic(story):
+    """Each story makes the vnode choose the lost disks of b1 and b2 for a new segment.
+
+    They never answer its probes, so it chooses again. Without probes, the segment opens with only
+    one of its three replicas, and its topic takes no more writes.
+    """
     assert dead_topics(story(Roles())) == []
     assert dead_topics(story(roles_with({"vnode.propose": open_at_once}))) != []
 
@@ -136,6 +145,10 @@ def losses_while_opening(roles):
 
 
 def test_a_loss_while_a_head_opens_stops_no_topic():
+    """With b1 dead, b2 loses its disk at each point during the opening of a segment.
+
+    The topic always stays writable, unless the vnode skips its probes.
+    """
     assert losses_while_opening(Roles()) == {True}
     assert False in losses_while_opening(roles_with({"vnode.propose": open_at_once}))
 
@@ -182,6 +195,11 @@ def tick_until_a_move(cluster, suspect):
 
 @pytest.mark.parametrize("grace", [0, 8, 40])
 def test_the_sweep_leaves_the_last_copy_whatever_the_grace_period(grace):
+    """A replica moves off a healthy broker, and two listed disks are lost just before that.
+
+    The third is short, so the only complete copy is no longer listed. The sweep, which deletes
+    unlisted copies, must keep it. An `eager` sweep loses the acknowledged record.
+    """
     assert survives_a_move_to_a_lost_spare(Roles(), grace)
     eager = roles_with({"coordinator.is_safe_without_leftovers": lambda _state, _segment: True})
     assert not survives_a_move_to_a_lost_spare(eager, grace)
@@ -218,6 +236,7 @@ def read_the_quiet_half(roles):
 
 
 def test_a_consumer_gets_past_many_records_of_the_other_half():
+    """Skipping 2,000 records takes longer than the timeout, so progress has to restart it."""
     assert read_the_quiet_half(Roles()) == [b"wanted"]
     with pytest.raises(RequestError, match="unavailable"):
         read_the_quiet_half(roles_with({"consuming.deliver": deliver_without_new_time}))
@@ -246,6 +265,11 @@ def with_one_record(is_rolled, roles):
 @pytest.mark.parametrize("is_rolled", [False, True])
 @pytest.mark.parametrize("wild", [Cursor(0, 2), Cursor(0, 5), Cursor(1, 0)])
 def test_a_cursor_beyond_the_end_is_refused(wild, is_rolled):
+    """The range has one record, so it ends at `Cursor(source=0, offset=1)`.
+
+    A later cursor can be neither committed nor read. The group keeps its position, and so gets all
+    six later records.
+    """
     cluster, root = with_one_record(is_rolled, Roles())
     cluster.commit("g", root, Cursor(0, 1))
     with pytest.raises(RequestError, match="beyond the end"):
@@ -264,6 +288,10 @@ def test_a_cursor_beyond_the_end_is_refused(wild, is_rolled):
     ],
 )
 def test_without_the_refusal_a_group_passes_records_in_silence(is_rolled, unguarded):
+    """A group commits offset 5 of a log that ends at 1, and six more records follow.
+
+    It gets only the offsets 5 and 6, and is not told that it has skipped 1 to 4.
+    """
     cluster, root = with_one_record(is_rolled, roles_with(unguarded))
     cluster.commit("g", root, Cursor(0, 5))
     cluster.produce("t", *[b"later"] * 6)

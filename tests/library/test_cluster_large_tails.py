@@ -1,4 +1,8 @@
-"""A large tail crosses a link once, however many nodes ask for it, and again only if it is lost."""
+"""A large tail crosses a link once, however many nodes ask for it, and again only if it is lost.
+
+A *tail* is the records that a short copy lacks. Asked for a large one again, a store sends only a
+*reminder*: a `Tail` without records, which makes the receiver ask if it has missed the first.
+"""
 
 import pytest
 
@@ -40,6 +44,11 @@ def tails_with_records(cluster):
 
 @pytest.mark.parametrize("is_lost", [False, True])
 def test_one_large_tail_arrives(is_lost):
+    """Six `Tail` messages are queued: one with the records, and five reminders.
+
+    If the first is lost, the reminders cause a single resend. That one is confirmed to only one
+    frontend, so only one roll finishes without a further tick.
+    """
     cluster, rolls = with_queued_tails(Roles())
     if is_lost:
         assert cluster.drop().message.span.records
@@ -54,6 +63,7 @@ def test_without_reminders_each_request_sends_the_tail():
 
 
 def test_a_broker_that_loses_its_disk_twice_gets_a_large_segment_twice():
+    """The source remembers that it has sent the segment to b1, and must still send it again."""
     cluster = Cluster(check_invariants=True)
     cluster.create_topic("t")
     cluster.produce("t", *VALUES)

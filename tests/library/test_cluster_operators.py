@@ -68,6 +68,12 @@ class Clients:
 
 @pytest.mark.parametrize("way", ["dies first", "dies while it drains", "is drained"])
 def test_each_broker_is_replaced_twice_and_nothing_is_lost(way):
+    """An operator replaces b1 to b3 by b4 to b6, and those by b7 to b9, waiting for health each
+    time.
+
+    Meanwhile clients write and read, and the topic splits and merges in turn. The consumer must get
+    each key's records once and in order.
+    """
     cluster = Cluster(
         seed=len(way), vnodes=2, coordinators=2, segment_max_bytes=800, check_invariants=True
     )
@@ -112,6 +118,7 @@ def test_an_error_names_only_a_few_keys_of_a_batch():
 
 
 def test_health_says_no_until_each_vnode_knows_of_a_new_disk():
+    """A vnode, a shard of the control plane, checks the disks at its tick. Only v1 has ticked."""
     cluster = Cluster(vnodes=2)
     cluster.lose_disk("b1")
     cluster.tick("v1")
@@ -122,6 +129,10 @@ def test_health_says_no_until_each_vnode_knows_of_a_new_disk():
 
 
 def test_the_last_broker_of_a_needed_rack_retires_only_after_another_has_joined():
+    """The policy needs three racks, and b3 is alone in rack c.
+
+    A new broker in rack a is no help.
+    """
     cluster = Cluster(racks="abc", policy=Policy("rack", 3))
     cluster.create_topic("t")
     cluster.produce("t", b"a")
@@ -159,6 +170,11 @@ def test_wrong_changes_of_the_brokers_change_nothing():
 
 
 def test_health_waits_for_a_short_copy_and_names_it_if_nobody_heals():
+    """A follower misses the last record of a sealed segment, and the coordinator c1 is down.
+
+    The health check reports that copy. Once c1 is back, the check waits until it has healed the
+    copy.
+    """
     cluster = Cluster()
     cluster.create_topic("t")
     cluster.produce("t", b"a")
@@ -176,6 +192,7 @@ def test_health_waits_for_a_short_copy_and_names_it_if_nobody_heals():
 
 
 def test_health_waits_for_no_short_copy_that_has_expired():
+    """The partitioned b1 misses a segment, which retention deletes while the health check waits."""
     cluster = Cluster(policy=Policy(retention=RetentionPolicy(max_bytes=0)))
     cluster.create_topic("t")
     cluster.partition("b1")
@@ -190,6 +207,10 @@ def test_health_waits_for_no_short_copy_that_has_expired():
 
 
 def test_the_help_of_health_says_that_two_replicas_survive_no_loss():
+    """A healthy cluster with two replicas loses one disk, and with it the majority.
+
+    It no longer passes `judge`, so the help of `health` has to warn of this case.
+    """
     cluster = Cluster(replicas=2)
     cluster.create_topic("t")
     cluster.produce("t", b"a")

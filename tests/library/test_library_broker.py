@@ -1,4 +1,9 @@
-"""`Broker` and its `Backend`, as a program uses them."""
+"""`Broker` and its `Backend`, as a program uses them.
+
+A `Broker` is one frontend of Malachi, with a cached *view* of the metadata. Its `Backend` is the
+control plane and the stores. To *roll* a segment is to fence it at the stores, which stops appends,
+and to record its seal. A produce returns `Placement(range, first_offset, last_offset)`.
+"""
 
 import pickle
 from dataclasses import replace
@@ -37,6 +42,10 @@ def values(records):
 
 
 def test_broker_has_each_function_of_malachi_with_the_same_arity():
+    """After a header, `LISTED` has a line such as `active_roll/2` for each function of Malachi.
+
+    `bind` raises if the method cannot take that many arguments, counting `self`.
+    """
     listed = [line.split("/") for line in LISTED.read_text("utf-8").splitlines()[1:]]
     methods = {name for name in dir(Broker) if name[0] != "_" and callable(getattr(Broker, name))}
 
@@ -55,6 +64,10 @@ def test_broker_opens_with_malachis_defaults():
 
 
 def test_records_are_read_across_a_split_and_a_merge():
+    """Two records are written to the root range, which is split and merged again.
+
+    Every way of reading the merged range finds them in its ancestor. The 9 is a page size.
+    """
     broker = opened()
     assert broker.produce("t", [A, B]) == [Placement(ROOT, 0, 1)]
     assert (values(broker.read(ROOT, 1, 9)), broker.read(ROOT, 2, 9)) == ([b"B"], None)
@@ -73,6 +86,11 @@ def test_records_are_read_across_a_split_and_a_merge():
 
 
 def test_a_full_segment_is_fenced_and_sealed():
+    """One record fills the segment, and the test performs each step of the roll by hand.
+
+    The fence is sent at 100 ms and may be retried after 10, so at 109 it is still awaited. The roll
+    stays due until its seal is recorded, with the time 7.
+    """
     broker = opened(segment_max_bytes=1)
     _, (dispatch,) = broker.produce_plan("t", [A])
     assert broker.backend.replicate(dispatch) == Appended(0)
@@ -90,6 +108,11 @@ def test_a_full_segment_is_fenced_and_sealed():
 
 
 def test_two_brokers_share_a_control_plane_and_stores():
+    """The second broker seals the segment that the first is writing to.
+
+    The store refuses the first broker's next batch with `Sealed(1)`, the segment's end. After
+    refreshing its view, that broker continues at offset 1.
+    """
     backend = Backend()
     second = Broker.open(backend=backend)
     first = opened(backend=backend)
@@ -114,6 +137,10 @@ def test_two_brokers_share_a_control_plane_and_stores():
 
 
 def test_a_journal_carries_commands_over_an_older_read():
+    """A view from before the topic's creation makes the broker forget the topic.
+
+    Replaying the commands that it has noted in its journal brings the topic back.
+    """
     backend = Backend()
     broker, older = Broker.open(backend=backend), backend.view
     broker.journal()
@@ -142,6 +169,7 @@ def test_a_restarted_broker_serves_once_it_has_recovered():
 
 
 def test_a_seeded_counter_never_falls():
+    """The range is seeded with next offset 5 and next segment 2. The lower 3 and 1 are ignored."""
     broker = opened()
 
     broker.seed_range_state(ROOT, 5, 2)
@@ -151,6 +179,12 @@ def test_a_seeded_counter_never_falls():
 
 
 def test_placement_follows_brokers_attributes_and_policies():
+    """The topic's policy spreads by rack, so its two replicas land in both racks.
+
+    All brokers share one zone, which violates the broker's own demand for two. Then healing
+    commands move the segment: the one for `HEAD` takes effect although the one before it names no
+    segment.
+    """
     backend = Backend(policies={"wide": "rack"})
     soft = {"spread_by": "zone", "min_domains": 2, "placement_policy": "soft"}
     broker = opened(backend=backend, replication_factor=2, **soft)
@@ -209,6 +243,7 @@ def test_a_wrong_result_of_a_read_fun_raises(result):
     ("given", "read"), [([2, 4], [2, 4]), ([None, None], [0, 1]), ([None, 3, None], [0, 3, 4])]
 )
 def test_only_records_without_an_offset_are_numbered(given, read):
+    """The store returns records with the `given` offsets. Each None continues the count."""
     broker = opened()
     broker.produce("t", [A] * 5)
     reply = Records(tuple(replace(A, offset=offset) for offset in given))
@@ -220,6 +255,10 @@ def test_only_records_without_an_offset_are_numbered(given, read):
 
 
 def test_an_unknown_vnode_cannot_be_unreachable():
+    """`put_cache` takes a new view and the control plane shards (vnodes) that did not answer.
+
+    A misspelt name is refused. With the right name, the broker keeps that shard's cached topic.
+    """
     broker, empty = opened(), Backend().view
 
     with pytest.raises(ValueError, match="must be one of vnode_0"):
@@ -231,12 +270,18 @@ def test_an_unknown_vnode_cannot_be_unreachable():
 
 @pytest.mark.parametrize("mode", ["raft", "authoritative", "memory"])
 def test_an_empty_backend_starts_from_the_first_view(mode):
+    """`dsrsm` is Malachi's name for a broker's first view. This one already has the topic t."""
     broker = Broker.open(dsrsm=opened().state.view, backend=Backend(mode))
 
     assert broker.produce("t", [A]) == [Placement(ROOT, 0, 0)]
 
 
 def test_a_backend_takes_its_stale_views_and_refuses_foreign_ones():
+    """A broker's first view, `dsrsm`, may be outdated, but must come from its own backend.
+
+    A view with a range that the backend never had is refused. One with a topic that was deleted
+    since is accepted.
+    """
     backend, other = Backend(), opened()
     stale = opened(backend=backend).state.view
     other.split_range(ROOT)
@@ -251,6 +296,7 @@ def test_a_backend_takes_its_stale_views_and_refuses_foreign_ones():
 
 
 def test_a_wrong_result_of_a_command_fun_undoes_its_command():
+    """The function applies the command, but returns only the reply, without the new view."""
     backend = Backend()
     broker = Broker.open(backend=backend, command_fun=lambda *it: backend.command(*it)[1])
     before = broker.state, backend.view
@@ -268,6 +314,7 @@ def test_a_replica_set_is_capped_at_the_number_of_brokers():
 
 
 def test_a_produce_that_fails_in_its_second_range_may_have_taken_effect():
+    """`A` and `B` go to different halves. The first is appended, and the second is refused."""
     broker = opened()
     broker.split_range(ROOT)
     replies = iter([Appended(0), Sealed(0)])
@@ -290,6 +337,10 @@ def offset_after_expiry(**options):
 
 
 def test_a_repair_closes_its_bug():
+    """Malachi reuses offset 0 once all segments have expired.
+
+    With the repair, it continues at 1.
+    """
     assert offset_after_expiry() == 0
     assert offset_after_expiry(repairs=["keep-edge"]) == 1
 
@@ -345,6 +396,10 @@ def test_a_wrong_argument_raises_and_changes_nothing(cause):
 
 @pytest.mark.parametrize("offset", [None, 0])
 def test_a_read_counts_offsets_from_where_it_began(offset):
+    """The store returns two records at a time, with no offset or always with offset 0.
+
+    The broker must still advance through the log. The limit on `asked` stops an endless loop.
+    """
     log, asked = [Record(None, value, offset=offset) for value in (b"a", b"b", b"c")], []
     broker = opened()
     broker.produce("t", log)
@@ -359,6 +414,7 @@ def test_a_read_counts_offsets_from_where_it_began(offset):
 
 
 def test_placement_is_soft_by_default():
+    """One broker cannot cover two racks. That is only reported, unless the policy is hard."""
     broker = opened(spread_by="rack", min_domains=2)
     broker.produce("t", [A])
 
@@ -369,6 +425,11 @@ def test_placement_is_soft_by_default():
 
 @pytest.mark.parametrize("repairs", [[], ["keep-edge"]])
 def test_the_recipes_of_the_guide_work_without_a_shared_backend(repairs):
+    """A broker with its default backend rolls, refreshes and expires its first segment.
+
+    A new broker then takes that backend over, and continues at offset 2. The old one refuses
+    further commands, because the backend was not made for sharing.
+    """
     old = opened(repairs=repairs)
     backend = old.backend
     old.produce("t", [A])

@@ -1,4 +1,10 @@
-"""Checks of one's own: `check FILE`, and `malachi_model.check`."""
+"""Checks of one's own: `check FILE`, and `malachi_model.check`.
+
+A *scope* is a small cluster and workload whose runs are all searched. In `SCOPES`, `batch` runs the
+target protocol. `overtake` and `strict` run Malachi as documented, and `strict` fails because it
+tolerates no known bug. A *rule* is a function of a protocol, and a *role* is a node's step
+function.
+"""
 # ruff: noqa: ARG001, ARG005 - the names of its parameters say when an invariant is checked
 
 from dataclasses import replace
@@ -118,6 +124,8 @@ def test_a_replaced_rule_gives_a_counterexample_and_leaves_the_reference_alone()
 
 
 def test_a_rule_is_replaced_where_another_module_calls_it():
+    """The frontend calls both rules. An offset that is one too high shows that ours is called."""
+
     def too_far(produce, stored):
         return producing.acknowledge(produce, replace(stored, offset=stored.offset + 1))
 
@@ -147,12 +155,17 @@ SAME = {
 
 @pytest.mark.parametrize("way", SAME)
 def test_a_replaced_rule_applies_below_the_original_of_another(way):
+    """The user's `append` only calls the original, in each of the ways in `SAME`.
+
+    That original must call the user's faulty `committed_end`, so a record is lost.
+    """
     rules = {"store.committed_end": on_the_primary, "store.append": SAME[way]}
 
     assert check("mine.toml:batch", rules=rules).invariant == "no_acknowledged_record_is_lost"
 
 
 def test_a_replaced_rule_applies_below_a_role():
+    """The user's store wraps the built-in one, which must still call the replaced rules."""
     search = partial(check, "mine.toml:batch", roles=Roles(store=calling(store.step)))
 
     assert search(rules={"store.committed_end": on_the_primary}).verdict == "broken"
@@ -160,6 +173,12 @@ def test_a_replaced_rule_applies_below_a_role():
 
 
 def test_a_rule_that_is_bypassed_leaves_the_search_undecided():
+    """The checker cannot redirect the calls inside a method.
+
+    So `Mine.append` reaches the original `committed_end`, and finding no violation proves nothing
+    about the replacement.
+    """
+
     class Mine:
         def append(self, *given):
             return store.append(*given)
@@ -173,6 +192,7 @@ def test_a_rule_that_is_bypassed_leaves_the_search_undecided():
 
 
 def test_a_rule_that_a_method_of_the_target_calls_never_holds():
+    """A method calls `values.owns`, and the checker cannot redirect that call to a replacement."""
     result = check("mine.toml:batch", rules={"values.owns": values.owns})
 
     assert (result.verdict, "the original of values.owns" in str(result)) == ("undecided", True)
@@ -181,6 +201,12 @@ def test_a_rule_that_a_method_of_the_target_calls_never_holds():
 @pytest.mark.slow
 @pytest.mark.parametrize("scope", ["by-size", "by-size-repaired"])
 def test_a_documented_rule_applies_where_the_reference_calls_it(scope, file):
+    """A full segment is sealed through `record_fence`, which calls `record_seal`.
+
+    A `record_seal` that drops the last record must be caught, even if `record_fence` is replaced by
+    a wrapper. Replacements that change nothing give the usual result.
+    """
+
     def too_short(front, roll, end, *rest):
         return rolling.record_seal(front, roll, end - 1, *rest)
 
@@ -210,11 +236,14 @@ def test_a_documented_rule_applies_where_the_reference_calls_it(scope, file):
     ],
 )
 def test_an_invariant_that_reads_what_is_withheld_gets_an_error(invariant, words):
+    """To keep its states few, a search gives each kind of invariant only a part of `truth`."""
     with pytest.raises(FunctionError, match=words):
         check("mine.toml:batch", invariants=[invariant])
 
 
 def test_an_invariant_sees_its_own_call_and_the_results_of_earlier_ones():
+    """The scope's setup has stored offset 0, so the invariant sees that result and the new one."""
+
     def is_last(truth, call):
         ends = [each.result.last for each in truth.calls.values()]
         return truth.calls[call.request] == call and sorted(ends) == [0, call.result.last]
@@ -223,6 +252,8 @@ def test_an_invariant_sees_its_own_call_and_the_results_of_earlier_ones():
 
 
 def test_a_replaced_role_gives_a_counterexample():
+    """Only a primary has `leads`, so this store's followers confirm records and forget them."""
+
     def forgetful(state, event):
         after, sends = store.step(state, event)
         return (after if after.leads else state), sends
@@ -231,6 +262,7 @@ def test_a_replaced_role_gives_a_counterexample():
 
 
 def test_a_rule_of_the_documented_protocol_is_replaced():
+    """This fence always reports the end 0 and 0 bytes, whatever the log has."""
     result = check("race-raft", rules={"fence": lambda log: (log, 0, 0)})
 
     assert result.invariant == "a_fence_answers_where_the_log_ends"
@@ -238,6 +270,7 @@ def test_a_rule_of_the_documented_protocol_is_replaced():
 
 @pytest.mark.slow
 def test_a_rule_that_only_a_repair_has_may_return_its_result():
+    """Only the repaired protocol calls `confirmed_end`. Its result must not raise a type error."""
     rules = {"confirmed_end": repairs.confirmed_end}
 
     result = check("open-rolled-repaired", rules=rules, max_states=300)
@@ -295,6 +328,7 @@ def test_a_true_invariant_holds():
 
 
 def test_a_search_that_shows_nothing_is_undecided():
+    """One search never calls the replaced rule, and the other stops after its first state."""
     unused = check("mine.toml:batch", rules={"store.heal": store.heal})
     stopped = check("race-raft", max_states=1)
 

@@ -66,6 +66,7 @@ def test_reads_and_writes_go_on_with_one_broker_stopped(cluster):
 
 
 def test_a_timeout_may_have_taken_effect_and_settle_returns_without_a_majority(cluster):
+    """With both followers cut off, the primary can store a batch but never acknowledge it."""
     cluster.produce("t", b"a")
     _, *followers = (disk.broker for disk in cluster.segments("t")[0].replicas)
     cluster.partition(*followers)
@@ -193,6 +194,10 @@ def test_a_topic_that_is_created_again_is_empty(cluster):
 
 
 def test_damage_is_healed_in_another_rack():
+    """Four brokers alternate between two racks, and a segment has two replicas.
+
+    After healing, one holder has an odd number and one an even number, so both racks have a copy.
+    """
     cluster = Cluster(4, 2, racks="abab", policy=Policy("rack", 2))
     cluster.create_topic("t")
     cluster.produce("t", b"a")
@@ -207,6 +212,7 @@ def test_damage_is_healed_in_another_rack():
 
 
 def test_a_batch_is_acknowledged_with_the_first_follower_that_holds_it(cluster):
+    """The batch for one follower is lost. The other's confirmation, `Holds`, makes a majority."""
     pending = cluster.submit(Produce("t", (Record(None, b"a"),)), frontend="f1")
     while not isinstance(cluster.in_flight[0].message, Replicate):
         cluster.deliver()
@@ -222,6 +228,10 @@ def test_a_batch_is_acknowledged_with_the_first_follower_that_holds_it(cluster):
 
 
 def test_a_false_suspicion_closes_the_head(cluster):
+    """The coordinator suspects a live primary, and seals its active segment after the one record.
+
+    It needs two ticks, because the first only fetches the metadata.
+    """
     cluster.produce("t", b"a")
     for _ in range(2):
         cluster.tick("c1", suspects=[cluster.segments("t")[0].primary.broker])
@@ -245,6 +255,7 @@ def dropping_the_first_record(state, event):
 
 
 def test_both_checkers_notice_a_faulty_role():
+    """`judge` finds the missing record in the clients' history, and the invariants at the read."""
     roles = Roles(store=dropping_the_first_record)
     plain, checked = Cluster(roles=roles), Cluster(roles=roles, check_invariants=True)
     for cluster in (plain, checked):
@@ -290,6 +301,7 @@ WRONG_CALLS = {
 
 @pytest.mark.parametrize("name", WRONG_CALLS)
 def test_a_wrong_argument_raises_and_changes_nothing(cluster, name):
+    """After the error, the cluster sends the same messages as a twin that never got the call."""
     error, call = WRONG_CALLS[name]
     untouched = Cluster(seed=1)
     untouched.create_topic("t")
@@ -340,6 +352,8 @@ def test_the_machine_finds_nothing_in_the_target_protocol():
 
 @pytest.mark.slow
 def test_the_machine_refutes_an_invariant_of_a_subclass():
+    """The invariant is too strict: after a fault, a segment lacks a copy until it is healed."""
+
     class Impatient(ClusterMachine):
         @invariant()
         def every_segment_has_three_copies(self):
@@ -368,6 +382,7 @@ def test_an_initialize_rule_of_a_subclass_finds_the_cluster_and_keeps_its_work()
 
 @pytest.mark.parametrize("nodes", [["v1"], ["f1", "f2"], ["b1", "b2", "b3"]])
 def test_a_failed_final_read_is_undecided_also_after_one_that_ended(cluster, nodes):
+    """`judge` reads each topic to its end. If that fails, an earlier complete read is no pass."""
     cluster.produce("t", b"a")
     assert cluster.judge()
     for node in nodes:

@@ -92,6 +92,9 @@ def test_the_api_page_is_made_from_the_docstrings():
 
 
 def test_the_api_page_says_where_each_type_of_a_signature_is():
+    """Each capitalised name in a signature needs a heading or a table row, unless
+    it is Python's.
+    """
     page = api_page.page()
     signatures = " ".join(re.findall(r"^(?:- )?`([^`]*)`", page, re.MULTILINE))
     used = set(re.findall(r"\b[A-Z][a-z]\w*", signatures))

@@ -1,4 +1,9 @@
-"""An invariant that reads what a search has left out never holds."""
+"""An invariant that reads what a search has left out never holds.
+
+To keep its states few, a search drops some fields of `truth`, the cluster's state and history. An
+invariant that reads one must stop the search with a `FunctionError`, and must not pass on a
+placeholder.
+"""
 # ruff: noqa: ARG001, ARG005 - the names of its parameters say when an invariant is checked
 
 from contextlib import suppress
@@ -68,6 +73,7 @@ def test_a_read_of_what_is_left_out_is_an_error_even_if_it_is_caught(search, wor
 
 
 def test_an_invariant_that_tries_only_once_is_refused_too(search):
+    """Only the first call reads the missing field, so calling it again would not show the read."""
     untried = ["suspected"]
 
     def learns(truth, segment):
@@ -90,6 +96,8 @@ def test_an_invariant_that_raises_another_error_is_told_the_first(search):
 
 
 def test_an_invariant_can_pattern_match_earlier_calls_as_call_objects(search):
+    """The scope acknowledges two produces. "broken" shows that the pattern has matched both."""
+
     def at_most_one_acknowledgement(truth, call):
         count = 0
         for other in truth.calls.values():
@@ -102,6 +110,8 @@ def test_an_invariant_can_pattern_match_earlier_calls_as_call_objects(search):
 
 
 def test_what_a_search_keeps_can_be_read_and_compared(search):
+    """The current call keeps its times, and a change by an operator's command keeps its cause."""
+
     def is_listed_once(truth, call):
         return list(truth.calls.values()).count(call) == 1 and call.since <= call.until
 
@@ -122,6 +132,8 @@ class _CountingStore(store.Store):
 
 
 def test_a_field_that_tells_no_states_apart_cannot_be_read(search):
+    """The search merges states that differ only in `events`, so its value would be arbitrary."""
+
     def counting(node, event):
         after, sends = store.step(node, event)
         values = {each.name: getattr(after, each.name) for each in fields(store.Store)}
@@ -136,6 +148,8 @@ def test_a_field_that_tells_no_states_apart_cannot_be_read(search):
 
 @pytest.mark.parametrize("name", ["guessed", "journal"])
 def test_what_a_scope_of_the_documented_protocol_clears_cannot_be_read(name, tmp_path):
+    """A scope without a script clears these fields of a frontend. A scripted one keeps them."""
+
     def careless(frontend):
         with suppress(BaseException):
             getattr(frontend, name)

@@ -1,4 +1,9 @@
-"""Rules and roles that were written in Python for revision 1 of the target."""
+"""Rules and roles that were written in Python for revision 1 of the target.
+
+A *role* is a node's step function, and a *rule* is a function that it calls. A user's function
+counts as older if it names no message that was added later, such as `Probe`. If it cannot handle
+such a message, the built-in implementation, the *reference*, answers in its place.
+"""
 
 import ast
 from importlib import import_module
@@ -53,6 +58,7 @@ def scope_of(folder, first, request):
 
 @pytest.mark.parametrize("role", ROLES)
 def test_a_released_role_serves_and_heals_among_the_latest(role):
+    """One role runs its code of revision 1. The cluster still survives the loss of a primary."""
     cluster, root = cluster_with(**{role: copied(f"{role}.step", with_all_below=True)})
     cluster.lose_disk(cluster.segments("t")[0].primary.broker)
     cluster.produce("t", b"b")
@@ -90,6 +96,7 @@ def ignores_the_unknown(node, event):
 
 @pytest.mark.parametrize("step", [refuses_the_unknown, ignores_the_unknown])
 def test_the_reference_answers_what_an_older_store_cannot_know(step):
+    """A segment opens only if the stores answer a `Probe`, which neither of these handles."""
     cluster, _ = cluster_with(store=step)
 
     assert len(cluster.segments("t")) == 1
@@ -113,6 +120,10 @@ def dropping(kind):
 
 @pytest.mark.parametrize("step", [drops_all_but_some, dropping(m.Probe)])
 def test_the_reference_does_not_answer_a_probe_that_a_custom_store_drops_on_purpose(step):
+    """One store filters the messages for today's `store.step`, and the other names `Probe`.
+
+    Both drop it knowingly, so no segment opens and the first produce times out.
+    """
     with pytest.raises(RequestError, match="unavailable"):
         cluster_with(store=step)
 
@@ -156,6 +167,7 @@ def test_a_rule_holds_with_its_released_body(rule, tmp_path):
 
 @pytest.mark.slow
 def test_a_released_body_that_breaks_a_new_promise_is_told_what_it_lacks(tmp_path):
+    """Since revision 2, a consumer is told when a split range ends. The old rule does not do so."""
     scope = scope_of(tmp_path, ["o1 asks f1 to split t/r0"], "r1 asks f1 to consume t/r0")
 
     result = check(scope, rules={"consuming.proceed": copied("consuming.proceed")})
@@ -170,6 +182,7 @@ def test_each_rule_with_new_duties_exists():
 
 
 def test_a_rule_is_called_without_the_arguments_that_it_has_gained_since(tmp_path):
+    """Today's `choose_brokers` has more parameters than the four that this replacement takes."""
     calls = []
 
     def choose_brokers(settings, policy, segment_id, suspects):

@@ -1,4 +1,10 @@
-"""A user's scope does not pass if the requests, faults or goals that it names never happen."""
+"""A user's scope does not pass if the requests, faults or goals that it names never happen.
+
+A *scope* describes a small cluster whose runs are all searched. Its `first` lines set it up, and
+its `requests`, `faults` and `ticks` then happen in any order. A *goal* is a state that some run
+must reach, and `p1.1` is the first request of the client p1. A `network` table runs the target
+protocol, and a `world` table runs Malachi.
+"""
 
 import json
 import re
@@ -49,6 +55,10 @@ MISSED = {
 
 @pytest.mark.parametrize("words", MISSED)
 def test_a_missed_goal_is_undecided_and_named_in_each_format(words, capsys, monkeypatch):
+    """Each scope in `MISSED` names something that never happens.
+
+    Every report must quote its key.
+    """
     file = written(NETWORK + MISSED[words])
     monkeypatch.setenv("GITHUB_ACTIONS", "true")
 
@@ -84,6 +94,10 @@ THREE_BROKERS = f'[mine.network]\nfirst = ["p0 asks f1 to produce a"]\n{PRODUCE}
     ],
 )
 def test_each_pattern_of_lost_has_to_match_a_message_of_some_run(kind, patterns, verdict):
+    """The primary is b3, so only b3 replicates, and the followers b1 and b2 never talk.
+
+    In each undecided case, the last pattern is the one that matches nothing.
+    """
     result = check(written(f"{THREE_BROKERS}{kind}lost = {json.dumps(patterns)}"))
 
     assert result.verdict == verdict
@@ -91,6 +105,7 @@ def test_each_pattern_of_lost_has_to_match_a_message_of_some_run(kind, patterns,
 
 
 def test_a_lost_message_may_be_one_that_the_first_lines_have_left_in_flight():
+    """The only message from f1 to v1 is delayed in the setup. Losing it counts as a match."""
     late = 'first = ["p0 asks f1 to roll t/r0; late: f1 -> v1"]\ngoals.stuck = ["p0.1 waits"]\n'
     other = 'frontends = 2\nrequests = ["p1 asks f2 to produce a"]\n'
 
@@ -99,6 +114,7 @@ def test_a_lost_message_may_be_one_that_the_first_lines_have_left_in_flight():
 
 @pytest.mark.slow
 def test_samples_in_which_liveness_is_never_required_leave_a_scope_undecided(capsys):
+    """Two of three disks are lost, so neither of the two sampled states has to make progress."""
     file = written(
         "[mine.network]\nrepeats = true\nmost_segments = 1\nservice_samples = 2\n"
         'first = ["p0 asks f1 to produce a", "b1 loses its disk", "b2 loses its disk"]\n'
@@ -133,6 +149,10 @@ def test_samples_in_which_liveness_is_never_required_leave_a_scope_undecided(cap
     ],
 )
 def test_a_word_of_another_line_is_not_taken_for_a_name(setting, words):
+    """The words after "produce" are keys.
+
+    These look like counts or options, so they are refused.
+    """
     with pytest.raises(ValueError, match=rf"mine\.toml:\d.*{words}"):
         check(written(f'{NETWORK}{setting} = ["p1 asks f1 to {words}"]'))
 
@@ -190,6 +210,10 @@ ticks = ["c1 ticks", "c1 ticks", "f1 ticks"]""",
 @pytest.mark.slow
 @pytest.mark.parametrize("cause", NEEDS_A_RETRY)
 def test_a_request_that_only_lacks_a_tick_leaves_a_scope_undecided(cause):
+    """A frontend retries only at a tick.
+
+    These scopes run out of ticks, which is no protocol bug.
+    """
     file = written(f"{NETWORK}must_succeed = true\n{NEEDS_A_RETRY[cause]}")
 
     assert run(["check", file]) == Exit.UNDETERMINED
@@ -198,6 +222,7 @@ def test_a_request_that_only_lacks_a_tick_leaves_a_scope_undecided(cause):
 
 @pytest.mark.slow
 def test_a_request_that_no_tick_helps_breaks_a_scope():
+    """The store ignores every message, so no number of retries could make the produce succeed."""
     file = written(f"{NETWORK}{PRODUCE}must_succeed = true")
 
     result = check(file, roles=Roles(store=lambda node, _event: (node, ())))
@@ -214,6 +239,7 @@ def test_a_request_that_no_tick_helps_breaks_a_scope():
     ],
 )
 def test_a_lossy_scope_says_which_invariants_had_no_case(lines, untested, capsys):
+    """Without a request, no reply is checked. Without a produce, no segment or change is."""
     run(["check", written(f"{NETWORK}repeats = true\nmost_segments = 1\n{lines}"), "-v"])
 
     named = re.findall(r"not tested \S+ (\w+): 0 cases", capsys.readouterr().out)
@@ -223,6 +249,12 @@ def test_a_lossy_scope_says_which_invariants_had_no_case(lines, untested, capsys
 @pytest.mark.slow
 @pytest.mark.parametrize(("brokers", "slack"), [(2, 0), (2, 20), (3, 0)])
 def test_a_counter_without_a_bound_does_not_hide_the_violation_that_it_causes(brokers, slack):
+    """This primary counts a follower's confirmations, instead of noting the confirmed offset.
+
+    Duplicates raise that count for ever, so the search has no end. It must still report that the
+    count passes the primary's end by more than `slack`.
+    """
+
     def count_follower(node, message):
         lead = node.leads.get(message.segment.id)
         if lead is None:
@@ -257,12 +289,14 @@ def test_a_counter_without_a_bound_does_not_hide_the_violation_that_it_causes(br
     ],
 )
 def test_duplicates_that_all_have_to_arrive_are_refused(text):
+    """`must_succeed` is checked once all messages have arrived, which `repeats` never allows."""
     with pytest.raises(ValueError, match=r"mine\.toml:\d.*has no end"):
         check(written(text))
 
 
 @pytest.mark.slow
 def test_the_time_limit_also_stops_the_searches_that_confirm_a_fault(monkeypatch, capsys):
+    """Extra searches confirm that a fault can happen. Here the clock jumps an hour after one."""
     clock, search = time.perf_counter, idle_faults.search
 
     def slow_search(model, **options):
@@ -314,6 +348,7 @@ def test_a_scope_passes_if_its_events_happen_in_only_some_runs(text):
     ],
 )
 def test_a_limit_that_is_reached_at_once_or_never_is_accepted(setting, same):
+    """Each extreme `setting` must give as many states as its ordinary equivalent, `same`."""
     text = f'{NETWORK}{PRODUCE}ticks = ["f1 ticks"]\n'
 
     result = check(written(text + setting))

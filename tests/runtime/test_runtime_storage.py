@@ -1,4 +1,8 @@
-"""The SQLite storage that real nodes and `conform serve --role` share."""
+"""The SQLite storage that real nodes and `conform serve --role` share.
+
+A *store* keeps copies of segments, and a *vnode* keeps metadata. `crashed(state)` is the part of a
+node's state that has to survive a restart.
+"""
 
 import json
 import shutil
@@ -78,6 +82,7 @@ def written(monkeypatch):
 
 
 def test_an_append_writes_only_its_own_records(tmp_path, written):
+    """Appending one record to 600 writes under 100 bytes, and a restart still finds them all."""
     with opened(tmp_path) as store:
         fill(store)
         written.clear()
@@ -89,6 +94,7 @@ def test_an_append_writes_only_its_own_records(tmp_path, written):
 
 
 def test_a_vnode_writes_only_the_segment_that_has_changed(tmp_path, written):
+    """Adding the 30th segment and expiring the first write under 400 bytes together."""
     with opened(tmp_path, "vnode") as vnode:
         tell(vnode, m.Operate(REQUEST, CreateTopic("t", 8), 0))
         for _ in range(30):
@@ -102,6 +108,9 @@ def test_a_vnode_writes_only_the_segment_that_has_changed(tmp_path, written):
 
 
 def test_a_group_of_steps_has_one_commit_and_a_read_has_none(tmp_path):
+    """The file `COMMITS` counts two transactions: one for the start, and one for
+    all three appends.
+    """
     with opened(tmp_path) as store:
         store.run([Start(DISK.id)])
         stored = tell(store, *(m.Append(RequestId(it, 1), HEAD, RECORDS[:1]) for it in "pqr"))
@@ -113,6 +122,11 @@ def test_a_group_of_steps_has_one_commit_and_a_read_has_none(tmp_path):
 
 @pytest.mark.parametrize(("start", "count"), [(0, 1), (255, 2), (256, 256), (100, 1000)])
 def test_a_closed_copy_leaves_the_memory_and_is_read_from_the_disk(start, count, tmp_path):
+    """After a fence and a tick, the records are a `StoredList`, which reads from the database.
+
+    They are stored in chunks of 256, so the reads lie in, across and exactly on a chunk, and past
+    the end.
+    """
     with opened(tmp_path) as store:
         fill(store)
         tell(store, m.Fence(HEAD))
@@ -127,6 +141,10 @@ def test_a_closed_copy_leaves_the_memory_and_is_read_from_the_disk(start, count,
 
 
 def test_an_altered_record_marks_its_copy_as_damaged_until_it_is_healed(tmp_path):
+    """One byte of a record changes on the disk, and the store does not answer the next read.
+
+    The copy is still marked after a restart. A `Tail` with the right records repairs it for good.
+    """
     read = m.Read(REQUEST, SEALED, 0, 1000)
     with opened(tmp_path) as store:
         fill(store)
@@ -143,6 +161,10 @@ def test_an_altered_record_marks_its_copy_as_damaged_until_it_is_healed(tmp_path
 
 
 def test_a_store_whose_log_has_lost_a_commit_starts_as_a_new_disk(tmp_path):
+    """Copying the open folder imitates a kill, with the append still in SQLite's write-ahead log.
+
+    SQLite silently drops the corrupted commit. The store must notice, and take the new disk id 8.
+    """
     (tmp_path / "own").mkdir()
     with opened(tmp_path / "own") as store:
         fill(store)
@@ -157,6 +179,10 @@ def test_a_store_whose_log_has_lost_a_commit_starts_as_a_new_disk(tmp_path):
 
 @pytest.mark.parametrize("is_deleted", [False, True])
 def test_a_vnode_with_a_damaged_or_deleted_database_never_starts(is_deleted, tmp_path):
+    """The altered 256 is the topic's key space of 8 bits.
+
+    A second start must fail like the first.
+    """
     with opened(tmp_path, "vnode") as vnode:
         tell(vnode, m.Operate(REQUEST, CreateTopic("t", 8), 0))
     alter(tmp_path / "db", b":256", b":257")
@@ -183,6 +209,10 @@ def test_a_folder_in_use_or_of_a_later_format_is_refused_and_kept(tmp_path):
 
 @pytest.mark.parametrize("role", ["store", "vnode"])
 def test_a_folder_that_the_release_wrote_is_opened_and_converted(role, tmp_path):
+    """The release kept one file, `state`, with a checksum of four bytes and then JSON.
+
+    The first start moves it into the database, and the second reads the same values from there.
+    """
     folder = shutil.copytree(RELEASED / role, tmp_path / role)
     saved = json.loads((folder / "state").read_bytes()[4:])
 

@@ -76,6 +76,7 @@ def replies(address, data):
 
 
 def test_a_client_has_the_requests_of_a_simulated_cluster(cluster, client):
+    """A client produces, reads, commits, splits, merges and seals over real connections."""
     whole = client.create_topic("orders")
     client.produce("orders", b"\xff\n", b"1" * 500, key=b"k")
     page = client.read(whole, frontend="f2")
@@ -95,6 +96,7 @@ def test_a_client_has_the_requests_of_a_simulated_cluster(cluster, client):
 
 
 def test_the_lines_of_the_manual_produce_a_record(cluster):
+    """The page has two JSON blocks: what a client sends, and the exact replies."""
     sent, shown = re.findall(r"```json\n(.*?)```", PAGE.read_text("utf-8"), re.DOTALL)
 
     with send(cluster.address(), sent.encode()) as lines:
@@ -103,6 +105,10 @@ def test_the_lines_of_the_manual_produce_a_record(cluster):
 
 @pytest.mark.slow
 def test_a_client_that_uses_its_name_and_number_again_loses_no_record(cluster, client, topic):
+    """Five produces have the same request id, across connections, frontends and a restart.
+
+    None may be taken for a duplicate.
+    """
     told = []
     for value, frontend in zip("abc", ("f1", "f2", "f1"), strict=True):
         told += replies(cluster.address(frontend), produce_line(topic, value))
@@ -118,6 +124,10 @@ def test_a_client_that_uses_its_name_and_number_again_loses_no_record(cluster, c
 @pytest.mark.slow
 @pytest.mark.parametrize(("size", "records"), [(20_000_000, 1), (2**19, 2), (1, 1001)])
 def test_a_large_batch_is_refused_before_any_store_sees_it(size, records, cluster, client, topic):
+    """Each batch has too many bytes or records.
+
+    No segment opens, and the next batch gets offset 0.
+    """
     with pytest.raises(RequestError, match="the limit is") as raised:
         client.produce(topic, *[b"x" * size] * records)
 
@@ -128,6 +138,12 @@ def test_a_large_batch_is_refused_before_any_store_sees_it(size, records, cluste
 
 @pytest.mark.slow
 def test_64_producers_all_get_their_batches_stored_without_a_timeout(cluster, client, topic):
+    """Each producer stores two batches of 100 records, which must fill 12,800 offsets without a
+    gap.
+
+    However much a reader then asks for, a page has at most 1,000.
+    """
+
     def produce(_number):
         with connect(cluster.address(), timeout=PATIENCE_SECONDS) as producer:
             offsets = []
@@ -148,6 +164,10 @@ def test_64_producers_all_get_their_batches_stored_without_a_timeout(cluster, cl
 
 @pytest.mark.slow
 def test_a_request_beyond_the_open_ones_is_refused_while_they_still_wait(cluster, client, topic):
+    """With the control plane paused, clients send one request more than a frontend keeps open.
+
+    Exactly one is refused at once. The others succeed when v1 resumes.
+    """
     with ExitStack() as stack:
         cluster.pause("v1")
         stack.callback(cluster.resume, "v1")
@@ -163,6 +183,10 @@ def test_a_request_beyond_the_open_ones_is_refused_while_they_still_wait(cluster
 
 
 def test_a_request_that_gets_no_turn_is_refused_and_never_reaches_the_role():
+    """The batch of client a uses up the frontend's allowance of records, and is never answered.
+
+    So that of b waits in the queue until its patience ends.
+    """
     delivered = []
     full = m.Request(RequestId("p", 1), m.Produce("t", (Record(None, b""),) * clients.MOST_RECORDS))
 
@@ -191,6 +215,7 @@ BAD_LINES = {
 @pytest.mark.parametrize("node", ["f1", "b1", "v1"])
 @pytest.mark.parametrize("name", BAD_LINES)
 def test_a_malformed_line_closes_only_its_own_connection(name, node, cluster, client, topic):
+    """The valid produce after the bad line is never read, and the node keeps running."""
     pid = cluster.pid(node)
 
     (reply,) = replies(cluster.address(node), BAD_LINES[name] + produce_line(topic, "unread"))

@@ -34,6 +34,10 @@ def live(tmp_path, monkeypatch, capsys):
 @pytest.mark.slow
 @pytest.mark.skipif(not shutil.which("node"), reason="node is missing: apt-get install nodejs")
 def test_a_cluster_with_the_example_store_passes(live, tmp_path):
+    """The guide's first command runs b2 as the JavaScript store, under every kind of fault.
+
+    Its `disk.json` shows that it has run, and no process is left afterwards.
+    """
     code, printed = live(CORRECT)
 
     assert code == Exit.OK, printed
@@ -45,6 +49,7 @@ def test_a_cluster_with_the_example_store_passes(live, tmp_path):
 
 @pytest.mark.slow
 def test_a_store_that_acknowledges_too_early_loses_records(live):
+    """The guide's second command gives b2 a seeded bug: it acknowledges without a majority."""
     code, printed = live(DEFECTIVE)
 
     assert code == Exit.BROKEN, printed

@@ -41,6 +41,10 @@ def shell(tmp_path, tmp_path_factory):
 
 
 def test_the_record_of_the_readme_survives_a_kill_of_all_nodes_and_a_restart(shell):
+    """Each call of `shell` starts the cluster on the same folder.
+
+    The second only repeats the read.
+    """
     script = script_of("README.md")
 
     assert shell(script) == "b'paid'\n"

@@ -100,6 +100,11 @@ def reported(capsys, *options, command=CHECK):
 
 
 def test_a_change_is_shown_by_one_step_until_it_is_recorded(record_fences, capsys, tmp_path):
+    """The old code did not fence the primary, and today's does.
+
+    `check` fails with a step that shows the extra message, although nothing is harmed. `--record`
+    accepts the edit. `mattered` counts the runs in which it made a difference.
+    """
     record_fences(FEWER_FENCES)
     junit, page = tmp_path / "junit.xml", tmp_path / "page.md"
 
@@ -120,6 +125,12 @@ def test_a_change_is_shown_by_one_step_until_it_is_recorded(record_fences, capsy
 
 
 def test_a_false_guarantee_is_a_warning_and_no_violation(record_fences, capsys, monkeypatch):
+    """A guarantee is what the proof assumes about a message.
+
+    Here every `Fence` breaks its own. The check fails only because behaviour has changed, and adds
+    a warning.
+    """
+
     def never(*_given):
         """No fence is ever sent."""
         return False
@@ -136,6 +147,7 @@ def test_a_false_guarantee_is_a_warning_and_no_violation(record_fences, capsys, 
 
 
 def test_a_refactoring_holds_whatever_the_proof_says(record_fences, capsys, monkeypatch):
+    """The edit only renames a variable. A faked failure of the proof is reported, but passes."""
     record_fences(SAME_FENCES)
 
     news = after_edit.ProofNews("refuted", ["No longer proved"], [], [])
@@ -151,6 +163,11 @@ def test_a_refactoring_holds_whatever_the_proof_says(record_fences, capsys, monk
 def test_a_difference_on_a_mutated_input_is_undecided_until_it_is_recorded(
     record_fences, capsys, monkeypatch, tmp_path
 ):
+    """The old code fenced at most nine replicas, which makes no difference in any run.
+
+    Calling both versions with altered arguments does find one. A second check, with another hash
+    seed and two workers, must show the same argument, and records the edit.
+    """
     record_fences(AT_MOST_NINE)
     monkeypatch.setenv("GITHUB_ACTIONS", "true")
     monkeypatch.setenv("PYTHONHASHSEED", "1")
@@ -174,6 +191,7 @@ def test_a_difference_on_a_mutated_input_is_undecided_until_it_is_recorded(
 
 
 def test_a_comparison_that_fails_gives_no_pass(record_fences, capsys, monkeypatch):
+    """The comparison starts its module by name in a subprocess, so a wrong name makes it fail."""
     record_fences(SAME_FENCES)
     monkeypatch.setattr(check_functions, "__name__", "no_such_module")
 
@@ -185,6 +203,10 @@ def test_a_comparison_that_fails_gives_no_pass(record_fences, capsys, monkeypatc
 @pytest.mark.long
 @pytest.mark.parametrize("patch", sorted(REFACTORINGS.glob("*.patch")), ids=lambda it: it.stem)
 def test_a_stored_refactoring_passes_unless_it_relies_on_an_invariant(copy, patch):
+    """Patches named `equivalent*` agree on all inputs.
+
+    The others may differ on unreachable ones.
+    """
     with patched(copy, patch):
         done = copy.run("check", "-x", "--no-proof", "--format", "json")
 
@@ -207,6 +229,7 @@ def test_the_first_line_of_a_pass_says_that_the_proof_no_longer_holds(
 
 
 def test_what_never_ran_is_named_and_not_recorded(record_fences, capsys, monkeypatch):
+    """The edit removes a branch for over 1,000 replica moves, which no run reaches."""
     record_fences(RARE_GUARD)
     monkeypatch.setenv("GITHUB_ACTIONS", "true")
 
@@ -239,6 +262,12 @@ def test_edit_guided_runs_are_the_same_on_any_number_of_cores(record_fences, mon
 
 
 def test_a_scripted_run_fails_only_for_harm_and_not_for_costs_or_its_own_errors():
+    """After an edit, the scripted run of each seeded bug is reused to look for harm.
+
+    T78 opens a segment on lost disks, which counts. A needless replica move does not. A script that
+    raises is cut short, and liveness is still required (`was_due`).
+    """
+
     def expects_too_much(stage):
         stage.produce("a")
         raise KeyError
@@ -253,6 +282,9 @@ def test_a_scripted_run_fails_only_for_harm_and_not_for_costs_or_its_own_errors(
 
 
 def test_edit_guided_runs_include_the_scripted_run_of_each_defect(record_fences):
+    """A trial's `arranged` is the number of a scripted run, and `shown_in` is a
+    seeded bug's run.
+    """
     record_fences(FEWER_FENCES)
     near = near_edit.NearEdit(protocols.TARGET.watcher(rule_edit()), 0)
 
@@ -297,6 +329,7 @@ def test_a_correct_change_is_not_broken(copy, patch):
 
 
 def test_acknowledging_at_all_replicas_is_a_change(copy):
+    """Waiting for all replicas instead of a majority is safe, so it is "changed", not "broken"."""
     name = "reference/target/store.py"
     text = (copy.root / name).read_text("utf-8").replace("[segment.majority - 1]", "[-1]")
     with copy.edited(name, text):

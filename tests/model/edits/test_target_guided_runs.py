@@ -57,6 +57,7 @@ def actions_of(player):
 
 @pytest.mark.slow
 def test_the_numbers_of_an_edit_are_those_that_only_one_version_uses():
+    """The edit adds a condition with two limits. The second is an expression, and is evaluated."""
     guard = "segment.majority > 7 and len(followers) < 8 * 1024 + SMALL_TAIL_BYTES"
 
     edit = edit_of(STORE, HIGH_WATER_MARK, f"[0 if {guard} else segment.majority - 1]")
@@ -80,6 +81,7 @@ def test_records_batches_and_counts_are_drawn_on_both_sides_of_a_number():
 
 
 def test_a_disk_in_no_replica_set_may_be_lost_where_no_other_may():
+    """With one replica, a run may lose the spare broker's disk, but not the one with the copy."""
     stage = Stage(small_layout(brokers=2, replicas=1))
     stage.produce("a")
     (listed,), dice = stage.brokers(), Dice(0)
@@ -93,6 +95,7 @@ def test_a_disk_in_no_replica_set_may_be_lost_where_no_other_may():
 
 @pytest.mark.slow
 def test_a_fork_goes_on_as_its_origin_would_and_leaves_it_alone():
+    """A run is copied halfway, and only the copy plays the second half."""
     whole = play_seed(3).player
     actions, middle = actions_of(whole), len(whole.played) // 2
     origin = play_script(whole.network.layout, actions[:middle]).player
@@ -124,6 +127,10 @@ def early_acknowledgement():
 
 @pytest.mark.slow
 def test_a_novel_message_is_checked_against_its_guarantee_before_any_harm(early_acknowledgement):
+    """The primary's early `Stored` claims that a majority has the record, which is false.
+
+    That is noticed at once, before any invariant is violated.
+    """
     player = early_acknowledgement
 
     step = player.compared[len(player.played) - 1]
@@ -135,6 +142,12 @@ def test_a_novel_message_is_checked_against_its_guarantee_before_any_harm(early_
 
 @pytest.mark.slow
 def test_follow_ups_turn_a_false_message_into_harm_that_plays_again(early_acknowledgement):
+    """Up to eight runs continue after the early acknowledgement, and the last violates an
+    invariant.
+
+    Its script gives the same violation. `packed` holds the steps so far, and `versions.probed` is
+    the edited roles.
+    """
     player, steps = early_acknowledgement, len(early_acknowledgement.played)
     versions, layout = player.versions, player.network.layout
     trial = Trial(0, (Turn(steps, seed=1),), packed(player, steps), follow_ups=8)
@@ -151,7 +164,10 @@ def test_follow_ups_turn_a_false_message_into_harm_that_plays_again(early_acknow
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_no_follow_up_harms_the_reference(seed):
-    # The edit changes the text of the rule, but not its value.
+    """The edit changes the text of a rule, but not its value, so no violation may be reported.
+
+    Four follow-ups continue a random run from the last step of a node within its first 200 actions.
+    """
     versions = Versions(edit_of(STORE, HIGH_WATER_MARK, "[segment.majority - 50 + 49]"), Roles())
     player = play_seed(seed).player
     steps = max(at for at, played in enumerate(player.played[:200], 1) if played.step)
@@ -164,6 +180,7 @@ def test_no_follow_up_harms_the_reference(seed):
 
 @pytest.mark.slow
 def test_a_scripted_run_demands_no_more_than_the_revision_promises():
+    """`busy_healing` demands healing under load. Revision 2 does not promise that, so it passes."""
     earlier = replace(busy_healing, layout=replace(busy_healing.layout, revision=2))
 
     assert busy_healing.script_for_harm(Roles())[-1].heals_under_load

@@ -1,6 +1,9 @@
 """A feature with its own client, requests and guarantees is checked without an edit of the checker.
 
 The test of `docs/guides/try-a-design-change.md` runs both designs of idempotent producers.
+
+Two features are kept as patches. `RECEIPTS` makes producers idempotent, by keeping a receipt for
+each client's latest batch. `FORGET` adds a request that deletes a group's committed position.
 """
 
 import re
@@ -53,6 +56,7 @@ def test_an_example_changes_no_file_of_the_checker(example):
 @pytest.mark.long_except("split-drops-receipts")
 @pytest.mark.parametrize("mistake", ["no-stale-guard", "split-drops-receipts"])
 def test_the_default_random_runs_find_a_mistake_in_the_receipts(tmp_path, mistake):
+    """One mistake accepts a batch older than the receipt, and one drops the receipts at a split."""
     copy = checkout_with(tmp_path, *RECEIPTS, f"idempotent_producers/mistake-{mistake}")
 
     done = copy.run(*SIMULATE, "1000")
@@ -63,6 +67,11 @@ def test_the_default_random_runs_find_a_mistake_in_the_receipts(tmp_path, mistak
 
 @pytest.mark.slow
 def test_a_mistake_in_a_new_request_is_found_told_saved_and_searched(tmp_path):
+    """The faulty vnode does not remember a `Forget`, so a duplicate deletes a later commit.
+
+    The default check, its saved case and a search of `SCOPE` all name the violation. The case
+    expects it, and so exits with 0.
+    """
     copy = checkout_with(tmp_path, FORGET, "new_request/mistake-not-remembered")
     (copy.root / "forget.toml").write_text(SCOPE, "utf-8")
 
@@ -80,6 +89,10 @@ def test_a_mistake_in_a_new_request_is_found_told_saved_and_searched(tmp_path):
 @pytest.mark.parametrize("lines", ["", "most_segments = 1"], ids=["plain", "covering"])
 @pytest.mark.parametrize("is_wrong", [False, True])
 def test_a_search_checks_a_change_with_the_replies_of_that_moment(tmp_path, lines, is_wrong):
+    """A user's invariant forbids a change by a request that already has its reply.
+
+    Only the faulty vnode, which applies a duplicate `Forget` again, may violate it.
+    """
     copy = checkout_with(tmp_path, FORGET, *["new_request/mistake-not-remembered"] * is_wrong)
     (copy.root / "spec/own_invariants.py").write_text(NOT_AFTER_THE_REPLY, "utf-8")
     (copy.root / "forget.toml").write_text(SCOPE + lines, "utf-8")
@@ -91,6 +104,7 @@ def test_a_search_checks_a_change_with_the_replies_of_that_moment(tmp_path, line
 
 
 def test_a_new_request_that_was_never_answered_is_no_pass(monkeypatch, capsys):
+    """Two requests are declared as new, but `Forget` does not exist here, so no run sends it."""
     monkeypatch.setattr(simulate_clusters, "NEW_REQUESTS", ("Produce", "Forget"))
 
     assert run([*SIMULATE, "2"]) == Exit.UNDETERMINED

@@ -67,7 +67,10 @@ def in_racks(racks, min_domains=None):
 
 
 def test_a_new_vnode_is_asked_at_once_and_a_known_one_is_not():
-    """[TGT-46] Waiting for a tick left a head on a dead primary for a round too long."""
+    """[TGT-46] `Moved` tells the coordinator of v2.
+
+    Waiting for a tick to ask it would delay a failover.
+    """
     node, ring = informed(None), frozenset({"v1", "v2"})
 
     assert node.gets(Moved(None, ring)) == [Send("v2", ListTopics(ring, is_between_ticks=True))]
@@ -75,7 +78,9 @@ def test_a_new_vnode_is_asked_at_once_and_a_known_one_is_not():
 
 
 def test_a_tick_asks_every_known_vnode_and_every_broker():
-    """[TGT-46]"""
+    """[TGT-46] The coordinator has heard of v2, and a late `Moved` with only v1 does not make it
+    forget.
+    """
     node, ring = informed(None), frozenset({"v1", "v2"})
     node.gets(Moved(None, ring))
     node.gets(Moved(None, frozenset({"v1"})))
@@ -86,7 +91,11 @@ def test_a_tick_asks_every_known_vnode_and_every_broker():
 
 
 def test_a_tick_forgets_the_reports_and_the_closings_of_the_last():
-    """[TGT-46]"""
+    """[TGT-46] A fenced copy on b2 makes the first tick begin to seal the segment.
+
+    No new reports arrive, so the second tick knows nothing, and a late reply to the fence is
+    ignored.
+    """
     node = informed(topic(HEAD), {B2: report(11)})
 
     assert acts(node) == FENCES
@@ -126,12 +135,18 @@ def test_a_head_that_cannot_go_on_is_fenced(node, suspects):
 
 
 def test_a_suspected_follower_without_a_spare_closes_no_head():
-    """[TGT-47, TGT-48]"""
+    """[TGT-47, TGT-48] The only broker that could replace b3 is suspected too, so a new segment
+    would be no better.
+    """
     assert acts(informed(topic(HEAD), {B3: None, B4: None}), "b3", "b4") == []
 
 
 def test_a_seal_needs_a_majority_at_the_same_end():
-    """[TGT-18]"""
+    """[TGT-18] The coordinator fences the segment, and seals it once b2 and b3 both report the end
+    12.
+
+    A repeated or older reply of b2 is no second vote.
+    """
     node = informed(topic(HEAD))
     acts(node, "b1")
 
@@ -145,7 +160,10 @@ def test_a_seal_needs_a_majority_at_the_same_end():
 
 
 def test_each_longer_copy_fills_each_shorter_one_once_a_majority_is_fenced():
-    """[TGT-19]"""
+    """[TGT-19] Three of five replicas report the ends 12, 11 and 10.
+
+    Copying begins with the third reply.
+    """
     head = replace(HEAD, replicas=(B1, B2, B3, B4, B5))
     node = informed(topic(head))
     acts(node, "b1")
@@ -160,7 +178,10 @@ def test_each_longer_copy_fills_each_shorter_one_once_a_majority_is_fenced():
 
 
 def test_a_source_is_asked_again_only_when_it_has_grown():
-    """[TGT-19]"""
+    """[TGT-19] The copies on b2, b3 and b4 end at 12, 11 and 10.
+
+    When b3 reaches 12, it has more for b4.
+    """
     head = replace(HEAD, replicas=(B1, B2, B3, B4, B5))
     node = informed(topic(head))
     acts(node, "b1")
@@ -180,7 +201,11 @@ def move_of(spares, *suspects, **settings):
 
 
 def test_a_disk_that_is_gone_is_replaced_by_the_first_live_one_in_the_ranking():
-    """[TGT-48]"""
+    """[TGT-48] `ranking` is the segment's order of preference among brokers.
+
+    A suspected b2 is replaced by the best spare that is not suspected, and b3's lost disk by its
+    new one.
+    """
     first, second = (Disk(broker, 0) for broker in ranking(S0, ("b4", "b5")))
 
     assert move_of([B4, B5]) == []
@@ -190,7 +215,10 @@ def test_a_disk_that_is_gone_is_replaced_by_the_first_live_one_in_the_ranking():
 
 
 def test_a_move_gains_a_domain_but_a_disk_that_is_gone_comes_first():
-    """[TGT-48]"""
+    """[TGT-48] With b2 and b3 in one rack, b2's replica moves to b4 if that adds a rack.
+
+    If b1 is suspected, b4 replaces b1 instead.
+    """
     assert move_of([B4], **in_racks("abbc")) == [(B2, B4)]
     assert move_of([B4], "b1", **in_racks("abbc")) == [(B1, B4)]
     assert move_of([B4], **in_racks("abba")) == []
@@ -201,7 +229,10 @@ def test_a_move_gains_a_domain_but_a_disk_that_is_gone_comes_first():
     [("abca", None, 1), ("abca", 2, 1), ("abca", 3, 0), ("abbb", 3, 1)],
 )
 def test_a_hard_policy_allows_no_move_that_loses_a_required_domain(racks, min_domains, moves):
-    """[TGT-48]"""
+    """[TGT-48] Replacing the suspected b3 by b4 leaves two racks.
+
+    That is refused only if the policy needs three and the segment has three now.
+    """
     assert move_of([B4], "b3", **in_racks(racks, min_domains)) == [(B3, B4)] * moves
 
 
@@ -209,14 +240,22 @@ def test_a_hard_policy_allows_no_move_that_loses_a_required_domain(racks, min_do
     ("held", "start"), [(None, 10), (report(11), 11), (report(10, DAMAGED), 10)]
 )
 def test_a_whole_copy_is_asked_to_fill_a_listed_one(held, start):
-    """[TGT-49]"""
+    """[TGT-49] The copy on b3 is missing, short or damaged.
+
+    The complete one on b1 sends what it lacks.
+    """
     node = informed(topic(sealed(12)), WHOLE | {B3: held})
 
     assert acts(node) == [Send("b1", SendTail(sealed(12), start, "b3"))]
 
 
 def test_an_empty_tail_closes_a_primary_that_has_missed_its_fence():
-    """[TGT-49, TGT-52] It would remind its fenced followers at each tick."""
+    """[TGT-49, TGT-52] The segment is sealed at 12, but b1's copy is still open, and would keep
+    replicating.
+
+    A transfer from b1's own end carries no records, and closes the copy. Brokers without any copy
+    of an empty segment need nothing.
+    """
     node = informed(topic(sealed(12)), WHOLE | {B1: report(13, OPEN)})
 
     assert acts(node) == to_all(SendTail(sealed(12), 13, "b1"), (B2, B3))
@@ -241,7 +280,10 @@ def test_a_damaged_copy_of_an_empty_segment_is_healed_too():
     ("held", "start"), [(None, 10), (report(11, move=2), 11), (report(move=1), 12)]
 )
 def test_a_new_disk_is_listed_only_with_a_whole_copy_for_this_move(held, start):
-    """[TGT-49]"""
+    """[TGT-49] The segment has moved once, and b3's new disk is to be listed by move 2.
+
+    A copy that is missing, short or confirmed only for move 1 first gets a transfer.
+    """
     segment = replace(sealed(12), moves=1)
     sources = {B1: report(), B2: report()}
 
@@ -290,7 +332,9 @@ def test_a_topic_whose_policy_is_undefined_keeps_its_records():
 
 
 def test_no_segment_expires_before_an_earlier_one():
-    """[TGT-50]"""
+    """[TGT-50] The second segment is 800 ms old, but the first has a later seal time and is within
+    the limit.
+    """
     policy = Policy(retention=RetentionPolicy(max_age_ms=500))
 
     assert acts(informed(topic(sealed(12, at=NOW), SECOND), default_policy=policy)) == []
@@ -304,7 +348,11 @@ def test_the_segments_of_a_deleted_topic_expire_and_are_not_healed():
 
 
 def test_every_transfer_that_waits_for_its_next_try_counts_the_tick():
-    """[TGT-65] Both have waited equally long, so the one with fewer tries gets the only place."""
+    """[TGT-65] Two transfers to b4 are due for a retry, and the window has room for one.
+
+    The one with fewer tries starts. The other's `ticks_left` falls below zero, which records how
+    long it has waited.
+    """
     sends = [Send("b1", SendTail(segment, segment.start, "b4")) for segment in (FIRST, SECOND)]
     settings = replace(SETTINGS, healing_window=1)
 
@@ -321,7 +369,11 @@ def test_every_transfer_that_waits_for_its_next_try_counts_the_tick():
 
 
 def test_the_sweep_removes_the_newest_expired_copy_first():
-    """[TGT-51] A store drops the earlier copies with it, so one message can do all the work."""
+    """[TGT-51] Only the third segment is still listed, and b1 has copies of the first two.
+
+    A store deletes earlier copies along with an expired one, so the first message can do all the
+    work.
+    """
     node = informed(topic(sealed(14, after(SECOND))))
     node.gets(Inventory(B1, Map({S0: report(), S1: report(13)})), "b1")
 
@@ -329,7 +381,11 @@ def test_the_sweep_removes_the_newest_expired_copy_first():
 
 
 def test_the_sweep_removes_what_has_expired_or_moved_away():
-    """[TGT-51]"""
+    """[TGT-51] First, b1 has a copy of `S0`, which the metadata no longer lists.
+
+    Second, b4 has a copy but is no replica, and all three replicas have confirmed theirs since the
+    last move.
+    """
     moved = replace(sealed(12), moves=2)
     confirmed = dict.fromkeys(moved.replicas, report(move=3))
 
@@ -343,7 +399,9 @@ def test_the_sweep_removes_what_has_expired_or_moved_away():
     ids=["silent", "lost", "damaged", "older-than-the-move"],
 )
 def test_a_moved_copy_stays_until_each_listed_one_is_whole_after_the_move(third):
-    """[TGT-51]"""
+    """[TGT-51] The unlisted b4 keeps its copy, since only b1 and b2 have confirmed theirs after
+    move 1.
+    """
     reports = {B1: report(move=2), B2: report(move=2), B4: report()} | third
 
     sends = acts(informed(topic(replace(sealed(12), moves=1)), reports))
@@ -352,7 +410,12 @@ def test_a_moved_copy_stays_until_each_listed_one_is_whole_after_the_move(third)
 
 
 def test_empty_tails_renew_the_reports_only_while_a_moved_copy_waits():
-    """[TGT-49, TGT-51]"""
+    """[TGT-49, TGT-51] The copy on b3 has not been confirmed since move 1, which an empty transfer
+    would do.
+
+    That is needed only if b4 has a leftover copy to delete, and not if b4's copy is meant for move
+    2.
+    """
     moved = replace(sealed(12), moves=1)
     reports = {B1: report(move=2), B2: report(move=2), B3: report(move=1)}
 
@@ -370,7 +433,9 @@ def test_the_sweep_does_not_remove_a_copy_because_metadata_is_missing(view):
 
 
 def test_a_late_inventory_of_a_lost_disk_removes_nothing_from_its_successor():
-    """[TGT-51]"""
+    """[TGT-51] The report of b3's old disk looks like an unlisted copy, but a `Remove` would hit
+    the new disk.
+    """
     healed = replace(sealed(12), replicas=(B1, B2, NEW_B3), moves=1)
 
     sends = acts(informed(topic(healed), WHOLE))

@@ -82,8 +82,11 @@ def reading_and_committing(cursor):
     ],
 )
 def test_a_brief_view_has_the_wanted_segment_and_tells_omitted_from_expired(message, shown):
-    """[TGT-57]"""
-    # A brief view always has the first and the last segment of a range.
+    """[TGT-57] A vnode sends only a range's first and last segment, and the one that the message is
+    about.
+
+    `shown` has their numbers, and segment n holds offset n. Only segment 0 may look expired.
+    """
     view = answer(listing(topic(*ROW)), message).topic
 
     assert [each.id.seq for each in view.logs[ROOT].segments] == shown
@@ -94,7 +97,9 @@ def test_a_brief_view_has_the_wanted_segment_and_tells_omitted_from_expired(mess
 
 
 def test_a_consume_asks_for_a_segment_that_its_view_leaves_out():
-    """[TGT-40, TGT-57]"""
+    """[TGT-40, TGT-57] The brief view has only the segments 1 and 6, so the frontend asks for the
+    one with offset 3.
+    """
     sends = working_on(consume(3)).gets(View(P, views.brief(topic(*ROW))))
 
     assert sends == [Send("v1", Fetch(P, "t", place=Place(ROOT, Cursor(0, 3))))]
@@ -115,7 +120,11 @@ def test_the_primary_refuses_a_cursor_beyond_the_end_of_a_head(operation):
 
 
 def test_an_overtaken_view_refuses_no_cursor_that_a_newer_one_has_moved():
-    """[TGT-62]"""
+    """[TGT-62] A view whose log starts at 12 has moved the cursor there, and then older views
+    arrive.
+
+    By those, 12 is beyond the end. The frontend must fetch the metadata again, and not refuse.
+    """
     node = working_on(Consume(ROOT, START, 5), topic(after(sealed(12))))
     again = [Send("v1", Fetch(P, "t", place=Place(ROOT, Cursor(0, 12))))]
 
@@ -126,14 +135,18 @@ def test_an_overtaken_view_refuses_no_cursor_that_a_newer_one_has_moved():
 
 @pytest.mark.parametrize("view", [topic(HEAD), topic(sealed(10)), topic(after(sealed(12)))])
 def test_a_commit_up_to_the_edge_needs_no_store(view):
-    """[TGT-62]"""
+    """[TGT-62] Each view shows by itself that the log has reached offset 10."""
     commit = Commit("g", ROOT, Cursor(0, 10))
 
     assert working_on(commit).gets(View(P, view)) == [Send("v1", Forward(P, commit))]
 
 
 def test_a_commit_in_a_head_is_checked_once_and_then_only_the_vnode_decides():
-    """[TGT-62]"""
+    """[TGT-62] Only the primary knows whether the log has reached 11, so the frontend reads there
+    first.
+
+    Once the commit is forwarded it may take effect, so no late view or `PastEnd` may refuse it.
+    """
     commit = Commit("g", ROOT, Cursor(0, 11))
     node, forward = working_on(commit), [Send("v1", Forward(P, commit))]
 
@@ -153,14 +166,20 @@ HALVES = tuple(Successor(half, Cursor(1, 0), (ROOT,)) for half in (LEFT, RIGHT))
     ("commands", "successors"), [(SPLIT, HALVES), (MERGED, HALVES), ((SealTopic("t"),), ())]
 )
 def test_the_last_page_of_a_retired_range_names_its_direct_successors(commands, successors):
-    """[TGT-63]"""
+    """[TGT-63] At the end of the root, a consumer is sent to both halves, even if they have merged
+    since.
+
+    A sealed topic has no successors.
+    """
     sends = working_on(consume(12)).gets(View(P, topic(sealed(12), commands=commands)))
 
     assert sends == told(LastPage((), Cursor(0, 12), (), successors))
 
 
 def test_a_merged_range_is_read_after_both_parents_and_from_its_own_records():
-    """[TGT-63]"""
+    """[TGT-63] The merged range 3 has three ancestors, the root and both halves, so it is its own
+    source 3.
+    """
     sends = working_on(Consume(LEFT, START, 5)).gets(View(P, topic(commands=MERGED)))
 
     merged = Successor(RangeId("t", 3), Cursor(3, 0), (LEFT, RIGHT))

@@ -7,6 +7,9 @@ and `sealed(end)` is the same segment sealed. `consume(offset)` asks for five re
 
 A store answers `Stored(request, segment, offset)`, `Absent` if it certainly lacks the batch, or
 `Closed` if that is left open. A fence gets `Fenced(segment, disk, end, bytes)`.
+
+`SPLIT` retires the range `ROOT` in favour of its halves `LEFT` and `RIGHT`, to which the records
+`OF_LEFT` and `OF_RIGHT` belong. In `Cursor(source, offset)`, a half's source 0 is `ROOT`.
 """
 
 import pytest
@@ -112,7 +115,10 @@ def appending(head, request=P):
 
 
 def test_a_request_is_taken_once_also_after_its_answer():
-    """[TGT-35]"""
+    """[TGT-35] The client's request 1 is answered.
+
+    A duplicate and an older one are ignored, but not number 2.
+    """
     node = working_on(Describe("t"), topic())
 
     assert node.on(Start(1)) == []
@@ -122,7 +128,12 @@ def test_a_request_is_taken_once_also_after_its_answer():
 
 
 def test_only_a_produce_uses_and_leaves_a_view_and_only_until_the_tick():
-    """[TGT-35, TGT-45]"""
+    """[TGT-35, TGT-45] A second produce appends by the cached view, while a describe fetches a
+    fresh one.
+
+    The tick clears the cache, and the describe's view does not refill it, so the next produce asks
+    the vnode.
+    """
     node = working_on(BATCH, topic(HEAD))
     assert node.gets(Request(Q, BATCH)) == appending(HEAD, Q)
     assert node.gets(Request(R, Describe("t"))) == [Send("v1", Fetch(R, "t"))]
@@ -168,7 +179,10 @@ def test_wrong_arguments_are_refused_without_a_question(operation, refusal):
     ],
 )
 def test_a_job_asks_again_at_the_vnode_that_a_redirect_names(operation, kind):
-    """[TGT-36, TGT-37]"""
+    """[TGT-36, TGT-37] `Moved` says that v2 has joined, and v2 owns the topic.
+
+    A later, outdated one changes nothing.
+    """
     node = Node(frontend.step, Frontend(SETTINGS))
 
     (first,) = node.gets(Request(P, operation))
@@ -189,7 +203,10 @@ def test_a_job_hears_only_of_its_own_request_and_segment():
 
 
 def test_a_refusal_ends_a_produce_only_before_its_batch_is_sent():
-    """[TGT-37]"""
+    """[TGT-37] With a view, the frontend has sent the batch.
+
+    It may be stored, so a refusal could be false.
+    """
     refusal = Decided(P, NoSuchTopic())
 
     assert working_on(BATCH).gets(refusal) == told(NoSuchTopic())
@@ -225,7 +242,10 @@ def test_a_produce_first_closes_the_head_of_an_ancestor():
 
 
 def test_an_absent_batch_closes_the_head_and_goes_to_the_next():
-    """[TGT-39]"""
+    """[TGT-39] The primary refuses the batch.
+
+    The frontend fences that segment, and appends to the next.
+    """
     node = working_on(BATCH, topic(HEAD))
 
     assert node.gets(Absent(P, S0)) == opening()
@@ -234,7 +254,12 @@ def test_an_absent_batch_closes_the_head_and_goes_to_the_next():
 
 
 def test_a_batch_of_unknown_fate_is_located_and_not_sent_to_the_next_head():
-    """[TGT-39]"""
+    """[TGT-39] After `Closed`, the batch may be stored, so appending it elsewhere could duplicate
+    it.
+
+    The frontend ignores a view from before the segment, gets the segment sealed, and asks its
+    replicas where the batch is.
+    """
     node = working_on(BATCH, topic(HEAD))
     assert node.gets(View(P, topic(HEAD))) == appending(HEAD)
 
@@ -246,12 +271,19 @@ def test_a_batch_of_unknown_fate_is_located_and_not_sent_to_the_next_head():
 
 
 def test_a_batch_whose_segment_has_expired_is_not_sent_again():
-    """[TGT-39]"""
+    """[TGT-39] The batch went to `S0`, which is gone from the next view.
+
+    Nobody can tell if it was stored.
+    """
     assert working_on(BATCH, topic(HEAD)).gets(View(P, topic(NEXT))) == told(Unavailable())
 
 
 def test_closing_a_head_catches_up_shorter_replicas_and_seals_where_a_majority_ends():
-    """[TGT-18, TGT-19]"""
+    """[TGT-18, TGT-19] The fenced copies on b1 and b3 end at 12 and 11, so b1 is asked to fill b3.
+
+    When b3 reports 12 too, the seal is recorded. A repeated view in between does not erase b1's
+    reply.
+    """
     node = working_on(Roll(ROOT), topic(HEAD))
 
     assert node.gets(Fenced(S0, B1, 12, 2 * SIZE)) == []
@@ -263,7 +295,9 @@ def test_closing_a_head_catches_up_shorter_replicas_and_seals_where_a_majority_e
 
 
 def test_a_closing_that_has_its_majority_asks_for_no_more_write_backs():
-    """[TGT-18, TGT-19]"""
+    """[TGT-18, TGT-19] Once b1 and b2 agree on the end 12, the frontend seals, and asks nobody to
+    fill the short b3.
+    """
     node = working_on(Roll(ROOT), topic(HEAD))
     node.gets(Fenced(S0, B1, 12, 2 * SIZE))
     node.gets(Fenced(S0, B3, 11, SIZE))
@@ -272,7 +306,9 @@ def test_a_closing_that_has_its_majority_asks_for_no_more_write_backs():
 
 
 def test_a_fence_counts_for_each_job_that_closes_the_head():
-    """[TGT-18]"""
+    """[TGT-18] Two rolls wait for the same segment, and one pair of fence replies lets both record
+    the seal.
+    """
     node = working_on(Describe("t"))
     for request in (Q, R):
         node.gets(Request(request, Roll(ROOT)))
@@ -285,7 +321,10 @@ def test_a_fence_counts_for_each_job_that_closes_the_head():
 
 
 def test_many_jobs_ask_for_one_write_back_in_each_tick():
-    """[TGT-19]"""
+    """[TGT-19] Two rolls hear three times that b2 is behind b1.
+
+    Still b1 is asked only once per tick to fill it.
+    """
     node = working_on(Describe("t"))
     for request in (Q, R):
         node.gets(Request(request, Roll(ROOT)))
@@ -299,7 +338,11 @@ def test_many_jobs_ask_for_one_write_back_in_each_tick():
 
 
 def test_the_ends_of_one_head_do_not_count_for_the_next():
-    """[TGT-18]"""
+    """[TGT-18] A deletion fences the root's segment, hears from b1, and goes on to a segment of
+    `LEFT`.
+
+    The reply of b1 does not count there, so the seal needs both b2 and b3.
+    """
     other = replace(HEAD, id=SegmentId(LEFT, 0))
     node = working_on(DeleteTopic("t"), topic(HEAD, commands=SPLIT))
     node.gets(Fenced(S0, B1, 10, 0))
@@ -324,7 +367,11 @@ def test_a_consume_skips_what_has_expired(cursor, first, origin):
 
 
 def test_a_consume_passes_an_ancestor_and_keeps_its_skip_for_the_page():
-    """[TGT-40]"""
+    """[TGT-40] The root's records below 12 have expired, so a consumer at 10 goes on to `LEFT`'s
+    own segment.
+
+    Its page reports the two skipped offsets.
+    """
     head = replace(HEAD, id=SegmentId(LEFT, 0), start=0)
     view = with_log(topic(head, commands=SPLIT), Log(12, (), 1))
     node = working_on(consume(10, LEFT))
@@ -375,7 +422,9 @@ def test_a_page_has_the_records_of_its_own_keys_with_their_offsets():
 
 
 def test_a_consume_reads_on_after_records_of_the_other_half():
-    """[TGT-42]"""
+    """[TGT-42] The record at 10 is of the other half, so the frontend reads on at 11 and ignores a
+    duplicate.
+    """
     node = working_on(consume(10, LEFT), topic(sealed(13), commands=SPLIT))
 
     assert node.gets(served(OF_RIGHT)) == to_all(Read(P, sealed(13), 11, 5))
@@ -383,7 +432,9 @@ def test_a_consume_reads_on_after_records_of_the_other_half():
 
 
 def test_a_consume_times_out_only_when_its_cursor_has_stopped():
-    """[TGT-42, TGT-45]"""
+    """[TGT-42, TGT-45] The timeout is two ticks, but the consume survives five while it skips a
+    record before each.
+    """
     node = working_on(consume(10, LEFT), topic(sealed(20), commands=SPLIT), timeout=2)
 
     for offset in range(10, 15):
@@ -395,7 +446,11 @@ def test_a_consume_times_out_only_when_its_cursor_has_stopped():
 
 
 def test_a_late_read_of_an_ancestor_does_not_count_for_the_next_source():
-    """[TGT-42]"""
+    """[TGT-42] The consumer passes the root's only record, and is at offset 0 of `LEFT`.
+
+    That range is split too, so its segment gets fenced. A duplicate reply for the root's offset 0
+    must not move the cursor.
+    """
     parent = sealed(1, replace(HEAD, start=0))
     head = replace(HEAD, id=SegmentId(LEFT, 0), start=0)
     view = topic(parent, head, commands=[*SPLIT, SplitRange(LEFT)])
@@ -413,8 +468,11 @@ def test_an_empty_read_of_a_head_means_caught_up():
 
 
 def test_a_command_is_sent_for_each_version_that_has_no_retired_head():
-    """[TGT-43]"""
-    # The last field of `Operate` is the topic's version, which the split raises to 2.
+    """[TGT-43] The frontend sends a split for version 1 of the topic, which raises the version to
+    2.
+
+    It then has to seal the old range's active segment, before it asks again for the result.
+    """
     (split,) = SPLIT
     node = working_on(split)
 
@@ -427,7 +485,10 @@ def test_a_command_is_sent_for_each_version_that_has_no_retired_head():
 
 @pytest.mark.parametrize("view", [topic(sealed(12), NEXT), topic(NEXT)], ids=["sealed", "expired"])
 def test_a_roll_ends_with_the_head_of_its_first_view(view):
-    """[TGT-44]"""
+    """[TGT-44] A roll keeps fencing `S0`, even after an older view.
+
+    It is done once `S0` is sealed or gone.
+    """
     node = working_on(Roll(ROOT))
 
     assert node.gets(View(P, topic(HEAD))) == FENCES
@@ -459,7 +520,11 @@ def test_a_job_asks_at_each_tick_until_its_timeout():
 
 
 def test_a_silent_primary_is_given_up_and_avoided():
-    """[TGT-45]"""
+    """[TGT-45] After one silent tick the frontend resends the batch, and after two it fences the
+    segment.
+
+    It then names b1 as a suspect when it asks for the next one.
+    """
     node = working_on(BATCH, topic(HEAD), patience=2)
 
     assert node.on(Tick(NOW)) == FETCH
@@ -470,7 +535,9 @@ def test_a_silent_primary_is_given_up_and_avoided():
 
 
 def test_the_timeout_for_a_silent_primary_restarts_with_the_next_head():
-    """[TGT-45]"""
+    """[TGT-45] One silent tick at the first segment does not count: the next is fenced after two of
+    its own.
+    """
     node = working_on(BATCH, topic(HEAD), patience=2)
     view = View(P, topic(sealed(12), NEXT))
     node.on(Tick(NOW))
@@ -503,7 +570,7 @@ def test_waiting_for_a_sealed_segment_makes_no_suspect():
 
 
 def test_the_job_that_has_waited_longest_acts_first():
-    """[TGT-45]"""
+    """[TGT-45] The older request's client sorts last by name, so only its age can put it first."""
     older, younger = RequestId("z", 1), RequestId("a", 1)
     node = working_on(Describe("t"))
     node.gets(View(P, topic()))
@@ -523,7 +590,11 @@ def test_a_retirement_carries_the_suspects():
 
 
 def test_a_produce_yields_for_one_round_trip_and_only_before_a_new_segment():
-    """[TGT-67]"""
+    """[TGT-67] `must_yield` asks a produce to let an older one append first.
+
+    The frontend waits by fetching the view again, and does not cache the flagged one. The flag has
+    no effect if there is no segment, or if the batch was already sent to this one.
+    """
     node, crowded = working_on(BATCH), View(P, topic(HEAD), must_yield=True)
 
     assert node.gets(View(P, topic(), must_yield=True)) == opening()

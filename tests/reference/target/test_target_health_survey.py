@@ -63,7 +63,9 @@ def obstacles(audits, reports):
 
 
 def test_a_vnode_reports_its_segments_only_after_its_handover():
-    """[TGT-64]"""
+    """[TGT-64] The vnode v2 has not received its topics yet, so an empty answer from it would
+    mislead.
+    """
     segments = sealed(12), after(sealed(12))
 
     assert answer(listing(topic(*segments)), Audit(P)) == audited(*segments)
@@ -71,7 +73,10 @@ def test_a_vnode_reports_its_segments_only_after_its_handover():
 
 
 def test_all_vnodes_are_asked_before_the_brokers_and_only_silent_nodes_again():
-    """[TGT-64]"""
+    """[TGT-64] The answer of v1 reveals v2, and only v2's answer starts the survey of the brokers.
+
+    A tick repeats the question to b2 and b3. An inventory for another request, `Q`, does not count.
+    """
     node = working_on(CheckHealth())
 
     assert node.gets(audited(ring=BOTH)) == [Send("v2", Audit(P))]
@@ -96,7 +101,10 @@ def test_all_vnodes_are_asked_before_the_brokers_and_only_silent_nodes_again():
     ],
 )
 def test_a_copy_has_to_be_sound_and_to_reach_its_seal(segment, held, reasons):
-    """[TGT-64]"""
+    """[TGT-64] `held` is b3's copy.
+
+    It may be missing only if the segment is empty or still active.
+    """
     found = obstacles([audited(segment)], WHOLE | {B3: held})
 
     assert found == [Obstacle(reason, "b3", S0) for reason in reasons]
@@ -121,7 +129,12 @@ def test_the_check_waits_for_a_short_copy_if_nothing_else_is_in_the_way():
 
 
 def test_the_wait_ends_if_the_segment_has_expired_but_not_if_its_topic_has_moved():
-    """[TGT-64]"""
+    """[TGT-64] The vnode answers three more times: with the short segment, with nothing, and with
+    only the next.
+
+    An empty answer may mean that another vnode has the topic now. Only the last answer proves an
+    expiry.
+    """
     node, head = waiting_for_a_short_copy(), after(sealed(12))
 
     assert node.ignores(audited(sealed(12), head))
@@ -130,7 +143,11 @@ def test_the_wait_ends_if_the_segment_has_expired_but_not_if_its_topic_has_moved
 
 
 def test_a_lost_disk_is_an_obstacle_while_a_vnode_lists_it_or_could():
-    """[TGT-64]"""
+    """[TGT-64] The broker b3 has a new disk.
+
+    A vnode that does not know this could still place a segment on the old one. If it knows, only a
+    segment that lists the old disk is an obstacle.
+    """
     reports, known = dict.fromkeys((B1, B2, NEW_B3)), DISKS.set("b3", NEW_B3)
 
     assert obstacles([audited()], reports) == [Obstacle(Reason.BEHIND, "v1")]
@@ -148,7 +165,10 @@ def test_a_silent_node_is_an_obstacle_also_without_segments():
 
 
 def test_a_retired_broker_is_an_obstacle_while_a_vnode_lists_it_or_could():
-    """[TGT-64]"""
+    """[TGT-64] The broker b4 has replaced b3.
+
+    Health fails if a segment lists b3, or if v2 has not heard of it.
+    """
     reports = dict.fromkeys((B1, B2, B4))
     current = audited(membership=REPLACED, disks=DISKS.set("b4", B4))
     listing_it = replace(current, segments=(HEAD,))

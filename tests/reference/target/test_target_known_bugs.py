@@ -369,6 +369,10 @@ def records_on_disks(stage):
 
 @pytest.mark.parametrize("bug", SITUATIONS)
 def test_the_target_survives_the_scenario_of_each_known_bug_of_malachi(bug):
+    """Each function with `@situation` tells its story and asserts its outcome.
+
+    Liveness comes last.
+    """
     play, settings = SITUATIONS[bug]
     stage = Stage(**settings)
 

@@ -68,7 +68,9 @@ def results(node, *changes):
 
 
 def test_a_head_gets_a_new_broker_and_never_a_retired_one():
-    """[TGT-23, TGT-58]"""
+    """[TGT-23, TGT-58] After b4 replaces b1, even a restarted vnode that is warned of all others
+    does not use b1.
+    """
     node = listing(topic())
 
     assert results(node, AddBroker(B4), RetireBroker("b1")) == [Ok(), Ok()]
@@ -79,7 +81,7 @@ def test_a_head_gets_a_new_broker_and_never_a_retired_one():
 
 
 def test_the_attributes_of_a_new_broker_count_for_placement():
-    """[TGT-58]"""
+    """[TGT-58] The policy needs two racks, and there is only one until b4 joins in rack b."""
     one_rack = Map((disk.broker, Map(rack="a")) for disk in SETTINGS.first_disks)
     node = listing(topic(), attributes=one_rack, default_policy=Policy("rack", 2))
     assert opened(node).result == InsufficientDomains(1, 2)
@@ -103,7 +105,7 @@ def test_the_attributes_of_a_new_broker_count_for_placement():
     ],
 )
 def test_a_repeated_or_refused_change_leaves_the_brokers(change, result):
-    """[TGT-58]"""
+    """[TGT-58] After b4 has replaced b1, exact repeats succeed and all else here is refused."""
     node = listing()
 
     assert results(node, AddBroker(B4), RetireBroker("b1"), change)[-1] == result
@@ -111,7 +113,10 @@ def test_a_repeated_or_refused_change_leaves_the_brokers(change, result):
 
 
 def test_a_membership_keeps_enough_brokers_for_a_replica_set():
-    """[TGT-58] A vnode's own check of the running brokers would hide the loss of this refusal."""
+    """[TGT-58] Of four brokers, one may retire, but not two, since a segment needs three.
+
+    This calls `apply` directly, because a vnode has a second check that gives the same refusal.
+    """
     assert brokers.apply(SETTINGS, JOINED, RetireBroker("b1")) == REPLACED
     assert brokers.apply(SETTINGS, REPLACED, RetireBroker("b2")) == TooFewBrokers()
 
@@ -124,7 +129,11 @@ def test_a_retired_newcomer_cannot_join_again():
 
 
 def test_a_refused_change_stays_refused_when_its_message_arrives_again():
-    """[TGT-58]"""
+    """[TGT-58] Retiring b1 is refused, and would be possible after b4 joins.
+
+    A duplicate still gets the first answer, even after a restart. Once its client has made a newer
+    request, it is ignored.
+    """
     node, retirement = listing(), Forward(P, RetireBroker("b1"))
     node.gets(retirement)
     node.gets(Forward(Q, AddBroker(B4)))
@@ -136,7 +145,10 @@ def test_a_refused_change_stays_refused_when_its_message_arrives_again():
 
 
 def test_one_vnode_decides_and_tells_the_others_and_the_coordinators():
-    """[TGT-58, TGT-59]"""
+    """[TGT-58, TGT-59] Only v1 changes the membership, so v2 redirects the request.
+
+    Then v1 tells v2 at once and at each tick, and tells a coordinator when it polls.
+    """
     node, change = listing(first_ring=BOTH), Forward(P, AddBroker(B4))
     news = Send("v2", Members(JOINED))
 
@@ -147,7 +159,10 @@ def test_one_vnode_decides_and_tells_the_others_and_the_coordinators():
 
 
 def test_a_membership_brings_back_no_retired_broker_and_no_lost_disk():
-    """[TGT-59]"""
+    """[TGT-59] The vnode learns that b4 has a new disk and b1 has retired.
+
+    Late `Members` undo neither.
+    """
     node, new = listing(name="v2", first_ring=BOTH), Disk("b4", 1)
     node.gets(Members(JOINED), "v1")
     node.gets(Formatted(B4, new), "b4")
@@ -174,7 +189,11 @@ def test_a_new_vnode_gets_the_membership_with_its_handover():
 
 
 def test_a_coordinator_drains_a_retired_broker_and_still_asks_it():
-    """[TGT-46, TGT-48, TGT-59]"""
+    """[TGT-46, TGT-48, TGT-59] The coordinator hears that b4 has replaced b1, and then gets an
+    older membership.
+
+    It moves b1's replica to b4. After the poll of the vnode, its tick still polls all four brokers.
+    """
     node = informed(topic(sealed(12)), WHOLE | {B4: report(move=1)}, first_disks=(B1, B2, B3))
     node.gets(Members(REPLACED), "v1")
     node.gets(Members(JOINED), "v2")
@@ -185,7 +204,10 @@ def test_a_coordinator_drains_a_retired_broker_and_still_asks_it():
 
 @pytest.mark.parametrize(("membership", "moves"), [(Membership(), 0), (JOINED, 1)])
 def test_a_coordinator_moves_nothing_beside_a_broker_that_it_does_not_know(membership, moves):
-    """[TGT-48]"""
+    """[TGT-48] The segment lists b4.
+
+    The suspected b1 is replaced only once the coordinator knows of b4.
+    """
     node = informed(topic(replace(sealed(12), replicas=(B1, B2, B4))), {B3: report(move=1)})
     node.gets(Members(membership), "v1")
 
@@ -206,7 +228,11 @@ def given_up(node, asker, *suspects):
 
 
 def test_the_grace_period_is_as_long_with_two_coordinators_and_begins_anew():
-    """[TGT-60]"""
+    """[TGT-60] Two coordinators take turns to suspect b1, and each may move its copies from its
+    third poll on.
+
+    One poll without the suspicion resets the count for both.
+    """
     node = listing(topic(), grace=3)
 
     answers = [given_up(node, asker, "b1") for asker in ("c1", "c2") * 4]
@@ -217,7 +243,9 @@ def test_the_grace_period_is_as_long_with_two_coordinators_and_begins_anew():
 
 
 def test_two_coordinators_that_disagree_may_move_nothing():
-    """[TGT-60]"""
+    """[TGT-60] Each coordinator reaches the broker that the other suspects, which resets the
+    other's count.
+    """
     node = listing(topic(), grace=2)
 
     for _ in range(10):
@@ -226,7 +254,10 @@ def test_two_coordinators_that_disagree_may_move_nothing():
 
 @pytest.mark.parametrize(("new", "moves"), [(B4, 0), (Disk("b3", 1), 1)], ids=["away", "blank"])
 def test_a_spared_broker_keeps_its_copies_unless_its_disk_is_lost(new, moves):
-    """[TGT-48, TGT-60]"""
+    """[TGT-48, TGT-60] The view says that the suspected b3 is still in its grace period.
+
+    Its replica moves to b4 only if b3 reports a new, blank disk.
+    """
     node = informed(None, WHOLE | {B4: report(move=1), new: report(move=1)})
     node.gets(View(None, topic(sealed(12)), frozenset({"b3"})), "v1")
 

@@ -26,7 +26,9 @@ class Backlog:
 
 
 def test_the_next_source_is_asked_when_nothing_has_arrived_for_long():
-    """[TGT-65]"""
+    """[TGT-65] Segment 0 never arrives, so every second tick asks for it again, at b1 and b2 in
+    turn.
+    """
     backlog = Backlog(1, healing_patience=2)
 
     asked = [backlog.tick() for _ in range(5)]
@@ -35,7 +37,10 @@ def test_the_next_source_is_asked_when_nothing_has_arrived_for_long():
 
 
 def test_copies_that_do_not_arrive_make_room_for_the_others():
-    """[TGT-65]"""
+    """[TGT-65] Two transfers may run at once.
+
+    When the first two time out, the untried ones go next.
+    """
     backlog = Backlog(4, healing_window=2, healing_patience=1)
 
     assert backlog.tick() == [("b1", 0), ("b1", 1)]
@@ -51,7 +56,10 @@ def test_the_window_grows_with_what_arrives():
 
 
 def test_a_slow_link_carries_each_copy_once():
-    """[TGT-65]"""
+    """[TGT-65] One of 12 segments arrives every third tick.
+
+    That progress keeps the queued ones from a retry.
+    """
     backlog = Backlog(12)
 
     asked = [seq for tick in range(37) for _, seq in backlog.tick(arrived=tick // 3)]

@@ -56,7 +56,10 @@ def test_a_batch_whose_keys_share_a_range_stays_whole():
 
 
 def test_each_part_keeps_its_order_and_has_its_own_result():
-    """[TGT-61]"""
+    """[TGT-61] The records 0 and 2 go left and time out, and record 1 is stored on the right.
+
+    The client gets one reply with both results.
+    """
     node = working_on(MIXED, timeout=1)
 
     assert node.gets(View(P, HALVES)) == APPENDS
@@ -69,7 +72,9 @@ def test_each_part_keeps_its_order_and_has_its_own_result():
 
 
 def test_a_batch_that_was_sent_is_divided_only_when_it_is_absent():
-    """[TGT-61]"""
+    """[TGT-61] The batch went to the root before the split, so the frontend first asks whether it
+    is there.
+    """
     node = working_on(MIXED, topic(HEAD))
     assert node.gets(View(P, HALVES)) == to_all(Locate(P, sealed(12)))
 
@@ -78,7 +83,11 @@ def test_a_batch_that_was_sent_is_divided_only_when_it_is_absent():
 
 
 def test_a_part_that_is_divided_again_reports_its_places_in_the_whole_batch():
-    """[TGT-61]"""
+    """[TGT-61] The left half splits into the ranges 3 and 4 while its part is under way.
+
+    The four records belong to the ranges 2, 3, 4 and 3. The reply at the timeout groups their
+    original indexes that way.
+    """
     quarters = topic(commands=[*SPLIT, SplitRange(LEFT)])
     key_in = {quarters.range_for(key).seq: key for key in KEYS}
     records = tuple(Record(key_in[seq], b"v") for seq in (2, 3, 4, 3))

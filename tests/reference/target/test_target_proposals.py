@@ -48,7 +48,11 @@ def test_no_view_shows_a_proposed_head():
 
 
 def test_a_second_request_joins_the_proposal_and_probes_its_silent_disks():
-    """[TGT-54, TGT-55]"""
+    """[TGT-54, TGT-55] One disk has answered when f2 asks too.
+
+    Its suspicion does not change the chosen disks. The next answer makes a majority, and both
+    frontends get the same segment.
+    """
     node, (first, second, third) = proposing()
     node.gets(Present(first, 0))
 
@@ -62,7 +66,10 @@ def test_a_second_request_joins_the_proposal_and_probes_its_silent_disks():
 
 @pytest.mark.parametrize(("replicas", "needed"), [(1, 1), (2, 2), (3, 2), (4, 3), (5, 3)])
 def test_a_head_opens_with_the_disk_that_makes_a_majority(replicas, needed):
-    """[TGT-55]"""
+    """[TGT-55] One disk too few answers, and each does so twice.
+
+    Only a further disk opens the segment.
+    """
     node, disks = proposing(replicas=replicas)
 
     for disk in disks[: needed - 1] * 2:
@@ -72,7 +79,9 @@ def test_a_head_opens_with_the_disk_that_makes_a_majority(replicas, needed):
 
 
 def test_an_answer_to_an_earlier_proposal_does_not_count_also_after_a_restart():
-    """[TGT-54, TGT-55]"""
+    """[TGT-54, TGT-55] The count of proposals survives a restart, so a late answer to number 0 is
+    not one to 1.
+    """
     node, disks = proposing()
     node.restarts()
 
@@ -91,7 +100,10 @@ def test_an_answer_to_an_earlier_proposal_does_not_count_also_after_a_restart():
     ids=["split", "deleted", "policy", "handed-over"],
 )
 def test_a_head_that_the_vnode_would_no_longer_choose_is_dropped(change):
-    """[TGT-55]"""
+    """[TGT-55] The topic changes between two answers.
+
+    The second opens nothing, and the frontend asks anew.
+    """
     node, disks = proposing(policies=Map(hard=Policy("rack", 3)))
     node.gets(Present(disks[0], 0))
     node.gets(change)
@@ -102,7 +114,11 @@ def test_a_head_that_the_vnode_would_no_longer_choose_is_dropped(change):
 
 
 def test_a_proposal_is_dropped_in_time_and_the_next_avoids_its_silent_brokers():
-    """[TGT-56]"""
+    """[TGT-56] Two of three disks stay silent for two ticks.
+
+    The next segment uses the other three of the five brokers, and a tick later the vnode no longer
+    avoids any.
+    """
     node, (present, *silent) = proposing(patience=2)
     node.gets(Present(present, 0))
 
@@ -115,7 +131,10 @@ def test_a_proposal_is_dropped_in_time_and_the_next_avoids_its_silent_brokers():
 
 
 def test_a_proposal_with_a_lost_disk_is_dropped_without_a_tick():
-    """[TGT-56]"""
+    """[TGT-56] `Formatted` reports a replaced disk.
+
+    It ends the proposal only if that has the old disk.
+    """
     node, disks = proposing()
     other = min(set(FIVE) - set(disks))
 
@@ -146,7 +165,11 @@ def test_only_a_younger_request_yields_and_only_to_an_overdue_one(ticks, yields)
 
 
 def test_a_latecomer_yields_until_the_next_tick():
-    """[TGT-67]"""
+    """[TGT-67] A segment opens for `P`, which has waited two ticks and is overdue.
+
+    Until the next tick, `Q` is told to let it append first. The reply to a `Fetch` never says so,
+    since fetching is how `Q` waits.
+    """
     node, late = listing(topic()), OpenSegment(Q, "t", None, frozenset())
     node.gets(OpenSegment(P, "t", None, frozenset(), ticks=2))
     for disk in (B1, B2):

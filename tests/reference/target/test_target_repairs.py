@@ -342,7 +342,9 @@ FIXES = {
 @pytest.mark.slow_except("expiry", "spare")
 @pytest.mark.parametrize("name", FIXES)
 def test_each_story_ends_well_only_with_its_fix(name):
-    """[TGT-23, TGT-27, TGT-34, TGT-55, TGT-58, TGT-60, TGT-65, TGT-67]"""
+    """[TGT-23, TGT-27, TGT-34, TGT-55, TGT-58, TGT-60, TGT-65, TGT-67] `FIXES` pairs each story
+    with an edit (module, old text, new text) that takes its fix out.
+    """
     ends_well, without_the_fix = FIXES[name]
 
     assert ends_well()
@@ -351,13 +353,19 @@ def test_each_story_ends_well_only_with_its_fix(name):
 
 
 def test_a_fourth_broker_does_not_stop_writes_while_the_only_one_of_a_rack_restarts():
-    """[TGT-23]"""
+    """[TGT-23] Three racks are required, and b3, alone in rack c, is down.
+
+    A new segment must still list b3. Choosing the live b4 in rack a instead would violate the
+    policy.
+    """
     assert a_spare_broker_does_not_stop_writes("abc", 3, "b3")
     assert a_spare_broker_does_not_stop_writes("abca", 3, "b3")
 
 
 def test_commands_that_keep_the_limits_do_not_hold_retention_up():
-    """[TGT-27]"""
+    """[TGT-27] Binding the same policy in every round changes the topic's version, but the segment
+    expires.
+    """
     keeps_nothing = Policy(retention=RetentionPolicy(max_bytes=0))
     cluster = Cluster(policies={"short": keeps_nothing})
     cluster.create_topic("t")
@@ -371,7 +379,12 @@ def test_commands_that_keep_the_limits_do_not_hold_retention_up():
 
 
 def test_the_invariant_pairs_each_policy_with_the_clock_of_its_time():
-    """[TGT-50]"""
+    """[TGT-50] The record is one minute old when its limit of an hour is lifted, and expires two
+    hours later.
+
+    That expiry, by the edited vnode, is a violation: the record was never too old while the limit
+    applied.
+    """
     assert records_survive_a_paused_coordinator(check_invariants=True)
     with edited(*IGNORES_THE_LIMITS), pytest.raises(AssertionError, match="never exceeded"):
         records_survive_a_paused_coordinator(check_invariants=True)

@@ -74,7 +74,10 @@ def test_a_small_tail_goes_each_time():
 
 
 def test_a_tail_with_another_end_is_no_repeat():
-    """[TGT-66]"""
+    """[TGT-66] The first transfer ends at 12.
+
+    The segment is then sealed at 11, so the next is sent in full.
+    """
     node = holding(LARGE.followed_by(span(Q, start=11)))
     node.gets(ASK)
 
@@ -82,7 +85,11 @@ def test_a_tail_with_another_end_is_no_repeat():
 
 
 def test_a_lost_tail_goes_again_once_for_all_reminders():
-    """[TGT-66]"""
+    """[TGT-66] A store obeys `Resend` only after it has sent that broker a reminder.
+
+    So it ignores one before the first transfer, one right after it, and one from b1. Two reminders
+    then allow a single resend.
+    """
     node, resend = holding(LARGE), Resend(HEAD, 10, "c1")
 
     for _ in range(2):
@@ -97,7 +104,7 @@ def test_a_lost_tail_goes_again_once_for_all_reminders():
 
 
 def test_a_store_forgets_its_shipments_at_a_restart_and_with_the_copy():
-    """[TGT-66]"""
+    """[TGT-66] `shipments` is the store's memory of the large tails that it has sent."""
     node = holding(LARGE)
     first = node.gets(ASK)
 
@@ -124,7 +131,9 @@ def test_a_reminder_makes_a_copy_that_has_the_tail_report_its_end():
 
 
 def test_a_copy_that_could_not_take_the_tail_does_not_ask_for_it():
-    """[TGT-66]"""
+    """[TGT-66] A damaged copy cannot be filled while its segment is active, and an expired one
+    never.
+    """
     node = holding(NOTHING, Status.DAMAGED)
 
     assert node.ignores(reminder(), "b1")

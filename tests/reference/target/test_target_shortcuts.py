@@ -40,6 +40,7 @@ def stage():
 
 @pytest.mark.parametrize("repairs", [True, False], ids=["with-healing", "left-to-the-audit"])
 def test_a_replica_set_does_not_shrink_to_the_one_broker_that_is_up(stage, repairs):
+    """With only b1 up, no segment opens. The later one has all three brokers, and survives b1."""
     stage.do(Stop("b2"))
     stage.do(Stop("b3"))
     stage.tick("f1")
@@ -58,6 +59,10 @@ def test_a_replica_set_does_not_shrink_to_the_one_broker_that_is_up(stage, repai
 
 
 def test_a_produce_during_another_frontends_roll_lands_in_a_listed_segment(stage):
+    """The frontend f2 has fenced the segment, but its seal is delayed while f1 writes twice.
+
+    The late seal must hide neither record.
+    """
     stage.produce("a")
     roll = stage.begin(Roll(ROOT), "f2", hold=kind("RecordSeal"))
 
@@ -71,6 +76,10 @@ def test_a_produce_during_another_frontends_roll_lands_in_a_listed_segment(stage
 
 
 def test_a_commit_through_a_stale_ring_reaches_the_new_vnode(stage):
+    """The topic moves to the vnode v2 without f1's knowledge.
+
+    A commit through f1 still lands there.
+    """
     stage.produce("a")
     assert stage.ask(AddVnode("v2"), "f2") == Ok()
 
@@ -81,6 +90,7 @@ def test_a_commit_through_a_stale_ring_reaches_the_new_vnode(stage):
 
 
 def test_the_ids_of_a_deleted_topic_move_with_its_name(stage):
+    """A deleted topic is created again on another vnode, and must not reuse the range id 0."""
     stage.produce("a")
     stage.ask(DeleteTopic("t"))
     stage.coordinate()
@@ -92,6 +102,10 @@ def test_the_ids_of_a_deleted_topic_move_with_its_name(stage):
 
 @pytest.mark.parametrize("hold", [kind("Handover"), None], ids=["between", "stale-ring"])
 def test_the_sweep_spares_a_topic_that_moves_to_another_vnode(stage, hold):
+    """While the topic moves to v2, the coordinator finds it at no vnode that it knows.
+
+    It must not delete the copies as orphans. `kind("Nothing")` matches no message.
+    """
     stage.produce("a")
     stage.begin(AddVnode("v2"), hold=hold)
 
@@ -123,6 +137,11 @@ def test_a_primary_that_has_lost_its_copy_gives_no_offset_twice(stage, fault):
 
 
 def test_a_blank_follower_and_a_lagging_one_seal_no_record_out(stage):
+    """Only the unreachable primary still has "a": one follower missed it, and one lost its disk.
+
+    The followers must not seal the segment without it. Once the primary is back, the seal includes
+    it.
+    """
     stage.produce("x")
     primary, holder, lagging = stage.brokers()
     stage.produce("a", lose=kind("Replicate", to=lagging))
@@ -137,6 +156,10 @@ def test_a_blank_follower_and_a_lagging_one_seal_no_record_out(stage):
 
 
 def test_a_primary_that_has_lost_its_fence_acknowledges_nothing_above_the_seal(stage):
+    """After f2 seals the segment, damage destroys the primary's fenced copy.
+
+    The frontend f1 still writes there, and its batch must end up in a new segment.
+    """
     stage.produce("a")
     stage.roll("f2")
     stage.do(DamageCopy(stage.brokers()[0], stage.segment().id))
@@ -158,6 +181,10 @@ def test_a_roll_does_not_seal_at_the_end_of_a_primary_that_has_lost_its_tail(sta
 
 
 def test_healing_fills_a_short_and_a_damaged_copy_before_the_last_good_one_stops():
+    """The third copy misses a record, and later the first is damaged.
+
+    Both are healed, so the records are still readable when the second broker stops.
+    """
     stage = Stage(brokers=4)
     stage.produce("x")
     first, second, third = stage.brokers()
@@ -174,6 +201,7 @@ def test_healing_fills_a_short_and_a_damaged_copy_before_the_last_good_one_stops
 
 
 def test_healing_keeps_the_racks_of_a_hard_policy():
+    """The replica in rack b stops, and must move within that rack to survive the loss of rack a."""
     stage = Stage(brokers=4, racks="abab", replicas=2, default_policy=Policy("rack", 2))
     stage.produce("a")
     stage.roll()
@@ -188,6 +216,7 @@ def test_healing_keeps_the_racks_of_a_hard_policy():
 
 
 def test_a_reader_is_served_while_the_primary_is_always_one_batch_ahead(stage):
+    """Each read happens while one batch is not yet replicated, and gets just the earlier ones."""
     stage.do(Stop("b3"))
     stage.tick("f1", "f2")
     stage.produce("a")
@@ -216,6 +245,7 @@ def test_a_primary_that_reaches_everybody_but_its_followers_is_replaced():
 
 
 def test_the_retry_of_a_client_is_a_new_record(stage):
+    """The first reply is lost. Producers are not idempotent, so the retry is stored again."""
     stage.begin(batch("a"), lose=kind("Response"))
 
     assert stage.produce("a") == Placement(ROOT, 1, 1)
@@ -224,6 +254,9 @@ def test_the_retry_of_a_client_is_a_new_record(stage):
 
 
 def test_a_frontend_that_starts_while_its_vnode_is_silent_denies_nothing(stage):
+    """A restarted frontend without metadata says "unavailable", not "no such topic"
+    or "no commit".
+    """
     stage.produce("a")
     stage.ask(Commit("g", ROOT, Cursor(0, 1)))
     stage.do(Restart("f1"))

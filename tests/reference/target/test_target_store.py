@@ -7,6 +7,9 @@ requests, and `span(P, Q)` has one record of `SIZE` bytes from each. `gets` retu
 The messages with numbers are `Holds(segment, follower, end)`, `Stored(request, segment, offset)`,
 `Fenced(segment, disk, end, bytes)`, `Read(request, segment, start, max_records)`,
 `SendTail(segment, start, to)`, and `Remove(segment, moves)`, with None for an expired segment.
+
+A store answers `Absent` if it certainly lacks a batch, and `Closed` if it leaves that open. A
+`Tail` carries records that a copy lacks. For an active segment, that is called a *write-back*.
 """
 
 import pytest
@@ -94,7 +97,7 @@ def to_frontend(*answers):
 
 
 def test_a_blank_store_takes_the_fresh_id():
-    """[TGT-1]"""
+    """[TGT-1] Each `Start` offers a new disk id. Only a store without one takes it."""
     node = Node(store.step, store.blank(SETTINGS, "b1"))
 
     assert node.on(Start(1)) == []
@@ -116,7 +119,10 @@ def test_a_restart_fences_the_open_copies_and_revives_no_other():
 
 
 def test_a_primary_appends_batches_at_its_end_and_a_repeated_one_once():
-    """[TGT-3]"""
+    """[TGT-3] `P` gets offset 10 and `Q` gets 11 and 12, although both arrive twice.
+
+    Each is acknowledged once b2 has all of it. `[1:]` skips the `Replicate` that sends b2 the rest.
+    """
     node = on_disk(B1)
 
     for message in (append(P), append(Q, 2), append(Q, 2), append(P)):
@@ -158,7 +164,7 @@ def test_a_store_that_cannot_know_the_batch_does_not_deny_it(disk, status):
 
 
 def test_a_full_copy_refuses_a_batch_after_the_batches_before_it():
-    """[TGT-5]"""
+    """[TGT-5] `P` and `Q` fill the segment. The refusal of `R` waits until a majority has both."""
     node = on_disk(B1, segment_max_bytes=2 * SIZE)
     node.gets(append(P))
     node.gets(append(Q))
@@ -170,7 +176,10 @@ def test_a_full_copy_refuses_a_batch_after_the_batches_before_it():
 
 
 def test_each_follower_is_sent_what_it_has_not_confirmed():
-    """[TGT-6]"""
+    """[TGT-6] A follower gets more only after it has confirmed `P`.
+
+    The slower b3 gets `Q` and `R` together.
+    """
     node = on_disk(B1)
     node.gets(append(P))
     node.gets(Holds(HEAD, B2, 11))
@@ -181,7 +190,10 @@ def test_each_follower_is_sent_what_it_has_not_confirmed():
 
 
 def test_a_dead_follower_is_sent_one_batch_however_many_follow():
-    """[TGT-6, TGT-52]"""
+    """[TGT-6, TGT-52] Of 20 batches, b2 confirms each.
+
+    The silent b3 gets the first, and then only empty messages.
+    """
     node, sends = on_disk(B1), []
 
     for number in range(1, 21):
@@ -194,7 +206,9 @@ def test_a_dead_follower_is_sent_one_batch_however_many_follow():
 
 
 def test_a_tick_reminds_only_the_followers_that_owe_a_confirmation():
-    """[TGT-52]"""
+    """[TGT-52] A reminder is a `Replicate` without records, which makes a follower
+    report its end.
+    """
     node = on_disk(B1)
     node.gets(append(P))
     assert node.on(Tick(NOW)) == to_all(Replicate(HEAD, span()), (B2, B3))
@@ -207,7 +221,10 @@ def test_a_tick_reminds_only_the_followers_that_owe_a_confirmation():
 
 
 def test_the_reminders_end_with_a_tail_of_the_sealed_segment():
-    """[TGT-12, TGT-52]"""
+    """[TGT-12, TGT-52] A `Tail` tells the primary of a seal.
+
+    It gives up on `P`, and stops prompting its followers.
+    """
     node = on_disk(B1)
     node.gets(append(P))
 
@@ -216,7 +233,10 @@ def test_the_reminders_end_with_a_tail_of_the_sealed_segment():
 
 
 def test_lost_records_are_sent_again_once_for_each_reminder():
-    """[TGT-52]"""
+    """[TGT-52] The follower b2 keeps reporting that it lacks `P`.
+
+    Only its first report after a tick resends it.
+    """
     node, short = on_disk(B1), Holds(HEAD, B2, 10)
     node.gets(append(P))
     assert node.gets(short) == []
@@ -246,7 +266,7 @@ def test_only_an_open_copy_on_a_listed_disk_confirms(disk, status):
 
 @pytest.mark.parametrize(("replicas", "needed"), [(1, 0), (2, 1), (3, 1), (4, 2), (5, 2)])
 def test_a_batch_is_acknowledged_with_the_confirmation_that_makes_a_majority(replicas, needed):
-    """[TGT-8]"""
+    """[TGT-8] Step 0 is the append, and step n is the confirmation of the nth follower."""
     head = replace(HEAD, replicas=(B1, B2, B3, B4, Disk("b5", 0))[:replicas])
     node = on_disk(B1)
 
@@ -258,7 +278,10 @@ def test_a_batch_is_acknowledged_with_the_confirmation_that_makes_a_majority(rep
 
 
 def test_a_late_confirmation_does_not_lower_the_committed_end():
-    """[TGT-8]"""
+    """[TGT-8] An old confirmation of 11 arrives after that of 12.
+
+    A read still gets both records.
+    """
     node = on_disk(B1)
     node.gets(append(P, 2))
     node.gets(Holds(HEAD, B2, 12))
@@ -330,7 +353,10 @@ def test_a_write_back_needs_a_fenced_copy_that_it_continues(status, start):
 
 @pytest.mark.parametrize("status", Status)
 def test_healing_makes_a_whole_fenced_copy_for_the_next_move(status):
-    """[TGT-12]"""
+    """[TGT-12] After two replica moves, a healed copy is marked for move 3.
+
+    An older `Tail` changes nothing.
+    """
     node = on_disk(B4, copy(status=status))
 
     assert node.gets(Tail(replace(sealed(12), moves=2), span(P, Q), "c1")) == []
@@ -339,13 +365,15 @@ def test_healing_makes_a_whole_fenced_copy_for_the_next_move(status):
 
 
 def test_healing_leaves_no_gap():
-    """[TGT-12]"""
+    """[TGT-12] The empty copy ends at 10, so it cannot take records that begin at 11."""
     assert on_disk(B4, copy(status=DAMAGED)).ignores(Tail(sealed(12), span(Q, start=11), "c1"))
 
 
 @pytest.mark.parametrize(("moves", "is_removed"), [(1, False), (2, True), (3, True)])
 def test_an_order_to_remove_is_obeyed_unless_it_is_older_than_the_copy(moves, is_removed):
-    """[TGT-13]"""
+    """[TGT-13] The copy was made for replica move 2, so an order from before that move must not
+    delete it.
+    """
     held = copy(P, status=FENCED, move=2)
     node = on_disk(B4, held)
 
@@ -354,7 +382,11 @@ def test_an_order_to_remove_is_obeyed_unless_it_is_older_than_the_copy(moves, is
 
 
 def test_one_number_replaces_all_expired_copies_of_a_range_and_never_falls():
-    """[TGT-53]"""
+    """[TGT-53] The expiry of `S1` also deletes `S0`, and ends the append that waits there.
+
+    The store only notes that the root's segments below 2 are gone. `S2` and the other range keep
+    their copies.
+    """
     kept = {S2: copy(Q), SegmentId(LEFT, 0): copy(R)}
     node = Node(store.step, Store(SETTINGS, B1, Map({S1: copy(status=REMOVED)} | kept)))
     node.gets(append(P))
@@ -378,7 +410,10 @@ def test_no_late_message_revives_an_expired_copy_also_after_a_restart():
 
 
 def test_damage_leaves_a_marker_and_dismisses_those_who_wait():
-    """[TGT-14]"""
+    """[TGT-14] The damaged copy stays as an empty entry.
+
+    An order to remove an unknown copy leaves none.
+    """
     node = on_disk(B1)
     node.gets(append(P))
 
@@ -426,7 +461,10 @@ def test_only_an_open_primary_serves_a_head(disk, status):
 
 
 def test_a_batch_is_located_only_below_the_seal_and_by_a_whole_copy():
-    """[TGT-16]"""
+    """[TGT-16] The copy has `P` at 10 and `Q` at 11, so a seal at 11 excludes `Q`.
+
+    With a seal at 13, the copy is incomplete, and does not answer.
+    """
     node = on_disk(B2, copy(P, Q, status=FENCED))
 
     assert node.gets(Locate(Q, sealed(12))) == to_frontend(Stored(Q, S0, 11))

@@ -7,6 +7,9 @@ segment `S0` from offset 10, and `sealed(end)` seals it. In the ring `BOTH`, v2 
 `P`, `Q` and `R` are requests, for which a coordinator sends None. The values with numbers are
 `Operate(request, command, topic_version)`, `RecordSeal(request, segment, end, bytes)`,
 `MoveReplica(segment, moves_so_far, old, new)` and `Log(start, segments, next_number)`.
+
+A *ring* is the set of vnodes, which share the topics by consistent hashing. A range's *edge* is the
+end of its sealed segments. A *domain* is a rack, and the *hard* `Policy("rack", 3)` demands three.
 """
 
 import pytest
@@ -89,7 +92,11 @@ RANKED = ranking(S0, ("b1", "b2", "b3", "b4"))
 
 
 def test_a_name_belongs_to_the_first_token_at_or_after_its_hash():
-    """[TGT-20]"""
+    """[TGT-20] The tokens of v1, v2 and v3 lie just before, at and just after the topic's hash.
+
+    Without v2 and v3, the ring wraps around to v4. A request to add v2 goes to the present owner of
+    v2's token.
+    """
     at = position_of(b"t", 1 << 32)
     settings = replace(SETTINGS, tokens=Map(v1=at - 1, v2=at, v3=at + 1, v4=0))
 
@@ -144,7 +151,10 @@ def test_a_coordinator_gets_each_topic_and_the_ring_if_it_lacks_a_vnode():
     "log", [Log(10, (sealed(12),), 1), Log(12, (), 1)], ids=["kept", "expired"]
 )
 def test_a_head_opens_at_the_edge_with_the_next_id(log):
-    """[TGT-22]"""
+    """[TGT-22] The first segment ended at 12.
+
+    Whether it is kept or has expired, `S1` opens at 12.
+    """
     node = listing(with_log(topic(), log))
 
     view = opened(node)
@@ -188,27 +198,39 @@ def placed(*suspects, racks="abcd", policy=SETTINGS.default_policy, absent=(), g
 
 
 def test_suspected_brokers_come_last_and_still_fill_the_set():
-    """[TGT-23]"""
+    """[TGT-23] The numbers are brokers, from the most preferred (0) on.
+
+    The arguments are the suspected ones.
+    """
     assert placed() == [0, 1, 2]
     assert placed(0) == [1, 2, 3]
     assert placed(0, 1, 2) == [3, 0, 1]
 
 
 def test_a_new_domain_comes_before_the_ranking_and_after_suspicion():
-    """[TGT-23]"""
+    """[TGT-23] The least preferred broker, 3, is alone in rack b.
+
+    It is chosen second, unless it is absent.
+    """
     assert placed(racks="aaab", policy=Policy("rack")) == [0, 3, 1]
     assert placed(3, absent=[3], racks="aaab", policy=Policy("rack")) == [0, 1, 2]
     assert placed(absent=[3], racks="aaab", policy=Policy("rack")) == [0, 1, 2]
 
 
 def test_a_broker_that_only_the_frontend_suspects_may_add_a_domain_as_a_follower():
-    """[TGT-23]"""
+    """[TGT-23] Broker 0 is alone in rack b, and the coordinator still reaches it.
+
+    So it is chosen, but not as the primary. Without a grace period, the frontend's suspicion is
+    enough to leave it out.
+    """
     assert placed(0, racks="baaa", policy=Policy("rack")) == [1, 0, 2]
     assert placed(0, racks="baaa", policy=Policy("rack"), grace=0) == [1, 2, 3]
 
 
 def test_a_hard_policy_takes_suspected_brokers_rather_than_refuse():
-    """[TGT-23]"""
+    """[TGT-23] Three racks need the brokers 1 and 2, so they are chosen even if everybody suspects
+    them.
+    """
     hard = Policy("rack", 3)
 
     assert placed(2, absent=[2], racks="abca", policy=hard) == [0, 1, 2]
@@ -222,7 +244,10 @@ def test_a_hard_policy_refuses_a_set_in_too_few_domains():
 
 
 def test_a_vnode_replaces_only_the_disk_that_it_knows():
-    """[TGT-24]"""
+    """[TGT-24] `Formatted(old, new)` reports a replaced disk.
+
+    A late report of b1's second disk is ignored.
+    """
     node, second, third = listing(topic()), Disk("b1", 1), Disk("b1", 2)
     node.gets(Formatted(B1, third), "b1")
 
@@ -232,7 +257,9 @@ def test_a_vnode_replaces_only_the_disk_that_it_knows():
 
 
 def test_the_seal_of_an_empty_head_makes_a_vnode_check_its_primary_once():
-    """[TGT-24]"""
+    """[TGT-24] A segment may have stayed empty because its primary's disk is lost, so the vnode
+    asks b1.
+    """
     node, empty = listing(topic(HEAD)), RecordSeal(None, S0, HEAD.start, 0)
 
     assert node.gets(empty, "c1") == [Send("b1", CheckDisk(B1))]
@@ -240,7 +267,10 @@ def test_the_seal_of_an_empty_head_makes_a_vnode_check_its_primary_once():
 
 
 def test_a_disk_that_a_coordinator_reports_is_checked_and_not_believed():
-    """[TGT-24]"""
+    """[TGT-24] The report may be outdated, so the vnode asks b1 itself.
+
+    `B2` is no news, and b4 is no member.
+    """
     node, reported = listing(), frozenset({Disk("b1", 1), B2, B4})
 
     assert node.gets(ListTopics(BOTH, new_disks=reported), "c1") == [Send("b1", CheckDisk(B1))]
@@ -257,7 +287,10 @@ def test_several_reported_disks_are_all_checked_in_a_fixed_order():
 
 
 def test_the_first_seal_counts():
-    """[TGT-25]"""
+    """[TGT-25] The segment is sealed at 12.
+
+    A second seal at 11, or one of an unknown segment, changes nothing.
+    """
     node = listing(topic(HEAD))
 
     assert node.gets(RecordSeal(None, S0, 12, 2 * SIZE), "c1") == []
@@ -266,7 +299,9 @@ def test_the_first_seal_counts():
 
 
 def test_a_move_takes_the_place_of_the_old_disk_once():
-    """[TGT-26]"""
+    """[TGT-26] After one move, another that still expects zero moves is ignored, as is one of an
+    unknown segment.
+    """
     node = listing(topic(sealed(12)), first_disks=(B1, B2, B3, B4))
 
     assert node.gets(MoveReplica(S0, 0, B2, B4), "c1") == []
@@ -276,7 +311,9 @@ def test_a_move_takes_the_place_of_the_old_disk_once():
 
 
 def test_a_move_lists_no_disk_that_is_unknown_lost_or_retired():
-    """[TGT-26]"""
+    """[TGT-26] Three moves to b4 fail: to a disk not yet reported, to its replaced disk, and after
+    it retires.
+    """
     node, new = listing(topic(sealed(12)), first_disks=(B1, B2, B3, B4)), Disk("b4", 1)
     assert node.ignores(MoveReplica(S0, 0, B2, new), "c1")
 
@@ -329,7 +366,7 @@ def test_a_refused_command_leaves_the_topic_and_its_version(command, refusal):
 
 
 def test_a_topic_that_is_created_again_counts_its_ranges_on():
-    """[TGT-29]"""
+    """[TGT-29] The deleted topic had the ranges 0 to 2, so the new one begins with 3."""
     node = listing(topic(commands=[SplitRange(ROOT), DeleteTopic("t")]))
     root, left, right = (RangeId("t", seq) for seq in (3, 4, 5))
 
@@ -346,14 +383,20 @@ def test_a_command_for_another_version_gets_a_view():
 
 
 def test_a_command_waits_for_the_head_that_an_earlier_one_has_retired():
-    """[TGT-30]"""
+    """[TGT-30] The deleted topic still has an active segment.
+
+    The frontend gets a view, to seal that first.
+    """
     deleted = topic(HEAD, commands=[DeleteTopic("t")])
 
     assert answer(listing(deleted), Operate(P, CreateTopic("t", 4), 2)) == View(P, deleted)
 
 
 def test_a_repeated_command_gets_its_first_result_also_a_refusal():
-    """[TGT-30]"""
+    """[TGT-30] Creating an existing topic is refused.
+
+    A repeat after the topic's deletion must not create it.
+    """
     node = listing(topic())
     node.gets(Operate(P, CreateTopic("t", 4), 1))
     node.gets(Operate(Q, DeleteTopic("t"), 1))
@@ -363,7 +406,10 @@ def test_a_repeated_command_gets_its_first_result_also_a_refusal():
 
 
 def test_a_command_is_confirmed_when_its_head_is_sealed():
-    """[TGT-31]"""
+    """[TGT-31] The command takes effect once, at the first try.
+
+    Until the seal, each try only gets a view.
+    """
     node, command = listing(topic(HEAD)), SealTopic("t")
 
     assert answer(node, Operate(P, command, 1)) == View(P, topic(HEAD, commands=[command]))
@@ -375,7 +421,9 @@ def test_a_command_is_confirmed_when_its_head_is_sealed():
 
 
 def test_a_request_gets_no_result_after_its_client_has_gone_on():
-    """[TGT-31]"""
+    """[TGT-31] The client's request 1 arrives after its request 2, and must not bring the old
+    policy back.
+    """
     node = listing(topic())
     node.gets(Operate(P2, BindTopicPolicy("t", "new"), 1))
 
@@ -388,7 +436,9 @@ def position(node, group="g"):
 
 
 def test_a_position_only_rises():
-    """[TGT-32]"""
+    """[TGT-32] Cursors compare by source range first, so the last commit, (0, 12), is
+    below (1, 2).
+    """
     node = listing(topic())
 
     for request, cursor in ((P, Cursor(0, 9)), (P2, Cursor(1, 2)), (Q, Cursor(0, 12))):
@@ -412,7 +462,7 @@ def test_a_refused_commit_stays_refused_when_the_range_appears():
 
 @pytest.mark.parametrize(("command", "count"), [(DeleteTopic("t"), 0), (SplitRange(ROOT), 1)])
 def test_positions_go_only_with_their_topic(command, count):
-    """[TGT-28]"""
+    """[TGT-28] A deletion drops a group's committed position, and a split keeps it."""
     node = listing(topic())
     node.gets(Forward(P, Commit("g", ROOT, Cursor(0, 1))))
 
@@ -422,7 +472,10 @@ def test_positions_go_only_with_their_topic(command, count):
 
 
 def test_a_split_hands_over_the_new_vnodes_names_until_it_confirms():
-    """[TGT-33]"""
+    """[TGT-33] The new vnode v2 takes over the topic t, while the topic `kept` stays at v1.
+
+    The handover is repeated at each tick, until v2 itself answers `Joined`.
+    """
     node = listing(topic(), tokens=Map(v1=0, v2=position_of(b"t", 1 << 32)))
     names = (f"u{number}" for number in range(100))
     kept = next(it for it in names if owner_of(node.state.settings, BOTH, it) == "v1")
@@ -439,7 +492,11 @@ def test_a_split_hands_over_the_new_vnodes_names_until_it_confirms():
 
 
 def test_a_new_vnode_serves_after_its_first_handover_and_stores_no_second():
-    """[TGT-33, TGT-34]"""
+    """[TGT-33, TGT-34] Before its handover, v2 answers nothing.
+
+    Then it tells the waiting frontend to ask again. A duplicate of the handover is confirmed, but
+    does not undo the seal that was recorded since.
+    """
     node = listing(name="v2")
     handover = Handover(BOTH, Map(b1=B1), Map(t=Entry(topic(HEAD))))
     assert node.gets(Fetch(P, "t")) == []

@@ -3,6 +3,10 @@
 That search keeps every message for ever, and a set of states for each node. A *wide* search merges
 similar states, a *loose* one merges still more, and a *slim* one replaces values that nobody should
 read by placeholders. A *ghost* is one value of the history variables.
+
+The *plain* search visits whole cluster states one by one. A coordinator that may tick at any time
+is not searched, but run in *rounds*: restart, reports, tick, replies. Random walks test that it can
+send nothing else.
 """
 
 import copy
@@ -156,6 +160,10 @@ def reached(made):
 
 @pytest.mark.parametrize("name", SMALL)
 def test_the_exact_search_reaches_the_node_states_of_the_plain_one_and_the_wide_no_fewer(name):
+    """An invariant that is always true collects each state of the plain search.
+
+    The exact covering search must reach just those states. The wide and loose ones may reach more.
+    """
     exact, expected = attempt(SMALL[name], Method(is_wide=False, is_slim=False)), set()
     reads = ("facts", "calls", *exact.system.first_states)
     collect = Law("collect", "", "", reads, lambda *it: expected.add(comparable(*it)) or True)
@@ -178,6 +186,11 @@ def short_copy_locates(node, event):
 
 
 def test_a_counterexample_is_a_short_run_of_the_plain_model_and_of_the_network():
+    """A store wrongly denies having a batch, so the frontend stores it a second time.
+
+    The counterexample must be valid in the plain model, and give the same violation in the
+    simulator.
+    """
     roles = Roles(store=short_copy_locates)
     model = build_model("test", listed("target-uncut-roll"), roles)
 
@@ -192,7 +205,10 @@ def test_a_counterexample_is_a_short_run_of_the_plain_model_and_of_the_network()
 
 
 def test_a_false_alarm_of_the_wide_search_leads_to_the_exact_one(monkeypatch):
-    # With no event binding, the wide search merges so much that it finds an impossible violation.
+    """The patch makes the wide search forget that a message's sender has taken its step.
+
+    It then finds an impossible violation, and must fall back on the exact search.
+    """
     monkeypatch.setattr(phases.TargetPhase, "is_binding", lambda _phase, _event: False)
 
     report = searched(SMALL["roll"])
@@ -259,6 +275,11 @@ def test_a_grace_period_is_outlasted():
 
 
 def test_a_mistake_that_needs_the_reports_on_two_segments_is_found():
+    """This coordinator expires a segment as soon as a store reports two copies.
+
+    Rounds look at one segment at a time, but the search must still find the early expiry.
+    """
+
     def confused(node, event):
         if isinstance(event, Tick) and any(len(it.copies) > 1 for it in node.inventories.values()):
             first = min(key for it in node.inventories.values() for key in it.copies)
@@ -271,6 +292,8 @@ def test_a_mistake_that_needs_the_reports_on_two_segments_is_found():
 
 
 def test_a_coordinator_that_does_not_fit_the_round_abstraction_is_undecided():
+    """This coordinator reacts to a second inventory from one broker, which no round contains."""
+
     def eager(node, event):
         report = message_of(event)
         if isinstance(report, Inventory) and report.disk.broker in node.inventories:
@@ -288,6 +311,10 @@ ONE_HEAD = lossy(PRODUCE, brokers=3, frontends=1, coordinators=1, most_segments=
 @pytest.mark.long_except(every=2)
 @pytest.mark.parametrize("delay", [2, 3])
 def test_a_mistake_at_a_later_tick_after_a_restart_is_found(delay):
+    """The bug strikes only `delay` ticks after a restart, so a round with one tick
+    cannot show it.
+    """
+
     def resuming(node, event):
         """Seal at the end of any fenced copy, some ticks after a restart."""
         count = 1 if isinstance(event, Start) else getattr(node, "count", 0)
@@ -315,6 +342,11 @@ class _ResentfulCoordinator(coordinator.Coordinator):
 
 
 def test_a_coordinator_whose_suspicions_add_up_does_not_pass():
+    """The bug needs two brokers that were suspected at different ticks, which no round has.
+
+    The search must notice that its rounds miss something, and give up.
+    """
+
     def resentful(node, event):
         """Seal without the brokers that were suspected since their last report."""
         down, fenced = getattr(node, "down", frozenset()), message_of(event)
@@ -333,6 +365,7 @@ def test_a_coordinator_whose_suspicions_add_up_does_not_pass():
 
 
 def test_the_verdict_says_that_the_coordinator_is_only_sampled(capsys, tmp_path):
+    """Of these two scopes, only the first has a coordinator, so only it gets the caveat."""
     name, caveat = "target-expiring-read-crash", "; only sampled: the coordinator"
 
     assert (
@@ -346,7 +379,12 @@ def test_the_verdict_says_that_the_coordinator_is_only_sampled(capsys, tmp_path)
 
 
 def test_the_rounds_that_are_not_played_would_send_nothing_else(monkeypatch):
-    # Without `_masked_rounds`, the search skips none of the coordinator's rounds.
+    """The search skips a tick if an earlier one has read the same values.
+
+    With that cache, `_masked_rounds`, switched off, it runs more ticks and must find the same
+    messages.
+    """
+
     def sent_and_ticks():
         made = attempt(lossy(PRODUCE, coordinators=1, most_segments=1), Method())
         values = made.system.signals.values
@@ -375,6 +413,11 @@ FENCED = CopyReport(Status.FENCED, 1, ANY, 0)
     ids=["field", "equality", "class", "copy"],
 )
 def test_a_coordinator_may_use_the_lines_of_an_inventory_in_any_way(is_special):
+    """This coordinator deletes every fenced copy, and recognises one in four different ways.
+
+    The search wraps the copy reports to track what is read. That must never hide the lost record.
+    """
+
     def hasty(node, event):
         if isinstance(event, Tick):
             for inventory in node.inventories.values():
@@ -413,6 +456,12 @@ def view_unless_it_raises(views):
     ids=["get", "match", "caught", "class", "repr"],
 )
 def test_a_frontend_that_reads_its_views_after_its_last_produce_still_has_them(view_in):
+    """This frontend answers from cached metadata, and so describes a topic that was deleted.
+
+    A slim search drops that cache after the last produce. However the frontend reads the cache, the
+    search must notice, and find the stale answer.
+    """
+
     def stale(node, event):
         operation = getattr(message_of(event), "operation", None)
         after, sends = frontend.step(node, event)
@@ -450,6 +499,9 @@ USES = {
 
 @pytest.mark.parametrize("use", USES)
 def test_a_placeholder_raises_on_an_unsupported_read_and_sets_its_tripwire(use):
+    """The tripwire is a flag that tells the search of the read, even if a role
+    catches the error.
+    """
     cache = ReadCache()
     wire = cache.tripwire
     for stand_in in (
@@ -488,6 +540,7 @@ def no_produce_begins_after_the_seal(_truth, call):
     ids=["copies", "history"],
 )
 def test_a_checker_that_reads_what_a_slim_search_leaves_out_is_noticed(more):
+    """The slim search raises at such an invariant. The full search then finds its violation."""
     invariants = replace(SAFETY, **more)
     slim = attempt(SMALL["roll"], Method(), invariants)
 
@@ -513,6 +566,10 @@ def test_a_program_checks_its_own_invariant():
 
 @pytest.mark.parametrize("defect", ["T78", "T71"], ids=["no-probe", "blank-disk-answers"])
 def test_a_head_that_opens_on_two_lost_disks_is_a_dead_end(defect):
+    """Both seeded bugs let a segment open on lost disks, from which the cluster never recovers.
+
+    T78 does not probe the disks, and in T71 a new disk answers for the one that it has replaced.
+    """
     roles = target_defect_named(defect).roles
 
     trace = search(build_model("test", listed("target-bereft-open-disk"), roles)).trace
@@ -523,6 +580,11 @@ def test_a_head_that_opens_on_two_lost_disks_is_a_dead_end(defect):
 
 @pytest.mark.parametrize("changes", [{}, {"goals": {}}], ids=["listed goal", "implied goal"])
 def test_a_premature_healthy_result_is_a_counterexample(changes):
+    """The scope begins with a lost disk of b1, and this frontend reports "healthy" anyway.
+
+    Only sampled runs check that answer, and the counterexample says so.
+    """
+
     def hopeful(node, event):
         after, sends = frontend.step(node, event)
         if isinstance(report := message_of(event), Inventory) and sends:
@@ -539,6 +601,11 @@ def test_a_premature_healthy_result_is_a_counterexample(changes):
 
 
 def test_a_state_from_which_the_cluster_cannot_heal_is_a_counterexample():
+    """A store on a replacement disk (id above 0) ignores healing and fences.
+
+    So one move, the loss of b1's disk, leads to a state that fails the liveness check.
+    """
+
     def unhealed(node, event):
         is_deaf = node.disk.id and isinstance(message_of(event), Tail | Fence)
         return (node, ()) if is_deaf else store.step(node, event)
@@ -564,6 +631,7 @@ def test_pairwise_rows_cover_every_pair_of_values_from_two_columns():
 
 
 def test_the_default_lossy_scopes_lose_nothing_and_have_each_operation():
+    """No default scope cuts a link for good with `lost`, which would leave runs out."""
     default = [
         listed(each.name) for each in TARGET_SCOPES if each.level is Level.QUICK and each.is_lossy
     ]
@@ -612,6 +680,11 @@ def test_each_default_scope_gives_up_if_an_edit_makes_it_huge():
 
 
 def test_a_listed_plain_scope_gives_up_only_if_it_is_not_named(monkeypatch):
+    """A scope's `default_limit` on states applies only if the user has not asked for it by name.
+
+    With a limit of 10, the unnamed search gives up, also on a worker. The named one runs on to the
+    user's own limit of 100.
+    """
     (named,) = check_selection.scopes_named(["target-service"])
     small = replace(named, default_limit=10, level=Level.QUICK)
     monkeypatch.setattr(check_selection, "SCOPES", [small])
@@ -628,6 +701,7 @@ def test_a_listed_plain_scope_gives_up_only_if_it_is_not_named(monkeypatch):
 
 
 def test_a_scope_that_is_like_a_plain_one_may_be_larger():
+    """A user's scope does not inherit the limit on states from the scope that it is `like`."""
     entries = {**scope_entries(), "mine": {"network": {"like": "target-service"}}}
 
     assert bounds_of("mine", entries).most_states is None

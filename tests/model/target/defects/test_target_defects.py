@@ -1,4 +1,8 @@
-"""The seeded defects of the target protocol."""
+"""The seeded defects of the target protocol.
+
+A *seeded defect* is a deliberate bug, such as T05, in which the primary acknowledges without a
+majority. Each has a scripted run, `shown_in`, that must violate the invariant `caught_by`.
+"""
 
 import json
 import tomllib
@@ -29,6 +33,7 @@ def test_a_defect_breaks_its_invariant(defect):
 
 @pytest.mark.parametrize("name", ARRANGEMENTS)
 def test_the_true_roles_survive_the_run_of_a_defect(name):
+    """Without the bug, the same run violates nothing, although liveness is required (`was_due`)."""
     played = ARRANGEMENTS[name].play(Roles(), name)
 
     assert played.player.violations == []
@@ -45,6 +50,7 @@ def test_every_invariant_is_seen_to_fail():
 
 
 def test_each_defect_has_names_of_its_own_and_cites_a_rule():
+    """Its number and its title both find it, and neither names a defect of Malachi."""
     for defect in TARGET_DEFECTS:
         for name in (defect.name, defect.title.lower()):
             assert target_defect_named(name) is defect
@@ -53,6 +59,7 @@ def test_each_defect_has_names_of_its_own_and_cites_a_rule():
 
 
 def test_each_blind_defect_of_the_benchmark_fits_the_roles():
+    """The benchmark plants bugs by replacing text, so each `old` text must occur exactly once."""
     for defect in tomllib.loads(OF_THE_TARGET.read_text("utf-8"))["defect"]:
         assert (ROOT / defect["file"]).read_text("utf-8").count(defect["old"]) == 1, defect["name"]
 

@@ -92,6 +92,9 @@ def test_the_schema_accepts_what_is_written():
 
 
 def test_a_field_that_may_be_missing_may_be_left_out():
+    """Without its null fields, a message decodes to the same value, and the
+    schema requires none.
+    """
     schemas, left_out = role_schema()["$defs"], set()
     for kind, value in drawn(range(8)):
         written = WIRE.of(kind).encode(value)
@@ -118,6 +121,7 @@ def damaged(dice, term):
 
 
 def test_damaged_json_is_read_or_refused_with_its_place():
+    """Decoding may only raise `MalformedError`, whose text must name the location it was given."""
     dice, refused = Random(0), []
     for kind, value in drawn(range(6)):
         try:

@@ -38,6 +38,7 @@ def run_with_a_lost_large_tail():
 
 @pytest.mark.slow
 def test_messages_of_every_kind_keep_their_guarantees_in_runs():
+    """Eight random runs and a scripted one together send every message that has a guarantee."""
     sent = set()
     for plain in (run_with_a_lost_large_tail(), *map(play_seed, range(1, 9))):
         run = with_messages_judged(plain)
@@ -49,7 +50,11 @@ def test_messages_of_every_kind_keep_their_guarantees_in_runs():
 
 @pytest.mark.slow
 def test_a_false_message_is_no_harm_and_a_case_about_it_plays_again():
-    # The edit makes a store's inventory report a move number that is one too high.
+    """The edit makes a store's inventory report a move number that is one too high.
+
+    That violates no invariant, but it breaks the message's guarantee. The shrunk run, saved as a
+    case, must break it again.
+    """
     with edited(
         "store", "copy.size, copy.move)\n        for", "copy.size, copy.move + 1)\n        for"
     ):
@@ -69,6 +74,10 @@ def test_a_false_message_is_no_harm_and_a_case_about_it_plays_again():
 
 
 def test_a_case_that_expects_a_retired_invariant_is_judged_by_the_promises():
+    """An old saved case expects a violation of an invariant that no longer exists.
+
+    Its harmless run still passes, with a note.
+    """
     stage = Stage()
     stage.produce("a")
     case = case_of_run(play_script(stage.network.layout, stage.script), Heading("old"))

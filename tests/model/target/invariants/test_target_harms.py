@@ -16,6 +16,7 @@ from malachi_model.spec.vocabulary import SegmentId
 
 
 def test_too_few_holders_are_counted_against_the_majority():
+    """In the seeded bug T05, the primary acknowledges a record that only it has."""
     harm = target_defect_named("T05").play().player.violations[0].harm
 
     assert "on 1 of 3 replicas, where it must be on 2" in harm
@@ -23,6 +24,7 @@ def test_too_few_holders_are_counted_against_the_majority():
 
 
 def test_a_subject_survives_the_way_from_a_worker_and_is_never_read_from_the_sentence():
+    """Workers pickle a `Harm`. Its subject stays p1.1, although the sentence names p2.1."""
     harm = Harm("p2.1 waits for t/r0/s0", RequestId("p1", 1))
 
     assert subject_of(pickle.loads(pickle.dumps(harm))) == RequestId("p1", 1)  # noqa: S301 - our own bytes

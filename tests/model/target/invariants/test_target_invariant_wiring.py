@@ -1,4 +1,8 @@
-"""Two ways in which a new invariant could hold without checking anything."""
+"""Two ways in which a new invariant could hold without checking anything.
+
+It could never be called, or it could read a field of `truth` that a search leaves empty. Invariants
+of segments get no client `calls`, and those of changes and answers get no `stores`.
+"""
 
 from dataclasses import replace
 

@@ -95,6 +95,10 @@ def divided_batch():
 
 
 def test_the_parts_name_each_record_once_and_keep_the_order_of_a_key():
+    """Parts may come in any order, but none may be missing, repeated or reversed inside.
+
+    A part's `places` are the indexes of its records in the batch.
+    """
     stage, (first, second) = divided_batch()
     backwards = replace(first, places=first.places[::-1])
 
@@ -104,6 +108,9 @@ def test_the_parts_name_each_record_once_and_keep_the_order_of_a_key():
 
 
 def test_the_result_of_each_part_is_judged():
+    """The forged replies put the second part, or all records, in the first range, or
+    refuse a part.
+    """
     stage, (first, second) = divided_batch()
     misplaced = Parts((first, replace(second, result=first.result)))
     refused = Parts((first, replace(second, result=NoSuchTopic())))
@@ -114,6 +121,7 @@ def test_the_result_of_each_part_is_judged():
 
 
 def test_a_part_that_was_refused_must_not_be_sealed_in():
+    """Both parts are stored before the topic is sealed, so a reply that refuses one is false."""
     stage = Stage()
     stage.ask(SplitRange(ROOT))
     request = stage.begin(MANY_KEYS, hold=kind("Stored"))
@@ -162,6 +170,7 @@ def test_just_a_cursor_beyond_the_end_may_be_refused(cursor, is_sealed):
 
 
 def test_a_cursor_must_not_be_accepted_after_a_record_that_only_the_primary_has():
+    """No follower has the record. Accepting the cursor after it would treat it as committed."""
     stage = Stage()
     stage.begin(batch("a"), lose=kind("Replicate"))
     stage.ask(Consume(ROOT, Cursor(0, 1), 1))
@@ -170,6 +179,11 @@ def test_a_cursor_must_not_be_accepted_after_a_record_that_only_the_primary_has(
 
 
 def test_a_last_page_leads_to_the_own_records_of_each_successor():
+    """Two halves are merged, and a consumer reaches the end of the left one.
+
+    Its last page must name the merged range once, at the start of that range's own records, to be
+    read after both halves. Each forged page gets one of these wrong.
+    """
     stage, (first, second) = divided_batch()
     left = first.result.range_id
     stage.ask(MergeRanges(left, second.result.range_id))
@@ -208,6 +222,10 @@ def test_an_idle_range_has_no_last_page():
     ],
 )
 def test_a_change_of_the_brokers_is_answered_truly(change, wrong):
+    """The cluster has b1 to b3, and b4 may join, so only the first change is applied.
+
+    Refusing that one hides an effect. The other forged replies are simply untrue.
+    """
     stage = Stage(newcomers=1)
     stage.ask(change)
 
@@ -219,6 +237,7 @@ def test_a_change_of_the_brokers_is_answered_truly(change, wrong):
 
 
 def test_a_store_that_is_installed_during_a_run_is_judged_like_any_other():
+    """A new broker b4 loses its disk, joins, and replaces b1. The loss is counted, and healed."""
     stage = Stage()
     stage.produce("a")
     disk = stage.network.install("b4")
@@ -234,6 +253,7 @@ def test_a_store_that_is_installed_during_a_run_is_judged_like_any_other():
 
 @pytest.mark.parametrize("flaw", ["blank", "dead", "dead spare", "damaged", "short", "retired"])
 def test_a_healthy_result_before_healing_is_a_violation(flaw):
+    """One broker or copy gets a flaw that nobody heals. A forged "healthy" must be caught."""
     stage = Stage(4)
     stage.produce("a")
     broker, spare = stage.brokers()[-1], spare_of(stage)
@@ -266,6 +286,10 @@ def test_an_unhealthy_result_that_invents_a_loss_is_a_violation(reason):
 
 
 def test_listing_an_already_lost_disk_after_a_healthy_result_is_a_violation():
+    """The vnode never hears that b1 has a new disk, and opens a segment on the old one.
+
+    That is a violation only because the forged health check has said "healthy" after the loss.
+    """
     stage = Stage()
     stage.do(LoseDisk("b1"))
     request = stage.begin(CheckHealth())
@@ -278,6 +302,10 @@ def test_listing_an_already_lost_disk_after_a_healthy_result_is_a_violation():
 
 @pytest.mark.parametrize("is_answered", [False, True])
 def test_a_healthy_result_permits_one_loss_counted_from_its_request(is_answered):
+    """A healthy result allows the loss of one disk, and b1's loss uses that up.
+
+    This holds even if b1 is lost while the check is under way, and the result arrives afterwards.
+    """
     stage = Stage()
     stage.produce("a")
     request = stage.begin(CheckHealth(), hold=None if is_answered else kind("Inventory"))
@@ -292,9 +320,11 @@ def test_a_healthy_result_permits_one_loss_counted_from_its_request(is_answered)
 
 
 def test_liveness_is_required_after_a_permitted_loss_even_of_a_majority():
-    # The held move lists a damaged copy after the healthy result, so one lost disk leaves one
-    # intact copy. The segment must still not be forfeited, which would exempt it from the
-    # guarantees.
+    """A delayed move lists a damaged copy just after a healthy result, and then a disk is lost.
+
+    Only one intact copy is left. But the operator was told that one loss is safe, so the segment
+    keeps its guarantees (it is not `forfeited`), and must heal.
+    """
     stage = Stage(4)
     stage.produce("a")
     stage.roll()
@@ -312,6 +342,7 @@ def test_liveness_is_required_after_a_permitted_loss_even_of_a_majority():
 
 
 def test_a_health_check_that_never_reports_healthy_is_a_violation():
+    """The edit inverts a condition, so that a vnode that knows all disks counts as an obstacle."""
     stage = Stage()
     with edited("health", "or not knows_disks", "or knows_disks"):
         assert broken_in(stage, stage.serve) == {"health_says_yes_once_all_is_healed"}
@@ -348,6 +379,11 @@ def move_to_a_lost_spare(*, is_third_short):
     [("True", True), ("report is not None and _is_whole(report, segment)", False)],
 )
 def test_a_sweep_without_fresh_reports_removes_a_needed_copy(guard, is_third_short):
+    """A replica has moved off a good broker, and two listed disks were lost since they reported.
+
+    The coordinator c2 must keep the unlisted good copy. If it checks nothing, or trusts reports
+    from before the move, it deletes that copy.
+    """
     stage, _ = move_to_a_lost_spare(is_third_short=is_third_short)
     stage.tick("c2")
     stage.serve()
@@ -365,6 +401,10 @@ def test_the_fault_model_forbids_losing_the_last_complete_copy_even_if_unlisted(
 
 
 def test_the_sweep_is_not_blamed_for_losses_while_its_order_is_under_way():
+    """The order to delete a moved copy is safe when it is sent.
+
+    All listed disks are lost before it arrives, so it deletes the last copy, but violates nothing.
+    """
     stage = Stage(4)
     stage.produce("a")
     stage.roll()
@@ -408,6 +448,11 @@ def three_producers(stage):
     ],
 )
 def test_needless_work_is_a_cost_and_no_harm(story, edit, cost):
+    """One edit ignores the grace period, and the other resends records that are still under way.
+
+    Each violates only an invariant on costs, which `demands_causes=False` switches off.
+    """
+
     def broken(**plan):
         stage = Stage(4, grace=8)
         story(stage)

@@ -116,6 +116,12 @@ def failure_of(stage):
 
 
 def test_a_damaged_copy_is_excused_until_it_is_complete_and_no_longer():
+    """Of three copies, the third stays short, and the second is damaged and healed record by
+    record.
+
+    Halfway, only the primary has "b". That is no violation, because the checker still treats the
+    second copy as lost (`copy_on` is None). Once complete, it counts again.
+    """
     stage = Stage(small_layout(), Roles(store=in_chunks))
     stage.produce("a")
     stage.produce("b", lose=kind("Replicate", to=stage.brokers()[2]))
@@ -135,6 +141,12 @@ def test_a_damaged_copy_is_excused_until_it_is_complete_and_no_longer():
 
 
 def test_a_store_that_forgets_a_damage_has_not_begun_to_heal():
+    """At a restart, this store passes its damaged, empty copy off as an intact one.
+
+    It has received no chunk, so it is not excused, and only one of three copies has the
+    acknowledged "b".
+    """
+
     def forgetting(node, event):
         node, sends = store.step(node, event)
         if isinstance(event, Start):
@@ -155,6 +167,7 @@ def test_a_store_that_forgets_a_damage_has_not_begun_to_heal():
 @pytest.mark.slow
 @pytest.mark.parametrize("settings", [{"healing_patience": 1}, {}], ids=["eager", "default"])
 def test_healing_in_chunks_may_take_longer_than_the_deadline(settings):
+    """The segment has more records than the deadline has rounds, and heals one record at a time."""
     assert with_a_damaged_copy(Roles(store=in_chunks), **settings).end_faults(IDLE)
 
 
@@ -164,6 +177,9 @@ def test_healing_in_chunks_may_take_longer_than_the_deadline(settings):
     ids=["stops", "repeats", "crawls"],
 )
 def test_only_new_chunks_extend_the_deadline_and_each_only_a_little(step, chunks):
+    """Each faulty store gains at most `chunks` new records, and gets extra rounds
+    only for those.
+    """
     stage = with_a_damaged_copy(Roles(store=step), healing_patience=1, grace=0)
 
     broken, rounds = failure_of(stage)
@@ -173,6 +189,11 @@ def test_only_new_chunks_extend_the_deadline_and_each_only_a_little(step, chunks
 
 
 def test_progress_of_healing_does_not_put_off_other_work():
+    """The coordinator never fences an overdue segment, while another segment is slowly healing.
+
+    That is reported at the usual deadline.
+    """
+
     def never_closing(node, event):
         node, sends = coordinator.step(node, event)
         return node, tuple(each for each in sends if not isinstance(each.message, Fence))
@@ -221,6 +242,10 @@ SCOPES = {
     ("step", "violated"), [(in_chunks, None), (starting_over, "no_acknowledged_record_is_lost")]
 )
 def test_a_search_excuses_a_damaged_copy_only_until_it_is_complete(scope, step, violated):
+    """The copy on b2 stays short, and the damaged one on b1 heals in chunks, which is allowed.
+
+    A store that empties the copy again after completing it loses an acknowledged record.
+    """
     report = search(build_model(scope, SCOPES[scope], Roles(store=step)))
 
     assert report.verdict == ("broken" if violated else "holds")

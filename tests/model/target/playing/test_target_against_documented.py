@@ -81,6 +81,11 @@ steps = st.lists(
 
 @sample_and_sweep("examples", 25, 600)
 def test_consumers_get_the_same_records_order_and_skips(examples):
+    """Both protocols get the same random produces, rolls, splits and merges, under retention.
+
+    Then each active range is read from its start in both. A *skip* tells a consumer of expired
+    records, and some example must have one.
+    """
     skipped = []
 
     @settings(max_examples=examples)
@@ -143,7 +148,11 @@ def play(documented, target, what, first, second, number):
 
 
 def test_the_one_difference_is_that_an_expired_range_keeps_its_end():
-    """The bug `expired-range`: the documented control plane forgets where such a range ends."""
+    """The only record of a range expires.
+
+    The target tells a consumer that it skips one offset, from 0. The documented protocol has
+    forgotten where the range ends (the bug `expired-range`), and says nothing.
+    """
     retention = coordinating.RetentionPolicy(max_bytes=0)
     documented, target = both(1, retention)
     play(documented, target, "produce", 0, 0, 0)

@@ -18,6 +18,8 @@ from tests.support.target.target_stage import Stage, batch, either, kind
 
 
 def test_a_frontend_that_waits_for_a_primary_that_is_cut_off_breaks_liveness():
+    """The edit keeps resetting the count of a primary's silent ticks, so it is never given up."""
+
     def violations():
         found = []
         for seed in range(4):
@@ -33,7 +35,11 @@ def test_a_frontend_that_waits_for_a_primary_that_is_cut_off_breaks_liveness():
 
 
 def test_a_produce_gets_past_a_lost_disk_that_is_the_only_one_not_suspected():
-    """[TGT-24]"""
+    """[TGT-24] The frontend suspects b2 and b3, so b1 is chosen as the primary, but its disk is
+    lost.
+
+    The produce must end up on b1's new disk.
+    """
     stage = Stage()
     stage.do(LoseDisk("b1"))
     stage.tick("f1", suspects=("b2", "b3"))
@@ -48,7 +54,11 @@ def test_a_produce_gets_past_a_lost_disk_that_is_the_only_one_not_suspected():
 
 
 def test_a_head_opens_beside_brokers_that_only_the_vnode_cannot_reach():
-    """[TGT-56]"""
+    """[TGT-56] The vnode cannot reach two of the three brokers that it prefers for a new segment.
+
+    It must remember all that stayed silent. With the edit it avoids only the latest, and the
+    produce times out.
+    """
 
     def result():
         stage = Stage(brokers=5)
@@ -62,7 +72,9 @@ def test_a_head_opens_beside_brokers_that_only_the_vnode_cannot_reach():
 
 
 def test_a_copy_is_healed_although_its_first_source_cannot_reach_it():
-    """[TGT-65]"""
+    """[TGT-65] The primary cannot reach a short copy, so healing has to try the other follower as a
+    source.
+    """
 
     def is_healed():
         stage = Stage()

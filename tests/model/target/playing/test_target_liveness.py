@@ -67,6 +67,10 @@ def head_on_replaced_disks():
 @pytest.mark.parametrize("is_healed", [False, True])
 @pytest.mark.parametrize("fault", ["blank", "dead", "damaged"])
 def test_liveness_is_required_after_a_second_loss_only_if_the_first_was_healed(fault, is_healed):
+    """Two of a segment's three replicas fail in turn.
+
+    Without healing between, no majority is left.
+    """
     stage = Stage(5)
     stage.produce("a")
     segment = stage.segment().id
@@ -81,6 +85,10 @@ def test_liveness_is_required_after_a_second_loss_only_if_the_first_was_healed(f
 
 
 def test_copies_that_the_protocol_gives_up_by_itself_excuse_nothing():
+    """The edited store marks its open copies as damaged at a restart, and two brokers restart.
+
+    No fault has destroyed a copy, so liveness is still required, and fails.
+    """
     stage = Stage()
     stage.produce("a")
     with edited(
@@ -97,6 +105,11 @@ def test_copies_that_the_protocol_gives_up_by_itself_excuse_nothing():
 @pytest.mark.slow
 @pytest.mark.parametrize("replicas", [2, 3])
 def test_a_storm_of_empty_tails_breaks_no_promise(replicas):
+    """Eight rolls ask the primary for a record that only it has, and it loses its disk first.
+
+    The requests reach the empty disk, and the messages that follow must violate nothing. Liveness
+    is required only with three replicas, where a majority is left.
+    """
     stage = Stage(replicas=replicas)
     stage.begin(batch("a"), lose=kind("Replicate"))
     primary, _, *others = stage.brokers()
@@ -119,6 +132,10 @@ def test_a_dead_broker_does_not_return():
 
 @pytest.mark.parametrize("story", ["restart", "all suspected", "replaced disks"])
 def test_disks_that_were_lost_before_a_head_was_proposed_excuse_nothing(story):
+    """Two disks are gone before the first produce, and the frontend's suspicions are no help.
+
+    No segment has lost a copy, so the protocol must find working disks and serve.
+    """
     stage = head_on_replaced_disks() if story == "replaced disks" else two_dead_brokers()
     if story == "restart":
         stage.do(Restart("f1"))
@@ -133,9 +150,11 @@ def test_disks_that_were_lost_before_a_head_was_proposed_excuse_nothing(story):
 
 @pytest.mark.parametrize("has_answered", [False, True])
 def test_losses_under_a_proposed_head_excuse_only_that_very_head(has_answered):
-    # A vnode sends `Probe` to the disks of a proposed head, and opens it once a majority is
-    # `Present`. So only disks that had answered get into it. It is then forfeited: exempt from the
-    # guarantees.
+    """Two of three disks are lost while the vnode probes them for a new segment.
+
+    If they had already answered `Present`, the segment opens on them, and loses its guarantees (it
+    is `forfeited`). Otherwise it opens on their replacements, and liveness is required.
+    """
     stage = Stage()
     stage.begin(batch("a"), hold=kind("Present" if has_answered else "Probe"))
     stage.do(LoseDisk("b1"))
@@ -150,6 +169,7 @@ def test_losses_under_a_proposed_head_excuse_only_that_very_head(has_answered):
 
 
 def test_a_placement_that_ignores_warnings_is_harm():
+    """The edited placement ignores suspicions, and so keeps choosing the two dead brokers."""
     with edited("placement", "[*chosen, broker], suspects,", "[*chosen, broker], (),"):
         stage = two_dead_brokers()
         stage.begin(batch("a"))
@@ -158,11 +178,13 @@ def test_a_placement_that_ignores_warnings_is_harm():
 
 
 def test_a_vnode_that_never_learns_of_a_new_disk_is_harm():
+    """The edited vnode ignores reports of replaced disks, and so keeps probing the lost ones."""
     with edited("vnode", "if vnode.disks.get(message.old.broker) != message.old:", "if True:"):
         assert served(head_on_replaced_disks()).broken == UNSERVED
 
 
 def test_liveness_is_not_required_if_live_brokers_retire_before_dead_ones_are_suspected():
+    """With b4 and b5 dead, b1 and b2 retire. Only one of the three remaining brokers is alive."""
     stage = Stage(brokers=5)
     for broker in ("b4", "b5"):
         stage.do(Stop(broker, is_final=True))
@@ -175,6 +197,10 @@ def test_liveness_is_not_required_if_live_brokers_retire_before_dead_ones_are_su
 
 
 def test_a_consume_has_to_get_through_a_long_parent_on_limited_links():
+    """After a split, one half's consumer has to skip 50 records of the other half over slow links.
+
+    With the edit, that progress no longer restarts its timeout.
+    """
     stage = Stage()
     stage.ask(Produce("t", batch("a").records * 50))
     stage.ask(SplitRange(ROOT))
@@ -188,6 +214,10 @@ def test_a_consume_has_to_get_through_a_long_parent_on_limited_links():
     ("produces", "broken"), [(0, set()), (1, {"each_copy_of_a_head_catches_up"})]
 )
 def test_a_head_may_keep_a_fenced_follower_only_while_that_lacks_no_record(produces, broken):
+    """A restart fences a follower's copy, and the edited coordinator does not seal the segment.
+
+    That is a violation only if a later record is produced, which the follower can never get.
+    """
     stage = Stage()
     stage.produce("a")
     stage.do(Restart(stage.brokers()[1]))
@@ -200,6 +230,7 @@ def test_a_head_may_keep_a_fenced_follower_only_while_that_lacks_no_record(produ
 
 
 def test_healing_may_wait_for_the_grace_period():
+    """The grace period is twice the usual deadline for healing, and the late move still passes."""
     stage = Stage(4, grace=2 * BACKLOG_ROUNDS)
     stage.produce("a")
     stage.do(Stop(stage.brokers()[0], is_final=True))
@@ -212,6 +243,7 @@ def test_healing_may_wait_for_the_grace_period():
 
 @pytest.mark.parametrize(("asked", "broken"), [("1 + job.ticks", set()), ("1", UNSERVED)])
 def test_a_consume_may_ask_one_replica_first_but_not_only_that(asked, broken):
+    """The first replica is dead. Asking one more at each tick passes, and asking only it fails."""
     stage = Stage()
     stage.produce("a")
     stage.roll()
@@ -226,6 +258,10 @@ def test_a_consume_may_ask_one_replica_first_but_not_only_that(asked, broken):
     ("segments", "broken"), [(2, set()), (BACKLOG_ROUNDS, {"healing_finishes"})]
 )
 def test_healing_may_take_one_segment_after_the_other_within_its_deadline(segments, broken):
+    """The edited coordinator heals one segment at a time.
+
+    That is fast enough for two segments, but not for as many as the deadline has rounds.
+    """
     stage = Stage()
     for _ in range(segments):
         stage.produce("a")
@@ -244,6 +280,11 @@ def test_healing_may_take_one_segment_after_the_other_within_its_deadline(segmen
 @pytest.mark.slow
 @sample_and_sweep("count", 100, 2_000)
 def test_the_reference_answers_each_request_within_its_round(count, monkeypatch):
+    """The liveness check allows a request several rounds of ticks, but the reference needs only
+    one.
+
+    `noting` asserts that each time the check is about to demand a result.
+    """
     demand = LivenessPhase._demand_success  # noqa: SLF001 - the test wraps it
 
     def noting(liveness, request, *others, **named):
@@ -263,6 +304,7 @@ def test_the_reference_answers_each_request_within_its_round(count, monkeypatch)
 
 
 def test_a_primary_may_replicate_at_its_tick():
+    """This store holds back each `Replicate` until its next tick, which is slow but still live."""
     waiting = {}
 
     def step(node, event):

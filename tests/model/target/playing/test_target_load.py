@@ -92,7 +92,10 @@ def test_todays_roles_have_none_of_those_faults(fault):
 
 @pytest.mark.slow
 def test_a_retry_does_not_stay_behind_new_transfers_for_ever():
-    """[TGT-65]"""
+    """[TGT-65] Healing may run one transfer at a time, while the load keeps adding new ones.
+
+    The edit removes the priority that a transfer gains by waiting, so some run never heals.
+    """
     layout = replace(small_layout(healing_window=1, healing_patience=1), coordinators=("c1",))
     scripts = [[Serve(seed, ("t",), heals_under_load=True)] for seed in range(3)]
 
@@ -102,6 +105,10 @@ def test_a_retry_does_not_stay_behind_new_transfers_for_ever():
 
 
 def test_revision_2_keeps_its_own_demands():
+    """The only broker of a required rack dies.
+
+    Revision 2 does not promise writes then, and passes.
+    """
     layout = replace(FAULTS["racks"][0], revision=2)
 
     run = play_script(layout, [Stop("b3", is_final=True), Serve(0, ("t",))], roles_in(2))
@@ -121,6 +128,11 @@ def test_a_case_of_revision_2_cannot_use_a_later_option(option):
 @pytest.mark.slow
 @pytest.mark.parametrize("defect", ["T138", "T139", "T140", "T141"])
 def test_a_fault_of_revision_3_is_a_violation_only_under_todays_terms(defect, monkeypatch):
+    """Each of these seeded bugs restores a flaw of revision 3, and has a scripted run that shows
+    it.
+
+    The real revision 3 passes that run by its own terms, and fails it by today's.
+    """
     defect = target_defect_named(defect)
     race = replace(defect.shown_in, layout=replace(defect.shown_in.layout, revision=3))
 
@@ -130,6 +142,10 @@ def test_a_fault_of_revision_3_is_a_violation_only_under_todays_terms(defect, mo
 
 
 def test_a_crowd_gets_unequal_links_from_revision_4_on():
+    """`varies_order` makes some links slower, and a *crowd* is many producers at once.
+
+    Revision 3 promises liveness under each, but not under both.
+    """
     crowd = Serve(0, ("t",), serves_a_crowd=True)
     old = Player(replace(small_layout(), revision=3), roles_in(3))
 
@@ -141,6 +157,10 @@ def test_a_crowd_gets_unequal_links_from_revision_4_on():
 
 
 def test_only_an_idle_cluster_shows_a_coordinator_that_leaves_its_failover_to_the_frontends():
+    """The primary dies, and the edited coordinator ignores that.
+
+    Under load, a frontend seals the segment and hides the bug. Without requests, nobody does.
+    """
     stage = Stage()
     stage.produce("a")
     stage.do(Stop(stage.brokers()[0], is_final=True))
@@ -157,6 +177,10 @@ def test_only_an_idle_cluster_shows_a_coordinator_that_leaves_its_failover_to_th
 
 @pytest.mark.parametrize(("revision", "broken"), [(2, set()), (LATEST, UNSERVED)])
 def test_a_request_has_to_succeed_at_its_first_attempt_from_revision_3_on(revision, broken):
+    """The frontend drops all messages of one consume to the vnodes, the keys of `tokens`.
+
+    That consume times out. Revision 2 may rely on the client's retry, and the latest may not.
+    """
     roles = roles_in(revision)
     doomed = set()
 

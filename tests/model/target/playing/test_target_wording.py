@@ -105,6 +105,7 @@ def test_every_message_and_action_has_one_line_without_python_in_it():
 
 
 def test_a_diagram_has_a_lane_for_each_node_that_takes_part():
+    """Mermaid calls the lanes p1 to p4, in the order of `participants`. `--x` is a lost message."""
     player = asked(Produce("t", (Record(None, b"1"),)))
     for action in (Drop(next(iter(player.network.in_flight))), Elapse(5), LoseDisk("b1")):
         player.do(action)

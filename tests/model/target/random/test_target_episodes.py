@@ -37,6 +37,10 @@ def actions_of(run):
 
 
 def test_only_a_message_that_was_sent_can_arrive_once_more():
+    """Only one `Append` was sent.
+
+    Its duplicate is acknowledged again, and a second cannot arrive.
+    """
     stage = Stage()
     stage.produce("a")
     first, second = (MessageId("f1", stage.brokers()[0], "Append", number) for number in (1, 2))
@@ -48,6 +52,7 @@ def test_only_a_message_that_was_sent_can_arrive_once_more():
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_a_run_goes_on_from_any_step_and_plays_again(seed):
+    """One to four quarters of a run get a new random end, which depends only on its seed."""
     first = play_seed(seed)
     layout, actions = first.player.network.layout, actions_of(first)
     beginning = actions[: len(actions) * (seed + 1) // 4]
@@ -63,7 +68,11 @@ def test_a_run_goes_on_from_any_step_and_plays_again(seed):
 
 @pytest.mark.slow
 def test_a_run_that_needs_an_old_duplicate_is_shrunk():
-    # The edit makes a store forget which requests it has stored.
+    """The edited store forgets which requests it has stored, so a duplicate `Append` is stored
+    twice.
+
+    Shrinking must drop steps and keep the violation, although that renumbers the duplicate.
+    """
     stage = Stage()
     for value in "aba":
         stage.produce(value)
@@ -78,6 +87,12 @@ def test_a_run_that_needs_an_old_duplicate_is_shrunk():
 
 
 def test_new_settings_are_drawn_from_their_types():
+    """A user adds settings, and random runs vary them without being told how.
+
+    Numbers get their default or 1 to 3, unless the class rejects the value. Strings keep their
+    default.
+    """
+
     @dataclass(frozen=True)
     class Later(Settings):
         window: int = 16

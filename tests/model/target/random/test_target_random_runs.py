@@ -28,6 +28,11 @@ DEFAULT_SEEDS = range(TARGET_RUNS[Level.QUICK])
 @pytest.mark.slow
 @sample_and_sweep("count", 60, 2_000)
 def test_the_checker_of_client_histories_agrees(count):
+    """Neither judge finds a violation in these runs.
+
+    The counts show that this means something: most runs get a verdict, most require liveness
+    (`was_due`), and the hard races occur.
+    """
     exits, races, due = Counter(), Counter(), 0
 
     for seed in range(1_000_000, 1_000_000 + count):
@@ -49,6 +54,10 @@ def test_the_checker_of_client_histories_agrees(count):
 
 
 def test_the_checker_of_client_histories_notices_a_record_that_is_taken_from_a_run():
+    """An acknowledged record is deleted from every read in a passing history.
+
+    A request's line has its id under `invoke`, and its successful reply has that id under `ok`.
+    """
     lines = next(
         lines
         for seed in range(50)
@@ -98,6 +107,10 @@ def test_some_runs_lose_a_disk_only_after_a_healthy_result():
 @pytest.mark.long
 @pytest.mark.parametrize("name", ["T78", "T92"], ids=["a dead head", "a quiet half"])
 def test_the_default_runs_find_a_fault_of_revision_1(name):
+    """T78 opens a segment without probing its disks.
+
+    T92 times out a consume that makes progress.
+    """
     roles = target_defect_named(name).roles
 
     assert any(play_sampled_seed(seed, roles).broken for seed in DEFAULT_SEEDS)
@@ -105,6 +118,7 @@ def test_the_default_runs_find_a_fault_of_revision_1(name):
 
 @pytest.mark.long
 def test_the_mixed_runs_reach_each_branch_that_is_not_listed(tmp_path):
+    """`LISTED` has the branches of the roles that random runs are known not to reach."""
     with all_branches_reached(tmp_path / "report.json", LISTED["target"], "reference/target"):
         for seed in DEFAULT_SEEDS:
             assert play_seed(seed).player.violations == []

@@ -34,8 +34,11 @@ class Retry(Produce):
 
 
 def test_a_new_field_is_kept_and_the_attempts_of_a_batch_stay_equal(capsys):
-    # Any variant that keeps both requests is accepted. The numbers 3, 5 and 8 shrink to 1, 2 and 3,
-    # and in each variant the two requests must have the same operation.
+    """A client sends the same two-record batch twice, as its requests 5 and 8, retrying request 3.
+
+    The shrinker may try anything that keeps both requests. It drops a record and renumbers 3, 5 and
+    8 to 1, 2 and 3, also in the unknown field. The two requests must be equal in every variant.
+    """
     retry = Retry(TOPIC, (Record(b"k", b"a"), Record(b"k", b"b")), RequestId("p7", 3))
     asks = [Ask(RequestId("p7", number), "f1", retry) for number in (5, 8)]
     tried = []
@@ -55,6 +58,7 @@ def test_a_new_field_is_kept_and_the_attempts_of_a_batch_stay_equal(capsys):
 
 @pytest.mark.parametrize("part", ["variant_of", "_smaller_clusters", "_with_requests_in_order"])
 def test_a_failing_simplifier_leaves_a_run_with_the_violation(part, monkeypatch, capsys):
+    """One stage of the shrinker raises, on a run in which the primary acknowledges too early."""
     monkeypatch.setattr(simplifying, part, lambda _: [].index(1))
 
     assert EARLY_ACK.caught_by in simplified(EARLY_ACK.play()).broken
@@ -62,7 +66,11 @@ def test_a_failing_simplifier_leaves_a_run_with_the_violation(part, monkeypatch,
 
 
 def test_a_run_that_hides_the_harm_from_the_client_does_not_replace_one_that_shows_it():
-    # `unseen` has the same violations, but no client's request.
+    """`seen` ends with a false acknowledgement.
+
+    `unseen` has the same violations, but no client. The shrinker uses `fails_like` to decide
+    whether a run may replace another.
+    """
     seen = EARLY_ACK.play()
     stage = Stage(small_layout())
     stage.tick("c1")
@@ -83,6 +91,12 @@ def test_lost_data_comes_before_a_failed_request_and_that_before_unfinished_work
 
 @pytest.mark.slow
 def test_a_vanished_topic_is_reported_by_its_clients_and_not_by_an_unhealed_copy():
+    """A topic with a short copy moves to v2, but the handover is lost and never repeated.
+
+    The first deadline to pass is that of healing. The shrunk run must show the worse harm: requests
+    fail.
+    """
+
     def forgets_handovers(node, event):
         after, sends = vnode.step(node, event)
         return replace(after, handovers=Map()), sends

@@ -112,6 +112,10 @@ def test_the_runs_have_every_type_of_action(runs):
 
 @pytest.mark.slow
 def test_a_run_loses_only_what_the_guarantees_permit(runs):
+    """Many runs lose disks or copies, but no segment loses its majority (is `forfeited`).
+
+    So liveness is required (`was_due`) in nearly all.
+    """
     assert sum(run.player.losses.count for run in runs) > len(runs) / 2
     assert not any(run.player.losses.forfeited or run.broken for run in runs)
     assert sum(run.was_due for run in runs) > 0.9 * len(runs)
@@ -119,6 +123,7 @@ def test_a_run_loses_only_what_the_guarantees_permit(runs):
 
 @pytest.mark.slow
 def test_a_run_ends_with_every_query_about_every_range(runs):
+    """`Serve` is the step that ends the faults and checks liveness. The queries follow it."""
     for run in runs:
         start = [type(step) for step in run.script].index(Serve)
         queries = [step.operation for step in run.script[start:] if isinstance(step, Ask)]
@@ -136,6 +141,7 @@ def test_the_script_of_a_run_plays_it_again(runs):
 
 
 def test_a_campaign_plays_swarm_runs():
+    """A campaign plays a swarm run for each seed that ends in 3, 5, 7 or 9."""
     tally = Tally()
 
     TargetSampler().count_run(3, tally)
@@ -149,6 +155,7 @@ def test_the_runs_raise_no_alarm():
 
 
 def test_faults_aim_at_the_brokers_that_a_held_message_names(holding_an_append):
+    """The held `Append` names a segment on three of the six brokers. Only those are ever hit."""
     faults = holding_an_append
     (segment,) = faults.player.truth.listed()
 
@@ -158,6 +165,10 @@ def test_faults_aim_at_the_brokers_that_a_held_message_names(holding_an_append):
 
 
 def test_a_lasting_message_loss_also_drops_the_retries(holding_an_append, monkeypatch):
+    """The hold is made to end in a long loss, during which all nodes tick.
+
+    Only the first produce's `Append` has arrived. The held one and all its retries must be dropped.
+    """
     monkeypatch.setattr(reactive_faults, "LONG_LOSS", 1)
     monkeypatch.setattr(holding_an_append.dice, "one_of", lambda options: options[0])
 
@@ -183,7 +194,9 @@ def test_with_one_replica_only_the_disks_without_a_copy_are_lost(monkeypatch):
 @pytest.mark.slow
 @pytest.mark.parametrize(("varies_order", "patience"), [(False, 2), (True, 2), (True, 8)])
 def test_producers_at_two_frontends_take_turns(varies_order, patience):
-    """[TGT-67]"""
+    """[TGT-67] Many producers compete for tiny segments, and none may time out, even over unequal
+    links.
+    """
     options = {"busy_rounds": 0, "demands_causes": False, "serves_a_crowd": True}
     plan = Serve(2, ("t",), varies_order=varies_order, **options)
 

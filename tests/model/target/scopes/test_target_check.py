@@ -71,6 +71,7 @@ def test_a_check_is_of_all_protocols_or_of_the_chosen_one(capsys, options, scope
 
 @pytest.mark.usefixtures("small_check")
 def test_the_shards_share_the_targets_random_runs(capsys):
+    """Two shards divide the three random runs, and only the first plays the seeded bugs."""
     reports = [reported(capsys, "--shard", f"{number}/2")[1] for number in (1, 2)]
 
     assert [each["target_sampled"]["runs"] for each in reports] == [2, 1]
@@ -128,6 +129,11 @@ def test_a_failing_random_run_is_reported_like_a_scope(capsys, monkeypatch, tmp_
 
 @pytest.mark.usefixtures("small_check", "hasty")
 def test_after_an_edit_of_a_role_the_target_is_tried_first(capsys, monkeypatch):
+    """With `-x`, the check stops at the first failure.
+
+    Malachi's scope `overlap-raft` is listed first, but is never searched, because a scope of the
+    edited target goes ahead and fails.
+    """
     edit = Edit("committed_end", "reference/target/store.py", 1)
     monkeypatch.setattr(check_run, "edited_definitions", lambda: [edit])
     monkeypatch.setitem(check_run.TARGET_RUNS, Level.QUICK, 0)

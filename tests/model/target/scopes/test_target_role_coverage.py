@@ -31,6 +31,11 @@ def functions_reached(**settings):
 
 @pytest.mark.slow
 def test_only_the_steps_of_the_search_count():
+    """Opening a segment calls `choose_brokers`.
+
+    That counts in a searched request, but not in the setup or in a liveness check. Afterwards, the
+    roles have their uninstrumented code back.
+    """
     code = store.step.__code__
 
     searched = functions_reached(requests=(PRODUCE,))
@@ -42,7 +47,7 @@ def test_only_the_steps_of_the_search_count():
 
 @pytest.mark.slow
 def test_a_function_with_an_assertion_counts_too():
-    """Pytest would rewrite such a function, which then gets no probes: see `plain_rules`."""
+    """If pytest rewrote the `assert` in `vnode.serve`, its branches could not be measured."""
     assert "assert " in inspect.getsource(vnode.serve)
 
     assert "serve" in functions_reached(requests=(PRODUCE,))
@@ -50,6 +55,10 @@ def test_a_function_with_an_assertion_counts_too():
 
 @pytest.mark.slow
 def test_a_verbose_check_lists_what_its_scopes_do_not_reach(monkeypatch, capsys):
+    """The only scope has too few racks for its policy, so the check of racks never succeeds.
+
+    `-v` lists that outcome, and as many others as its count says are missing.
+    """
     monkeypatch.setattr(check_selection, "SCOPES", [scope_named("target-cramped-request-crash")])
 
     assert run(["check", "--protocol", "target"]) == Exit.OK
@@ -77,6 +86,8 @@ def test_the_default_scopes_reach_95_of_100_branch_outcomes():
 @pytest.mark.slow
 @pytest.mark.parametrize(("ms", "verdict"), [(50, "broken"), (51, "holds")])
 def test_a_search_checks_retention_by_age_at_the_time_that_has_passed(ms, verdict):
+    """A segment may expire once it is over 50 ms old, so 1 ms too early does harm only at 50."""
+
     def early(node, event):
         """The coordinator takes every segment for one millisecond older than it is."""
         is_timed = hasattr(event, "now")

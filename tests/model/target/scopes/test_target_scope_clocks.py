@@ -54,6 +54,7 @@ def can_expire(bounds, first, **changes):
     ],
 )
 def test_a_segment_expires_by_the_clock_of_the_coordinator(bounds, lines, expires):
+    """The segment is sealed at time 0, and expires once c1's clock shows more than 50 ms."""
     assert can_expire(bounds, (PRODUCE, ROLL, *lines)) == expires
 
 
@@ -61,6 +62,7 @@ def test_a_segment_expires_by_the_clock_of_the_coordinator(bounds, lines, expire
 @both_searches
 @pytest.mark.parametrize(("ms", "expires"), [(51, True), (50, False)])
 def test_a_seal_gets_its_time_from_the_clock_of_the_vnode(bounds, ms, expires):
+    """A slow clock backdates the seal by `ms`, and the segment expires if that is more than 50."""
     first = ("100 ms pass", PRODUCE, f"v1 has a clock that is {ms} ms behind")
 
     assert can_expire(bounds, first, requests=(ROLL,)) == expires
@@ -69,6 +71,10 @@ def test_a_seal_gets_its_time_from_the_clock_of_the_vnode(bounds, ms, expires):
 @pytest.mark.slow
 @both_searches
 def test_a_vnode_that_stamps_a_seal_with_the_true_time_is_caught(bounds):
+    """The vnode's clock is 20 ms ahead.
+
+    This vnode subtracts them, which no real node could know.
+    """
     first = ("100 ms pass", PRODUCE, "v1 has a clock that is 20 ms ahead")
     scope = replace(bounds, first=first, requests=(ROLL,))
     model = build_model("mine", scope, Roles(vnode=with_shifted_clock(vnode.step, -20)))
@@ -80,6 +86,7 @@ def test_a_vnode_that_stamps_a_seal_with_the_true_time_is_caught(bounds):
 
 @pytest.mark.slow
 def test_the_clock_of_a_coordinator_that_never_ticks_excuses_no_early_expiry():
+    """The faulty c1 adds 60 ms and expires a fresh segment. Only the idle c2 has a fast clock."""
     first = (PRODUCE, ROLL, "c2 has a clock that is 100 ms ahead")
     roles = Roles(coordinator=with_shifted_clock(coordinator.step, 60))
 
@@ -90,6 +97,7 @@ def test_the_clock_of_a_coordinator_that_never_ticks_excuses_no_early_expiry():
 
 @pytest.mark.slow
 def test_an_expiry_that_was_ordered_before_the_clock_went_back_is_no_violation():
+    """With a fast clock, c1 orders an expiry. The order arrives after the clock was corrected."""
     first = (
         PRODUCE,
         ROLL,
@@ -104,6 +112,7 @@ def test_an_expiry_that_was_ordered_before_the_clock_went_back_is_no_violation()
 
 @pytest.mark.slow
 def test_a_default_scope_catches_a_coordinator_that_computes_ages_without_a_sign(monkeypatch):
+    """The coordinator's clock is behind the seal, so an unsigned age wraps around and is huge."""
     count_expired = coordinator.count_expired
 
     def unsigned(log, limits, now):

@@ -124,6 +124,7 @@ def test_no_step_reads_another_node_than_its_own():
     ids=["disk", "answer", "repeat", "handover"],
 )
 def test_the_checker_of_the_random_runs_confirms_a_counterexample(limits, roles, invariant):
+    """A search finds each faulty role's violation, and the simulator replays it step for step."""
     model, trace = counterexample(limits, roles)
     run = run_of(model, trace)
 
@@ -135,10 +136,18 @@ def test_the_checker_of_the_random_runs_confirms_a_counterexample(limits, roles,
 
 
 def test_a_message_arrives_twice_only_where_the_scope_says_so():
+    """This store's bug needs a duplicate `Append`, so without `repeats` there
+    is no counterexample.
+    """
     assert counterexample(ROLLED, Roles(store=store_that_stores_a_batch_again))[1] is None
 
 
 def test_a_store_gets_what_it_sends_to_itself():
+    """The store b1 asks itself for records.
+
+    Its reply, `Tail`, shows that the request has arrived.
+    """
+
     def echoing(node, event):
         node, sends = store.step(node, event)
         if isinstance(event.message, Append):
@@ -153,6 +162,7 @@ def test_a_store_gets_what_it_sends_to_itself():
 
 
 def test_a_violation_in_the_first_run_is_a_counterexample_with_its_messages():
+    """The wrong offset is already reported during the setup lines, `first`, before the search."""
     limits = replace(ALONE, first=("p0 asks f1 to produce a",))
 
     model, trace = counterexample(limits, Roles(store=store_that_tells_the_next_offset))
@@ -174,6 +184,7 @@ def test_a_request_without_an_answer_breaks_a_scope_that_must_succeed():
 
 @pytest.mark.slow
 def test_saving_a_run_that_only_waits_says_that_its_replay_shows_no_violation(tmp_path, capsys):
+    """The store's replies are lost, so the produce never ends. No single step is a violation."""
     scope = tmp_path / "mine.toml"
     scope.write_text(
         "[mine.network]\nbrokers = 1\nreplicas = 1\nmust_succeed = true\n"
@@ -201,6 +212,7 @@ def test_a_users_own_invariant_is_checked_beside_the_others():
 
 
 def test_a_goal_is_reached_only_if_one_state_meets_all_its_conditions():
+    """Once the client has its result, the copy is open, but the `Append` is no longer in flight."""
     goals = {
         "together": ("p1.1 gets Placement", "b1 has t/r0/s0 open"),
         "apart": ("p1.1 gets Placement", "f1 -> b1: Append"),

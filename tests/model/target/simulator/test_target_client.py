@@ -56,6 +56,10 @@ def test_the_built_in_client_gives_up_at_a_timeout():
 
 
 def test_a_cluster_lets_its_client_retry_until_a_restart_makes_it_forget():
+    """Of two requests, the first is lost, and succeeds when its client retries at the timeout.
+
+    The second one's client restarts, forgets the operation, and gives up.
+    """
     cluster = Cluster(roles=RETRYING, check_invariants=True)
     cluster.create_topic("t")
     retried, forgotten = cluster.submit(DESCRIBE), cluster.submit(DESCRIBE)
@@ -80,6 +84,7 @@ def test_a_request_ends_although_its_client_would_retry_for_ever():
 
 @pytest.mark.parametrize(("roles", "is_possible"), [(Roles(), False), (RETRYING, True)])
 def test_a_script_can_only_have_a_retry_that_the_client_sends(roles, is_possible):
+    """A retry needs an earlier request, and a client that retries. The built-in one never does."""
     player = Player(layout_of(SMALL), roles)
     retry = Ask(RequestId("p1", 2), "f1", DESCRIBE, "timeout", is_retry=True)
     assert not player.network.is_possible(retry)
@@ -111,6 +116,11 @@ def test_a_random_run_has_retries_and_its_script_plays_them_again():
 
 @pytest.mark.slow
 def test_a_scope_reaches_a_retry_only_if_the_client_sends_one():
+    """An invariant that forbids answered retries makes the search show a run with one.
+
+    With the built-in client, the scope reports that its goal of a retry was not reached.
+    """
+
     def no_retry_is_answered(_truth, call):
         return call.retry_of and "a retry is answered"
 
@@ -127,6 +137,9 @@ def test_a_scope_reaches_a_retry_only_if_the_client_sends_one():
 
 @pytest.mark.slow
 def test_the_covering_search_says_that_it_has_not_run_a_client_that_retries():
+    """`repeats` with `most_segments` selects the covering search, which cannot run
+    a user's client.
+    """
     bounds = replace(SMALL, repeats=True, most_segments=1)
 
     assert "not run: the client" in search(build_model("test", bounds, RETRYING)).caveat
@@ -142,6 +155,11 @@ def test_the_covering_search_says_that_it_has_not_run_a_client_that_retries():
     ],
 )
 def test_an_own_invariant_that_could_never_be_called_is_refused(header):
+    """An invariant's parameters say when it is checked.
+
+    The first has unknown ones, the second wraps a built-in invariant that does not exist, and the
+    third replaces one of another kind.
+    """
     module = ModuleType("own")
     exec(f"def {header}: pass", vars(module))  # noqa: S102 - the test's own text
 

@@ -46,6 +46,7 @@ GENERATORS = (inject_between_messages, inject_in_an_episode)
 @pytest.mark.parametrize("inject", GENERATORS)
 @pytest.mark.parametrize("kind", FAULTS)
 def test_both_generators_of_random_runs_have_a_case_for_each_fault(inject, kind, monkeypatch):
+    """A generator raises `NotImplementedError` for a fault that it does not know."""
     inject(kind, monkeypatch)
 
 
