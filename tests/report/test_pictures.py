@@ -102,7 +102,7 @@ FAULTS_OF_LAYOUT = """() => [...document.querySelectorAll("svg")].flatMap((svg) 
 
 @pytest.mark.slow
 def test_no_text_of_a_diagram_leaves_its_box_or_lies_on_another_text_or_an_arrow() -> None:
-    """The five worst bugs, and texts that are too long for any lane, on a desk and on a phone."""
+    """Lay out the five worst bugs and a diagram of overlong texts, at desktop and phone width."""
     if (chromium := shutil.which("chromium")) is None:
         pytest.skip("needs Chromium: apt install chromium")
     wide, lanes = "W" * 90 + " and more words" * 9, ("f1", "W" * 40, "b1")
@@ -125,7 +125,11 @@ def test_no_text_of_a_diagram_leaves_its_box_or_lies_on_another_text_or_an_arrow
 
 
 def test_the_picture_of_the_explorer_is_small_not_stale_and_shows_a_broken_invariant() -> None:
-    """Run `python -m bench.generators.picture`, and commit what it writes."""
+    """If this fails, run `python -m bench.generators.picture`, and commit what it writes.
+
+    After its header, the PNG has a mark of the screen that it shows. Only the second of its two
+    sides has a violation.
+    """
     png, shown = screenshots.FILE.read_bytes(), screenshots.screen()
 
     assert png[screenshots.HEADER :].startswith(screenshots.mark(shown))
@@ -134,7 +138,7 @@ def test_the_picture_of_the_explorer_is_small_not_stale_and_shows_a_broken_invar
 
 
 def test_the_picture_of_the_target_is_small_and_not_stale() -> None:
-    """Run `python -m bench.generators.picture`, and commit what it writes."""
+    """If this fails, run `python -m bench.generators.picture`, and commit what it writes."""
     png = screenshots.TARGET_FILE.read_bytes()
 
     assert png[screenshots.HEADER :].startswith(screenshots.mark(screenshots.target_screen()))
@@ -159,6 +163,9 @@ def test_the_life_cycle_of_a_segment_shows_registration_fence_and_removal(
 
 @pytest.mark.slow
 def test_a_view_catches_up_by_a_refresh(made: tuple[GraphDrawing, ...]) -> None:
+    """The graph of a frontend's cached metadata has an arrow from a stale state
+    to the current one.
+    """
     told = next(each.description for each in made if each.name == "life-of-view")
 
     behind = "view: active, cached as active, control plane: sealed"
@@ -167,7 +174,11 @@ def test_a_view_catches_up_by_a_refresh(made: tuple[GraphDrawing, ...]) -> None:
 
 
 def test_a_board_shows_all_of_a_state_and_marks_what_a_step_changed() -> None:
-    """A place that is there only for a while has a line in every state."""
+    """A board is the table of one state. A row is (field, value, previous value if it changed).
+
+    The fields c and d exist only for a while, but have a row in every state. e never changes, and
+    is listed apart.
+    """
     moves = (
         Move("go", "one goes", {"a": 1, "b": 0, "c": "x", "e": "z"}),
         Move("go", "it goes again", {"a": 1, "b": 2, "e": "z"}),
@@ -204,6 +215,7 @@ def test_without_a_renderer_it_is_said_what_is_missing(golden) -> None:
 
 @pytest.mark.slow
 def test_imports_of_packages_point_down(made: tuple[GraphDrawing, ...]) -> None:
+    """The description lists the imports as "a to b; c to d.", which is parsed back into a graph."""
     (drawing,) = (each for each in made if each.name == "packages")
     arrows = nx.DiGraph(each.split(" to ") for each in drawing.description[:-1].split("; "))
 
@@ -221,7 +233,10 @@ def test_a_merged_range_descends_from_both_halves() -> None:
 
 
 def test_a_lost_message_is_drawn_as_lost_and_the_invariant_stands_at_the_end(golden) -> None:
-    """The description says in words what the picture shows."""
+    """Draw one message as lost and as delivered.
+
+    Only the first picture has a line of the class "loses".
+    """
     lost = Message("loses", "f1", "store", "a < b")
     scene = SequenceDiagram(("f1", "store"), (ShownStep("one", (lost,)),))
 

@@ -1,4 +1,8 @@
-"""The harm of a counterexample is told from the run."""
+"""The harm of a counterexample is told from the run.
+
+`HARMS` names the guarantees to clients, and `READINGS` those about reads. `SHOWN_IN` gives, for
+some seeded defects, a scope in which they violate one.
+"""
 
 from dataclasses import replace
 
@@ -42,6 +46,7 @@ def test_harm_is_what_a_client_meets_in_the_last_step(name, golden):
 @pytest.mark.slow
 @pytest.mark.parametrize("invariant", READINGS)
 def test_the_harm_of_a_read_is_that_of_the_promise_which_breaks(invariant, golden):
+    """Each guarantee has one seeded defect as its example, whose description is compared."""
     (defect,) = witness_defects(invariant)
     scope = replace(scope_named(defect.scope), build=defect.build)
 
@@ -51,6 +56,7 @@ def test_the_harm_of_a_read_is_that_of_the_promise_which_breaks(invariant, golde
 
 
 def test_a_record_that_two_ranges_deliver_is_named_with_both():
+    """A consumer gets a0 from both r1 and r2. The other fields of the read do not matter here."""
     record, none = record_named("a0"), frozenset()
     streams = [Stream(RangeId("t", at), range(4), (record,), (), "caught up") for at in (1, 2)]
     read = Consumed(tuple(streams), none, none, none, none, 1, 1)

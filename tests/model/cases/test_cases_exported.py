@@ -1,4 +1,9 @@
-"""Runs in other formats: every state in the Informal Trace Format, every call as a recording."""
+"""Runs in other formats: every state in the Informal Trace Format, every call as a recording.
+
+A *case* is a run stored as TOML. Cases such as F6 are known counterexamples (*findings*), and those
+such as D09 show a seeded defect. In a step, `f1.1` is a batch of the frontend f1, and `f1/s0` its
+fence of the segment s0. `mismatch_at` is the step at which the exported calls depart from the case.
+"""
 
 import json
 from pathlib import Path
@@ -84,15 +89,18 @@ def test_a_replay_agrees_with_every_call_of_a_case(path: Path, tmp_path: Path) -
 def test_exported_calls_diverge_from_their_case_only_at_a_seeded_defect(path: Path) -> None:
     # The calls are made on the correct reference. These three defects change what such a call does.
     case = load_case(path)
-    is_of_the_machine = isinstance(case, ScopeCase) and path.stem in {"D09", "D25", "D41"}
+    changes_a_call = isinstance(case, ScopeCase) and path.stem in {"D09", "D25", "D41"}
 
     mismatch_at = export_case(case).mismatch_at
 
-    assert mismatch_at == (case.breaks.step if is_of_the_machine and case.breaks else None)
+    assert mismatch_at == (case.breaks.step if changes_a_call and case.breaks else None)
 
 
 def test_the_exported_calls_of_a_finding_reproduce_its_refused_registration() -> None:
-    """[RNG-43] In the mode raft a frontend believes what was refused."""
+    """[RNG-43] In F6, the control plane refuses a segment, but the frontend goes on to use it.
+
+    So exactly one request is refused without its call failing in the same way.
+    """
     calls = calls_of(export_case(load_case(DATA / "findings" / "F6.toml")))
 
     assert calls[0]["options"] == {"mode": "raft"}
@@ -106,8 +114,11 @@ def test_the_exported_calls_of_a_finding_reproduce_its_refused_registration() ->
 
 
 def test_exported_keys_hash_to_the_same_ranges_as_in_the_model() -> None:
-    """[PRD-3] A broker hashes keys, where a scope takes them by the number that they spell."""
-    # The reply begins with the placements, each of which begins with its range.
+    """[PRD-3] A scope uses small numbers as keys, but a real broker hashes its keys.
+
+    In F11, the only batch goes to range 3, so the exported key must hash to it. `[0][0][0]` is the
+    range of the reply's first placement.
+    """
     exported = export_case(load_case(DATA / "findings" / "F11.toml"))
 
     (planned,) = [call for call in calls_of(exported) if call.get("call") == "produce_plan"]
@@ -116,7 +127,10 @@ def test_exported_keys_hash_to_the_same_ranges_as_in_the_model() -> None:
 
 
 def test_a_read_of_the_control_plane_is_remembered_until_it_is_installed() -> None:
-    """[RFR-4] What is installed may be old."""
+    """[RFR-4] In F3, f2 reads the metadata, records a seal, and only then installs the read.
+
+    The export takes a snapshot at the read, and the later refresh names it.
+    """
     calls = calls_of(export_case(load_case(DATA / "findings" / "F3.toml")))[1:]
 
     names = [call["call"] for call in calls]
@@ -126,7 +140,7 @@ def test_a_read_of_the_control_plane_is_remembered_until_it_is_installed() -> No
 
 
 def test_an_exported_fence_timeout_advances_the_clock_of_its_frontend() -> None:
-    """[ROL-17] A lost fence is sent again once its window has passed."""
+    """[ROL-17] A lost fence is sent again after its timeout: once at time 0, and once at time 1."""
     text = """
         format = "malachi-case/1"
         name = "a fence that is lost is sent again"
@@ -152,7 +166,7 @@ def test_an_exported_fence_timeout_advances_the_clock_of_its_frontend() -> None:
     [("lost", {"error": "lost"}), ("unanswered", {"error": "unanswered", "applied": True})],
 )
 def test_a_command_that_nobody_answers_is_scripted(outcome: str, fault: dict[str, object]) -> None:
-    """[ROL-5] Lost on its way, or applied and its answer lost: the frontend cannot tell."""
+    """[ROL-5] The seal or its answer is lost, and the exported call asks for the same fault."""
     text = f"""
         format = "malachi-case/1"
         name = "a seal that nobody hears"
@@ -173,6 +187,7 @@ def test_a_command_that_nobody_answers_is_scripted(outcome: str, fault: dict[str
 
 
 def test_a_scope_without_frontends_has_states_and_no_calls(golden) -> None:
+    """`relay` is a toy model in which a letter is lost and resent for ever, in a loop."""
     trace = search(relay(losses=None)).trace
     assert trace is not None
 
@@ -184,6 +199,7 @@ def test_a_scope_without_frontends_has_states_and_no_calls(golden) -> None:
 
 
 def test_a_call_with_two_scripted_answers_of_one_kind_cannot_be_exported(golden) -> None:
+    """The stored case scripts one answer to an append, `{offset = 7}`. Here it gets two."""
     text = (DATA / "calls" / "other-offset-is-adopted.toml").read_text("utf-8")
     twice = "{offset = 7}", '["lost", "lost"]'
 
@@ -278,6 +294,9 @@ def test_a_search_saves_its_counterexample_as_a_case_and_a_trace(
     monkeypatch: pytest.MonkeyPatch,
     golden,
 ) -> None:
+    """The scope "toy" is a small model of fencing with a defect, so each
+    command finds a violation.
+    """
     model = fencecore(2, 2, 2, has_defect=True)
     scope = Scope("toy", "a toy", lambda: model)
     monkeypatch.setattr(check_selection, "scope_named", lambda _: scope)
@@ -297,6 +316,7 @@ def test_a_search_saves_its_counterexample_as_a_case_and_a_trace(
 def test_a_case_that_is_run_can_be_kept_in_other_formats_too(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
+    """`run --out` writes the case as a recording, and replay agrees with all its 13 calls."""
     path = DATA / "calls" / "refusal-seats-the-frontend.toml"
 
     assert run(["run", str(path), "--out", str(tmp_path)]) == Exit.OK

@@ -1,4 +1,8 @@
-"""Cases that describe incidents violate the right invariants, and correct runs violate none."""
+"""Cases that describe incidents violate the right invariants, and correct runs violate none.
+
+A *case* is a run written in TOML. Steps count from 1, and `HEAD` has the first two. A *finding*,
+such as F46, is a known counterexample. The *edge* is the offset at which a sealed segment ends.
+"""
 
 import json
 from pathlib import Path
@@ -103,7 +107,7 @@ def sealed_by_failover(holder: str, *others: str) -> str:
     return call("apply_heal_reply", f"commands = [{commands}]")
 
 
-OTHER = call("open", 'brokers = ["p"], journal = true', "", "b")
+OPEN_FRONTEND_B = call("open", 'brokers = ["p"], journal = true', "", "b")
 EXPIRED = (
     call("delete_segment", f"segment = {SEGMENT}"),
     call("store_drop", f"segment = {SEGMENT}"),
@@ -238,7 +242,7 @@ STORIES_OF_HARM = {
     "a topic is created again under a cached head": (
         (
             produce("v"),
-            OTHER,
+            OPEN_FRONTEND_B,
             call("authority_command", 'command = ["delete_topic", "t"]'),
             call("authority_command", 'command = ["create_topic", "t", 4]'),
             produce("w"),
@@ -251,7 +255,7 @@ STORIES_OF_HARM = {
             produce("v", "k2"),
             *rolled(),
             call("split_range", 'range = ["t", 0]'),
-            OTHER,
+            OPEN_FRONTEND_B,
             consume(child=1, frontend="b"),
         ),
         ("p",),
@@ -262,6 +266,7 @@ STORIES_OF_HARM = {
 
 @pytest.mark.parametrize("name", STORIES_OF_HARM)
 def test_a_story_that_harms_clients_breaks_the_invariant_that_says_so(name: str) -> None:
+    """Each story gives the step and invariant of its first violation, and the matching finding."""
     steps, brokers, (step, invariant, finding) = STORIES_OF_HARM[name]
 
     result = told(*steps, brokers=brokers)
@@ -275,7 +280,7 @@ def test_a_story_that_harms_clients_breaks_the_invariant_that_says_so(name: str)
 
 
 NOBODY = "{replicate = {reaches = []}}"
-SOUND = {
+CORRECT_RUNS = {
     "a range is written, rolled and read": (
         (produce("v"), *rolled(), produce("w"), consume(), consume("[0, 2]")),
         ("p",),
@@ -285,7 +290,7 @@ SOUND = {
             produce("v"),
             produce("v", more='answers = {replicate = "unanswered"}'),
             produce("v"),
-            OTHER,
+            OPEN_FRONTEND_B,
             call("refresh", frontend="b"),
             recovered("b", 3, 1),
             produce("v", frontend="b"),
@@ -374,9 +379,9 @@ SOUND = {
 
 
 @pytest.mark.parametrize("mode", ["authoritative", "raft"])
-@pytest.mark.parametrize("name", SOUND)
+@pytest.mark.parametrize("name", CORRECT_RUNS)
 def test_a_correct_run_violates_no_invariant(name: str, mode: str) -> None:
-    steps, brokers = SOUND[name]
+    steps, brokers = CORRECT_RUNS[name]
 
     result = told(*steps, mode=mode, brokers=brokers)
 
@@ -385,6 +390,7 @@ def test_a_correct_run_violates_no_invariant(name: str, mode: str) -> None:
 
 
 def test_a_broker_that_is_its_own_control_plane_is_judged_by_what_it_lists() -> None:
+    """The mode `memory` has no separate control plane. Emptying the only copy is still noticed."""
     steps = [produce("v"), *rolled(), produce("w"), consume()]
 
     assert told(*steps, mode="memory").verdict == "as expected"
@@ -393,6 +399,9 @@ def test_a_broker_that_is_its_own_control_plane_is_judged_by_what_it_lists() -> 
 
 
 def test_a_case_is_judged_by_the_invariants_of_harm_too() -> None:
+    """A lost disk also violates the guarantee to clients, in the same step as
+    the internal invariant.
+    """
     steps, brokers, (step, *_) = STORIES_OF_HARM["a disk is lost with the only copy"]
 
     broken = told(*steps, brokers=brokers).broken
@@ -403,7 +412,10 @@ def test_a_case_is_judged_by_the_invariants_of_harm_too() -> None:
 
 
 def test_a_case_may_expect_the_harm_that_follows_from_another_one() -> None:
-    """The invariant that is named breaks there for the first time, whatever broke before."""
+    """The incident reuses a segment id in step 13, and therefore an offset in step 15.
+
+    A case that expects only the second violation passes, unless it names the wrong step.
+    """
     text = (INCIDENTS / "range-starts-again.toml").read_text("utf-8")
     said = f'[breaks]\nlaw = "{ONE_OFFSET}"\nstep = 15\n\n[[steps]]'
 
@@ -413,6 +425,8 @@ def test_a_case_may_expect_the_harm_that_follows_from_another_one() -> None:
 
 
 def test_a_group_that_resumes_elsewhere_than_it_committed_is_harmed() -> None:
+    """A group commits offset 9 and then 3. Installing a snapshot from in between brings back 9."""
+
     def commit(offset: int) -> str:
         positions = f'group = "g", topic = "t", offsets = [[["t", 0], [0, {offset}]]]'
         return call("commit_offset", positions)
@@ -426,6 +440,11 @@ def test_a_group_that_resumes_elsewhere_than_it_committed_is_harmed() -> None:
 
 
 def test_a_case_can_expect_parts_of_a_reply_and_absent_state_entries() -> None:
+    """`parts` expects a page's first value and its cursor. `nothing` expects no state for range 0.
+
+    Both hold at first. Then the value is wrong, and `nothing` is asked of a frontend that has
+    produced.
+    """
     parts = '[steps.reply_at]\n"ok[0][0].value" = {}\n"ok[1]" = [0, 1]'
     nothing = '[steps.state]\n"offsets[t.0]" = {none = true}\n"segments[t.0]" = {none = true}'
     steps = [call("open", 'brokers = ["p"]', nothing, "b"), produce("v")]
@@ -453,6 +472,9 @@ def test_a_case_can_expect_parts_of_a_reply_and_absent_state_entries() -> None:
     ],
 )
 def test_a_step_that_cannot_be_taken_says_why(step: str, golden) -> None:
+    """Before the bad step 5, the only broker p has one record, and the batch
+    "plan" is undelivered.
+    """
     with pytest.raises(MalformedError) as error:
         told(produce("v"), plan("w", "plan"), step)
 
@@ -461,6 +483,7 @@ def test_a_step_that_cannot_be_taken_says_why(step: str, golden) -> None:
 
 
 def test_a_case_with_replicas_of_its_own_reads_back_as_itself_and_is_no_recording(golden) -> None:
+    """The case acts on single replicas, which TOML can express and a recording cannot."""
     steps, brokers, _ = STORIES_OF_HARM["a failover takes the shorter of two copies"]
     case = told(*steps, brokers=brokers).case
 
@@ -476,6 +499,7 @@ def test_a_case_with_replicas_of_its_own_reads_back_as_itself_and_is_no_recordin
     ["F1", "F6", "F11", "F12", "F14", "F15", "F17", "F19", "F40", "F42", "F46", "F47"],
 )
 def test_a_finding_is_recognised_when_its_exported_calls_are_run(name: str, tmp_path: Path) -> None:
+    """Export a finding's run as plain calls, and run those. The report must name that finding."""
     finding = finding_named(name)
     assert finding is not None
     model = finding.build()

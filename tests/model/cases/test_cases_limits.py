@@ -57,7 +57,8 @@ def lines_run(steps):
 @pytest.mark.long_except(every=3)
 @pytest.mark.parametrize("kind", ROUNDS)
 def test_the_work_for_a_step_does_not_grow_with_the_records_before_it(kind):
-    # The second 40 rounds may cost no more than the first 40.
+    """Work is counted in executed lines. Rounds 46 to 85 may cost only 1% more than 6 to 45."""
+
     def work(rounds):
         return lines_run([step for n in range(rounds) for step in ROUNDS[kind](n)])
 
@@ -68,6 +69,7 @@ def test_the_work_for_a_step_does_not_grow_with_the_records_before_it(kind):
 
 
 def test_the_story_of_a_step_names_the_position_of_each_new_key():
+    """The third produce has the key "third". Its changes show that entry, and not all the keys."""
     assert told(produce("v"), produce("v"), produce("v", "third")).taken[-1].changes[-2:] == (
         "store[t.0.0].end: 2 -> 3",
         "store[t.0.0].keys[2]: nothing -> third",
@@ -76,6 +78,10 @@ def test_the_story_of_a_step_names_the_position_of_each_new_key():
 
 @pytest.mark.parametrize("mode", ["raft", "authoritative", "memory"])
 def test_a_range_that_refuses_every_write_at_the_end_is_reported(mode, tmp_path, capsys, golden):
+    """The segment is fenced after the first write and never sealed, so the next two fail.
+
+    That violates no invariant, so the case passes, but the report adds notes.
+    """
     fence = call("store_fence", f"segment = {SEGMENT}")
     path = tmp_path / "case.toml"
     path.write_text(
@@ -93,6 +99,7 @@ def test_a_range_that_refuses_every_write_at_the_end_is_reported(mode, tmp_path,
 
 
 def test_a_range_that_writes_again_gets_no_note():
+    """A case gets a note if it ends with a refused write, or with a fence that has no seal."""
     refused = produce("w", more='answers.replicate = {error = "no_quorum"}')
 
     assert told(produce("v"), refused, *rolled(), produce("x")).outcome.notes == ()

@@ -1,4 +1,7 @@
-"""A batch is `stored at` its offsets, and links and cases that say `ends at` still load."""
+"""A batch is `stored at` its offsets, and links and cases that say `ends at` still load.
+
+A *label* is the text of a step. In it, `f2.1` is the first batch of the frontend f2.
+"""
 
 import random
 import re
@@ -40,6 +43,10 @@ def walked(scope, batches):
     ],
 )
 def test_a_batch_is_said_to_be_stored_at_the_offsets_of_its_records(scope, batches, wording):
+    """Wherever a random walk says "stored at A to B", the batch's records are at these offsets.
+
+    `batches` has the batch sizes of each frontend. `wording` is a label that the walks must reach.
+    """
     labels = set()
     for visit, stage, records in walked(scope, batches):
         labels.add(visit.label)
@@ -73,6 +80,7 @@ def test_a_batch_is_said_to_be_stored_at_the_offsets_of_its_records(scope, batch
     ],
 )
 def test_an_older_label_names_the_last_offset_and_no_other(label, older):
+    """Each batch ends at offset 4, so the old wording is accepted only with that number."""
     assert [last for last in range(6) if older.format(last) in accepted_wordings("", label)] == [4]
 
 
@@ -86,6 +94,7 @@ def test_an_older_value_names_the_last_offset_and_no_other():
 
 @pytest.mark.parametrize("name", ["lesson-1", "lesson-2", "lesson-3", "lesson-4"])
 def test_a_released_link_opens_in_the_new_wording_and_says_that_it_fits(name, golden):
+    """The explorer opens the lesson links of the release 9734c5a, which say "ends at"."""
     screen = handle_request(ScreenRequest(released("9734c5a", "links")[name]["link"]))
 
     assert any("is stored at" in each for each in screen.labels)

@@ -24,6 +24,7 @@ from tests.support.outputs.schemas import validator
 CASE = Path(__file__).parents[2] / "data" / "cases" / "calls" / "other-offset-is-adopted.toml"
 SCHEMA = validator("recording")
 NUMBER = "189"
+"""A valid recording without a footer, in which two frontends fill and seal one segment."""
 
 
 @pytest.fixture(scope="module")
@@ -49,6 +50,7 @@ def test_a_whole_recording_agrees_without_a_warning(
 def test_a_recording_that_was_cut_off_anywhere_never_passes(
     tmp_path: Path, recording: bytes, golden
 ) -> None:
+    """Cut after each line, and at 60 random bytes. All cuts after a line get the same message."""
     ends = [at + 1 for at, byte in enumerate(recording[:-1]) if byte == ord("\n")]
     anywhere = Random(1).sample(range(len(recording) - 1), 60)
 
@@ -75,6 +77,7 @@ def test_a_recording_without_a_footer_agrees_with_a_warning(
 def test_of_many_recordings_without_a_footer_some_are_named(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
+    """Of nine such files, five are named, and a sixth line counts the rest."""
     for number in range(9):
         written(tmp_path, lines_of(NUMBER)[:2], f"r{number}")
 
@@ -95,6 +98,7 @@ def test_of_many_recordings_without_a_footer_some_are_named(
     ],
 )
 def test_a_footer_that_is_wrong_is_named(tmp_path: Path, last: list[Line], golden) -> None:
+    """After three calls, the footer has a wrong count, is not the last line, or has no count."""
     result = replay_paths(written(tmp_path, [*lines_of(NUMBER)[:4], *last]))
 
     (complaint,) = result.malformed
@@ -114,6 +118,7 @@ def test_a_footer_that_is_wrong_is_named(tmp_path: Path, last: list[Line], golde
 def test_a_recording_in_another_spelling_agrees(
     tmp_path: Path, recording: bytes, change: Any
 ) -> None:
+    """Every line but the header and the footer counts as a call, in each encoding."""
     result = replay_paths(put(tmp_path, change(recording.decode())))
 
     assert (result.verdict, result.calls) == ("agrees", recording.count(b"\n") - 2)
@@ -175,6 +180,7 @@ def in_memory(command: Line) -> list[Line]:
 def test_in_memory_a_command_whose_answer_was_lost_changes_the_recorded_control_plane(
     tmp_path: Path, applied: bool
 ) -> None:
+    """`create_topic` times out. The next refresh must show the topic only if it was applied."""
     lines = in_memory({"error": "timeout", "applied": applied})
 
     result = replay_paths(written(tmp_path, lines))
@@ -184,6 +190,7 @@ def test_in_memory_a_command_whose_answer_was_lost_changes_the_recorded_control_
 
 @pytest.mark.slow
 def test_the_schema_takes_every_kind_of_line_that_was_recorded() -> None:
+    """Validate one stored line for each pair of a call and the first characters of its reply."""
     shown: dict[str, Line] = {}
     for path in sorted(path_of("188").parent.parent.rglob("*.jsonl")):
         for text in path.read_text("utf-8").splitlines():
@@ -205,7 +212,10 @@ def places(term: Any, way: tuple = ()) -> list[tuple]:
 
 @pytest.mark.slow
 def test_a_recording_that_violates_the_schema_never_passes_replay(tmp_path: Path) -> None:
-    """Seeded changes of recorded lines: each that breaks the schema is refused or differs."""
+    """Delete or overwrite a random value in a stored recording, 150 times.
+
+    Whenever the schema rejects the line, replay must exit with 1 (differs) or 2 (malformed).
+    """
     random, refused = Random(7), 0
     for _ in range(150):
         lines = lines_of(random.choice(["188", NUMBER, "016", "random-010"]))[:30]
@@ -226,6 +236,7 @@ def test_a_recording_that_violates_the_schema_never_passes_replay(tmp_path: Path
 
 
 def test_the_manual_lists_every_call_with_its_arguments() -> None:
+    """In the manual's two tables, the optional arguments of a call are in parentheses."""
     page = (Path(__file__).parents[3] / "docs" / "reference" / "calls.md").read_text("utf-8")
     inner, _, outer = page.partition("\n## Calls around the frontend\n")
     rows = [

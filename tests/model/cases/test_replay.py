@@ -1,4 +1,8 @@
-"""Replay of a real broker's recordings: each call matches the reference or a known deviation."""
+"""Replay of a real broker's recordings: each call matches the reference or a known deviation.
+
+A *deviation* is a listed way in which the real broker differs from the reference. An entry of that
+table is *stale* if no recording shows it.
+"""
 
 from pathlib import Path
 
@@ -53,6 +57,7 @@ def test_the_table_knows_how_many_calls_each_recording_has() -> None:
 
 
 def test_a_file_alone_is_judged_as_it_is_in_its_folder() -> None:
+    """The recording random-019 shows one known deviation: a page that exceeds its budget."""
     one = replay_paths([TRACES / "random" / "random-019.jsonl"])
 
     assert (one.files, one.unexplained, one.verdict) == (1, 0, "agrees")

@@ -24,9 +24,10 @@ from malachi_model.checker.model.common.terms import MalformedError, fields, ite
 from tests.support.cases.recordings import TRACES, exit_code_of, lines_of, path_of, put, written
 
 KINDS = tuple(each for each in known_deviations().kinds if not each.seen_in)
-"""Those that the recordings show."""
+"""The known deviations that occur in the stored recordings."""
 BUDGET, RAISES = "random-019", "066"
-"""Recordings that show a page over its budget, and a head without replicas."""
+"""In the first, a page has too many records. In the second, `active_roll` crashes on an active
+segment (a head) without replicas. Recording 106 has a deviation in a consumer's read."""
 
 
 def with_kinds(*kinds: Deviation) -> Deviations:
@@ -69,6 +70,10 @@ def test_removing_any_kind_turns_replay_red(gone: Deviation) -> None:
 
 @pytest.mark.parametrize("number", [BUDGET, RAISES, "106"])
 def test_a_new_recording_of_a_later_version_agrees_at_once(tmp_path: Path, number: str) -> None:
+    """A recording gets another file name and broker version.
+
+    Its deviations are still recognised.
+    """
     lines = lines_of(number)
     put("implementation", "malachi broker (production), 2031-01")(lines[0])
 
@@ -94,6 +99,7 @@ def test_a_new_recording_of_a_later_version_agrees_at_once(tmp_path: Path, numbe
 def test_a_call_that_is_wrong_in_another_way_too_is_unexplained(
     tmp_path: Path, number: str, place: str, value: object
 ) -> None:
+    """The first call with a known deviation gets a second fault, which must not be excused."""
     n = replayed(known_deviations(), number).known[0].n
     lines = lines_of(number)
     put(place, value)(lines[n + 1])
@@ -106,6 +112,10 @@ def test_a_call_that_is_wrong_in_another_way_too_is_unexplained(
 def test_a_crash_elsewhere_is_not_taken_for_that_of_a_head_without_replicas(
     tmp_path: Path,
 ) -> None:
+    """One `active_roll` of the recording has a known crash.
+
+    The same crash in another is reported.
+    """
     lines = lines_of(RAISES)
     known = {one.n for one in replayed(known_deviations(), RAISES).known}
     other = next(
@@ -119,6 +129,7 @@ def test_a_crash_elsewhere_is_not_taken_for_that_of_a_head_without_replicas(
 
 
 def test_an_entry_of_another_rule_or_path_explains_nothing() -> None:
+    """The entry for the crash of `active_roll` stops matching once its rule id or path is wrong."""
     (kind,) = (each for each in KINDS if each.call == "active_roll")
 
     for entry in (replace(kind, clause="ROL-23"), replace(kind, path="state")):
@@ -126,6 +137,7 @@ def test_an_entry_of_another_rule_or_path_explains_nothing() -> None:
 
 
 def test_a_deviation_that_no_recording_shows_is_stale_once_all_are_judged(golden) -> None:
+    """The table is made to list only recording 188, which has no deviation. So no entry is used."""
     stem = path_of("188").stem
     table = replace(known_deviations(), recordings={stem: known_deviations().recordings[stem]})
 
@@ -137,6 +149,9 @@ def test_a_deviation_that_no_recording_shows_is_stale_once_all_are_judged(golden
 
 
 def test_an_entry_for_a_recording_that_was_not_replayed_is_not_stale() -> None:
+    """Recording 188 has no deviation, but the table's other recordings might
+    still use each entry.
+    """
     result = replayed(known_deviations(), "188")
 
     assert (result.verdict, result.stale) == ("agrees", ())
@@ -146,6 +161,9 @@ def test_an_entry_for_a_recording_that_was_not_replayed_is_not_stale() -> None:
 def test_a_known_recording_that_ends_at_an_earlier_line_is_malformed(
     tmp_path: Path, left: int, golden
 ) -> None:
+    """The table knows each stored recording's length, so a copy with only
+    `left` calls is refused.
+    """
     lines = lines_of("066")
 
     result = replay_paths([written(tmp_path, lines[: left + 1], path_of("066").stem)])
@@ -156,6 +174,7 @@ def test_a_known_recording_that_ends_at_an_earlier_line_is_malformed(
 
 
 def test_a_known_recording_that_is_longer_than_known_is_malformed(tmp_path: Path, golden) -> None:
+    """A valid query is appended to a stored recording, whose number of calls the table knows."""
     lines = lines_of("066")
     calls = len(lines) - 1
     again = {**lines[-1], "n": calls, "call": "metadata", "args": {}, "effects": []}
@@ -168,6 +187,7 @@ def test_a_known_recording_that_is_longer_than_known_is_malformed(tmp_path: Path
 
 
 def test_known_deviations_do_not_apply_to_another_implementation(tmp_path: Path) -> None:
+    """Recording 066 has one known crash. Under another broker's name, it is a plain difference."""
     lines = lines_of("066")
     put("implementation", "another broker")(lines[0])
 
@@ -218,6 +238,7 @@ def test_a_damaged_table_is_one_line_that_names_its_file(
 
 
 def test_a_report_is_one_object_of_json() -> None:
+    """With an empty table of deviations, the one crash in recording 066 is a difference."""
     report = replayed(with_kinds(), "066").as_json()
 
     assert json.loads(json.dumps(report)) == report

@@ -3,6 +3,9 @@
 `changed(folder, recording, n, change)` saves a copy with call n altered, and `put(path, value)` is
 such a change. Calls count from 0 and follow a header, so call n is `lines[n + 1]`, which is line n
 + 2 of the file.
+
+A call's `effects` are its requests to the control plane and the store, with their replies. `state`
+is the frontend afterwards, and `authority` the control plane. Maps are lists of [key, value] pairs.
 """
 
 import os
@@ -21,7 +24,14 @@ from malachi_model.checker.model.common.terms import Term
 from tests.support.cases.recordings import Line, changed, exit_code_of, lines_of, put, written
 
 ROLL = "189"
-"""Two frontends share a head, which rolls: heads, rolls, fences, seals and a refusal."""
+"""A recording in which the frontends a and b fill one segment, and b seals it. Its calls:
+
+0-2   a opens and creates the topic t, and b opens.
+3     a produces two records. Effect 0 registers the segment, and effect 1 appends to it.
+4     b produces two records. Its registration is refused, so it appends to a's segment.
+5-7   b has no roll due, produces a fifth record, and then has one due.
+8-10  b sends the fence, the store is fenced at offset 5, and b records the seal.
+"""
 
 
 def drop_effect(line: Line) -> None:
@@ -118,6 +128,11 @@ def swap_effects(line: Line) -> None:
 def test_a_change_of_any_kind_is_reported_at_its_place(
     tmp_path: Path, number: str, n: int, change: Callable[[Line], object], path: str, rule_id: str
 ) -> None:
+    """Each row falsifies call `n`, and gives the path and the rule that replay must report.
+
+    Call 2 of recording 183 begins a migration. Call 7 of recording 056 replies `true`, which is not
+    1.
+    """
     result = replay_paths([changed(tmp_path, number, n, change)])
 
     assert (result.verdict, exit_code_of(result)) == ("differs", 1)
@@ -163,6 +178,11 @@ def at(line: Line, place: str) -> object:
 
 @pytest.mark.slow
 def test_no_leaf_of_a_recording_can_change_unnoticed(tmp_path: Path) -> None:
+    """Change each value of the first produce, the fence and the seal, one at a time.
+
+    These are `lines[4]`, `lines[10]` and `lines[11]`. Replay must report that call as different or
+    malformed.
+    """
     lines = lines_of(ROLL)
     shown = ("reply", "effects", "state", "authority", "store")
     unnoticed = []
@@ -183,6 +203,7 @@ def test_no_leaf_of_a_recording_can_change_unnoticed(tmp_path: Path) -> None:
 
 
 def test_one_difference_does_not_hide_the_next(tmp_path: Path) -> None:
+    """The three produces (calls 3, 4 and 6) are falsified, and each is reported."""
     lines = lines_of(ROLL)
     put("reply", "eof")(lines[4])
     put("effects.0.request.records.0.value", "other")(lines[7])
@@ -199,6 +220,7 @@ def test_one_difference_does_not_hide_the_next(tmp_path: Path) -> None:
 
 
 def test_replay_continues_from_the_recorded_state_after_a_difference(tmp_path: Path) -> None:
+    """From call 3 on, every state of frontend a has the same wrong entry. It is reported once."""
     lines = lines_of(ROLL)
     for line in lines[4:]:
         if line["frontend"] == "a" and line["state"]["offsets"]:
@@ -212,6 +234,7 @@ def test_replay_continues_from_the_recorded_state_after_a_difference(tmp_path: P
 def test_replay_continues_past_effects_that_the_recording_lacks_and_reports_them(
     tmp_path: Path,
 ) -> None:
+    """Call 3 registers a segment and appends to it. Both effects are cut from the recording."""
     result = replay_paths([changed(tmp_path, ROLL, 3, put("effects", []))])
 
     [call] = result.differences
@@ -224,6 +247,11 @@ def test_replay_continues_past_effects_that_the_recording_lacks_and_reports_them
 def test_replay_follows_the_recorded_answer_to_an_effect_even_if_it_is_unexpected(
     tmp_path: Path,
 ) -> None:
+    """The append of call 3 succeeded, and is changed to a timeout.
+
+    Replay reports that, and passes the timeout to the reference. So it now expects the produce to
+    fail, unlike the recorded one.
+    """
     result = replay_paths(
         [changed(tmp_path, ROLL, 3, put("effects.1.reply", {"error": "timeout"}))]
     )
@@ -255,6 +283,10 @@ def test_a_state_that_is_not_shown_hides_no_call_after_it(tmp_path: Path) -> Non
 
 
 def test_control_characters_are_escaped_in_differences_and_errors(tmp_path: Path, golden) -> None:
+    """A newline and a terminal escape go into file names, an unknown call and a topic's name.
+
+    The error stays one printable line, and the difference keeps its five lines.
+    """
     lines = lines_of(ROLL)
     lines[2] |= {"frontend": "a\n\x1b[2J", "call": "fly\x1b"}
     named = written(tmp_path, lines, "b\nc\x1b")
@@ -279,6 +311,7 @@ print(json.dumps(replay_paths(sys.argv[1:]).as_json()))
 
 @pytest.mark.slow
 def test_a_report_is_the_same_whatever_the_hash_seed(tmp_path: Path) -> None:
+    """Six made-up topics give many differences, whose order must not depend on hashing."""
     lines = lines_of(ROLL)
     for at_line in (3, 4):
         metadata = lines[at_line]["state"]["metadata"]

@@ -22,6 +22,7 @@ from malachi_model.checker.model.malachi.calls.environment import Environment
 from tests.support.cases.recordings import Line, lines_of, put, written
 
 NUMBER = "189"
+"""A valid recording without a footer, in which two frontends fill and seal one segment."""
 
 
 def appended(lines: list[Line], call: str, args: dict[str, Any], **after: object) -> list[Line]:
@@ -94,7 +95,9 @@ def test_a_malformed_argument_is_refused_even_if_it_is_unused(
 
 
 def test_a_command_to_an_authority_without_vnodes_answers_no_vnode(tmp_path: Path) -> None:
-    """[RNG-31] Nobody owns the topic, so nobody marks it."""
+    """[RNG-31] In recording 169, the control plane has no shards (vnodes), so
+    none owns the topic.
+    """
     lines = appended(
         lines_of("169"),
         "authority_command",
@@ -106,7 +109,10 @@ def test_a_command_to_an_authority_without_vnodes_answers_no_vnode(tmp_path: Pat
 
 
 def test_replay_continues_after_an_open_that_only_the_reference_refuses(tmp_path: Path) -> None:
-    """[PLC-2] The open differs, and the calls after it are still judged."""
+    """[PLC-2] The recorded `open` succeeded, and now has 0 replicas.
+
+    Later calls are still compared.
+    """
     lines = lines_of(NUMBER)
     put("args.replication_factor", 0)(lines[1])
 
@@ -120,7 +126,11 @@ def test_replay_continues_after_an_open_that_only_the_reference_refuses(tmp_path
 
 
 def test_a_policy_that_is_no_policy_is_refused(tmp_path: Path) -> None:
-    """[PLC-2] As the recorded broker refuses other options outside their domain."""
+    """[PLC-2] Recording 001 begins with an `open` that is refused for having no brokers.
+
+    With a broker and an unknown placement policy instead, the reference must refuse it in the same
+    way.
+    """
     lines = lines_of("001")
     put("args.placement_policy", "maybe")(lines[1])
     put("args.brokers", ["p"])(lines[1])

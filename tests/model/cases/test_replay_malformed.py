@@ -28,6 +28,7 @@ from tests.support.cases.recordings import (
 )
 
 NUMBER = "189"
+"""A valid recording. Calls 0 and 2 open frontends, 3 produces, and 8 to 10 fence and seal."""
 GOOD = path_of("188")
 
 
@@ -139,6 +140,7 @@ def test_a_field_that_is_missing_is_named(tmp_path: Path, field: str) -> None:
 def test_a_field_of_another_shape_is_named(
     tmp_path: Path, n: int, change: Callable[[Line], object], golden
 ) -> None:
+    """Each row damages one field of call `n`. The error must give that call's line."""
     at, said = only_complaint(replay_paths([changed(tmp_path, NUMBER, n, change)]))
 
     assert at == n + 2
@@ -221,6 +223,7 @@ def test_a_long_row_of_escapes_takes_no_long_time() -> None:
 def test_whatever_bytes_a_recording_holds_replay_comes_to_a_verdict(
     tmp_path: Path, data: st.DataObject
 ) -> None:
+    """Up to 40 bytes of a recording are replaced by up to 8 arbitrary ones."""
     whole = path_of(NUMBER).read_bytes()
     begin = data.draw(st.integers(0, len(whole)))
     end = data.draw(st.integers(begin, min(len(whole), begin + 40)))

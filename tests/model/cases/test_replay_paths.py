@@ -102,6 +102,7 @@ def test_an_argument_that_is_not_a_path_raises_a_type_error(what: object, golden
     ],
 )
 def test_a_path_that_no_file_can_have_is_named(path: str, golden) -> None:
+    """The bad path is reported, and all calls of the good recording beside it still agree."""
     result = replay_paths([path, GOOD])
 
     (complaint,) = result.malformed
@@ -122,6 +123,8 @@ def test_a_folder_without_recordings_is_named_and_nothing_is_selected(
 
 
 def test_an_interrupt_between_files_keeps_what_was_judged() -> None:
+    """Ctrl-C comes after the first two recordings, which have 171 calls together."""
+
     def interrupt(done: int, _: int) -> None:
         if done == 2:
             raise KeyboardInterrupt
@@ -136,6 +139,10 @@ def test_an_interrupt_between_files_keeps_what_was_judged() -> None:
 def test_an_interrupt_within_a_file_keeps_its_calls_and_finds_no_entry_stale(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
+    """Ctrl-C comes in the fourth call of recording 066, before the known deviation that it shows.
+
+    The entry for that deviation must not be reported as unused (stale).
+    """
     turns = iter([replay_call, replay_call, replay_call])
 
     def interrupted(*args: object) -> object:
@@ -152,6 +159,7 @@ def test_an_interrupt_within_a_file_keeps_its_calls_and_finds_no_entry_stale(
 
 
 def test_a_difference_decides_the_verdict_despite_an_interrupt(tmp_path: Path) -> None:
+    """The first call gets a wrong reply, and Ctrl-C comes at the end of the file."""
     lines = lines_of("189")
     put("reply", 7)(lines[1])
 

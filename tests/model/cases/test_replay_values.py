@@ -37,6 +37,7 @@ from malachi_model.spec.vocabulary import (
 from tests.support.cases.recordings import TRACES, Line
 
 PATHS = sorted(TRACES.rglob("*.jsonl"))[::12]
+"""Every twelfth stored recording, to save time."""
 RANGE = RangeId(TopicName("t"), Sequence(0))
 COMMAND = codec_for(commands.Command)
 VNODES = [(VnodeId("v0"), 1_000_000_000), (VnodeId("v1"), 4_000_000_000)]
@@ -117,7 +118,10 @@ def test_a_reply_to_a_command_round_trips(term: Term) -> None:
 
 
 def test_the_two_refusals_named_sealed_are_told_apart() -> None:
-    """[ROL-2, RNG-16] One is a store's, with its end; the other a retired range's."""
+    """[ROL-2, RNG-16] Plain "sealed" means a retired range.
+
+    With an offset, it means a fenced copy.
+    """
     assert recorded_calls.read_refusal("sealed", "it") == replies.RangeSealed()
     assert recorded_calls.read_refusal(["sealed", 4], "it") == replies.Sealed(Offset(4))
 
@@ -129,7 +133,7 @@ def test_topic_migration_commands_cannot_be_decoded_from_a_recording() -> None:
 
 
 def test_the_last_of_two_positions_in_a_range_counts() -> None:
-    """[RNG-24] A commit names each range once, or means the last."""
+    """[RNG-24] The list names range 0 twice, and the second position, "start", wins."""
     found = codec_for(Positions).decode([[["t", 0], [0, 1]], [["t", 0], "start"]], "it")
 
     assert dict(found) == {RANGE: "start"}
@@ -141,7 +145,10 @@ def test_the_cursor_done_is_refused_for_commit_and_consume() -> None:
 
 
 def test_a_recorded_view_keeps_what_recordings_do_not_show() -> None:
-    """[RNG-18, RNG-35] Marks, opening times and keyspace sizes are carried over."""
+    """[RNG-18, RNG-35] A recording omits migration marks, opening times and a range's keyspace
+    size. Decoding takes them from the running view, even if the recorded view differs, here by a
+    topic u.
+    """
     segment = SegmentId(RANGE, Sequence(0))
     running = single()
     for command in (

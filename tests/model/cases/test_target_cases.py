@@ -1,4 +1,8 @@
-"""Case files of the target protocol."""
+"""Case files of the target protocol.
+
+`EXAMPLE` is the case in the manual. In its eight steps, the client p1 produces one record through
+the frontend f1 to the only broker b1, and expects it to be stored at offset 0.
+"""
 
 import json
 import re
@@ -62,6 +66,7 @@ def test_another_answer_than_the_expected_one_fails(played):
 
 
 def test_a_case_in_which_nothing_succeeds_or_is_expected_is_undecided():
+    """The example's steps are replaced by one tick of the coordinator c1, which checks nothing."""
     idle = EXAMPLE.partition("[[steps]]")[0] + '[[steps]]\ntype = "Fire"\nnode = "c1"\n'
 
     assert run_case(parse(idle)).verdict == "undecided"
@@ -105,6 +110,7 @@ def test_a_wrong_case_gets_one_line(played, old, new, said):
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_a_random_run_is_saved_and_played_again_as_it_was(seed):
+    """The saved case has the run's cluster and steps, and each step is described as before."""
     first = play_seed(seed)
     case = case_of_run(first, Heading("a run"))
 

@@ -1,4 +1,8 @@
-"""Each branch of the reference is reached by `check --deep`, and by runs alone, or is listed."""
+"""Each branch of the reference is reached by `check --deep`, and by runs alone, or is listed.
+
+`Sample(repairs, seeds).play()` plays one random run for each seed. `LISTED` has the branches that
+nothing reaches ("unreached"), and those that no random run reaches ("not_run").
+"""
 
 from fnmatch import fnmatchcase
 
@@ -58,6 +62,7 @@ def test_a_sample_of_runs_reaches_no_branch_that_is_listed_as_unreached(tmp_path
 
 
 def test_random_runs_soon_reach_each_act_message_and_fault():
+    """Play 20 seeds at a time, and at most 600, until nothing is missing."""
     missing = {name for name, each in ACTS.items() if each.kind} | {*UNRELIABLE}
     missing |= TASKS.keys() - NOT_DRAWN - WITHIN_A_STEP
 
@@ -82,6 +87,11 @@ def test_each_branch_is_reached_by_a_search_or_listed(tmp_path):
 
 @pytest.mark.long
 def test_random_runs_alone_reach_each_branch(tmp_path, monkeypatch):
+    """Play the usual runs, and then force each of `RARE_MIXES`.
+
+    The `with` block asserts the coverage. The repaired protocol must show no known bug, and the
+    documented one at least eight.
+    """
     usual_mix = drawing.draw_mix
 
     with all_branches_reached(tmp_path / "report.json", LISTED["unreached"] + LISTED["not_run"]):

@@ -43,6 +43,10 @@ def test_every_counted_scope_and_no_other_is_on_record():
 
 
 def test_a_scope_with_one_run_claims_only_the_invariants_that_it_reaches():
+    """Such a scope checks many invariants, but counts as a test only of those that apply in it.
+
+    Here, the run has a recovery, and truncates no copy.
+    """
     scope = scope_named("client-lone-record")
 
     met = {invariant.name: invariant.met for invariant in search(scope.build()).laws}
@@ -57,6 +61,7 @@ def test_a_scope_with_one_run_claims_only_the_invariants_that_it_reaches():
 @pytest.mark.long_except(every=3)
 @pytest.mark.parametrize("name", ["race", "split-again-raft", "client-late"])
 def test_the_counts_depend_on_neither_engine_nor_workers(name):
+    """Compare the plain engine with the compiled one, on one and on three workers."""
     ways = Options("plain"), *(Options("compiled", n, plain_states=7) for n in (1, 3))
 
     for options in ways:
@@ -108,6 +113,11 @@ def test_recording_an_unchanged_or_partial_search_changes_no_byte(record, more):
     ],
 )
 def test_each_difference_is_named_and_a_loss_also_where_the_size_differs(changes, is_lost, golden):
+    """Any change to an invariant's counts is reported.
+
+    If the number of states has changed too, other counts are expected, and only a lost check is
+    named.
+    """
     report = search(SCOPE.build())
     invariants = tuple(
         replace(invariant, **changes) if invariant.name == INVARIANT else invariant

@@ -2,6 +2,9 @@
 
 `model.bounds` describes each bound in words, and `model.limits` detect where one blocks a step.
 `BEYOND` records searches with one bound raised, and `ended` says what such a search found.
+
+A *scope* is a model with bounds that make it finite. A *counted* scope has recorded counts. A
+*finding* is a known counterexample.
 """
 
 import re
@@ -24,7 +27,7 @@ from malachi_model.checker.search import textbook
 from malachi_model.checker.search.breadth_first import search
 
 SEARCHED = [scope for scope in SCOPES if scope.level is not None]
-MADE_OF = {
+STRUCTURAL_BOUNDS = {
     *(
         "absent segments",
         "age rolls",
@@ -39,8 +42,8 @@ MADE_OF = {
     *("split before", "stores", "time", "writers", "first", "together", "last"),
     *("callers", "messages"),
 }
-"""What a scope is made of: no state would go on but for it."""
-NOTHING = re.compile(r"none|0|do nothing|(f[0-9]: (none|0|does nothing)(; )?)+")
+"""Entries of `model.bounds` that describe the setup. They block no step, so they need no limit."""
+ZERO_BOUND = re.compile(r"none|0|do nothing|(f[0-9]: (none|0|does nothing)(; )?)+")
 
 
 @pytest.mark.slow_except(every=2)
@@ -48,18 +51,19 @@ NOTHING = re.compile(r"none|0|do nothing|(f[0-9]: (none|0|does nothing)(; )?)+")
 def test_every_bound_of_a_scope_is_monitored_or_is_structural(
     scope: Scope,
 ) -> None:
+    """Each bound needs a limit that notices when it is hit, unless it is structural or zero."""
     model = scope.build()
-    felt = {limit.bound for limit in model.limits}
+    monitored = {limit.bound for limit in model.limits}
     if is_scripted(scope.name):
-        felt |= {"faults", "acts", "steps"}  # a script is made for so many
+        monitored |= {"faults", "acts", "steps"}  # the script itself fixes these
 
-    silent = {
+    unmonitored = {
         name
         for name, words in model.bounds.items()
-        if name not in felt | MADE_OF and not NOTHING.fullmatch(words)
+        if name not in monitored | STRUCTURAL_BOUNDS and not ZERO_BOUND.fullmatch(words)
     }
 
-    assert silent == set()
+    assert unmonitored == set()
 
 
 NAMED = re.compile(r"(?<=`)[a-z ]+(?=`)|\w+")
@@ -80,19 +84,24 @@ def judged_by(model) -> set[str]:
 @pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("scope", SEARCHED, ids=lambda scope: scope.name)
 def test_each_bound_names_what_requires_its_size(scope: Scope) -> None:
-    """A named defect or finding, or an invariant, goal or rule of the scope that would be idle."""
+    """`scope.needs` must justify each monitored bound that is not zero.
+
+    The reason has to name a seeded defect, a finding, or an invariant, goal or rule of the scope.
+    """
     model = scope.build()
     bounds, known = model.bounds, judged_by(model) | KNOWN
     limited = {limit.bound for limit in model.limits}
 
-    bare = {name for name in limited - set(scope.needs) if not NOTHING.fullmatch(bounds[name])}
+    unjustified = {
+        name for name in limited - set(scope.needs) if not ZERO_BOUND.fullmatch(bounds[name])
+    }
     unknown = {
         bound: words
         for bound, words in scope.needs.items()
         if bound not in bounds or not known.intersection(NAMED.findall(words))
     }
 
-    assert (bare, unknown) == (set(), {})
+    assert (unjustified, unknown) == (set(), {})
 
 
 SMALLER = (
@@ -118,7 +127,7 @@ SMALLER = (
     *("restart:batches=0+1,segments=1,faults=0", "restart-raft:batches=0+1,segments=1,faults=0"),
     *("expire-remembered:batches=1+0,restarts=0", "overlap", "unread", "unread-raft"),
 )
-"""For each scope a size of it that a loop can count which remembers nothing."""
+"""A version of each scope that is small enough for the textbook search, which has no caches."""
 OF_THE_SAME_STEPS = {
     "settling": "batches",
     "renewing": "recovery",
@@ -132,7 +141,7 @@ OF_THE_SAME_STEPS = {
     "split-wide": "split-lost",
     "expiring-remembered": "expire-remembered",
 }
-"""Scopes that other ones count for: the same steps, with other bounds."""
+"""Maps a scope that is not in `SMALLER` to one that is, and that differs only in its bounds."""
 
 
 @pytest.mark.slow_except(every=35)
@@ -153,6 +162,10 @@ def test_a_smaller_scope_has_the_same_counts_in_a_textbook_search(name: str) -> 
 
 
 def test_every_scope_has_a_smaller_version_that_is_cross_checked() -> None:
+    """`SMALLER` covers each scope, or one with the same steps.
+
+    "client-roll" stands for all scripts.
+    """
     counted = {base_of(name) for name in SMALLER}
 
     bases = {base_of(scope.name) for scope in SEARCHED}
@@ -168,10 +181,10 @@ def base_of(name: str) -> str:
 
 
 UNDER_WAY = {"fences", "reads under way"}
-"""Bounds that have no step beyond."""
+"""The bounds on concurrent fences and reads. Raising them would need another kind of model."""
 WITHOUT_SETTINGS = {"repairs", "settling", "renewing", "holding", "split-again", "read-settling"}
-"""Small sizes of other scopes, judged on what they come to."""
-FEW = 3_000
+"""Small versions of other scopes, whose bounds are not raised."""
+MAX_STATES = 3_000
 
 
 @pytest.mark.slow_except(every=6)
@@ -186,9 +199,10 @@ FEW = 3_000
     ids=lambda scope: scope.name,
 )
 def test_each_bound_of_a_counted_scope_has_been_tried_one_larger(scope: Scope) -> None:
+    """`BEYOND` has a search for each monitored bound, which changes that bound and no other."""
     model = scope.build()
     limited = {limit.bound for limit in model.limits} - UNDER_WAY
-    felt = {name for name in limited if not NOTHING.fullmatch(model.bounds[name])}
+    monitored = {name for name in limited if not ZERO_BOUND.fullmatch(model.bounds[name])}
 
     changed: dict[str, set[str]] = {}
     for each in (each for each in BEYOND if each.scope == scope.name):
@@ -197,7 +211,7 @@ def test_each_bound_of_a_counted_scope_has_been_tried_one_larger(scope: Scope) -
         words = larger.build().bounds
         changed[each.bound] = {name for name in words if words[name] != model.bounds[name]}
 
-    assert felt <= set(changed)
+    assert monitored <= set(changed)
     assert changed == {bound: {bound} for bound in changed}
 
 
@@ -208,7 +222,7 @@ def test_each_violation_found_by_raising_a_bound_is_a_known_finding() -> None:
 @pytest.mark.slow_except(every=14)
 @pytest.mark.long_except(every=7)
 @pytest.mark.parametrize(
-    "beyond", [each for each in BEYOND if each.states < FEW], ids=lambda each: each.name
+    "beyond", [each for each in BEYOND if each.states < MAX_STATES], ids=lambda each: each.name
 )
 def test_a_small_scope_with_one_bound_raised_has_its_recorded_result(beyond: Beyond) -> None:
     scope = scope_named(beyond.name)
@@ -230,5 +244,6 @@ def test_a_small_scope_with_one_bound_raised_has_its_recorded_result(beyond: Bey
     ],
 )
 def test_a_name_of_another_size_is_told_the_settings_that_there_are(name: str, golden) -> None:
+    """Each name has a misspelt scope or an invalid setting, and the error says what is allowed."""
     assert scope_named(name) is None
     golden("scopes", no_such_scope(name))

@@ -34,6 +34,7 @@ from malachi_model.checker.support.wording import DataFileError
     ],
 )
 def test_a_mistake_is_one_line_with_its_place(tmp_path, monkeypatch, line, golden):
+    """The bad line is line 4 of a scopes file. The patches make the loaders read it, uncached."""
     file = tmp_path / "scopes.toml"
     file.write_text(f'[mine]\nsentence = "first"\nworld.bits = 1\n{line}\n', "utf-8")
     monkeypatch.setattr(scopes_file, "_file", lambda: file)
@@ -47,6 +48,7 @@ def test_a_mistake_is_one_line_with_its_place(tmp_path, monkeypatch, line, golde
 
 
 def test_a_scope_is_not_left_out_of_the_check_for_lack_of_a_sentence():
+    """An entry with a level and no description is an error. Item 1 of a mistake is its message."""
     assert "`sentence`" in next(mistakes_in({"level": "quick"}))[1]
 
 

@@ -1,4 +1,8 @@
-"""Searches up to symmetry agree with whole ones: a quick part of `bench.cross_checks.agreement`."""
+"""Searches up to symmetry agree with whole ones: a quick part of `bench.cross_checks.agreement`.
+
+`compared(name, model)` searches in both ways. `fencecore(frontends, segments, batches)` is a small
+model of fencing, and `relay` a toy model with a liveness goal.
+"""
 
 from dataclasses import replace
 
@@ -25,6 +29,7 @@ def test_a_model_with_progress_goals_is_not_compared():
 
 
 def test_two_searches_with_different_verdicts_are_reported(golden):
+    """Pair the full search of a correct model with the symmetric search of a defective one."""
     holds = compared("counted", fencecore(2, 1, 1))
     broken = compared("counted", fencecore(2, 1, 1, has_defect=True))
 

@@ -1,4 +1,9 @@
-"""`findings --exunit`: its tests fail on a broker in today's form, and pass with their repair."""
+"""`findings --exunit`: its tests fail on a broker in today's form, and pass with their repair.
+
+The command writes Elixir tests for *findings*, the known counterexamples such as F15. `TESTED` has
+those with a test. The stand-in broker enables repairs by the variable REPAIRS. A *switch* is a fix
+in the tests' helper.
+"""
 
 import os
 import shutil
@@ -98,6 +103,7 @@ def test_mix_test_runs_them_all_without_a_warning(mix_test):
 
 @needs_elixir
 def test_each_fails_by_its_assertion_while_its_bug_is_open(outcomes):
+    """The word "refuted" means that the test's assertion failed, and not that it crashed."""
     assert outcomes["none"] == {each.finding: "refuted" for each in TESTED}
 
 
@@ -114,6 +120,7 @@ def test_all_pass_with_all_repairs(outcomes):
 
 @needs_elixir
 def test_the_repair_of_one_bug_leaves_the_others_open(outcomes):
+    """Each repair is paired with findings of other bugs, whose tests must still fail."""
     assert {outcomes["fetch-topic"][each] for each in ("F15", "F50", "F29", "F20")} == {"refuted"}
     assert {outcomes["keep-edge"][each] for each in ("F50", "F29")} == {"refuted"}
     assert {outcomes["keep-latch"][each] for each in ("F60", "F42", "F36")} == {"refuted"}
@@ -138,6 +145,10 @@ def test_the_version_guards_list_exactly_the_functions_that_the_files_call():
 
 @needs_elixir
 def test_an_unsupported_version_gets_one_message_and_no_failed_test(checkout, tmp_path):
+    """The old broker has `open/1`, but lacks `journal/1`.
+
+    The message names that and a supported commit.
+    """
     shutil.copytree(checkout / "test", tmp_path / "test")
     (tmp_path / "mix.exs").write_text(PROJECT, "utf-8")
     (tmp_path / "lib").mkdir()
@@ -155,6 +166,9 @@ def test_an_unsupported_version_gets_one_message_and_no_failed_test(checkout, tm
 
 @needs_elixir
 def test_the_test_in_a_bug_report_stops_on_an_unsupported_version_too(tmp_path):
+    """Without any Malachi, the test names a missing function and the commit
+    that it was written for.
+    """
     (tmp_path / "test.exs").write_text(server_test(BUGS["expired-range"]), "utf-8")
 
     done = in_checkout(tmp_path, "elixir", "test.exs")
@@ -165,6 +179,10 @@ def test_the_test_in_a_bug_report_stops_on_an_unsupported_version_too(tmp_path):
 
 
 def test_each_bug_that_was_run_on_malachi_has_a_file(checkout):
+    """F60 is reachable and was reproduced on Malachi's own code.
+
+    So are the bugs of the same `rank`.
+    """
     names = {each.name for each in (checkout / "test" / "holes").iterdir()}
     run_there = [it for it in RANKED_PROTOCOL_BUGS if status_of(it).rank == STATUSES["F60"].rank]
 
@@ -181,6 +199,7 @@ def test_a_comment_says_what_a_user_suffers_the_repair_and_what_is_imitated(chec
 
 
 def test_named_findings_get_their_tests_alone(tmp_path, capsys, golden):
+    """F15 belongs to the bug expired-range. Malachi has fixed F62, so it gets only a notice."""
     assert run(["findings", "F15", "F62", "--exunit", str(tmp_path)]) == 0
 
     assert {each.name for each in tmp_path.iterdir()} == {HELPER, "expired_range_test.exs"}
@@ -188,6 +207,10 @@ def test_named_findings_get_their_tests_alone(tmp_path, capsys, golden):
 
 
 def test_a_file_that_was_changed_is_kept_and_nothing_is_written(tmp_path, capsys, golden):
+    """Writing the same files twice is fine.
+
+    Once the user has edited the helper, the command refuses.
+    """
     assert run(["findings", "F15", "--exunit", str(tmp_path)]) == 0
     assert run(["findings", "F15", "--exunit", str(tmp_path)]) == 0
     (tmp_path / HELPER).write_text("mine", "utf-8")
@@ -202,21 +225,28 @@ def test_a_file_that_was_changed_is_kept_and_nothing_is_written(tmp_path, capsys
     ("given", "code"), [(["F62"], 5), (["F35"], 5), (["--remedies"], 2), (["--format", "json"], 2)]
 )
 def test_nothing_is_written_without_a_test_or_with_another_mode(tmp_path, given, code):
+    """F62 and F35 have no test (exit code 5).
+
+    The two options conflict with `--exunit` (exit code 2).
+    """
     assert run(["findings", *given, "--exunit", str(tmp_path / "holes")]) == code
     assert not (tmp_path / "holes").exists()
 
 
 def test_a_step_that_the_helper_cannot_do_is_not_left_out():
+    """The Elixir helper can imitate neither F72's late move of replicas nor a
+    lost answer to a batch.
+    """
     found = find_harmful_run(STATUSES["F15"].scope)
     first, *others = found.moments
     faulty = first._replace(task=first.task._replace(fault="the answer is lost"))
 
-    for unsayable in (
+    for unsupported in (
         find_harmful_run(STATUSES["F72"].scope),
         replace(found, moments=(faulty, *others)),
     ):
         with pytest.raises(NoHelperError):
-            list(body_lines(unsayable, ""))
+            list(body_lines(unsupported, ""))
 
 
 def test_a_string_stays_text_in_elixir():

@@ -1,4 +1,8 @@
-"""A counterexample of Malachi's protocol reads like one of the target."""
+"""A counterexample of Malachi's protocol reads like one of the target.
+
+The *target* is the redesigned protocol. `script_text` turns a script's short names into printed
+ones: the record a0 becomes rec-a0, and the segment r0.s0 of the topic t becomes t/r0/s0.
+"""
 
 import json
 import re
@@ -63,6 +67,10 @@ def test_both_protocols_name_a_segment_alike():
     ],
 )
 def test_a_record_never_looks_like_a_node_or_a_range(label, text):
+    """Records named b1, f1 or r0 get the prefix, and nodes do not.
+
+    Converting twice changes nothing.
+    """
     assert script_text(label) == script_text(text) == text
 
 
@@ -71,6 +79,7 @@ def test_a_record_never_looks_like_a_node_or_a_range(label, text):
     ["f1 creates r1", "f1 deletes r1", "f1 binds t to r1", "f1 hears that the racks are r1 r2"],
 )
 def test_the_names_that_a_script_chooses_are_kept(label):
+    """Here r1 is a topic, a policy or a rack, so it must not become the range t/r1."""
     assert script_text(label) == label
 
 
@@ -83,6 +92,10 @@ def test_the_text_of_a_users_own_model_is_kept():
 
 @pytest.mark.slow
 def test_two_topics_never_print_alike():
+    """Both t and u have a range r0, and "(2)" aims the fault at u's.
+
+    No r0 is printed without its topic.
+    """
     said = steps_of(
         "f1 creates u",
         "f1 produces a0",
@@ -99,6 +112,11 @@ def test_two_topics_never_print_alike():
 
 @pytest.mark.slow
 def test_a_fence_that_is_withheld_while_things_settle_is_shown_and_marked():
+    """The defect waits 1,000 ms before it resends a failed fence.
+
+    The story shows the fence that is not sent, and compares that step without and with the defect.
+    """
+
     def never_again(original, front, now, _window):
         return original(front, now, 1_000)
 
@@ -114,6 +132,7 @@ def test_a_fence_that_is_withheld_while_things_settle_is_shown_and_marked():
 
 @pytest.mark.slow
 def test_a_defect_has_its_harm_a_legend_and_its_step_with_and_without_it(capsys):
+    """The defect D03 seals at the frontend's counter (1), instead of the store's end (0)."""
     parts = (
         "What happened: .*? a consumer does not get",
         "t/r0/s0 is segment 0",
@@ -127,6 +146,10 @@ def test_a_defect_has_its_harm_a_legend_and_its_step_with_and_without_it(capsys)
 
 @pytest.mark.slow
 def test_the_worst_harm_comes_first_and_stored_labels_keep_their_syntax(capsys, tmp_path):
+    """The counterexample F60 loses b0.
+
+    Stories print it as rec-b0, while JSON and case files keep b0.
+    """
     report = json.loads(
         printed(capsys, "findings", "F60", "--format", "json", "--out", str(tmp_path))
     )
@@ -141,6 +164,7 @@ def test_the_worst_harm_comes_first_and_stored_labels_keep_their_syntax(capsys, 
 
 @pytest.mark.slow
 def test_the_explorer_shows_the_step_of_a_defect_with_and_without_it():
+    """The defect D03 first matters in step 4, where the correct rule seals with length 0."""
     screen = handle_request(ScreenRequest("D03", at=4))
 
     assert list(screen.flags) == [4]

@@ -1,4 +1,13 @@
-"""The messages of a counterexample come from its events, and the bug's step is marked."""
+"""The messages of a counterexample come from its events, and the bug's step is marked.
+
+A *finding*, such as F60, is a known counterexample. In F60, the frontend f2 knows only the broker
+b2. f1 produces a0 to b1, and in step 3, f2 produces b0 to b2 although its registration is refused.
+Then things settle, f1 produces c0, and a consumer reads.
+
+In F83, f1 produces twice, b2 stops, f1 restarts (step 4), b2 returns, things settle, and a consumer
+reads. In a *recovery*, a frontend asks where a range ends. Its *horizon* is the offset at which
+reads stop.
+"""
 
 from dataclasses import replace
 
@@ -55,6 +64,10 @@ def test_the_worst_bug_shows_the_refusal_the_wrong_view_and_the_second_primary()
 
 
 def test_pages_that_continue_one_another_share_a_request_and_an_answer():
+    """The consumer reads two pages.
+
+    The client gets one pair of arrows, and b1 still answers twice.
+    """
     read = arrows(diagram_of_finding("F60").steps[-1])
 
     assert [each for each in read if "client" in each] == [
@@ -97,6 +110,7 @@ def test_one_step_is_marked_and_its_messages_show_the_cause(name, number, cause)
     ],
 )
 def test_a_note_says_that_a_frontend_keeps_another_end_than_it_has_heard(name, notes):
+    """Each note is (step, frontend, text). F15 has no such disagreement."""
     steps = enumerate(diagram_of_finding(name).steps, 1)
     kept = [(at, it) for at, step in steps for it in step.messages if "keeps" in it.text]
 
@@ -105,6 +119,9 @@ def test_a_note_says_that_a_frontend_keeps_another_end_than_it_has_heard(name, n
 
 @pytest.mark.slow
 def test_a_request_comes_before_its_answer_and_before_the_commands_that_route_it():
+    """The first produce begins with the client's request, and the restart with
+    f1's question to b1.
+    """
     steps = diagram_of_finding("F83").steps
 
     assert arrows(steps[0])[0] == ("client", "f1", "produce rec-p0")
@@ -116,6 +133,10 @@ def test_a_request_comes_before_its_answer_and_before_the_commands_that_route_it
 
 @pytest.mark.slow
 def test_a_recovery_asks_followers_only_for_a_horizon():
+    """After its restart, f1 needs a horizon and asks all replicas.
+
+    Later it asks only the primary.
+    """
     restart, _, settling, _ = diagram_of_finding("F83").steps[3:]
 
     assert {to for _, to, text in arrows(restart) if "recovery" in text} == {"b1", "b2", "b3"}
@@ -124,6 +145,7 @@ def test_a_recovery_asks_followers_only_for_a_horizon():
 
 @pytest.mark.slow
 def test_the_coordinator_acts_from_the_lane_of_its_frontend():
+    """In step 4 of F71, the coordinator on f1 fails over, so every request is drawn from f1."""
     failover = diagram_of_finding("F71").steps[3]
 
     assert {it.sender for it in failover.messages if it.kind == "says"} == {"f1"}
@@ -141,7 +163,10 @@ def test_the_legend_explains_only_the_words_and_arrows_that_occur():
 
 
 def test_a_view_is_not_compared_with_what_a_later_command_of_the_step_does():
-    """The split follows the seal in the same step, and the view is right after each."""
+    """Step 2 of F42 seals and then splits.
+
+    The view is right after each, so no note calls it stale.
+    """
     split = diagram_of_finding("F42").steps[1]
 
     assert "split_range t/r0" in [each.text for each in split.messages]
@@ -149,7 +174,7 @@ def test_a_view_is_not_compared_with_what_a_later_command_of_the_step_does():
 
 
 def test_a_broker_that_was_not_asked_gives_no_answer():
-    """This defect seals a segment without a fence. It is no known bug, so nothing is marked."""
+    """The seeded defect D02 seals without a fence, so no broker appears. No known bug is marked."""
     model = next(each for each in DEFECTS if each.name == "D02").build()
 
     scene = diagram_of_trace(model, search(model).trace)
@@ -159,6 +184,9 @@ def test_a_broker_that_was_not_asked_gives_no_answer():
 
 
 def test_an_answer_is_shown_in_the_step_in_which_the_frontend_hears_it():
+    """The primary b3 stores the batch f1.1 in the second step, but its answer
+    is drawn in the third.
+    """
     names = ("f1.1 opens a segment", "f1.1 reaches s0", "f1.1 is answered")
 
     _, reaches, answered = replay_steps(*taken("faults", [(each, None) for each in names]))
@@ -169,6 +197,7 @@ def test_an_answer_is_shown_in_the_step_in_which_the_frontend_hears_it():
 
 @pytest.mark.parametrize("name", ["F26", "F85"])
 def test_a_late_command_comes_from_the_frontend_that_gave_up_and_gets_no_answer(name):
+    """A commit (F26) or a policy binding (F85) times out, and arrives later as a single arrow."""
     steps = diagram_of_finding(name).steps
 
     (lost,) = (it for step in steps for it in step.messages if it.kind == "loses")
@@ -177,6 +206,7 @@ def test_a_late_command_comes_from_the_frontend_that_gave_up_and_gets_no_answer(
 
 
 def test_a_lost_answer_is_shown_as_lost():
+    """Frontend f1 registers a segment, and the control plane's answer is lost ("unheard")."""
     (step,) = replay_steps(*taken("faults", [("f1.1 opens unheard", None)]))
 
     assert step.messages[1] == Message("loses", PLANE, "f1", "the answer is lost")
@@ -189,6 +219,10 @@ def test_a_lost_answer_is_shown_as_lost():
     ("fault", "receiver"), [("register_segment is lost", PLANE), ("the batch is lost", "b1")]
 )
 def test_a_lost_request_gets_no_answer(fault, receiver):
+    """Build a trace of the script's first step by hand.
+
+    `taken` only supplies an empty trace to fill.
+    """
     script = Script(first=(f"f1 produces a0 and waits, but {fault}",))
     model = scripted_model("lost", script, 0, REFERENCE)
     _, trace = taken("faults", [])
@@ -204,6 +238,11 @@ def test_a_lost_request_gets_no_answer(fault, receiver):
 
 @pytest.mark.slow
 def test_the_audit_is_folded_to_what_writes_and_what_fails():
+    """All records expire and f1 restarts, so the audit (the final write and read) fails.
+
+    Its label keeps only the last of its parts, and its arrows the write and the failing read. The
+    text still lists every part.
+    """
     first = ("f1 produces p0", "f1 rolls", "f1 expires what is more than 0 records", "f1 restarts")
     script = Script(frontends=1, first=first, acts=1, anytime=("wait",))
     model = scripted_model("expired", script, 0, REFERENCE)

@@ -23,6 +23,7 @@ class Fenced(messages.Fenced):
     [({}, ""), ({"is_last": True}, ", is_last True"), ({"tries": 2}, ", tries 2")],
 )
 def test_a_new_field_is_shown_unless_it_has_its_default(given, added):
+    """The message says that b1's copy is fenced at offset 3, with 30 bytes."""
     message = Fenced(SegmentId(RangeId("t", 0), 0), Disk("b1", 0), 3, 30, **given)
 
     assert message_text(message) == f"Fenced t/r0/s0 at 3{added}"

@@ -1,4 +1,8 @@
-"""A counterexample of the target is simplified, and told so that it explains itself."""
+"""A counterexample of the target is simplified, and told so that it explains itself.
+
+The *target* is the redesigned protocol. A *defect* is a mistake seeded into one of its roles. A
+story marks with "^" the step in which a defect or an edit first matters.
+"""
 
 import os
 import re
@@ -61,6 +65,9 @@ def early_ack():
 
 @pytest.mark.slow
 def test_simplifying_reduces_the_cluster_the_names_and_the_numbers():
+    """The run begins with six brokers, unusual settings, and a topic at offset 2**53 and segment
+    255. It shrinks to three brokers, the defaults and one request, and still shows the defect.
+    """
     layout = small_layout(6, "abcabc", replicas=5, patience=3, grace=2)
     layout = replace(layout, topics=(OldTopic(TOPIC, 2, 1 << 53, 255),))
     arrangement = replace(EARLY_ACK.shown_in, layout=layout, arrange=_busy_producers)
@@ -84,6 +91,10 @@ def _busy_producers(stage):
 
 
 def test_the_story_begins_with_the_client_and_marks_the_step_to_blame(early_ack):
+    """The opening names a step.
+
+    That step is the Append, has the only mark, and shows the early reply.
+    """
     story = "\n".join(counterexample_lines(early_ack))
     opening = " ".join(story.partition("\n\n")[0].split())
     blamed = re.search(r"first matters in step (\d+)", opening)[1]
@@ -96,6 +107,10 @@ def test_the_story_begins_with_the_client_and_marks_the_step_to_blame(early_ack)
 
 
 def test_a_program_is_marked_where_it_first_differs_from_the_reference(early_ack):
+    """Treating the defective role as a user's program marks the same steps as
+    knowing the defect.
+    """
+
     def marked(cause):
         return [at for at, mark in enumerate(cause.marks(early_ack)) if mark]
 
@@ -106,6 +121,10 @@ def test_a_program_is_marked_where_it_first_differs_from_the_reference(early_ack
 @pytest.mark.long_except(every=12)
 @pytest.mark.parametrize("defect", TARGET_DEFECTS, ids=lambda it: it.name)
 def test_each_defect_is_marked_and_folding_hides_no_step(defect):
+    """A story may fold steps into one line, such as "3-5.".
+
+    Its numbers must still cover every step.
+    """
     run = simplified(shrink(defect.play(), frozenset({defect.caught_by})), defect.caught_by)
 
     lines = story_lines(run, "it is harmful", cause_of(run))
@@ -125,7 +144,10 @@ def broken_as_a_case(run, defect):
 
 
 def test_a_variant_in_a_smaller_cluster_names_no_broker_that_is_gone():
-    """A case that names an unknown broker is refused, so the run could not be replayed."""
+    """A run adds b4 and names it in a coordinator's tick. Without b4, both mentions must go.
+
+    Otherwise its saved case would be refused for naming an unknown broker.
+    """
     stage = Stage(small_layout(3, newcomers=1))
     stage.ask(AddBroker(Disk("b4", 0)))
     stage.do(Fire("c1", frozenset({"b1", "b4"})))
@@ -144,6 +166,11 @@ def test_a_log_whose_records_have_expired_does_not_print_like_a_new_one():
 
 
 def test_only_the_edited_lines_that_ran_are_shown():
+    """Pretend that one line used to be `return 0`.
+
+    `Ran` has the lines that ran before and after the edit. If neither version ran, nothing is
+    shown. An old line that did not run is shown as "...".
+    """
     path = "reference/target/values.py"
     now = (INSTALLED / path).read_text("utf-8")
     line = "        return self.start + self.requests.index(request)"
@@ -158,6 +185,11 @@ def test_only_the_edited_lines_that_ran_are_shown():
 
 @pytest.mark.slow
 def test_an_edit_that_blanks_a_log_in_a_view_explains_itself(tmp_path):
+    """The patch omits a split range's log from views once its records have expired.
+
+    So a consumer of a child is not told what it has missed. The story must mark the Fetch, and show
+    the added code.
+    """
     copy = Checkout(tmp_path)
     with patched(copy, DESIGN_CHANGES / "hard-to-read.patch"):
         done = subprocess.run(

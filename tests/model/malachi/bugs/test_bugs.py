@@ -1,4 +1,9 @@
-"""The table of Malachi's bugs, the plan of their repairs, and the report on each."""
+"""The table of Malachi's bugs, the plan of their repairs, and the report on each.
+
+A *finding*, such as F50, is a known counterexample. A *repair* is a named change to the protocol,
+and `PLAN` is the order in which to adopt them. `shortest_run(scope)` returns a run that harms a
+client, or None. `callers=today` selects the server code of Malachi's current source.
+"""
 
 import json
 import re
@@ -65,6 +70,11 @@ def scripts_of(bug):
 
 
 def test_the_bugs_are_the_reachable_protocol_bugs_and_the_deviations_that_are_not_fixed():
+    """A deviation is a known difference between Malachi and the specification.
+
+    Each bug also needs a way to reproduce it or a reason why there is none, and exactly one of:
+    repairs, a local fix, no known fix.
+    """
     deviations = [*FIXED, *(name for each in BUGS.values() for name in each.deviations)]
     scenarios = {name for each in BUGS.values() for name in each.scenarios}
 
@@ -88,6 +98,9 @@ def test_every_place_is_a_function_in_a_file_at_a_commit():
 @pytest.mark.slow_except(every=9)
 @pytest.mark.parametrize("bug", BUGS_OF_THE_DESIGN, ids=lambda each: each.name)
 def test_a_bug_counts_as_hiding_records_only_by_a_run_that_malachi_can_have(bug):
+    """The flag `hides` is set exactly if one of the bug's runs violates an
+    invariant in `HIDING`.
+    """
     broken = {name for scope in scripts_of(bug) for name in shortest_run(scope).broken}
 
     assert bug.hides == bool(broken & HIDING)
@@ -133,6 +146,11 @@ def test_a_bare_findings_fits_one_screen(golden):
 
 @pytest.mark.parametrize("bug", BUGS.values(), ids=lambda each: each.name)
 def test_a_report_has_each_line_at_its_commit_the_trigger_and_the_smallest_fix_first(bug):
+    """Each link's text must agree with its address in line and commit.
+
+    Option A must be small: never the repair `fetch-topic`, and a bug that takes several repairs
+    needs a smaller fix (`instead`).
+    """
     report = bug_report(bug, None)
     links = re.findall(r"\.ex:(\d+) at (\w{8})\]\(\S+/blob/\2\w{32}/\S+\.ex#L\1\)", report)
     first_option = re.search(r"(?m)^\*\*A\. .*", report)[0]
@@ -149,6 +167,7 @@ def test_a_report_has_each_line_at_its_commit_the_trigger_and_the_smallest_fix_f
 
 @pytest.mark.parametrize("bug", BUGS.values(), ids=lambda each: each.name)
 def test_a_report_has_none_of_the_notation_of_the_model_and_no_target_protocol(bug):
+    """Outside code blocks, a report has no names such as f1, r0.s0, F15 or A3, and no rule ids."""
     prose = re.sub(r"(?s)```.*?```", "", bug_report(bug, None))
 
     assert not re.search(r"\b(f\d|r\d\.s\d|[AF]\d+|[A-Z]{3}-\d+|target|glossary)\b", prose)
@@ -183,7 +202,7 @@ def test_a_bug_to_fix_first_has_a_whole_test_file_in_its_report(name):
 @pytest.mark.slow
 @pytest.mark.skipif(shutil.which("mix") is None, reason="elixir is not installed")
 def test_the_tests_against_malachis_servers_are_well_formed_elixir(tmp_path):
-    """They need a checkout of Malachi to run."""
+    """Only their formatting is checked, because running them needs a checkout of Malachi."""
     for bug in (each for each in BUGS.values() if server_test(each)):
         (tmp_path / f"{bug.name}.exs").write_text(server_test(bug), "utf-8")
 
@@ -222,6 +241,10 @@ def test_the_repairs_of_a_bug_are_described_in_the_order_of_the_plan():
 
 
 def test_a_short_replica_set_hides_a_record_with_all_repairs_and_a_full_one_does_not():
+    """In the bug's run, f1 opens a segment while it knows only the broker b1, which then stops.
+
+    If f1 knows all three brokers instead, the record stays readable.
+    """
     name = BUGS["short-set"].model_run.replace("run:", "run-repaired:")
     full = name.replace("the brokers are b1;", "the brokers are b1 b2 b3;")
 
@@ -239,6 +262,7 @@ def test_a_bug_with_its_own_run_does_not_point_at_the_command_that_prints_it(cap
 
 @pytest.mark.slow
 def test_the_last_line_says_how_findings_relate_to_bugs(capsys, monkeypatch, golden):
+    """Only one finding is searched, to save time."""
     monkeypatch.setattr(command, "FINDINGS", [command.finding_named("F14")])
 
     assert run(["findings"]) == 0
@@ -249,6 +273,7 @@ def test_the_last_line_says_how_findings_relate_to_bugs(capsys, monkeypatch, gol
 
 
 def test_findings_fails_if_the_run_of_a_bug_does_no_harm(capsys, monkeypatch):
+    """The run of the bug short-set is replaced by a single produce, which violates nothing."""
     assert run(["findings", "short-set"]) == 0
     assert "This violates the property" in capsys.readouterr().out
 
@@ -269,6 +294,9 @@ def test_the_blank_primary_shows_its_finding_and_names_the_assumptions_that_it_b
 
 
 def test_each_step_of_the_plan_needs_only_earlier_ones_and_each_bug_is_closed_once():
+    """Likewise, each reachable finding with an ExUnit test (`promise`) belongs
+    to exactly one step.
+    """
     closed = [name for each in PLAN.values() for name in each.closes]
     tested = [it.finding for it in STATUSES.values() if it.promise and it.is_reachable]
 
@@ -282,7 +310,10 @@ def test_each_step_of_the_plan_needs_only_earlier_ones_and_each_bug_is_closed_on
 @pytest.mark.long_except(every=6)
 @pytest.mark.parametrize("bug", BUGS_OF_THE_DESIGN, ids=lambda each: each.name)
 def test_a_bug_is_closed_at_its_step_of_the_plan_and_at_the_last(bug):
-    """`python -m bench.cross_checks.adoption` searches all scopes after each step."""
+    """The bug's scripts do no harm with the repairs up to its step, nor with the whole plan.
+
+    `python -m bench.cross_checks.adoption` searches all scopes after each step.
+    """
     (step,) = (each for each in PLAN.values() if bug.name in each.closes)
 
     # This script sets a group back on purpose, which commit-upward refuses.
@@ -296,6 +327,7 @@ def test_a_bug_is_closed_at_its_step_of_the_plan_and_at_the_last(bug):
 
 @pytest.mark.slow
 def test_read_horizon_alone_ends_the_empty_pages_of_low_horizon():
+    """One repair ends the harm of this bug, and the plan admits that it refuses reads instead."""
     (scope,) = scripts_of(BUGS["low-horizon"])
 
     assert not shortest_run(f"{scope},repairs=read-horizon")
@@ -305,6 +337,10 @@ def test_read_horizon_alone_ends_the_empty_pages_of_low_horizon():
 @pytest.mark.slow
 @pytest.mark.parametrize("script", BUGS["empty-before-last"].scripts)
 def test_an_empty_segment_does_harm_only_through_todays_choice_of_the_last(script):
+    """Today's recovery takes an empty segment for a range's last one.
+
+    The documented one does not.
+    """
     assert shortest_run(f"{script}:callers=today")
     assert not shortest_run(script)
     assert not shortest_run(f"{script}:callers=today,repairs=orphan-sweep")  # only the fix
@@ -312,6 +348,7 @@ def test_an_empty_segment_does_harm_only_through_todays_choice_of_the_last(scrip
 
 @pytest.mark.slow
 def test_the_plan_for_stale_end_also_covers_a_split_during_a_refresh():
+    """Two of the bug's repairs leave this script harmful. All that the plan names for it do not."""
     scope = "client-split-during-refresh:callers=today,repairs="
 
     assert shortest_run(scope + "fetch-topic+known-ends")
@@ -387,6 +424,7 @@ def test_the_picture_of_a_bug_has_the_steps_that_are_printed(capsys, tmp_path):
 
 
 def test_a_bug_that_is_no_protocol_bug_selects_no_finding(capsys):
+    """The bug gap-before-empty is in Malachi's code and not in its design, so it has no finding."""
     assert run(["findings", "gap-before-empty", "--format", "json"]) == 0
     report = json.loads(capsys.readouterr().out)
 
@@ -397,6 +435,10 @@ def test_a_bug_that_is_no_protocol_bug_selects_no_finding(capsys):
 @pytest.mark.long_except(every=6)
 @pytest.mark.parametrize("bug", BUGS.values(), ids=lambda each: each.name)
 def test_a_report_has_the_sections_of_the_template_and_its_commands_show_what_it_says(bug, capsys):
+    """Print the bug as an issue, and run the commands in it: `check` must fail, and `findings`
+    pass. A report that proposes `fetch-topic` must mention the machine version. It has a test, or
+    says that it has none.
+    """
     assert run(["findings", bug.name, "--issue"]) == 0
     report = capsys.readouterr().out
     commands = re.findall(r"(?m)^malachi-model (check .*|findings \S+)$", report)
@@ -434,6 +476,7 @@ def test_the_report_on_the_worst_bug(capsys, golden):
     ],
 )
 def test_a_report_or_a_plan_that_cannot_be_given_gets_one_line(given, code, capsys, golden):
+    """Exit code 2 is wrong usage, and 5 means that there is nothing to report."""
     assert run(["findings", *given.split()]) == code
     printed = capsys.readouterr()
 

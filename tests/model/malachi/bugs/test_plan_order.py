@@ -1,4 +1,8 @@
-"""Wherever a report or a page lists repairs, it lists them in the order of the plan."""
+"""Wherever a report or a page lists repairs, it lists them in the order of the plan.
+
+A *repair* is a named change to Malachi's protocol. The *plan* numbers those that Malachi has not
+`ADOPTED` yet. A *finding* is a known counterexample.
+"""
 
 import json
 import re
@@ -63,6 +67,7 @@ def test_the_order_has_each_repair_after_those_that_it_needs():
 
 
 def test_the_table_gives_each_bug_the_step_that_closes_it_in_the_plan():
+    """A bug's row ends in "step N", and that step of the plan must list the bug after "Closes"."""
     steps = re.split(r"\n\n", "\n".join(plan_lines()))
     rows = re.findall(
         r"(?m)^(\S+) .* step (\d+)$", "\n".join(" ".join(bug_row(each)) for each in BUGS.values())
@@ -75,6 +80,7 @@ def test_the_table_gives_each_bug_the_step_that_closes_it_in_the_plan():
 
 
 def test_the_json_has_the_steps_and_every_list_of_repairs_in_that_order(capsys, monkeypatch):
+    """The searches are stubbed out, because only the order in the report matters here."""
     monkeypatch.setattr(expectations, "search_recorded", lambda _: RecordResults((), ()))
     monkeypatch.setattr(command, "search_with_todays_callers", lambda _: ({}, []))
     monkeypatch.setattr(command, "play_model_runs", lambda _: ({}, []))
@@ -89,6 +95,7 @@ def test_the_json_has_the_steps_and_every_list_of_repairs_in_that_order(capsys, 
 
 
 def test_explain_and_findings_describe_the_repairs_of_a_bug_or_finding_in_that_order():
+    """Some text must describe three repairs or more, so that the order is really tested."""
     texts = [" ".join(facts_of(each).values()) for each in SUBJECTS.values()]
     texts += [" ".join(text for _, text in finding_facts(each)) for each in FINDINGS]
 
@@ -106,6 +113,9 @@ def test_explain_gives_a_repair_its_step_and_its_needs_in_that_order():
 
 
 def test_a_bug_report_asks_for_its_changes_in_that_order():
+    """If a bug has a smaller fix (`instead`), option B lists its repairs and
+    then their prerequisites.
+    """
     for bug in (each for each in BUGS.values() if each.repairs and each.instead):
         option = re.search(r"(?m)^\*\*B\. .*", bug_report(bug, None))[0]
         own, _, before = option.partition("This builds on")
@@ -116,6 +126,9 @@ def test_a_bug_report_asks_for_its_changes_in_that_order():
 
 @pytest.mark.slow
 def test_an_exunit_test_names_its_repairs_in_that_order(tmp_path):
+    """Generate the Elixir tests of the findings with several repairs, and check
+    each test's comment.
+    """
     several = [it.finding for it in STATUSES.values() if it.promise and len(it.repairs) > 1]
 
     assert run(["findings", *several, "--exunit", str(tmp_path)]) == 0
@@ -126,6 +139,7 @@ def test_an_exunit_test_names_its_repairs_in_that_order(tmp_path):
 
 
 def test_a_frontend_is_told_the_repairs_that_it_lacks_in_that_order():
+    """A frontend that behaves as documented in every probing scenario has none of the repairs."""
     documented = ProbeResults({each.scenario.id: "documented" for each in probes()})
 
     lacking = [each.reason.partition("It lacks ")[2] for each in bug_verdicts(documented)]

@@ -1,4 +1,8 @@
-"""Findings are grouped by the bug that causes them, the most important first."""
+"""Findings are grouped by the bug that causes them, the most important first.
+
+A *finding*, such as F22, is a known counterexample. It is one of a bug's `variants`, or it needs a
+broken assumption and is in `ASSUMED`.
+"""
 
 import json
 from typing import get_args
@@ -36,6 +40,7 @@ def test_every_finding_has_one_line_in_causes_toml():
     ids=lambda bug: bug.name,
 )
 def test_a_bug_that_is_claimed_for_production_occurs_in_raft_mode(bug):
+    """The bug's first finding also occurs in production's mode, in no more steps than recorded."""
     first = finding_named(next(iter(bug.variants)))
     model = model_with(first.scope, {}, tempting=first.invariant, is_raft=True)
 
@@ -51,6 +56,7 @@ def test_a_finding_that_drops_an_assumption_violates_the_invariant_of_that_assum
 
 
 def test_the_descriptions_have_each_bug_once_and_name_every_finding():
+    """The bugs come in ranked order. Findings that today's Malachi cannot have are marked."""
     text = " ".join(" ".join(all_descriptions()).split())
     places = [text.index(f"{each.name}: {each.title}") for each in RANKED_PROTOCOL_BUGS]
 
@@ -63,6 +69,7 @@ def test_the_descriptions_have_each_bug_once_and_name_every_finding():
 
 @pytest.mark.slow
 def test_a_named_finding_says_its_cause_or_its_assumption(capsys):
+    """The bug refused-command causes F22. F35 has no bug, and needs the assumption A6 to fail."""
     assert run(["findings", "F22", "F35"]) == 0
     said = capsys.readouterr().out
     assert run(["findings", "F22", "F35", "--format", "json"]) == 0
@@ -76,6 +83,7 @@ def test_a_named_finding_says_its_cause_or_its_assumption(capsys):
 
 @pytest.mark.slow
 def test_the_name_of_a_bug_selects_its_findings(capsys):
+    """The bug closed-head has F50 and F52. Naming F50 as well does not repeat it."""
     assert run(["findings", "closed-head", "F50", "--format", "json"]) == 0
 
     report = json.loads(capsys.readouterr().out)
@@ -83,5 +91,6 @@ def test_the_name_of_a_bug_selects_its_findings(capsys):
 
 
 def test_a_corrected_finding_names_the_defect_that_it_became(capsys):
+    """F13 is no longer a finding. Its behaviour is now the seeded defect D150."""
     assert run(["findings", "F13"]) == 2
     assert "malachi-model defects D150" in capsys.readouterr().err

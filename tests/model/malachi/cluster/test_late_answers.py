@@ -39,13 +39,18 @@ def due_after(*acts):
 
 @both_protocols
 def test_an_answer_about_no_segment_does_not_seed_a_range_that_has_one_now(rules):
-    """[RFR-29]"""
+    """[RFR-29] f2 begins a recovery while the range is empty, and f1 then writes a0.
+
+    The late result must not make f2 serve the range as empty.
+    """
     assert broken(rules, together=(("f2 recovers",), ("f1 produces a0", MUTE))) is None
 
 
 @both_protocols
 def test_an_older_end_may_arrive_after_the_primary_was_mute(rules):
-    """[RFR-21, RFR-23]"""
+    """[RFR-21, RFR-23] The first recovery's answer, from before a0, arrives after a second has
+    failed. f2 may serve up to that older end.
+    """
     first = "f1 produces p0", "f2 refreshes its view"
 
     assert broken(rules, *first, together=(("f2 recovers",), ("f1 produces a0", MUTE))) is None
@@ -55,11 +60,16 @@ def test_an_older_end_may_arrive_after_the_primary_was_mute(rules):
     ("answer", "due"), [("f2 recovers", [b"a0"]), ("f2 produces b0", [b"a0", b"b0"])]
 )
 def test_a_newer_answer_leaves_every_record_due(answer, due):
+    """After a failed recovery, a new one or an acknowledged produce obliges f2
+    to serve all records.
+    """
     assert due_after("f1 produces a0", MUTE, answer) == due
 
 
 def test_a_frontend_that_ends_the_wait_without_taking_the_end_is_caught():
-    """[RFR-21]"""
+    """[RFR-21] The defect takes 0 for the end after a failed recovery, so the
+    consumer misses a0.
+    """
 
     def without_the_end(seed, front, range_id, end, sequence):
         return seed(front, range_id, 0 if range_id in front.unrecovered else end, sequence)
@@ -70,14 +80,16 @@ def test_a_frontend_that_ends_the_wait_without_taking_the_end_is_caught():
 
 
 def test_a_frontend_that_serves_a_range_without_an_end_is_caught():
-    """[RFR-22]"""
+    """[RFR-22] The defect ignores that the recovery failed, so f2 serves the range as empty."""
     rules = with_changes(RAFT, {"seed_unrecovered_range": lambda _, front, *__: front})
 
     assert broken(rules, "f1 produces a0", MUTE) == CAUGHT_UP
 
 
 def test_a_frontend_that_takes_the_end_of_a_closed_segment_for_that_of_the_range_is_caught():
-    """[PRD-24]"""
+    """[PRD-24] The answer for c0 reaches f2 after f1 has sealed that segment and written b0 to the
+    next. The defect takes it for the range's end, so the consumer misses b0.
+    """
 
     def from_any_segment(adopt, front, range_id, segment_id, last):
         return RAFT.seed_range_state(

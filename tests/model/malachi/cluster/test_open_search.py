@@ -3,6 +3,8 @@
 An *open* search follows no fixed script: from a prepared start, it tries any `acts` actions in any
 order. `model_with(scope, changed_rules, findings=...)` excuses the violations of the named bugs,
 and a report's `but_for` lists those that occurred.
+
+A *finding* is a known counterexample, and `HARMS` are the guarantees to clients.
 """
 
 import json
@@ -82,6 +84,7 @@ def assert_both_searches_agree(build):
     "name", [*CLIENT_SCOPES[::3], *(f"{each}:acts=1" for each in STARTS), "open-expired:acts=2"]
 )
 def test_the_search_of_the_cluster_reports_what_the_plain_search_does(name):
+    """To save time, only every third scripted scope is tried, and the open ones with fewer acts."""
     assert assert_both_searches_agree(scope_named(name).build).verdict == "holds"
 
 
@@ -89,6 +92,7 @@ def test_the_search_of_the_cluster_reports_what_the_plain_search_does(name):
 @pytest.mark.long_except(every=10)
 @pytest.mark.parametrize("defect", DEFECTS, ids=lambda each: each.name)
 def test_both_searches_end_alike_with_each_defect(defect):
+    """Both engines agree on every seeded defect. Those in `SHOWN_IN` must also be caught."""
     scope = SHOWN_IN.get(defect.name, "open-replicated:acts=1")
 
     report = assert_both_searches_agree(lambda: defect.put_into(scope))
@@ -97,6 +101,9 @@ def test_both_searches_end_alike_with_each_defect(defect):
 
 
 def test_a_model_whose_steps_were_replaced_is_searched_in_the_general_way():
+    """The cluster engine only fits an unchanged model, so reversed steps fall
+    back to the plain one.
+    """
     model = scope_named("client-roll").build()
 
     report = search(replace(model, steps=model.steps[::-1]))
@@ -112,7 +119,10 @@ def test_a_rule_that_raises_is_blamed_on_its_step():
 
 
 def test_the_default_check_judges_harm_from_six_starts_and_the_deep_one_with_repairs_too():
-    # Each scope has one fault and three acts, or two acts if each message is a step of its own.
+    """Each open scope has one fault and three acts, or two if each message is a step of its own.
+
+    Its recorded counts include every guarantee, and with repairs no known bug.
+    """
     documented = [each for each in OPEN if not parse_name(each).repairs]
 
     assert len({*documented} & {*SEARCHED}) >= 6
@@ -162,6 +172,7 @@ def orders_in(name):
 @pytest.mark.long_except(every=2)
 @pytest.mark.parametrize("name", ["open-replicated", "open-replicated-repaired"])
 def test_each_pair_and_each_triple_of_mechanisms_races_in_a_counted_scope(name):
+    """Five mechanisms make ten pairs and ten triples. Each must occur in all its orders."""
     kinds = sorted({*MECHANISMS.values()})
 
     orders, overlaps = orders_in(f"{name}:faults=0")
@@ -178,6 +189,7 @@ def test_each_pair_and_each_triple_of_mechanisms_races_in_a_counted_scope(name):
 
 @pytest.mark.slow
 def test_a_counterexample_is_shortest_and_can_be_saved_and_played(tmp_path, capsys):
+    """With no bug excused, the first violation comes four steps after the prepared start."""
     report = search(model_with("open-rolled:acts=2,faults=0", {}))
     begun = [each for each in report.trace.moves if each.step != "the start goes on"]
 
@@ -193,6 +205,9 @@ def test_a_counterexample_is_shortest_and_can_be_saved_and_played(tmp_path, caps
     "finding", [each for each in FINDINGS if is_scripted(each.scope)], ids=lambda each: each.name
 )
 def test_a_finding_is_excused_by_its_own_bug_and_disappears_with_the_repairs(finding):
+    """Search three times: with the finding's bug excused, with its repairs, and with other bugs
+    excused. Only the last search fails.
+    """
     bug = protocol_bug_of(finding.name)
     others = [
         each.name for each in PROTOCOL_BUGS if each is not bug and each.name != "missing-copy"
@@ -210,6 +225,10 @@ def test_a_finding_is_excused_by_its_own_bug_and_disappears_with_the_repairs(fin
 
 
 def test_a_violation_that_no_known_bug_explains_is_reported():
+    """The seeded store acknowledges an append, but keeps its old log.
+
+    Excusing all bugs does not hide it.
+    """
     lost = {"append": lambda append, log, records: (log, append(log, records)[1])}
 
     report = search(
@@ -253,6 +272,10 @@ def test_a_wrong_request_gets_one_line(arguments, capsys, golden):
 
 @pytest.mark.slow
 def test_repairs_are_added_with_what_they_need(capsys):
+    """`keep-edge` needs `fetch-topic`, which is added with a notice.
+
+    `enough-fences` needs nothing.
+    """
     assert run(["check", "open-pair:acts=1", "--repairs", "keep-edge,enough-fences"]) == Exit.OK
     said = capsys.readouterr()
 

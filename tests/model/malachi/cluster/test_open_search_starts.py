@@ -1,4 +1,8 @@
-"""Each start of the open search shows a defect that needs two or three mechanisms."""
+"""Each start of the open search shows a defect that needs two or three mechanisms.
+
+An *open* search tries any few actions in any order, from a prepared cluster, its *start*. `HARMS`
+are the guarantees to clients. Violations that known bugs cause are tolerated.
+"""
 
 import pytest
 
@@ -17,6 +21,7 @@ pytestmark = pytest.mark.slow
 @pytest.mark.long_except(every=7)
 @pytest.mark.parametrize(("defect", "rule", "start"), HARMFUL)
 def test_the_open_search_shows_the_harm_of_a_defect(defect, rule, start):
+    """With `defect` in place of `rule`, a start of the default check violates a guarantee."""
     report = search(model_with(start, {rule: defect}, findings=tolerated_findings(start)))
 
     assert report.trace.law.name in HARMS

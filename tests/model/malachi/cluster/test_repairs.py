@@ -3,6 +3,10 @@
 In the scripts, f1 is a frontend, b1 a broker, `r0.s0` a segment of the range r0, and p0 a record. A
 *head* is an active segment, and an *edge* the end of a sealed one. `Played.last` is the result of
 the last step, and `history.holes` names the known bugs that a run has triggered.
+
+To *roll* is to fence and seal the head. A frontend's *view* is its cached metadata, and its
+*counter* the next offset that it expects. A *vnode* is a shard of the control plane. "Is asked"
+queries a frontend.
 """
 
 import re
@@ -43,8 +47,8 @@ from malachi_model.spec.commands import (
 )
 from malachi_model.spec.replies import Ok, Refusal
 
-WATCHFUL = Tolerance(tuple((each.name, ()) for each in PROTOCOL_BUGS))
-"""It notes which bugs open, and lets nothing pass."""
+NO_EXCUSES = Tolerance(tuple((each.name, ()) for each in PROTOCOL_BUGS))
+"""Records which known bugs a run triggers, but excuses no violation."""
 SHOWN_IN = {
     "fetch-topic": "empty",
     "no-replay": "operated:kinds=commit+topic+refresh",
@@ -71,7 +75,7 @@ SHOWN_IN = {
     "numbered-removals": "orders:kinds=move",
     "wipe-first": "orders:kinds=produce+topic",
 }
-"""The start, and the kinds of acts, with which the open search misses each repair."""
+"""For each repair, a start and kinds of acts with which a search finds harm if it is left out."""
 NO_SPARE = {"any-replica", "confirm-end"}
 """The audit heals these bugs away if a broker is spare."""
 
@@ -84,7 +88,7 @@ def strictly(name, rules=None, invariants=(), **settings):
         replace(scope_settings.script, **settings),
         scope_settings.faults,
         rules or rules_of(name),
-        WATCHFUL,
+        NO_EXCUSES,
     )
     return search(judged_by(model, invariants) if invariants else model)
 
@@ -93,6 +97,7 @@ def strictly(name, rules=None, invariants=(), **settings):
 @pytest.mark.long_except(every=8)
 @pytest.mark.parametrize("repair", REPAIRS)
 def test_without_one_repair_the_open_search_finds_its_bug_again(repair):
+    """A client is harmed, and the run has triggered a bug that lists the missing repair."""
     start, _, kinds = SHOWN_IN[repair].partition(":")
 
     name = f"open-{start}-repaired:{kinds and f'{kinds},'}without={repair}"
@@ -107,7 +112,9 @@ def test_without_one_repair_the_open_search_finds_its_bug_again(repair):
 @pytest.mark.long_except(every=2)
 @pytest.mark.parametrize("start", ["rolled", "split"])
 def test_fetching_the_topic_only_after_a_refusal_is_not_enough(start):
-    """[REP-1] The cheaper repair: only a refusal brings the topic."""
+    """[REP-1] A cheaper repair, which updates the view only after a refused
+    command, still harms clients.
+    """
 
     def on_refusal(fetch, newest, held, command, reply):
         bring = fetch if isinstance(reply, Refusal) else RAFT.bring
@@ -123,6 +130,10 @@ def test_fetching_the_topic_only_after_a_refusal_is_not_enough(start):
 
 @pytest.mark.slow
 def test_every_script_passes_with_the_repairs_that_do_not_refuse_it(capsys, golden):
+    """A script may do on purpose what one repair forbids, and names that repair as `refused_by`.
+
+    `check` leaves only that repair out, and says so. With it, a request of the script fails.
+    """
     scopes = with_repairs(tuple(REPAIRS), scopes_named([]), are_named=False)
     scripts = [each for each in scopes if not settings_named(each.name).script.acts]
     refused = {
@@ -185,7 +196,10 @@ THREE = {"brokers": 3, "replicas": 3}
 
 
 def test_a_reply_updates_the_view_of_its_own_topic_only():
-    """[REP-1]"""
+    """[REP-1] f1 never refreshes.
+
+    The replies to its commands bring all of t, and nothing of f2's topic u.
+    """
     run = Played("f2 creates u", "f2 produces a0", "f1 rolls", "f1 produces b0")
 
     assert run.listed("f1") == run.listed() == [(0, 0, 0, 1, "b1"), (0, 1, 1, None, "b1")]
@@ -193,7 +207,10 @@ def test_a_reply_updates_the_view_of_its_own_topic_only():
 
 
 def test_a_refresh_keeps_a_newer_topic_and_replays_nothing():
-    """[REP-2]"""
+    """[REP-2] A refresh that races with a produce keeps the new segment.
+
+    A refresh after f2's later binding does not bring back f1's own.
+    """
     # The audit writes x0 and x_ itself, and then reads everything.
     overtaken = Played(
         together=(("f1 refreshes",), ("f1 produces a0 at once",)), last=("the audit",)
@@ -205,7 +222,10 @@ def test_a_refresh_keeps_a_newer_topic_and_replays_nothing():
 
 
 def test_a_command_that_undoes_another_outlasts_an_older_read():
-    """[REP-2]"""
+    """[REP-2] f1 binds a policy, and f2 removes it during its own refresh.
+
+    f2 then reports no policy.
+    """
     script = settings_named("client-unjournaled").script
 
     run = Played(*script.first, together=script.together, last=script.last)
@@ -214,7 +234,10 @@ def test_a_command_that_undoes_another_outlasts_an_older_read():
 
 
 def test_a_commit_for_a_range_that_the_view_lacked_outlasts_an_older_read():
-    """[REP-1, REP-2]"""
+    """[REP-1, REP-2] f1 splits r0. f2 commits 0.1 in the new r1, and 0.2 during a refresh.
+
+    It reports 0.2.
+    """
     script = settings_named("client-unknown-range").script
 
     run = Played(*script.first, together=script.together, last=script.last)
@@ -223,14 +246,17 @@ def test_a_commit_for_a_range_that_the_view_lacked_outlasts_an_older_read():
 
 
 def test_a_commit_shows_in_a_view_that_was_read_during_a_migration():
-    """[REP-1]"""
+    """[REP-1] f2 refreshes while t is migrating, and commits afterwards. It reports that commit."""
     script = settings_named("client-held-view").script
 
     assert "g in r0 of t: 0.1" in Played(*script.first, last=script.last).last
 
 
 def test_a_topic_stays_when_its_new_vnode_is_silent():
-    """[REP-3]"""
+    """[REP-3] t moves to a new vnode, which does not answer f1's refresh.
+
+    f1 still knows the topic.
+    """
     script = settings_named("client-new-vnode").script
 
     run = Played(*script.first, last=script.last, vnodes=script.vnodes)
@@ -239,7 +265,10 @@ def test_a_topic_stays_when_its_new_vnode_is_silent():
 
 
 def test_a_segment_opens_at_the_edge_whatever_the_counter_says():
-    """[REP-4]"""
+    """[REP-4] The failed q0 moves f2's counter to 2, but the failover seals at 1.
+
+    Segment 1 starts at 1.
+    """
     failed = "f2 produces q0, but it misses every follower"
     sealed = "f2 fails over from b1, but seal_segment gets no answer"
 
@@ -250,7 +279,10 @@ def test_a_segment_opens_at_the_edge_whatever_the_counter_says():
 
 @pytest.mark.parametrize("waits", ["", " and waits"])
 def test_a_refused_producer_goes_on_to_the_next_segment(waits):
-    """[REP-5]"""
+    """[REP-5] f2 does not know of f1's roll, so i0 is refused.
+
+    j0 then succeeds without a refresh.
+    """
     run = Played(*WRITTEN, "f1 rolls", f"f2 produces i0{waits}", f"f2 produces j0{waits}")
 
     assert run.said[-2].endswith("fails with sealed")
@@ -259,7 +291,10 @@ def test_a_refused_producer_goes_on_to_the_next_segment(waits):
 
 @pytest.mark.parametrize("learns", [(), ("f1 refreshes",), ("f1 restarts",)])
 def test_a_record_without_a_majority_is_not_served(learns):
-    """[REP-6]"""
+    """[REP-6] Only the primary has q0.
+
+    The consumer does not get it, even after f1 asks for the end again.
+    """
     failed = "f1 produces q0, but it misses every follower"
 
     run = Played(*WRITTEN, failed, *learns, "the consumer reads through f1", **THREE)
@@ -268,7 +303,9 @@ def test_a_record_without_a_majority_is_not_served(learns):
 
 
 def test_a_recovery_takes_only_an_end_that_no_silent_replica_can_change():
-    """[REP-6]"""
+    """[REP-6] Given the ends of the replicas that answered, the result is the end that a majority
+    has. It is None if a silent replica could change that, or if the primary b1 is silent.
+    """
     segment = next(iter(merged(Played(*WRITTEN, **THREE).variables["control"]).segments.values()))
 
     assert repairs.durable_end(segment, {"b1": 5, "b2": 4, "b3": 2}) == 4
@@ -279,7 +316,10 @@ def test_a_recovery_takes_only_an_end_that_no_silent_replica_can_change():
 
 
 def test_a_late_seal_hides_no_record():
-    """[REP-7]"""
+    """[REP-7] f2's split seals the old s0 again, while a refresh tells it of q0 in s1.
+
+    q0 stays readable.
+    """
     script = settings_named("client-late-seal-no-head").script
 
     assert (
@@ -288,7 +328,10 @@ def test_a_late_seal_hides_no_record():
 
 
 def test_an_ancestor_is_read_to_its_edge_before_any_recovery():
-    """[REP-8]"""
+    """[REP-8] f2 learns of the split, but asks no primary for an end.
+
+    It still serves the parent's q0.
+    """
     unseen = "f1 produces q0", "f1 splits r0", "f2 refreshes its view"
 
     run = Played(*WRITTEN, *unseen, "the consumer reads through f2")
@@ -297,7 +340,10 @@ def test_an_ancestor_is_read_to_its_edge_before_any_recovery():
 
 
 def test_a_short_copy_is_passed_and_a_missing_record_is_an_error():
-    """[REP-9]"""
+    """[REP-9] The primary's copy is damaged.
+
+    A follower serves p0, and without followers the read fails.
+    """
     damaged = *WRITTEN, "f1 rolls", "the copies at b1 are damaged", "the consumer reads through f1"
 
     assert Played(*damaged, **THREE).last == "r0 gives p0"
@@ -305,7 +351,9 @@ def test_a_short_copy_is_passed_and_a_missing_record_is_an_error():
 
 
 def test_a_range_that_has_expired_keeps_its_edge_and_its_ids():
-    """[REP-10]"""
+    """[REP-10] The expired s0 stays listed as empty at offset 1, so the next
+    segment is s1 from offset 1.
+    """
     expired = "f1 rolls", "f1 expires what is more than 0 records"
 
     run = Played("f1 produces p0", *expired, "f2 produces i0", "f2 produces j0")
@@ -314,7 +362,7 @@ def test_a_range_that_has_expired_keeps_its_edge_and_its_ids():
 
 
 def test_a_topic_that_is_created_again_gets_new_range_ids():
-    """[REP-11]"""
+    """[REP-11] The deleted topic had the ranges 0 to 2, so the new one begins with range 3."""
     run = Played("f1 splits r0", "f1 deletes t and creates it again", "f1 produces a0")
 
     assert run.listed() == [(3, 0, 0, None, "b1")]
@@ -328,7 +376,10 @@ def test_a_commit_that_would_move_a_group_back_is_refused():
 
 
 def test_a_head_keeps_its_replicas_in_the_log_and_in_the_cache():
-    """[REP-13, REP-14]"""
+    """[REP-13, REP-14] Moving the active segment is refused.
+
+    The control plane and f1 both keep b1.
+    """
     run = Played(*WRITTEN, "f1 tries to move r0.s0 to b2", "f1 produces q0", brokers=2)
 
     assert run.listed() == [(0, 0, 0, None, "b1")]
@@ -336,7 +387,11 @@ def test_a_head_keeps_its_replicas_in_the_log_and_in_the_cache():
 
 
 def test_a_head_does_not_follow_the_move_of_its_sealed_segment():
-    """[REP-14] b2 is not fenced, and would acknowledge b0 above the edge of s0."""
+    """[REP-14] f2 still takes s0 for active after f1 has sealed it and moved it off b1.
+
+    A reply then shows f2 the new replicas. If it sent b0 to them, the unfenced b2 would acknowledge
+    it above the edge.
+    """
     moved = "f1 rolls", "f1 produces a0", "f1 replaces b1 by b4 in r0.s0"
     heard = "f2 tries to move r0.s1 to b1 b2 b4"
     first = ("f1 produces p0", "f2 refreshes", "f2 produces q0", *moved, heard, "f2 produces b0")
@@ -349,7 +404,10 @@ def test_a_head_does_not_follow_the_move_of_its_sealed_segment():
 
 
 def test_a_late_move_is_refused_even_if_the_replica_has_moved_back():
-    """[REP-15]"""
+    """[REP-15] A move from b1 to b2 is delayed while the segment goes to b2 and back.
+
+    The replicas match again, but the count of moves does not.
+    """
     late = "f1 replaces b1 by b2 in r0.s0, but set_segment_replicas is late"
     moves = late, "f1 replaces b1 by b2 in r0.s0", "f1 replaces b2 by b1 in r0.s0"
 
@@ -360,7 +418,7 @@ def test_a_late_move_is_refused_even_if_the_replica_has_moved_back():
 
 
 def test_a_late_move_of_a_head_is_refused_after_its_seal():
-    """[REP-13, REP-15]"""
+    """[REP-13, REP-15] A move that was meant for the active segment arrives after the roll."""
     late = "f1 tries to move r0.s0 to b1 b3, but set_segment_replicas is late"
 
     run = Played("f1 produces p0", late, "f1 rolls", brokers=3, replicas=2)
@@ -388,7 +446,10 @@ def test_a_move_is_taken_only_for_the_segment_that_its_sender_saw(is_sealed, mov
     [((), False, WHILE_ACTIVE), ((), True, 0), (("f1 rolls",), False, 0)],
 )
 def test_a_move_is_meant_for_the_active_segment_unless_its_plan_seals_it(acts, seals, moves):
-    """[REP-15]"""
+    """[REP-15] A move names the count of moves that it expects: `WHILE_ACTIVE`, or 0 once sealed.
+
+    With `seals`, a seal (one record, 52 bytes, time 0) comes first in the same plan.
+    """
     # The lambda stands in for the original rule, and returns the commands that it would send.
     front = Played("f1 produces p0", *acts).variables["f1"]
     (segment,) = merged(front.view).segments
@@ -401,6 +462,10 @@ def test_a_move_is_meant_for_the_active_segment_unless_its_plan_seals_it(acts, s
 
 @pytest.mark.parametrize("deletes", ["f1 deletes t", "f1 deletes t and creates it again"])
 def test_a_frontend_may_tell_of_expired_records_until_it_hears_that_the_topic_is_deleted(deletes):
+    """Frontend f2 expires p0, and does not hear that f1 deletes the topic.
+
+    Reporting the skip is no violation.
+    """
     expired = "f1 produces p0", "f1 rolls", "f2 expires what is more than 0 records"
 
     run = Played(*expired, deletes, "the consumer reads through f2")
@@ -409,7 +474,10 @@ def test_a_frontend_may_tell_of_expired_records_until_it_hears_that_the_topic_is
 
 
 def test_a_failed_fence_excuses_produces_if_an_earlier_one_has_closed_the_segment():
-    """[PRD-29]"""
+    """[PRD-29] Two rolls race with two produces. One fence closes the segment, and the other fails.
+
+    f1 then stops waiting for a seal, so a refused produce is no violation.
+    """
     again = "f1 rolls, but the fence fails", "f1 produces b0"
     script = Script(("f1 produces p0",), (("f1 produces a0",), ("f1 rolls",), again))
 
@@ -417,7 +485,10 @@ def test_a_failed_fence_excuses_produces_if_an_earlier_one_has_closed_the_segmen
 
 
 def test_a_head_with_a_fenced_follower_is_sealed():
-    """[REP-16]"""
+    """[REP-16] A failover fences only b2, and gives up.
+
+    The coordinator's next check seals the segment.
+    """
     # `[0][3]` is the first segment's length, which is None until it is sealed.
     broken_off = "f1 fails over from b1, but the fence does not reach b3"
 
@@ -436,14 +507,20 @@ def test_one_of_two_replicas_is_enough_for_a_failover_and_one_of_three_is_not(de
 
 
 def test_a_deleted_copy_refuses_a_batch():
-    """[REP-18]"""
+    """[REP-18] f2 still writes to s0 after it has expired.
+
+    The store has kept the fence, and refuses.
+    """
     run = Played(*WRITTEN, "f1 rolls", "f1 expires what is more than 0 records", "f2 produces i0")
 
     assert run.last == "i0 fails with sealed"
 
 
 def test_copies_that_nobody_lists_are_deleted_and_no_others():
-    """[REP-19]"""
+    """[REP-19] The deletion of s0 gets no answer, so its copy stays.
+
+    The next sweep removes it, and keeps q0.
+    """
     unanswered = "f1 expires what is more than 0 records, but delete_segment gets no answer"
 
     run = Played(
@@ -463,7 +540,10 @@ def test_copies_that_nobody_lists_are_deleted_and_no_others():
 @pytest.mark.long_except(every=12)
 @pytest.mark.parametrize("repair", REPAIRS)
 def test_a_repair_can_be_adopted_alone_with_what_it_needs(repair):
-    """`python -m bench.cross_checks.adoption` searches all scopes."""
+    """Three small searches find no new harm.
+
+    `python -m bench.cross_checks.adoption` tries all scopes.
+    """
     names = "+".join(with_dependencies([repair]))
 
     for scope in ("open-single:", "open-expired:acts=2,", "open-pair:acts=2,"):

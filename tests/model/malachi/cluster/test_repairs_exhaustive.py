@@ -75,7 +75,9 @@ def test_a_recovery_ends_where_a_majority_holds_whatever_the_silent_replicas_hav
 
 @each_size
 def test_the_repair_fences_any_set_that_meets_every_majority_and_malachi_needs_a_majority(replicas):
-    """[REP-17, HEA-25]"""
+    """[REP-17, HEA-25] The two rules differ only for an even number of
+    replicas, where half is enough.
+    """
     enough = {each for each in subsets(replicas) if repairs.are_enough(each, replicas)}
     documented = {each for each in subsets(replicas) if calling.may_fence((*each,), replicas)}
 
@@ -95,7 +97,9 @@ def outages(replicas):
 
 @each_size
 def test_a_failover_also_begins_where_no_majority_is_alive(replicas):
-    """[REP-17, HEA-8]"""
+    """[REP-17, HEA-8] Whenever a failover is needed, it asks the live,
+    undamaged replicas, if there are any.
+    """
     for live, failed, sound in outages(replicas):
         documented = coordinating.failover_candidates
         found = repairs.failover_without_a_majority(documented, listing(replicas), live, failed)
@@ -118,7 +122,11 @@ def test_a_failover_seals_once_the_sound_answers_meet_every_majority(replicas):
 
 @each_size
 def test_a_failover_seals_at_the_highest_end_and_keeps_all_that_a_majority_holds(replicas):
-    """[REP-17, HEA-10]"""
+    """[REP-17, HEA-10] Each replica has no record or one, and those in `heard` answer the fence.
+
+    The plan seals at the longest answer, at time 7, and makes the lowest broker with that answer
+    the primary.
+    """
     every, metadata = majorities(replicas), listing(replicas)
     for heard in meeting_every_majority(replicas):
         failed = [(HEAD, each) for each in {*replicas} - heard]
@@ -168,7 +176,11 @@ def test_the_horizon_passes_each_offset_that_is_below_an_edge_or_is_marked_and_c
 
 
 def test_a_deleted_copy_refuses_each_batch_and_each_read_below_its_end():
-    """[REP-18] Also a copy that holds records beyond its latch, and one that is deleted twice."""
+    """[REP-18] The copy has `count` records.
+
+    Unless `beyond` is None, it is fenced and has so many more. Deleting it leaves only a fence
+    after the `count` records. Deleting it again changes nothing.
+    """
     assert repairs.remove_but_keep_the_latch(None) is None
     for start, count, beyond in product((0, START), range(3), (None, 0, 1)):
         copy, end = store.append(Log(start), (RECORD,) * count)[0], start + count
@@ -199,7 +211,9 @@ def test_the_orphans_are_the_stored_segments_that_can_have_no_listed_record():
 
 @pytest.mark.parametrize("count", range(1, 6))
 def test_a_seal_is_allowed_exactly_if_every_majority_has_a_copy_up_to_it(count):
-    """[REP-20]"""
+    """[REP-20] Each copy has 0 to 2 records, and the seal is at the end of the
+    primary b0 (`ends[0]`).
+    """
     replicas = tuple(f"b{number}" for number in range(count))
     segment = Segment(RangeId("t", 0), replicas, 0)
     majorities = [*combinations(replicas, count // 2 + 1)]

@@ -402,6 +402,10 @@ def spec_rules_in(scope):
 
 @pytest.mark.parametrize("repair", REPAIRS)
 def test_an_invariant_is_in_force_with_its_repair_and_what_that_needs(repair):
+    """Adding a repair checks it and its prerequisites.
+
+    Leaving it out unchecks all that depend on it.
+    """
     names = with_dependencies([repair])
 
     assert spec_rules_in(f"open-single:repairs={'+'.join(names)}") == {*names}
@@ -411,6 +415,9 @@ def test_an_invariant_is_in_force_with_its_repair_and_what_that_needs(repair):
 
 
 def test_the_documented_protocol_has_none_and_today_has_those_of_its_own_fixes():
+    """Today's Malachi is checked for the repairs that it has adopted, including
+    most of `read-horizon`.
+    """
     assert spec_rules_in("open-single") == set()
     assert spec_rules_in("open-single:callers=today") == {*ADOPTED, "read-horizon"}
 
@@ -427,6 +434,10 @@ def test_an_invariant_of_a_repair_can_be_left_out_by_name():
 
 
 def test_a_simulation_does_not_blame_a_faulty_repair_on_a_known_bug(monkeypatch):
+    """The faulty repair runs in a simulated cluster with one frontend and no random actions.
+
+    Its violation names no known bug (`holes`).
+    """
     slip = SLIPS["a deleted copy answers eof"]
     monkeypatch.setattr(
         simulator, "add_repairs", lambda *it: with_changes(add_repairs(*it), slip.changes)
@@ -444,6 +455,9 @@ def test_a_simulation_does_not_blame_a_faulty_repair_on_a_known_bug(monkeypatch)
 
 
 def test_an_open_search_goes_on_to_the_harm_behind_a_skipped_invariant():
+    """The defect deletes a copy together with its fence, which the repair's invariant catches
+    first. With that skipped, the search finds the harm: the stale f2 writes to the expired segment.
+    """
     slip = SLIPS["a deleted copy answers eof"]
     rules = replace(add_repairs(RAFT), remove=lambda _: None)
     script = Script(

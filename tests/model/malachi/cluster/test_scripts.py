@@ -66,6 +66,7 @@ def built(tmp_path, monkeypatch):
     ],
 )
 def test_a_mistake_is_one_line_with_its_place(built, line, golden):
+    """The bad line follows the three of `HEAD`, so the error must name line 4."""
     with golden.raises("check", DataFileError, "scopes.toml:4") as raised:
         built(f"{HEAD}{line}\n")
 
@@ -85,6 +86,10 @@ def test_blanks_line_ends_and_a_byte_order_mark_change_nothing(built):
 
 
 def test_a_fault_that_happens_in_one_order_alone_is_no_mistake(built):
+    """The roll sends a fence only if the produce has opened a segment first.
+
+    That one order is enough.
+    """
     acts = '[["f1 produces a0"], ["f1 rolls, but the fence fails"]]'
 
     assert built(f"{HEAD}together = {acts}").steps
@@ -97,6 +102,7 @@ def test_the_unreliable_setting_lists_exactly_the_faults_that_the_code_injects()
 
 
 def test_check_refuses_a_script_whose_fault_never_happens(monkeypatch, capsys):
+    """A refresh sends no batch, so none can be lost. That is a usage error, and no failed check."""
     script = Script(last=("f1 refreshes, but the batch is lost",))
     settings = replace(settings_by_name()["client-roll"], script=script, faults=0)
     monkeypatch.setitem(settings_by_name(), "client-mine", settings)
@@ -117,6 +123,7 @@ def test_a_script_is_not_searched_with_unknown_sizes(capsys, golden):
     "invariant", ["a_wrong_request_is_refused", "no_record_expires_before_its_time"]
 )
 def test_the_run_that_explains_an_invariant_of_harm_can_be_seen_again(invariant, capsys):
+    """`explain` ends its example with a command, which must show the same violation."""
     run(["explain", invariant])
     told = capsys.readouterr().out
 

@@ -2,6 +2,10 @@
 
 The *callers* are the servers around the frontend's rules, either as documented or as in Malachi's
 current source. `shortest_run(scope)` returns a run that harms a client, or None.
+
+A *finding*, such as F60, is a known counterexample, and its `status` says whether Malachi still has
+it. A range's *leader* is the frontend on the node of its primary. The *horizon* is the offset at
+which reads stop.
 """
 
 import json
@@ -57,6 +61,7 @@ def test_a_script_harms_with_todays_callers_exactly_if_its_finding_is_in_the_cod
 @pytest.mark.long_except(every=10)
 @each_scripted
 def test_the_same_script_harms_with_the_documented_callers_unless_the_finding_is_new(status):
+    """Cutting the scope's name at the colon removes its setting `callers=today`."""
     assert (shortest_run(status.scope.partition(":")[0]) is None) == status.is_new
 
 
@@ -66,6 +71,10 @@ def test_the_same_script_harms_with_the_documented_callers_unless_the_finding_is
     "status", [each for each in SCRIPTED if each.is_in_code], ids=lambda each: each.finding
 )
 def test_a_reachable_finding_opens_a_bug_that_its_repairs_close(status):
+    """The harmful run triggers a bug that one of the finding's repairs is for.
+
+    With them, no run harms.
+    """
     found = shortest_run(status.scope)
     moments = found.moments
     opened = {
@@ -84,6 +93,10 @@ def test_only_the_leader_writes_and_serves_a_head():
 
 
 def test_each_range_is_read_at_its_own_leader():
+    """The roll moves r1's primary to b2, while r2's is b1.
+
+    So f1 serves r2, and redirects r1 to f2.
+    """
     start = ("f1 splits r0", "f1 produces a0", "f1 rolls", "things settle", "f1 produces b0 c2")
     *_, read = told(
         *start, "things settle", "a new consumer reads through f1", brokers=2, leaders="alternating"
@@ -93,12 +106,20 @@ def test_each_range_is_read_at_its_own_leader():
 
 
 def test_a_refresh_ends_the_second_primary_of_f60():
+    """Frontend f2 knows only b2, and writes b0 there although f1 has opened the segment on b1.
+
+    After a refresh, it redirects to the real leader.
+    """
     acts = ("f2 hears that the brokers are b2", "f1 produces a0", "f2 produces b0", "f2 refreshes")
 
     assert told(*acts, "f2 produces c0", brokers=2)[-1] == "f2 redirects to f1; f1 acknowledges c0"
 
 
 def test_the_horizon_serves_a_sealed_segment_without_a_counter_which_f28_lacks():
+    """Frontend f2 sees the sealed segment, but has not asked where the range ends.
+
+    Today's callers read up to the seal, and the documented ones return nothing.
+    """
     acts = ("f1 produces a0", "f1 rolls", "f2 refreshes its view", "the consumer reads through f2")
 
     assert told(*acts)[-1] == "r0 gives a0"
@@ -106,12 +127,18 @@ def test_the_horizon_serves_a_sealed_segment_without_a_counter_which_f28_lacks()
 
 
 def test_after_a_restart_the_horizon_is_what_a_majority_holds():
+    """Only the primary has b0, so the restarted f1 serves just a0."""
     acts = ("f1 produces a0", "f1 produces b0, but it misses every follower", "f1 restarts")
 
     assert told(*acts, "the consumer reads through f1", brokers=3, replicas=3)[-1] == "r0 gives a0"
 
 
 def test_the_old_cursor_of_f29_is_refused_until_the_new_log_reaches_it():
+    """A consumer is at offset 2 when its topic is recreated.
+
+    With one new record, its read is refused. With three, the cursor looks valid, and it silently
+    skips c0 and d0.
+    """
     old = (
         "f1 produces a0 b0",
         "the consumer reads through f1",
@@ -126,6 +153,7 @@ def test_the_old_cursor_of_f29_is_refused_until_the_new_log_reaches_it():
 
 @pytest.mark.parametrize(("callers", "is_broken"), [("documented", True), ("today", False)])
 def test_reads_of_one_node_overlap_only_with_the_documented_callers(callers, is_broken):
+    """If two refreshes overlap, the older can undo a commit. Today's callers run one at a time."""
     together = (("f1 refreshes",), ("f1 refreshes",), ("f1 commits r0 at 0.1 for g",))
     script = Script(together=together, last=("f1 is asked",), frontends=1, callers=callers)
     model = scripted_model(
@@ -164,6 +192,7 @@ def test_a_named_finding_says_what_it_is_today(capsys, golden):
 
 
 def test_a_verdict_that_the_search_refutes_fails_the_command(monkeypatch, capsys):
+    """Malachi has fixed F62. Listing it as reachable contradicts the search."""
     monkeypatch.setitem(STATUSES, "F62", replace(STATUSES["F62"], verdict="reachable"))
 
     assert run(["findings", "F62"]) == 1
@@ -182,6 +211,10 @@ def test_the_checklist_has_every_question_and_fits_one_page(capsys):
 
 
 def test_the_checklist_asks_for_each_assumption_that_an_invariant_rests_on():
+    """Its other questions are about findings that cannot happen today.
+
+    Malachi is known to break A21.
+    """
     asked = {each["of"]: each for part in PARTS for each in part["questions"]}
     needed = {each.name for each in ASSUMPTIONS if each.invariant}
 

@@ -32,15 +32,15 @@ from malachi_model.spec.clauses import clause_of
 from malachi_model.spec.truth import Acknowledged
 from tests.support.outputs.schemas import validator
 
-RESTED_ON = [each for each in ASSUMPTIONS if each.invariant is not None]
-HELD_ALL_THE_SAME = [each for each in ASSUMPTIONS if each.invariant is None]
+NEEDED = [each for each in ASSUMPTIONS if each.invariant is not None]
+UNNEEDED = [each for each in ASSUMPTIONS if each.invariant is None]
 SMALL = 40_000
 """Larger scopes are searched by the command, and not by a test."""
 
 
 @pytest.mark.slow_except(every=7)
 @pytest.mark.long_except(every=4)
-@pytest.mark.parametrize("assumption", RESTED_ON, ids=lambda each: each.name)
+@pytest.mark.parametrize("assumption", NEEDED, ids=lambda each: each.name)
 def test_dropping_an_assumption_violates_its_invariant(assumption: Assumption) -> None:
     trace = search(assumption.build()).trace
 
@@ -53,7 +53,7 @@ def test_dropping_an_assumption_violates_its_invariant(assumption: Assumption) -
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "assumption",
-    [each for each in HELD_ALL_THE_SAME if (each.states or 0) < SMALL],
+    [each for each in UNNEEDED if (each.states or 0) < SMALL],
     ids=lambda each: each.name,
 )
 def test_dropping_an_unneeded_assumption_violates_nothing_at_the_recorded_size(
@@ -96,6 +96,7 @@ def test_the_ledger_is_reported_as_json(capsys: pytest.CaptureFixture[str]) -> N
 
 
 def test_a_named_assumption_is_told(capsys: pytest.CaptureFixture[str], golden) -> None:
+    """The report has the assumption's rule, its counterexample's steps and a summary."""
     code = run(["assumptions", "PRIMARY-STORES-FIRST"])
 
     said = capsys.readouterr().out
@@ -141,7 +142,11 @@ def test_an_unknown_assumption_gets_one_line(capsys: pytest.CaptureFixture[str],
 def test_a_batch_that_comes_twice_is_stored_twice_whichever_answer_is_heard(
     *, is_heard: bool
 ) -> None:
-    """[ROL-31] A14 hears the first answer before the second batch comes, or the second alone."""
+    """[ROL-31] A duplicated batch is stored twice (assumption A14).
+
+    The frontend may acknowledge it with the first answer (`is_heard`) or with the second. Both are
+    reachable, and violate nothing.
+    """
 
     def reached(slot: Hashable, copy: Hashable) -> bool:
         # `slot` is the state of the batch f1.1, and `copy` is b1's log. The first answer names

@@ -81,11 +81,14 @@ def test_each_step_of_a_finding_cites_a_rule_or_an_assumption(finding: Finding) 
 
 @pytest.mark.parametrize("finding", REMEDIED, ids=lambda finding: finding.name)
 def test_a_remedy_is_tried_in_scopes_that_there_are(finding: Finding) -> None:
+    """Each invariant that still fails has a reason, and names a scope in which
+    the remedy is tried.
+    """
     remedy = remedy_of(finding)
-    fallen = {each.scope or finding.scope for each in (*remedy.gives_up, *remedy.leaves)}
+    failing_scopes = {each.scope or finding.scope for each in (*remedy.gives_up, *remedy.leaves)}
 
     assert all(scope_named(scope) is not None for scope in remedy.elsewhere)
-    assert fallen <= {finding.scope, *remedy.elsewhere}
+    assert failing_scopes <= {finding.scope, *remedy.elsewhere}
     assert all(each.reason for each in (*remedy.gives_up, *remedy.leaves))
 
 
@@ -114,6 +117,10 @@ def problems_of(finding: Finding) -> tuple[str, ...]:
 
 
 def test_a_fix_is_reported_if_an_invariant_that_it_claims_to_give_up_holds(golden) -> None:
+    """A remedy is made to list an invariant that in fact holds.
+
+    That is one problem under `gives_up`, and the same plus a second under `leaves`.
+    """
     finding = small("F29")
     held = StillFails("only_a_sealed_segment_is_removed", "a test")
 
@@ -135,7 +142,11 @@ def test_a_remedy_that_does_not_close_its_finding_is_a_problem(golden) -> None:
 
 
 def test_a_remedy_that_breaks_another_invariant_is_a_problem() -> None:
-    """[RFR-8] Whoever installs nothing takes no view back, and learns nothing either."""
+    """[RFR-8] In F20, a refresh replays an old command.
+
+    The false remedy makes a refresh do nothing. That avoids the replay, but never empties the
+    journal of commands.
+    """
     finding = small("F20")
     frozen = {"install": lambda _, front, *_read: front}
 
@@ -174,6 +185,10 @@ def test_the_remedies_option_checks_fixes_and_reports_them_as_json(
 def test_a_suspected_area_names_existing_findings_assumptions_and_exhaustive_scopes(
     place: SuspectedArea,
 ) -> None:
+    """`sound` lists the scopes without a violation.
+
+    One that needs a remedy is searched again with it.
+    """
     sizes = {scope.name: scope.size for scope in SCOPES}
 
     assert place.findings
@@ -206,6 +221,7 @@ def test_only_the_listed_findings_are_outside_all_suspected_areas() -> None:
 def test_the_places_option_prints_the_suspected_areas(
     capsys: pytest.CaptureFixture[str], golden
 ) -> None:
+    """One area, that of F31, is compared with its stored text."""
     code = run(["findings", "--places"])
 
     said = capsys.readouterr().out
@@ -250,18 +266,24 @@ def only_what_took(_newest: View, held: View, request: Command, reply: CommandRe
 
 @pytest.mark.slow
 def test_a_refused_frontend_that_is_told_nothing_cannot_write_until_it_refreshes() -> None:
-    """[RNG-43] So the smaller rule is no remedy for F6 to F8, though it breaks no invariant."""
+    """[RNG-43] The remedy of F6 ignores a refused command, and also fetches the current metadata.
+
+    With both halves, every batch can be acknowledged. With only the first, the refused frontend
+    stays stuck.
+    """
     found = finding_named("F6")
     assert found is not None
     settings = settings_named("batches-raft")
     assert settings is not None
     slots = settings.batch_variables
     goal = Goal("all", slots, lambda *values: every_batch_is_acknowledged(values))
-    told = replace(remedy_of(found).build("batches-raft"), goals=(goal,), expected_dead=frozenset())
-    less = shared_settings("batches-raft", settings, SharedRules(bring=only_what_took))
+    fixed = replace(
+        remedy_of(found).build("batches-raft"), goals=(goal,), expected_dead=frozenset()
+    )
+    half_fixed = shared_settings("batches-raft", settings, SharedRules(bring=only_what_took))
 
-    with_it = search(told)
-    without = search(replace(less, laws=(), step_laws=(), goals=(goal,)))
+    with_it = search(fixed)
+    without = search(replace(half_fixed, laws=(), step_laws=(), goals=(goal,)))
 
     assert [invariant.name for invariant in with_it.laws if invariant.verdict == "broken"] == []
     assert with_it.goals[0].reached
@@ -292,6 +314,10 @@ def test_the_scope_of_a_finding_violates_its_expected_invariant_first(
 
 
 def test_a_counterexample_without_a_fix_does_not_pass_beside_one_with_a_fix(capsys, monkeypatch):
+    """F26 has a remedy, whose search is stubbed to pass.
+
+    Adding a finding without one gives exit code 5.
+    """
     monkeypatch.setattr(findings_command, "try_remedy", lambda _, scope: RemedyResult(scope, 1, ()))
     bare = next(each.name for each in FINDINGS if each.remedy is None)
 

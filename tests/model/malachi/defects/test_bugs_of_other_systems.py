@@ -43,6 +43,9 @@ def test_a_default_scope_notices_a_reported_fault(fault):
 
 
 def test_90_percent_of_reported_bugs_are_caught_and_70_percent_by_harm_to_clients():
+    """There are at least 20 faults, and each that is not caught gives a reason
+    under `unnoticed`.
+    """
     assert len(NOTICED) >= 0.9 * len(FAULTS) >= 18
     assert sum(each["invariant"] in HARMS for each in NOTICED) >= 0.7 * len(FAULTS)
     assert all(each["unnoticed"] for each in FAULTS if each not in NOTICED)

@@ -1,4 +1,7 @@
-"""Every named defect is caught, by the invariant that is to catch it, at its known length."""
+"""Every named defect is caught, by the invariant that is to catch it, at its known length.
+
+A *defect* is a mistake that is seeded into one rule on purpose, to test the checker.
+"""
 
 import pytest
 
@@ -14,6 +17,7 @@ from tests.support.searches.shared_searches import report_of
 @pytest.mark.long_except(every=6)
 @pytest.mark.parametrize("defect", DEFECTS, ids=lambda defect: defect.name)
 def test_a_named_defect_is_caught_by_its_invariant_at_its_known_length(defect: Defect) -> None:
+    """The counterexample also cites an existing rule, and replays from a saved case file."""
     trace = report_of(defect.name).trace
 
     assert trace is not None

@@ -3,6 +3,9 @@
 An *option* is one way to fix a bug. Its set of changes is checked `alone` and `with_prerequisites`.
 `RESULTS` has the recorded result for each set: the findings that it `closes`, and the `harms` that
 it adds to today's Malachi, each with a run.
+
+A *finding*, such as F8, is a known counterexample. `CASES` maps each way to trigger a bug to its
+scope, and `FIRST` names the most urgent bugs.
 """
 
 import json
@@ -67,6 +70,7 @@ def test_every_fix_does_what_its_report_says_in_all_its_random_runs(changes):
 
 
 def test_the_record_has_exactly_the_options_that_the_model_can_express():
+    """Each result rests on its full number of random runs, unless it has already found a loss."""
     assert RESULTS.keys() == {*change_sets_of(BUGS.values())}
     for changes, result in RESULTS.items():
         assert result.random_runs >= random_runs_for(changes) or Harm.LOSS in result.harms
@@ -80,6 +84,10 @@ def test_each_case_does_harm_without_a_fix():
 
 @pytest.mark.slow
 def test_the_search_finds_the_harm_of_a_half_done_sweep_without_a_stored_run_or_a_seed():
+    """Alone, the fix of counter-off-edge loses a record if one of retention's deletions is lost.
+
+    The exhaustive search finds that run, and today's Malachi loses nothing in it.
+    """
     found = check_fix(frozenset({"counter-off-edge"}), random_runs=0)
 
     example = found.harms[Harm.LOSS]
@@ -90,6 +98,10 @@ def test_the_search_finds_the_harm_of_a_half_done_sweep_without_a_stored_run_or_
 
 @pytest.mark.parametrize("option", options_of(BUGS["counter-off-edge"]), ids=lambda it: it.letter)
 def test_a_script_that_the_check_never_sees_confirms_the_prerequisites(option):
+    """In the script, retention deletes two segments, and the deletion of the older one is lost.
+
+    That is harmless today, harmful with the option alone, and harmless with its prerequisites.
+    """
     table = tomllib.loads((ROOT / "tests/data/half-sweep.toml").read_text("utf-8"))
     script = settings_of("half-sweep", table["half-sweep"]["world"], {}).script
 
@@ -102,6 +114,10 @@ def test_a_script_that_the_check_never_sees_confirms_the_prerequisites(option):
 
 
 def test_a_lesser_harm_without_the_fix_does_not_excuse_a_loss_with_it():
+    """A loss is worse than an outage, which is worse than one refused request.
+
+    A refusal counts as an outage if it happens in the audit, the final check of a run.
+    """
     refusal = ["no_request_fails_without_a_cause"]
     outage, loss = harms_of(refusal, is_audit=True), harms_of(["no_acknowledged_record_is_lost"])
 
@@ -122,6 +138,7 @@ def test_an_option_has_prerequisites_only_if_they_make_it_safe():
 
 @pytest.mark.slow
 def test_the_small_fix_of_refused_command_needs_each_of_its_prerequisites():
+    """Without any one prerequisite, a stored run adds a harm to a result that begins empty."""
     option = options_of(BUGS["refused-command"])[0]
 
     for left_out in option.needs_first:
@@ -151,6 +168,11 @@ def test_the_bug_reports_and_the_site_have_the_verdict_on_each_option():
 
 @pytest.mark.parametrize("bug", BUGS.values(), ids=lambda it: it.name)
 def test_a_report_keeps_its_warnings_from_the_plan_to_the_pull_request(bug):
+    """A report has a plan, a verification and a pull request's text.
+
+    The plan says what is unsafe or untried, the verification gives the command, and the request
+    names every change that is needed.
+    """
     plan, verification, request = re.split("## Verification|## PR", bug_report(bug, None))
     options = plan.partition("Do nothing")[0]
 
@@ -170,6 +192,10 @@ def test_a_verdict_begins_with_all_changes_of_its_option():
 
 
 def test_the_name_of_a_case_leads_to_a_command_that_shows_its_run(capsys):
+    """The word "losing-seal" is a case and no finding.
+
+    The error suggests a command, which shows the harm.
+    """
     assert run(["findings", "losing-seal"]) == 2
     command = re.search("`malachi-model (.*)`", capsys.readouterr().err)[1]
 
@@ -206,6 +232,7 @@ def test_the_command_names_what_a_fix_leaves_open_and_prints_its_harm(capsys, go
 @pytest.mark.usefixtures("known_results")
 @pytest.mark.parametrize("name", ["expired-range", "refused-command", "counter-off-edge"])
 def test_a_run_that_loses_a_record_names_it(name, capsys):
+    """The line after each reported loss must name a record, such as rec-a0."""
     assert run(["findings", name, "--fixes"]) == 0
 
     details = re.findall(r"With the fix, an acknowledged.*\n(.*)", capsys.readouterr().out)
@@ -215,6 +242,7 @@ def test_a_run_that_loses_a_record_names_it(name, capsys):
 
 @pytest.mark.usefixtures("known_results")
 def test_the_command_writes_json_and_the_record(capsys, tmp_path):
+    """Option A of this bug leaves the finding F8 open, and option B leaves none."""
     options = ["--fixes", "--format", "json", "--out", str(tmp_path)]
     assert run(["findings", "refused-command", *options]) == 0
 
@@ -237,4 +265,8 @@ def test_the_command_fails_if_a_fix_no_longer_does_what_its_report_says(monkeypa
     [("stale-ring", 5), ("recreated-topic", 5), ("F8", 2), ("nothing", 2), ("--plan", 2)],
 )
 def test_what_has_no_fix_to_check_does_not_pass(given, code):
+    """A bug without a checkable fix exits with 5 (nothing ran).
+
+    What is no bug's name exits with 2.
+    """
     assert run(["findings", "--fixes", given]) == code

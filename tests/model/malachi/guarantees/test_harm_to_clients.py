@@ -1,4 +1,8 @@
-"""The scopes with clients, and what the seeded faults do to these clients."""
+"""The scopes with clients, and what the seeded faults do to these clients.
+
+`HARMS` names the guarantees to clients. `find_harm(defect)` returns a scope and a run that violates
+one, or None. `why_harmless` gives the listed reason why a defect violates none.
+"""
 
 import json
 import random
@@ -115,7 +119,10 @@ def test_nine_seeded_faults_in_ten_do_harm():
 
 
 def test_a_refusal_that_ends_the_wait_for_a_fence_fails_a_produce():
-    """[ROL-20]"""
+    """[ROL-20] With the defect D132, a refusal makes a frontend stop waiting for its own fence.
+
+    So it fails a produce that it should have held and retried.
+    """
     _, trace = find_harm(defect_named("D132"))
 
     assert trace.law.name == "no_request_fails_without_a_cause"
@@ -124,6 +131,7 @@ def test_a_refusal_that_ends_the_wait_for_a_fence_fails_a_produce():
 
 @pytest.mark.slow
 def test_the_command_tells_harm_and_its_absence_and_saves_the_run(tmp_path, capsys):
+    """The defect D132 harms a client, and D27 is listed as harmless."""
     code = run(["defects", "D132", "D27", "--harm", "--format", "json", "--out", str(tmp_path)])
     report = json.loads(capsys.readouterr().out)
 
@@ -147,6 +155,9 @@ def begun_in(scope):
 
 
 def test_every_act_is_searched_and_stands_in_the_manual():
+    """Each action occurs in a script or an open search, and in the first column
+    of the manual's tables.
+    """
     tables = [block for block in MANUAL.split("\n\n") if block.startswith("| act |")]
     rows = [line.split("|")[1] for table in tables for line in table.splitlines()[2:]]
     shown = {parse_task(each, is_atomic=True).name for each in re.findall("`(.+?)`", "".join(rows))}
@@ -161,6 +172,10 @@ def test_every_act_is_searched_and_stands_in_the_manual():
 
 @pytest.mark.slow
 def test_a_line_is_one_act_or_is_refused_by_its_words():
+    """Replace a random word of a script's line.
+
+    It matches exactly one action, or the error quotes it.
+    """
     draw = random.Random(17)
     lines = sorted({task.words for scope in CLIENT_SCOPES for task in tasks_in(scope)})
     for _ in range(2000):
@@ -177,4 +192,5 @@ def test_a_line_is_one_act_or_is_refused_by_its_words():
 
 @pytest.mark.parametrize("name", ["a0", "a_", "a-"])
 def test_the_observer_counts_bytes_as_the_reference_does(name):
+    """The three records have a key, no key and an empty key."""
     assert size_of((record_named(name),)) == encoded_size(record_named(name))

@@ -2,6 +2,9 @@
 
 Such a suspension is an *excuse*. The tests plant a defect, which must go unreported while the
 excuse lasts and be caught afterwards. A defect gets the original rule, and then its arguments.
+
+In a script, f2 is a frontend, b1 a broker and z0 a record. When "things settle", time passes and
+every frontend sends its fences and refreshes. "Service is due" ends all excuses.
 """
 
 import re
@@ -42,7 +45,7 @@ LASTING = {
     ),
 }
 """By its cause: the acts after which a request to f2 may fail, and those that end this."""
-PASSING = {
+TRANSIENT = {
     "a fault": "f2 produces i0, but the batch is lost",
     "retention": "f2 expires what is more than 0 records",
     "news of brokers": "f2 hears that the brokers are b1 b2 b3",
@@ -98,6 +101,7 @@ def test_a_lasting_excuse_ends_with_its_cause(cause):
 
 @pytest.mark.parametrize("cause", LASTING)
 def test_a_lost_or_hidden_record_shows_while_an_excuse_lasts(cause):
+    """An excuse lets a request fail. It never covers losing or hiding the acknowledged z0."""
     acts = (*LASTING[cause][0], "f2 produces y0", "f2 produces z0")
     read = "the consumer reads through f2"
 
@@ -108,15 +112,18 @@ def test_a_lost_or_hidden_record_shows_while_an_excuse_lasts(cause):
     )
 
 
-@pytest.mark.parametrize("cause", PASSING)
+@pytest.mark.parametrize("cause", TRANSIENT)
 def test_a_transient_fault_does_not_excuse_the_failure_of_a_later_request(cause):
-    acts = "f2 rolls", PASSING[cause], "f2 produces z0"
+    acts = "f2 rolls", TRANSIENT[cause], "f2 produces z0"
 
     assert broken({}, *acts) is None
     assert broken({"produce_plan": refusing}, *acts) == "no_request_fails_without_a_cause"
 
 
 def test_a_silent_primary_excuses_reads_only_until_it_has_answered():
+    """Frontend f2 restarts while the primary is down, and the defect keeps it from ever learning
+    the end. Its reads may fail until things settle, when the primary has answered.
+    """
     never = {"seed_range_state": lambda _, front, *_given: front}
     acts = "f1 produces q0", "b1 stops", "f2 restarts", "b1 comes back"
     read = "the consumer reads through f2"
@@ -127,6 +134,11 @@ def test_a_silent_primary_excuses_reads_only_until_it_has_answered():
 
 
 def test_a_restart_excuses_a_forgotten_roll_only_until_the_next_sweep():
+    """The defect sends no fences, so p0's segment is never sealed and cannot expire.
+
+    A restart may lose the first request to roll (a sweep). After a second one, the defect is
+    caught.
+    """
     never = {"fences_to_send": lambda _, front, *_given: (front, ())}
     acts = "f1 sweeps", "f1 restarts", "things settle"
     find = "time passes", "f1 finds what is older than 0"
@@ -216,6 +228,7 @@ def test_the_suspended_condition_is_checked_again_as_soon_as_its_excuse_ends(exc
 
 @each_excuse
 def test_another_condition_is_checked_while_an_excuse_applies(excuse):
+    """No excuse covers delivering a record that nobody produced."""
     found = broken({"read_consume": with_a_stranger}, *TRIALS[excuse].begin, READ)
 
     assert found == "a_consumer_gets_only_what_was_produced_for_its_keys"

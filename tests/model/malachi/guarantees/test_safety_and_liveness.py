@@ -2,6 +2,10 @@
 
 Each entry of `changes` wraps the rule of that name, and gets the original as its first argument.
 "The audit" is a final act that writes to the cluster and reads everything back.
+
+In a script, f1 is a frontend, b1 a broker and p0 a record. To *roll* is to fence and seal the
+active segment. A *promise* is a guarantee to clients. A *sweep* deletes the copies that no metadata
+lists.
 """
 
 import re
@@ -153,6 +157,10 @@ def test_a_run_breaks_a_promise_without_its_repair_and_holds_with_it(repair, pro
 @pytest.mark.long_except(every=2)
 @pytest.mark.parametrize(("repair", "promise"), [("write-back", STUCK), ("confirm-end", CAUGHT_UP)])
 def test_the_audit_with_a_dead_broker_finds_a_short_tail(repair, promise):
+    """Try any three produces, rolls or broker stops, with one batch that may miss followers.
+
+    Without the repair, some order leaves the last record unreadable while a broker is down.
+    """
     kinds, faults = ("produce", "roll", "stop"), ("followers",)
     script = Script(WRITTEN, acts=3, anytime=kinds, unreliable=faults, **FOUR)
 
@@ -160,10 +168,11 @@ def test_the_audit_with_a_dead_broker_finds_a_short_tail(repair, promise):
 
 
 def test_a_sweep_that_reads_the_log_before_the_disks_loses_records():
-    """[REP-19]"""
-    # `sweepable` gets the stored segments from before the read of the metadata log and from now.
-    # The defect uses the later list for both, so a segment that opened meanwhile looks like an
-    # orphan.
+    """[REP-19] A sweep may delete only what was on disk before it read the metadata.
+
+    The defect passes the disk's later contents (`now`) instead, so the segment that a0 opens
+    meanwhile is deleted.
+    """
     sweep, write = "f1 expires what is more than 9 records", "f2 produces a0"
     script = run(*WRITTEN, "f2 rolls", together=((sweep,), (write,)), **THREE)
     log_first = {"sweepable": lambda it, view, unread, _, now: it(view, unread, now, now)}
@@ -172,8 +181,9 @@ def test_a_sweep_that_reads_the_log_before_the_disks_loses_records():
 
 
 def test_a_sweep_that_believes_a_silent_vnode_loses_records():
-    """[REP-19]"""
-    # The defect empties the list of vnodes that did not answer.
+    """[REP-19] The defect ignores that a metadata shard (vnode) did not answer,
+    and deletes its segments.
+    """
     together = (("f1 expires what is more than 9 records",),)
     script = run("f2 produces a0", together=together, unreliable=("vnodes",), **THREE)
     believing = {"sweepable": lambda it, view, _, *disks: it(view, (), *disks)}
@@ -182,12 +192,22 @@ def test_a_sweep_that_believes_a_silent_vnode_loses_records():
 
 
 def test_a_recovery_that_never_succeeds_is_not_taken_for_a_mute_primary():
+    """The primary answers, but the defect discards the end.
+
+    So f2 has no excuse for missing f1's q0.
+    """
     acts = "f2 produces p0", "f1 produces q0", "things settle", "the consumer reads through f2"
 
     assert broken(run(*acts), changes={"recovered_end": lambda *_: None}) == CAUGHT_UP
 
 
 def test_a_jump_of_a_clock_does_not_end_the_check_of_retention_by_size():
+    """Frontend f1's clock is ahead, so the older segment gets the later seal time.
+
+    The defect orders segments by that time and expires the wrong one, which the jump must not
+    excuse.
+    """
+
     def by_the_clock(expired, metadata, *given):
         listed = metadata.segments.items()
         swapped = {each: replace(one, start_offset=one.sealed_at or 0) for each, one in listed}
@@ -202,6 +222,10 @@ def test_a_jump_of_a_clock_does_not_end_the_check_of_retention_by_size():
 
 @pytest.mark.parametrize(("age", "promise"), [(0, None), (1, "no_record_expires_before_its_time")])
 def test_a_limit_by_age_allows_for_the_jumps_of_clocks_and_for_no_more(age, promise):
+    """Frontend f2's clock jumps by 5, so a new segment may look older than 4.
+
+    A rule that adds 1 to the time finds it older than 5, which the jump does not explain.
+    """
     acts = "f1 produces p0", "f1 rolls", "the clock of f2 jumps by 5"
     ahead = {"retention_expired": lambda it, listed, policy, now: it(listed, policy, now + age)}
     script = run(*acts, f"f2 finds what is older than {4 + age}")
@@ -210,6 +234,11 @@ def test_a_limit_by_age_allows_for_the_jumps_of_clocks_and_for_no_more(age, prom
 
 
 def test_a_call_that_deletes_every_sealed_segment_loses_records():
+    """The defect deletes segments while it binds a policy.
+
+    Nobody asked for that, so p0 counts as lost.
+    """
+
     def and_purge(bind, front, topic, policy, tell):
         for segment_id in sorted(ranges.metadata(front).segments):
             front, _ = ranges.delete_segment(front, segment_id, tell)
@@ -224,6 +253,7 @@ def test_a_call_that_deletes_every_sealed_segment_loses_records():
 
 
 def test_a_request_covers_the_segment_that_it_names_and_no_other():
+    """The operator deletes s0, but the defect deletes s1. So q0 counts as lost."""
     acts = "f1 produces p0", "f1 rolls", "f1 produces q0", "f1 rolls", "f1 deletes r0.s0"
     the_next = {"delete_segment": lambda it, front, one, tell: it(front, one._replace(seq=1), tell)}
 
@@ -231,6 +261,7 @@ def test_a_request_covers_the_segment_that_it_names_and_no_other():
 
 
 def test_a_forced_move_accounts_for_the_copies_that_it_names_and_for_no_more():
+    """The operator's move keeps two brokers that have p0. The defect lists three that do not."""
     acts = "f1 produces p0", "f1 rolls", "f1 moves r0.s0 to b1 b2 b4"
 
     def to_strangers(heal, front, commands, tell):
@@ -244,6 +275,11 @@ def test_a_forced_move_accounts_for_the_copies_that_it_names_and_for_no_more():
 
 
 def test_no_cursor_passes_a_record_that_its_frontend_has_not_heard_of():
+    """Frontend f1 writes q0 between two records of f2.
+
+    The defect drops it from f2's page, and the cursor moves on.
+    """
+
     def without_q0(read, *given):
         page = read(*given)
         kept = tuple(each for each in page.records if each.value != b"q0")
@@ -270,7 +306,10 @@ def stories(space, state):
 
 
 def test_a_fence_can_come_between_the_appends_to_two_followers():
-    """[ROL-32]"""
+    """[ROL-32] In some order, b2 stores a0, a failover fences, and b3 refuses a0.
+
+    No order harms a client.
+    """
     together = ("f1 produces a0",), ("f2 fails over from b1 at once",)
     script = run(*WRITTEN, together=together, **THREE)
     space = ScriptSpace(script, 0, Stepper(script.setup, add_repairs(RAFT)))
@@ -316,7 +355,10 @@ def test_only_a_copy_from_the_start_to_the_edge_is_whole():
 
 
 def test_a_tail_extends_a_fenced_copy_without_raising_its_confirmed_end():
-    """[REP-20]"""
+    """[REP-20] A copy that is fenced at 2 receives the records up to 4.
+
+    A deleted copy receives none.
+    """
     fenced, deleted = store.fence(log(1, 1))[0], repairs.remove_but_keep_the_latch(log(1, 1))
 
     longer = repairs.with_tail(fenced, log(1, 3))

@@ -1,4 +1,8 @@
-"""The table connects every invariant once, for searches and for streams of events."""
+"""The table connects every invariant once, for searches and for streams of events.
+
+An *event* records one call, with the frontend before and after it. The table says which events
+trigger each invariant. `DEEP` has the scopes that model one mechanism, without a script.
+"""
 
 from collections import deque
 from typing import get_args
@@ -60,6 +64,10 @@ def outcomes_in(model, most=250):
 @pytest.mark.long_except(every=4)
 @pytest.mark.parametrize("name", DEEP)
 def test_a_step_declares_its_events_and_they_explain_what_it_does_to_a_frontend(name):
+    """A step emits only the kinds of events that it declares.
+
+    Its events form a chain from each frontend's state before the step to its state afterwards.
+    """
     for step, outcome, before, after in outcomes_in(scope_named(name).build()):
         events = getattr(outcome, "events", ())
         is_at_once = "left" in step.reads  # a whole act of the writer in the scopes `read-*`
@@ -80,6 +88,7 @@ def plain(front):
 
 
 def test_a_step_that_declares_events_and_carries_none_is_an_error_of_the_model():
+    """The step "sweep" is wrapped so that its outcomes lose their events."""
     model = scope_named("age").build()
     (sweep,) = (each for each in model.steps if each.rule_name == "sweep")
     mute = replace(sweep.rule, rule=lambda *given: [Outcome(*it) for it in sweep.rule(*given)])
@@ -114,6 +123,11 @@ def own_invariants(monkeypatch):
 
 @pytest.mark.usefixtures("own_invariants")
 def test_a_new_invariant_is_judged_without_a_line_in_the_table():
+    """Two false invariants are connected by their decorators and parameter types alone.
+
+    One fails when a seal is recorded, and the other when a second segment opens.
+    """
+
     @premises.after("a recorded seal")
     @premises.everywhere
     def no_seal_is_empty(closing: Closing, after: Seen) -> bool:
@@ -164,8 +178,10 @@ def acknowledged_run():
 
 @pytest.mark.parametrize(("length", "is_hidden"), [(1, False), (0, True)])
 def test_a_stream_of_events_is_judged_with_the_control_plane_and_the_copies(length, is_hidden):
-    # A seal at length 0 cuts off the acknowledged record. Its bytes (45) and time (0) do not
-    # matter.
+    """A seal at length 0 cuts off the acknowledged record, and one at length 1 violates nothing.
+
+    The seal's bytes (45) and time (0) do not matter.
+    """
     checker, before = acknowledged_run()
     seal = SealSegment(segment_of(0), length, 45, 0)
     plane, reply = vnodes.command(before.plane, seal)
@@ -179,6 +195,7 @@ def test_a_stream_of_events_is_judged_with_the_control_plane_and_the_copies(leng
 
 
 def test_an_invariant_is_reported_once_in_a_run():
+    """All copies of a listed segment are dropped. Repeating that event reports nothing new."""
     checker, before = acknowledged_run()
     after, drop = before._replace(copies=Map({segment_of(0): Map()})), {"segment": segment_of(0)}
 

@@ -1,6 +1,9 @@
 """Which invariants `check`, `run` and `cluster` leave out, and why.
 
 A new invariant that one of them cannot judge fails here until it is listed.
+
+To *judge* an invariant is to evaluate it. A *tempting* one is plausible but false, and a *finding*
+is its counterexample. Invariants *of harm* are the guarantees to clients.
 """
 
 from functools import cache
@@ -87,7 +90,7 @@ NOT_IN_RUN = NOT_IN_STREAMS | {
     ),
 }
 TRUE = [name for name, each in all_invariants().items() if not is_tempting(each)]
-"""The others are known to be false, and each is checked with its finding."""
+"""The invariants that should hold. Each of the others is checked only with its counterexample."""
 
 
 def by_name(listed):
@@ -122,6 +125,9 @@ def why_not_in_cluster(name: str) -> str | None:
     ("why_not", "listed"), [(why_not_in_cases, NOT_IN_RUN), (why_not_in_cluster, NOT_IN_CLUSTER)]
 )
 def test_run_and_cluster_judge_every_invariant_but_those_listed(why_not, listed):
+    """The same invariants are skipped as listed, and each explanation contains
+    the listed reason.
+    """
     said, reasons = {name: why_not(name) for name in TRUE if why_not(name)}, by_name(listed)
 
     assert said.keys() == reasons.keys()
@@ -148,6 +154,9 @@ def test_one_frontend_of_the_reference_without_faults_breaks_no_invariant_in_a_c
     ],
 )
 def test_the_events_of_a_cluster_show_a_defect_by_the_invariant_of_check(defect, invariant):
+    """In six simulated runs, a frontend with a seeded defect violates the
+    invariant that `check` uses.
+    """
     member = LocalMember(faulty_broker_named(defect))
 
     assert invariant in first_violations(member, range(6), actions=40, faults=())
@@ -195,12 +204,15 @@ PAGES = {
 
 @pytest.mark.parametrize("invariant", PAGES)
 def test_a_wrong_page_in_a_stream_of_events_breaks_its_invariant_of_harm(invariant):
+    """The true page has b0, c0 and a skip for the expired a0. Each entry but None falsifies it."""
     broken = harm_in("read_consume", PAGES[invariant])
 
     assert invariant in broken if invariant else not broken
 
 
 def test_a_wrong_receipt_in_a_stream_of_events_breaks_its_invariant_of_harm():
+    """The first record is at offset 0, but its producer is told 7."""
+
     def moved(reply):
         return replace(reply, placements=(replace(reply.placements[0], first=7, last=7),))
 

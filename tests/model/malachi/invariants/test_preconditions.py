@@ -1,8 +1,9 @@
 """No invariant holds vacuously: its precondition is met somewhere, and its negation fails.
 
 In `Law(name, rule_id, sentence, reads, holds, speaks)`, `speaks` is the precondition. A report
-counts an invariant's `cases`, and how many `met` it. An invariant is *idle* in a scope if none did,
-and to *turn* it is to negate its conclusion.
+counts an invariant's `cases`, and how many `met` it. An invariant is *idle* in a scope if none did.
+
+`counters` is a toy model with two counters, `left` and `right`, that count up from 0.
 """
 
 import ast
@@ -53,13 +54,13 @@ def progress_of(scope: str) -> set[str]:
 
 
 COUNTED = [scope for scope in SCOPES if scope.is_counted]
-SIZEABLE = 1_000
-"""A progress goal takes the whole graph of a scope: in larger ones, only the command turns it."""
-TURNED = [
+MAX_STATES = 1_000
+"""Negating a liveness goal needs a full search, so these tests do it only below so many states."""
+NEGATED = [
     each
     for each in invariants_to_negate()
     if each.scope.size is None
-    or each.scope.size.states < SIZEABLE
+    or each.scope.size.states < MAX_STATES
     or each.invariant not in progress_of(each.scope.name)
 ]
 
@@ -75,7 +76,7 @@ def found(scope: Scope) -> Report:
 
 
 def test_a_search_counts_the_cases_that_meet_a_precondition() -> None:
-    """Of the values that an invariant reads, those that meet its precondition."""
+    """The precondition is that the counter is even, which holds for half its values, rounded up."""
     invariant = Law("low", "T-1", "Low.", ("right",), lambda right: right < 9, even)
 
     (report,) = search(counters(laws=(invariant,))).laws
@@ -86,7 +87,9 @@ def test_a_search_counts_the_cases_that_meet_a_precondition() -> None:
 
 
 def test_a_violation_outside_the_precondition_of_its_invariant_is_a_model_error(golden) -> None:
-    """A precondition that is too narrow would let an invariant pass for idle."""
+    """Both invariants fail where their precondition is false, so that
+    precondition is too narrow.
+    """
     invariant = Law(
         "low", "T-1", "Low.", ("right",), lambda right: right < 1, lambda right: right > 5
     )
@@ -100,7 +103,7 @@ def test_a_violation_outside_the_precondition_of_its_invariant_is_a_model_error(
 
 @pytest.mark.slow
 def test_every_invariant_declares_a_precondition() -> None:
-    """In words and as a function; an invariant that says nothing cannot be bound to a scope."""
+    """A function without one is refused, and every invariant of the counted scopes has one."""
     with pytest.raises(AssertionError, match="does not say when it speaks"):
         premise_of(lambda: True)
     silent = [
@@ -123,7 +126,10 @@ def test_every_invariant_declares_a_precondition() -> None:
 
 @pytest.mark.slow
 def test_each_invariant_listed_as_vacuous_in_a_scope_is_checked_in_that_scope() -> None:
-    """Each pair of a scope and an invariant, so that no reason outlives what it explains."""
+    """`idle_reasons` is keyed by (scope, invariant).
+
+    No entry may name a pair that does not exist.
+    """
     invariants = {
         scope.name: {invariant.name for invariant in all_checks(scope.build())} for scope in SCOPES
     }
@@ -137,7 +143,7 @@ def test_each_invariant_listed_as_vacuous_in_a_scope_is_checked_in_that_scope() 
     "name", ["quiet", "moves-raft", "split-again-raft", "overlap-raft", "read-overrun-raft"]
 )
 def test_the_vacuous_invariants_of_a_scope_are_exactly_those_listed(name: str, golden) -> None:
-    """`malachi-model check` holds the larger default scopes to the same."""
+    """Five small scopes are tried here. `malachi-model check` does the same for the larger ones."""
     scope = scope_named(name)
     assert scope is not None
 
@@ -158,7 +164,7 @@ def test_the_vacuous_invariants_of_a_scope_are_exactly_those_listed(name: str, g
 
 
 def test_a_vacuous_invariant_without_a_listed_reason_fails_the_check(golden) -> None:
-    """So does one that is listed as idle and applies."""
+    """The reverse fails too: an invariant that is listed as idle, but whose precondition is met."""
     scope = scope_named("overlap-raft")
     assert scope is not None
     report = found(scope)
@@ -166,17 +172,18 @@ def test_a_vacuous_invariant_without_a_listed_reason_fails_the_check(golden) -> 
     idle = next(invariant for invariant in report.laws if invariant.met == 0)
 
     unlisted = replace(report, laws=(replace(invariant, met=0),))
-    woken = replace(report, laws=(replace(idle, met=3),))
+    wrongly_listed = replace(report, laws=(replace(idle, met=3),))
 
     assert recorded_mismatch(scope, report) is None
     golden("check", recorded_mismatch(scope, unlisted) or "", invariant.name)
-    golden("check", recorded_mismatch(scope, woken) or "", idle.name)
+    golden("check", recorded_mismatch(scope, wrongly_listed) or "", idle.name)
 
 
 def test_the_count_of_cases_that_meet_a_precondition_is_capped(golden) -> None:
-    """What is printed says that there are so many at least."""
-    # Two counters from 0 to 30 give 961 cases. All meet the precondition, but counting stops at
-    # 512.
+    """Two counters from 0 to 30 give 961 cases.
+
+    All meet the precondition, but counting stops at 512.
+    """
     scope = SCOPES[0]
     invariant = Law("low", "T-1", "Low.", ("left", "right"), lambda *_: True, lambda *_: True)
 
@@ -188,7 +195,10 @@ def test_the_count_of_cases_that_meet_a_precondition_is_capped(golden) -> None:
 
 @pytest.mark.slow
 def test_every_invariant_applies_in_some_default_scope() -> None:
-    """Where it is turned round; there it is listed as idle nowhere."""
+    """`invariants_to_negate` pairs each invariant with a scope where it is not idle.
+
+    None may be missing.
+    """
     checked = (
         (scope, invariant.name) for scope in COUNTED for invariant in all_checks(scope.build())
     )
@@ -199,9 +209,9 @@ def test_every_invariant_applies_in_some_default_scope() -> None:
 
 @pytest.mark.slow_except(every=12)
 @pytest.mark.long_except(every=6)
-@pytest.mark.parametrize("negated", TURNED, ids=lambda each: f"{each.invariant}-{each.scope.name}")
+@pytest.mark.parametrize("negated", NEGATED, ids=lambda each: f"{each.invariant}-{each.scope.name}")
 def test_a_negated_invariant_is_violated(negated: NegatedInvariant) -> None:
-    """Its conclusion is denied where its precondition is met; it falls on a shortest way there."""
+    """If the search really evaluates the invariant, the opposite of its conclusion must fail."""
     report = negated.search()
 
     assert report.verdict == "broken"
@@ -213,7 +223,7 @@ def test_a_negated_invariant_is_violated(negated: NegatedInvariant) -> None:
 def test_the_negated_option_negates_the_named_invariants(
     capsys: pytest.CaptureFixture[str], golden
 ) -> None:
-    """In text and in JSON."""
+    """The negated invariant fails after two steps, which is reported as text and as JSON."""
     assert run(["defects", "--negated", "an_owed_roll_is_kept"]) == 0
     golden("defects", capsys.readouterr().out)
 
@@ -240,7 +250,10 @@ def test_the_negated_option_refuses_invalid_arguments(
 
 
 def test_explain_says_when_an_invariant_applies_and_where_it_is_vacuous() -> None:
-    """In the words that stand beside it, and those of the list."""
+    """The first invariant has a precondition, and is idle in the scope "roll".
+
+    The second has none.
+    """
     found, always = (
         explanation_of("an_owed_roll_is_kept"),
         explanation_of("a_requested_roll_is_owed"),
@@ -278,7 +291,7 @@ def silently_judged(judge: Callable[[], object]) -> tuple[set[str], set[str], se
     """
     silent, known = silent_returns(), premises()
     guarded = {name for name, _ in silent}
-    asked, spared, wrong = set[str](), set[str](), set[str]()
+    evaluated, returned_early, wrong = set[str](), set[str](), set[str]()
 
     def look(frame: FrameType, event: str, _answer: object) -> None:
         name, code = frame.f_code.co_name, frame.f_code
@@ -286,9 +299,9 @@ def silently_judged(judge: Callable[[], object]) -> tuple[set[str], set[str], se
             return
         count = code.co_argcount
         given = [frame.f_locals[each] for each in code.co_varnames[:count]]
-        asked.add(name)
+        evaluated.add(name)
         if (name, frame.f_lineno) in silent:
-            spared.add(name)
+            returned_early.add(name)
             if known[name](*given):
                 wrong.add(name)
 
@@ -297,31 +310,39 @@ def silently_judged(judge: Callable[[], object]) -> tuple[set[str], set[str], se
         judge()
     finally:
         sys.setprofile(None)
-    return asked, spared, wrong
+    return evaluated, returned_early, wrong
 
 
 @pytest.mark.slow
 def test_in_a_search_an_invariant_returns_early_only_if_its_precondition_is_false() -> None:
-    """The guards in an invariant and the precondition above it are one and the same."""
+    """An early `return True` under a true precondition would count a case that was never checked.
+
+    These three searches must run more than half of the invariants that have such a return.
+    """
     models = [scope_named(name) for name in ("moves", "healing", "settling")]
     built = [scope.build() for scope in models if scope is not None]
 
-    asked, _, wrong = silently_judged(lambda: [search(model, max_states=1_500) for model in built])
+    evaluated, _, wrong = silently_judged(
+        lambda: [search(model, max_states=1_500) for model in built]
+    )
 
-    assert len(asked) > len({name for name, _ in silent_returns()}) / 2
+    assert len(evaluated) > len({name for name, _ in silent_returns()}) / 2
     assert wrong == set()
 
 
 @pytest.mark.slow
 def test_in_the_examples_an_invariant_returns_early_only_if_its_precondition_is_false() -> None:
-    """[RDG-21] Also of the invariants that the proof alone asks:
-    on the cases made by hand for each.
+    """[RDG-21] The hand-written examples take an early return of every invariant that has one.
+
+    They also cover the invariants that only the proof uses, such as the one about skips.
     """
     guarded = {name for name, _ in silent_returns()} & set(premises())
 
-    asked, spared, wrong = silently_judged(lambda: [case.holds(case.invariant) for case in CASES])
+    evaluated, returned_early, wrong = silently_judged(
+        lambda: [case.holds(case.invariant) for case in CASES]
+    )
 
-    assert asked == guarded
-    assert guarded - spared == set()
-    assert "a_skip_counts_each_offset_that_is_gone_once" in spared
+    assert evaluated == guarded
+    assert guarded - returned_early == set()
+    assert "a_skip_counts_each_offset_that_is_gone_once" in returned_early
     assert wrong == set()

@@ -52,6 +52,9 @@ def test_its_defect_breaks_an_invariant_in_six_steps() -> None:
 
 
 def test_its_defect_hides_an_acknowledged_record_in_ten_steps() -> None:
+    """With only this invariant, the search goes on until a record is
+    acknowledged beyond the seal.
+    """
     report = search(only(fencecore(2, 2, 2, has_defect=True), "AckBelowEnd"))
 
     assert report.trace is not None
@@ -75,8 +78,10 @@ def test_its_defect_hides_an_acknowledged_record_in_ten_steps() -> None:
     ],
 )
 def test_each_of_its_invariants_can_be_broken(rule_id: str, state: tuple[object, ...]) -> None:
-    # `state` has what the invariant reads: the segments, and perhaps the acknowledged offsets or a
-    # store.
+    """`state` has what the invariant reads: the segments, and perhaps acknowledged offsets or a
+    store. The rows are a record beyond the seal, a seal without a fence, a seal of the wrong
+    length, two gaps, and two active segments.
+    """
     invariant = next(
         invariant for invariant in fencecore(2, 2, 2).laws if invariant.clause == rule_id
     )

@@ -3,6 +3,10 @@
 In the names of steps, `f1.1` is the first batch of the frontend f1, and `f1/s0` is its fence of the
 segment s0. A frontend's *head* is its cached active segment, and its *counter* the next offset that
 it expects. It *owes* a roll while it still has to fence and seal a segment.
+
+A frontend *sweeps* to request a roll of the active segment. A fence *closes* the primary's copy,
+and *is recorded* as a seal. It *is late* once its *window*, the time to wait for an answer, has
+passed.
 """
 
 import json
@@ -58,7 +62,7 @@ def run(scope: str) -> Run:
 
 
 def test_a_batch_that_is_planned_delivered_and_answered_is_acknowledged() -> None:
-    """[PRD-34] Its frontend adopts the answer, though it is what the plan had."""
+    """[PRD-34] The normal case: the record gets offset 0, and the counter moves to 1."""
     walk = run("roll")
 
     walk.take("f1.1 opens a segment", "f1.1 reaches s0", "f1.1 is answered")
@@ -69,7 +73,10 @@ def test_a_batch_that_is_planned_delivered_and_answered_is_acknowledged() -> Non
 
 
 def test_an_answered_batch_is_reported_where_it_stands_and_not_where_it_was_planned() -> None:
-    """[PRD-31, S8] Two frontends plan offset 0, and the primary decides."""
+    """[PRD-31, S8] Both frontends plan offset 0.
+
+    f2's batch arrives first, so f1's gets offset 1.
+    """
     walk = run("roll")
     walk.take("f1.1 opens a segment", "f2.1 opens a segment", "f2.1 reaches s0", "f1.1 reaches s0")
 
@@ -80,7 +87,10 @@ def test_an_answered_batch_is_reported_where_it_stands_and_not_where_it_was_plan
 
 
 def test_a_refusal_leaves_the_roll_of_another_segment_owed() -> None:
-    """[ROL-30, S10] The frontend was asked to roll what follows its own stale head."""
+    """[ROL-30, S10] f1 seals s0 and opens s1. f2 still writes to s0, and is asked to roll s1.
+
+    When s0 refuses f2's batch, f2 drops that head, but still owes the roll of s1.
+    """
     walk = run("race")
     walk.take("f1.1 opens a segment", "f2.1 opens a segment", "f1 sweeps", "f1 fences s0")
     walk.take("f1/s0 closes", "f1/s0 is recorded", "f1.1 reaches s0", "f1.1 is answered")
@@ -93,7 +103,11 @@ def test_a_refusal_leaves_the_roll_of_another_segment_owed() -> None:
 
 
 def test_a_refusal_is_told_to_the_frontend_that_sent_the_batch() -> None:
-    """[PRD-34, S9] It sits down behind the seal, and its client is told of an error."""
+    """[PRD-34, S9] f1 seals s0 empty before f2's batch arrives.
+
+    On the refusal, f2 drops its head, resets its counter to the sealed end 0, and fails the
+    produce.
+    """
     walk = run("race")
     walk.take("f1.1 opens a segment", "f2.1 opens a segment", "f1 sweeps", "f1 fences s0")
     walk.take("f1/s0 closes", "f1/s0 is recorded", "f2.1 reaches s0")
@@ -106,7 +120,10 @@ def test_a_refusal_is_told_to_the_frontend_that_sent_the_batch() -> None:
 
 
 def test_the_answer_to_a_fence_is_recorded_though_a_refusal_cleared_its_roll() -> None:
-    """[ROL-46, S29] Whoever sent the fence hands over every answer."""
+    """[ROL-46, S29] f1's fence overtakes its batch, whose refusal clears the pending roll.
+
+    f1 still waits for the fence's answer, and seals s0 with it.
+    """
     walk = run("roll")
     walk.take("f1.1 opens a segment", "f1 fences s0", "f1/s0 closes", "f1.1 reaches s0")
     walk.take("f1.1 is answered")
@@ -119,7 +136,7 @@ def test_the_answer_to_a_fence_is_recorded_though_a_refusal_cleared_its_roll() -
 
 
 def test_a_fence_that_fails_is_told_to_the_frontend_that_sent_it() -> None:
-    """[ROL-46, S26] The roll stays owed, and nobody waits for the answer."""
+    """[ROL-46, S26] f1 stops waiting for the answer, but still owes the roll."""
     walk = run("faults")
     walk.take("f1.1 opens a segment", "f1 fences s0", "f1/s0 fails")
 
@@ -127,7 +144,10 @@ def test_a_fence_that_fails_is_told_to_the_frontend_that_sent_it() -> None:
 
 
 def test_a_fence_goes_out_for_a_range_that_its_frontend_does_not_write_to() -> None:
-    """[ROL-47, P1] The sweep asked for the roll, and no produce of this frontend follows."""
+    """[ROL-47, P1] Only f1 has written to s0.
+
+    f2 sweeps, and sends the fence without having a head.
+    """
     walk = run("age")
     walk.take("f1.1 opens a segment", "f2 sweeps")
     assert walk.shown()["f2 head"] == "none"
@@ -138,7 +158,9 @@ def test_a_fence_goes_out_for_a_range_that_its_frontend_does_not_write_to() -> N
 
 
 def test_a_fence_may_overtake_the_batch_that_was_sent_before_it() -> None:
-    """[PRD-29] The refusal is this frontend's own doing, so the batch is held."""
+    """[PRD-29] f1's own fence made s0 refuse the batch, so f1 holds it for a
+    retry instead of failing.
+    """
     walk = run("roll")
     walk.take("f1.1 opens a segment", "f1 fences s0", "f1/s0 closes", "f1.1 reaches s0")
 
@@ -150,7 +172,7 @@ def test_a_fence_may_overtake_the_batch_that_was_sent_before_it() -> None:
 
 
 def test_a_held_batch_is_planned_again_once_its_fence_is_recorded() -> None:
-    """[PRD-29] It goes to the successor, and is not held a second time."""
+    """[PRD-29] The refused batch waits until s0 is sealed, and then goes to s1."""
     walk = run("roll")
     walk.take("f1.1 opens a segment", "f1 fences s0", "f1/s0 closes", "f1.1 reaches s0")
     walk.take("f1.1 is answered")
@@ -162,7 +184,10 @@ def test_a_held_batch_is_planned_again_once_its_fence_is_recorded() -> None:
 
 
 def test_a_held_batch_fails_once_the_window_of_a_lost_fence_has_passed() -> None:
-    """[ROL-42] The wait has an end, whatever became of the answer."""
+    """[ROL-42] The batch waits for a fence whose answer is lost.
+
+    It fails only after the timeout.
+    """
     walk = run("roll")
     walk.take("f1.1 opens a segment", "f1 fences s0", "f1/s0 closes", "f1.1 reaches s0")
     walk.take("f1.1 is answered", "f1/s0 is lost")
@@ -174,7 +199,7 @@ def test_a_held_batch_fails_once_the_window_of_a_lost_fence_has_passed() -> None
 
 
 def test_a_lost_fence_is_sent_again_only_after_its_window() -> None:
-    """[ROL-17] Not before, whatever else happens."""
+    """[ROL-17] f1 cannot resend the lost fence until it is late."""
     walk = run("roll")
     walk.take("f1.1 opens a segment", "f1 fences s0", "f1/s0 is lost")
 
@@ -188,6 +213,7 @@ def test_a_lost_fence_is_sent_again_only_after_its_window() -> None:
 
 
 def test_no_fault_happens_once_the_fault_budget_is_used() -> None:
+    """The scope allows one fault, and the lost batch uses it."""
     walk = run("roll")
     walk.take("f1.1 opens a segment", "f1.1 is lost")
     walk.take("f2.1 opens a segment", "f2 fences s0")
@@ -208,7 +234,10 @@ def test_a_read_may_be_old_when_it_is_installed() -> None:
 
 
 def test_a_command_that_is_lost_or_unanswered_leaves_the_frontend_as_it_was() -> None:
-    """[RNG-40] Only the control plane may have moved."""
+    """[RNG-40] The seal is lost, or only its answer is.
+
+    Only the latter changes the control plane.
+    """
     walk = run("faults")
     walk.take("f1.1 opens a segment", "f1 fences s0", "f1/s0 closes")
     step = walk.steps["f1/s0 is unheard"]
@@ -223,7 +252,11 @@ def test_a_command_that_is_lost_or_unanswered_leaves_the_frontend_as_it_was() ->
 
 @pytest.mark.slow
 def test_a_segment_that_only_its_frontend_lists_is_recovered_like_one_without_copies() -> None:
-    """[RFR-29, F1] A replay opened it; no store has heard of it, and the scope has no place."""
+    """[RFR-29, F1] Replaying a refused registration gives f1 a segment that no store has.
+
+    The search must get through the recovery of that segment, and reach the known counterexample F1
+    in 13 steps.
+    """
     scope = scope_named("race:refreshes=1+0")
     assert scope is not None
 
@@ -234,6 +267,7 @@ def test_a_segment_that_only_its_frontend_lists_is_recovered_like_one_without_co
 
 
 def test_a_plan_beyond_the_last_segment_is_not_made() -> None:
+    """The scope allows one segment, so after its seal the second batch cannot open another."""
     walk = run("batches:segments=1")
     walk.take("f1.1 opens a segment", "f1 fences s0", "f1/s0 closes", "f1/s0 is recorded")
 

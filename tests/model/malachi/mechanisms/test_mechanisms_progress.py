@@ -40,7 +40,7 @@ def broken(model: Model) -> set[str]:
 
 
 def test_an_owed_roll_is_settled_in_the_end_whatever_fails_once() -> None:
-    """[ROL-38, P1] The answer, a refusal or a fence sent again settles it."""
+    """[ROL-38, P1] The fence's answer, a refused batch or a resent fence settles the roll."""
     assert broken(settling()) == set()
 
 
@@ -52,7 +52,9 @@ def test_two_frontends_settle_the_rolls_they_owe() -> None:
 
 @pytest.mark.parametrize("rule", sorted(FAIR["owed rolls"]))
 def test_a_roll_can_stay_pending_if_any_fairness_assumption_is_dropped(rule: str) -> None:
-    """[ROL-38, P1] Each fairness is needed: without it a run rests or goes round and owes."""
+    """[ROL-38, P1] If this rule need never run, the roll can stay pending,
+    though it could still settle.
+    """
     model = settling()
 
     found = broken(replace(model, fair=model.fair - {rule}))
@@ -99,7 +101,11 @@ def test_a_frontend_that_is_behind_catches_up_in_the_end() -> None:
 def test_a_frontend_can_stay_stale_if_any_fairness_assumption_is_dropped(
     rule: str, stays: set[str]
 ) -> None:
-    """[RFR-30, RFR-32, P3, P6] Each fairness is needed; before a recovery no read begins."""
+    """[RFR-30, RFR-32, P3, P6] If this rule need never run, the goals in `stays` fail.
+
+    A pending recovery blocks the next metadata read, so it fails the same goals as a missing
+    refresh.
+    """
     model = behind()
 
     assert broken(replace(model, fair=model.fair - {rule})) == stays
@@ -118,20 +124,30 @@ def test_a_frontend_can_stay_stale_if_any_fairness_assumption_is_dropped(
 def test_a_frontend_that_keeps_stale_state_or_ignores_updates_never_catches_up(
     rules: Rules, stays: set[str]
 ) -> None:
-    """[RFR-30, RFR-32, P3, P6, D04, D32] Each goal is broken by a change that breaks no other."""
+    """[RFR-30, RFR-32, P3, P6, D04, D32] Each defect violates exactly one goal.
+
+    D04 keeps a sealed segment as active after a refresh. With D32, an answered produce leaves the
+    range unreadable.
+    """
     assert broken(behind(rules)) == stays
 
 
 @pytest.mark.slow
 def test_a_held_batch_is_answered_in_the_end() -> None:
-    """[ROL-42, P4] By its fence's answer or by the end of the window, whatever is lost once."""
+    """[ROL-42, P4] The fence's answer or a timeout releases the batch, even if
+    one message is lost.
+    """
     assert broken(replace(model_named("holding"), laws=(), step_laws=())) == set()
 
 
 @pytest.mark.slow_except(every=4)
 @pytest.mark.parametrize("rule", sorted(FAIR["held batches"]))
 def test_a_batch_can_stay_held_if_any_fairness_assumption_is_dropped(rule: str) -> None:
-    """[ROL-42, P4] Each fairness is needed; to plan without opening takes a second batch."""
+    """[ROL-42, P4] If this rule need never run, a batch can wait for ever.
+
+    The rule "plan" sends to a segment that is already open, so it needs the larger model with a
+    second batch.
+    """
     small = ScopeSettings(batches=((1,), ()), faults=1, settles="held batches")
     model = model_named("holding") if rule == "plan" else build_model("small", small)
     alone = replace(model, laws=(), step_laws=(), goals=())
@@ -141,7 +157,9 @@ def test_a_batch_can_stay_held_if_any_fairness_assumption_is_dropped(rule: str) 
 
 
 def test_a_fence_that_is_never_sent_again_leaves_its_roll_owed_for_ever() -> None:
-    """[ROL-38, P1, P7] D44: where the fence is lost, no way leads to the end of the roll."""
+    """[ROL-38, P1, P7] The defect D44 never resends a fence, so after a loss no
+    run settles the roll.
+    """
     rules = with_changes(REFERENCE, DEFECTS_BY_NAME["D44"].changes)
 
     assert broken(settling(rules)) == {"f1_can_still_be_settled", "f1_is_settled_at_last"}

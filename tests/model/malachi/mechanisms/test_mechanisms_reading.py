@@ -73,7 +73,11 @@ def run(scope: str) -> Run:
 
 
 def test_a_page_of_a_child_reads_the_parents_records_of_its_slice_first() -> None:
-    """[RDG-12, RDG-13] The key of the middle record belongs to the other child."""
+    """[RDG-12, RDG-13] f2 writes the keys 0 and 1, splits the range, and writes key 0 again.
+
+    The consumer of key 0's child gets the parent's record and then the child's, each at offset 0,
+    and not key 1.
+    """
     walk = run("read")
     walk.take("f2 produces", "f2 produces", "f2 reshapes", "f2 produces", "f1 refreshes")
 
@@ -83,7 +87,10 @@ def test_a_page_of_a_child_reads_the_parents_records_of_its_slice_first() -> Non
 
 
 def test_a_page_lists_what_expired_before_it_was_read() -> None:
-    """[RDG-20] One record is lost, and the one above it is delivered."""
+    """[RDG-20] The record at offset 0 expires.
+
+    The page reports one skip, and has the record at offset 1.
+    """
     walk = run("read")
     walk.take("f2 produces", "f2 rolls", "f2 produces", "retention expires", "f1 refreshes")
 
@@ -93,7 +100,7 @@ def test_a_page_lists_what_expired_before_it_was_read() -> None:
 
 
 def test_a_failed_read_leaves_the_consumer_where_it_is() -> None:
-    """[RDG-8] It asks again from the same cursor."""
+    """[RDG-8] The read's second outcome is a store error, after which the cursor has not moved."""
     walk = run("read")
     walk.take("f2 produces", "f1 refreshes")
 
@@ -106,7 +113,9 @@ def test_a_failed_read_leaves_the_consumer_where_it_is() -> None:
 
 
 def test_a_frontend_that_hears_of_no_end_serves_no_page() -> None:
-    """[RDG-16] Its primaries are mute."""
+    """[RDG-16] In the restart's second outcome, no primary tells f1 where r0
+    ends, so the read fails.
+    """
     walk = run("read-holes")
     walk.take("f2 produces")
     _, mute = walk.outcomes("f1 restarts")
@@ -119,7 +128,10 @@ def test_a_frontend_that_hears_of_no_end_serves_no_page() -> None:
 
 
 def test_a_store_that_holds_more_than_its_edge_is_not_read_above_it() -> None:
-    """[RDG-6] The scope begins with it."""
+    """[RDG-6] The scope begins with a segment sealed at 1, whose primary has a second record.
+
+    That record, "short", never reached a majority. A read of two records stops at offset 1.
+    """
     walk = run("read-overrun")
 
     walk.take("c1 reads 2")
@@ -130,7 +142,7 @@ def test_a_store_that_holds_more_than_its_edge_is_not_read_above_it() -> None:
 
 
 def test_a_group_resumes_where_it_committed() -> None:
-    """[RNG-26] Its consumer has forgotten everything."""
+    """[RNG-26] The consumer commits after one record, crashes, and resumes at offset 1."""
     walk = run("read-group-raft")
     walk.take("f2 produces", "f1 refreshes", "c1 reads 1", "c1 takes its page", "c1 commits")
 
@@ -193,6 +205,7 @@ MINE = [finding for finding in FINDINGS if finding.scope.startswith("read")]
 def test_each_invariant_cites_a_rule_that_is_written_and_the_property_it_keeps(
     chapter: object,
 ) -> None:
+    """A docstring begins with a rule's id in brackets, and names a property in parentheses."""
     page = Path(str(getattr(chapter, "__file__", ""))).read_text("utf-8")
 
     cited = re.findall(r'"""\[([A-Z]+-\d+)\] [^"]*?\(([SP]\d+[^)]*)\)', page)

@@ -68,7 +68,7 @@ SEAL_S0 = ("f1 sweeps", "f1 fences s0", "f1/s0 closes", "f1/s0 is recorded")
 
 
 def test_a_restart_leaves_nothing_but_the_view_that_is_read_anew() -> None:
-    """[RFR-28] The counter and the head are gone, and a recovery is due."""
+    """[RFR-28] f2 loses its counter and its cached active segment (head), and has to recover."""
     walk = Run(model_of_scope("recover"))
     walk.take("f2.1 opens a segment")
 
@@ -81,7 +81,9 @@ def test_a_restart_leaves_nothing_but_the_view_that_is_read_anew() -> None:
 
 
 def test_a_batch_lands_although_its_frontend_has_restarted() -> None:
-    """[RFR-28] Its client is told that it failed, and it stands in the log."""
+    """[RFR-28] The produce fails for its client, but the record is stored, and
+    f2 recovers the end 1.
+    """
     walk = Run(model_of_scope("recover"))
     walk.take("f2.1 opens a segment", "f2 restarts")
     assert isinstance(walk.variables["f2.1"], Orphan)
@@ -93,7 +95,10 @@ def test_a_batch_lands_although_its_frontend_has_restarted() -> None:
 
 
 def test_a_mute_primary_leaves_the_range_unrecovered_until_a_recovery_or_an_answer() -> None:
-    """[RFR-22, RFR-26] A produce is not held back."""
+    """[RFR-22, RFR-26] f2's recovery gets no answer.
+
+    It can still produce, and that answer gives the end.
+    """
     walk = Run(model_of_scope("recover"))
     walk.take("f1.1 opens a segment", "f2 restarts", "f2 hears nothing")
     assert is_unrecovered(walk.front("f2"), RANGE)
@@ -104,7 +109,7 @@ def test_a_mute_primary_leaves_the_range_unrecovered_until_a_recovery_or_an_answ
 
 
 def test_a_segment_expires_with_its_copies_and_what_was_acknowledged_in_it() -> None:
-    """[RNG-20] Once it is sealed, and not before."""
+    """[RNG-20] s0 can expire only once it is sealed. Its batch is then marked as expired."""
     walk = Run(model_of_scope("expire"))
     walk.take("f1.1 opens a segment", "f1.1 reaches s0", "f1.1 is answered")
     assert not walk.outcomes("s0 expires")

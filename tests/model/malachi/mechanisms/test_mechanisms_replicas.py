@@ -3,6 +3,9 @@
 The segment s0 has the primary b3 and the followers b1 and b2. `b1.s0` is b1's copy, `f1/s0` the
 frontend f1's fence, `f1.1` its first batch, and `f1.1.1` that batch's first record. The variable
 `coordinator` has the task in progress, or None.
+
+A *head* is an active segment, and the *edge* is where a sealed one ends. "Leads to" shows a
+segment's replicas, the primary first.
 """
 
 from collections.abc import Mapping
@@ -43,7 +46,7 @@ class Run:
 
 
 def test_a_batch_is_copied_to_the_followers_that_are_up() -> None:
-    """[ROL-32] And acknowledged, since two of three hold it."""
+    """[ROL-32] b2 is down, but b3 and b1 are a majority, so the batch is acknowledged."""
     walk = Run("failover")
 
     walk.take("f1.1 opens a segment", "b2 stops", "f1.1 reaches s0", "f1.1 is answered")
@@ -54,7 +57,7 @@ def test_a_batch_is_copied_to_the_followers_that_are_up() -> None:
 
 
 def test_a_batch_that_finds_its_primary_down_fails() -> None:
-    """[ROL-34] Nobody else takes it."""
+    """[ROL-34] No follower takes the batch in place of the primary b3."""
     walk = Run("failover")
 
     walk.take("f1.1 opens a segment", "b3 stops", "f1.1 finds b3 down")
@@ -63,7 +66,10 @@ def test_a_batch_that_finds_its_primary_down_fails() -> None:
 
 
 def test_a_failover_seals_what_a_majority_answers_and_moves_the_head() -> None:
-    """[HEA-9, HEA-10, HEA-11] The dead primary goes behind the copy that holds the end."""
+    """[HEA-9, HEA-10, HEA-11] The primary stops, and the coordinator needs two fences to decide.
+
+    It seals after the one record, and lists b1, which has that record, before the dead b3.
+    """
     walk = Run("failover")
     walk.take("f1.1 opens a segment", "f1.1 reaches s0", "b3 stops", "s0 is to fail over")
 
@@ -76,7 +82,7 @@ def test_a_failover_seals_what_a_majority_answers_and_moves_the_head() -> None:
 
 
 def test_a_restarted_broker_keeps_its_records_and_its_fence() -> None:
-    """[ROL-34] What was closed stays closed."""
+    """[ROL-34] The primary stores a record, is fenced, and restarts."""
     walk = Run("failover")
     walk.take("f1.1 opens a segment", "f1.1 reaches s0", "f1 fences s0", "f1/s0 closes b3.s0")
 
@@ -86,7 +92,11 @@ def test_a_restarted_broker_keeps_its_records_and_its_fence() -> None:
 
 
 def test_a_late_batch_lands_above_the_edge_and_is_cut_there() -> None:
-    """[HEA-18] A primary that was passed over holds what nobody acknowledges."""
+    """[HEA-18] A failover seals s0 empty while its primary is down.
+
+    The primary returns and stores a delayed batch, which the fenced followers refuse. The
+    coordinator then truncates that copy.
+    """
     walk = Run("failover")
     walk.take("f1.1 opens a segment", "b3 stops", "s0 is to fail over", "b1.s0 is fenced")
     walk.take("b2.s0 is fenced", "s0: decide", "b3 comes back", "f1.1 reaches s0")
@@ -99,7 +109,10 @@ def test_a_late_batch_lands_above_the_edge_and_is_cut_there() -> None:
 
 
 def test_an_orphaned_fence_is_found_and_sealed() -> None:
-    """[HEA-15] Whoever sent the fence need not be heard of again."""
+    """[HEA-15] f1 fences the primary but records no seal.
+
+    The coordinator's probe finds and seals it.
+    """
     walk = Run("failover")
     walk.take("f1.1 opens a segment", "f1 fences s0", "f1/s0 closes b3.s0")
 
@@ -109,7 +122,10 @@ def test_an_orphaned_fence_is_found_and_sealed() -> None:
 
 
 def test_a_new_replica_is_named_behind_one_that_holds_the_segment() -> None:
-    """[HEA-17, HEA-26, HEA-27, HEA-28] It copies first; the dead primary's copy is cleared away."""
+    """[HEA-17, HEA-26, HEA-27, HEA-28] The primary b3 of a sealed segment stops, and b4 replaces
+    it. The coordinator may list ("name") b4 only after copying, and lists it last. b3's copy is
+    deleted when it returns.
+    """
     walk = Run("healing")
     walk.take("f1.1 opens a segment", "f1 fences s0", "f1.1 reaches s0", "f1/s0 closes b3.s0")
     walk.take("f1/s0 is recorded", "b3 stops", "s0 is short")
@@ -123,7 +139,10 @@ def test_a_new_replica_is_named_behind_one_that_holds_the_segment() -> None:
 
 
 def test_a_command_that_is_lost_leads_to_no_removal() -> None:
-    """[HEA-7] The old copy stays, since readers are still sent to it."""
+    """[HEA-7] The command that lists the new replica is lost.
+
+    The coordinator ends its task there, and does not go on to delete the old copy.
+    """
     walk = Run("healing")
     walk.take("f1.1 opens a segment", "f1 fences s0", "f1/s0 closes b3.s0", "f1/s0 is recorded")
     walk.take("b3 stops", "s0 is short", "s0 is copied", "s0: name unheard")
@@ -132,7 +151,9 @@ def test_a_command_that_is_lost_leads_to_no_removal() -> None:
 
 
 def test_a_repair_reaches_the_head_of_the_frontend_that_it_goes_through() -> None:
-    """[HEA-29] The coordinator's own frontend routes to what it has just sealed no longer."""
+    """[HEA-29] The coordinator sends its seal through f2, so f2 drops s0 as its
+    cached head at once.
+    """
     walk = Run("unheard")
     walk.take("f2.1 opens a segment", "b3 stops", "s0 is to fail over")
     assert walk.shown()["f2 head"] == "s0"
@@ -143,7 +164,9 @@ def test_a_repair_reaches_the_head_of_the_frontend_that_it_goes_through() -> Non
 
 
 def test_retention_removes_the_listing_and_then_the_copies() -> None:
-    """[HEA-23] A reader meets a hole, and no error."""
+    """[HEA-23] No copy can be deleted while s0 is listed, so no reader is sent
+    to a missing copy.
+    """
     walk = Run("retention")
     walk.take("f1.1 opens a segment", "f1 fences s0", "f1.1 reaches s0", "f1/s0 closes b3.s0")
     walk.take("f1/s0 is recorded", "s0 expires")
@@ -158,7 +181,10 @@ def test_retention_removes_the_listing_and_then_the_copies() -> None:
 
 
 def test_a_segment_whose_removal_is_refused_keeps_its_copies() -> None:
-    """[HEA-23] No run of one coordinator is refused: somebody else has to remove the listing."""
+    """[HEA-23] The coordinator's deletion is refused, so it gives up and deletes no copy.
+
+    One coordinator alone is never refused, so the test empties the control plane by hand.
+    """
     walk = Run("retention")
     empty = walk.variables["control"]
     walk.take("f1.1 opens a segment", "f1 fences s0", "f1.1 reaches s0", "f1/s0 closes b3.s0")
@@ -176,7 +202,10 @@ def test_a_segment_whose_removal_is_refused_keeps_its_copies() -> None:
 
 
 def test_a_segment_that_a_batch_is_under_way_to_does_not_expire() -> None:
-    """[HEA-19] But where the bounds say that it may."""
+    """[HEA-19] s0 is sealed while f1.1 is still in flight.
+
+    It may expire only with the setting `late=1`.
+    """
     names = ("f1.1 opens a segment", "f1 fences s0", "f1/s0 closes b3.s0", "f1/s0 is recorded")
     punctual, late = Run("retention"), Run("retention:late=1")
     punctual.take(*names)
@@ -187,7 +216,10 @@ def test_a_segment_that_a_batch_is_under_way_to_does_not_expire() -> None:
 
 
 def test_a_broken_failover_leaves_a_range_that_nobody_looks_at() -> None:
-    """[HEA-15, P2] A9: no step of the coordinator is left, and no batch finds a majority."""
+    """[HEA-15, P2] A failover fences both followers, and breaks off before its seal (assumption
+    A9). The primary is back and unfenced, so the coordinator sees nothing to do, but no batch gets
+    a majority.
+    """
     walk = Run("quiet:breaks=1")
     walk.take("f1.1 opens a segment", "b3 stops", "s0 is to fail over", "b3 comes back")
     walk.take("b1.s0 is fenced", "b2.s0 is fenced", "s0 breaks off")
@@ -200,7 +232,10 @@ def test_a_broken_failover_leaves_a_range_that_nobody_looks_at() -> None:
 
 
 def test_a_consumer_can_read_records_that_only_the_primary_has() -> None:
-    """[RDG-37] Not where only what a majority holds is served."""
+    """[RDG-37] The batch reaches no follower ("short"), yet today's rules serve it.
+
+    The scope "served" serves only what a majority has.
+    """
     short = ("f1.1 opens a segment", "f1.1 reaches s0 short")
     today, served = Run("readers"), Run("served")
     today.take(*short)
@@ -233,7 +268,7 @@ def test_the_search_with_replicas_counts_the_same_as_a_textbook_search() -> None
 
 @pytest.mark.slow
 def test_a_range_eventually_takes_writes_and_settles_its_rolls_after_faults_stop() -> None:
-    """[HEA-15, RFR-15, P2, P10] Inevitably, once faults stop."""
+    """[HEA-15, RFR-15, P2, P10] Both scopes hold, and they do check these two liveness goals."""
     reports = [search(model_named(name)) for name in ("quiet", "sweep")]
 
     assert [report.verdict for report in reports] == ["holds", "holds"]

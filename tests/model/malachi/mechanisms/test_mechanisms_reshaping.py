@@ -67,7 +67,10 @@ SPLITTING = ("f2 begins to read", "f2 refreshes", "f2 looks for a head", "f2's f
 
 
 def test_a_split_closes_the_head_that_another_frontend_opened() -> None:
-    """[ROL-23, ROL-40] Whoever runs the split never wrote to the range."""
+    """[ROL-23, ROL-40] f1 writes a record.
+
+    f2, which never wrote, seals that segment and splits r0.
+    """
     walk = run("split")
     walk.take("f1.1 is sent", "f1.1 arrives", "f1.1 is answered", *SPLITTING)
 
@@ -80,7 +83,7 @@ def test_a_split_closes_the_head_that_another_frontend_opened() -> None:
 
 
 def test_a_stale_frontend_writes_nothing_into_a_retired_range() -> None:
-    """[ROL-41] Its primary refuses, whatever the frontend believes."""
+    """[ROL-41] f1's batch arrives after f2's split, and the fenced primary refuses it."""
     walk = run("split")
     walk.take("f1.1 is sent", *SPLITTING, "f2 records a seal", "f2 reshapes")
 
@@ -90,7 +93,10 @@ def test_a_stale_frontend_writes_nothing_into_a_retired_range() -> None:
 
 
 def test_a_split_whose_seal_was_lost_leaves_an_orphaned_fence_that_a_coordinator_heals() -> None:
-    """[HEA-15, RNG-15] The next try finds no head any more."""
+    """[HEA-15, RNG-15] The answer to f2's fence is lost, so s0 is fenced but not sealed.
+
+    The coordinator seals it, and r0 stays active and unsplit.
+    """
     walk = run("split-lost")
     walk.take("f1.1 is sent", *SPLITTING, "f2's fence is lost")
     assert walk.shown()["logs"] == "r0.s0: nothing, fenced"
@@ -113,7 +119,10 @@ def test_a_split_whose_seal_got_no_answer_is_not_sent(delivery: int) -> None:
 
 
 def test_a_split_whose_head_has_expired_meanwhile_is_not_sent() -> None:
-    """[ROL-48, S13] Nothing is left to seal, and the view that named the head is old."""
+    """[ROL-48, S13] The segment vanishes between f2's fence and its seal, so f2 gives up.
+
+    The test imitates expiry by resetting the control plane to its initial state.
+    """
     walk = run("split")
     walk.take("f1.1 is sent", *SPLITTING)
     walk.variables["control"] = run("split").variables["control"]
@@ -125,6 +134,10 @@ def test_a_split_whose_head_has_expired_meanwhile_is_not_sent() -> None:
 
 
 def test_a_merge_closes_one_parent_after_the_other() -> None:
+    """Frontend f1 opens a segment in r1 and in r2.
+
+    f2 seals each in turn, and merges the ranges into r3.
+    """
     walk = run("merge")
     walk.take("f1.1 is sent", "f1.2 is sent", *SPLITTING, "f2 records a seal")
     assert walk.shown()["f2.work"] == "heads closed: r1"
@@ -135,7 +148,10 @@ def test_a_merge_closes_one_parent_after_the_other() -> None:
 
 
 def test_a_split_without_a_fence_is_refused() -> None:
-    """[RNG-9] Who has an old view finds no head, and the control plane does."""
+    """[RNG-9] f2 has not refreshed, so it misses f1's active segment.
+
+    The control plane refuses its split.
+    """
     walk = run("split")
     walk.take("f1.1 is sent", "f2 looks for a head", "f2 reshapes")
 
@@ -177,7 +193,9 @@ def test_without_a_coordinator_an_orphaned_fence_stays() -> None:
 
 
 def test_a_split_that_asks_the_cache_alone_cannot_be_tried_again() -> None:
-    """[RNG-15, P9] Its frontend never opened the head, and is refused each time."""
+    """[RNG-15, P9] With the defect D01, a split fences only a head that its own frontend has
+    cached. It misses a segment that another frontend opened, so every try is refused.
+    """
     settings = DEFECTS_BY_NAME["D01"].put_into("split-again")
 
     report = search(judged_by(settings, {"a_refused_reshape_can_be_tried_again"}))

@@ -3,6 +3,8 @@
 `commanded` makes a scope without stores. For each frontend, `orders` lists its calls, and
 `refreshes` says how often it may read the control plane. `f1.1` is f1's first call, and `o.1` the
 operator's. `Reads(0)` means that no read is left or under way.
+
+A *vnode* is a shard of the control plane. A frontend's *journal* has its own recent commands.
 """
 
 import pytest
@@ -73,14 +75,16 @@ def run(bounds: ScopeSettings) -> Run:
 
 
 def test_the_two_topics_live_on_two_vnodes() -> None:
-    """[RNG-30] So one of them can be read while the other cannot."""
+    """[RNG-30] Tests of partial reads rely on this: one topic can be read while
+    the other cannot.
+    """
     view = run(commanded(orders=((),), refreshes=(1,))).control()
 
     assert [route(view, topic) for topic in (TOPIC, OTHER)] == [VnodeId("v2"), VnodeId("v1")]
 
 
 def test_a_read_is_as_old_as_its_beginning_when_it_is_installed() -> None:
-    """[RFR-3] What others did meanwhile it does not show."""
+    """[RFR-3] The operator creates a topic during f1's read, so f1's new view lacks it."""
     walk = run(commanded(orders=((),), operator=(CreateTopic(OTHER, 1),), refreshes=(1,)))
 
     walk.take("f1 begins to read", "o.1 is done", "f1 refreshes")
@@ -90,7 +94,7 @@ def test_a_read_is_as_old_as_its_beginning_when_it_is_installed() -> None:
 
 
 def test_an_own_command_survives_a_read_that_began_before_it() -> None:
-    """[RFR-8] It is replayed on what was read."""
+    """[RFR-8] f1 creates a topic during its read, and replays that command on the result."""
     walk = run(commanded(orders=((Create(),),), refreshes=(1,)))
 
     walk.take("f1 begins to read", "f1.1 is called", "f1 refreshes")
@@ -100,7 +104,9 @@ def test_an_own_command_survives_a_read_that_began_before_it() -> None:
 
 
 def test_a_read_without_a_vnode_takes_nothing_from_what_is_held() -> None:
-    """[RFR-2] The topic on the silent vnode is still there."""
+    """[RFR-2] The topic's vnode does not answer the read (`way=1`), so f1 keeps
+    its cached topic.
+    """
     kinds = frozenset({FaultKind.UNREAD})
     walk = run(commanded(orders=((),), refreshes=(1,), faults=1, kinds=kinds))
 
@@ -112,7 +118,7 @@ def test_a_read_without_a_vnode_takes_nothing_from_what_is_held() -> None:
 
 
 def test_a_command_is_lost_or_done_without_an_answer_and_its_caller_cannot_tell() -> None:
-    """[RNG-40] Both leave the frontend as it was, and only one the control plane."""
+    """[RNG-40] Either way, the frontend is unchanged. Only the unanswered command takes effect."""
     # The step writes the frontend, the call's result and the control plane, in this order.
     kinds = frozenset({FaultKind.UNTOLD, FaultKind.UNANSWERED})
     walk = run(commanded(orders=((Create(),),), refreshes=(1,), faults=1, kinds=kinds))
@@ -126,7 +132,10 @@ def test_a_command_is_lost_or_done_without_an_answer_and_its_caller_cannot_tell(
 
 
 def test_a_command_that_was_given_up_may_land_later() -> None:
-    """[RNG-40] Behind one that was sent after it."""
+    """[RNG-40] f1's commit of offset 1 times out, and arrives after f2's commit of 2.
+
+    It overwrites that.
+    """
     orders = ((Commit(Cursor(0, Offset(1))),), (Commit(Cursor(0, Offset(2))),))
     kinds = frozenset({FaultKind.LATENESS})
     walk = run(commanded(orders=orders, refreshes=(0, 0), faults=1, kinds=kinds))
@@ -140,7 +149,10 @@ def test_a_command_that_was_given_up_may_land_later() -> None:
 
 
 def test_a_restart_forgets_the_journal_and_reads_anew() -> None:
-    """[RFR-28] Only the options and the view that is read are there."""
+    """[RFR-28] f1 restarts during a read.
+
+    It keeps its options, gets a fresh view, and drops that read.
+    """
     kinds = frozenset({FaultKind.RESTART})
     walk = run(commanded(orders=((Open(),),), refreshes=(1,), faults=1, kinds=kinds))
 
@@ -151,7 +163,7 @@ def test_a_restart_forgets_the_journal_and_reads_anew() -> None:
 
 
 def test_no_read_is_installed_once_a_later_one_was() -> None:
-    """[RFR-4] Of two that overlap, the older is gone with the newer."""
+    """[RFR-4] Two reads overlap. Installing the newer one (`way=1`) discards the older."""
     walk = run(commanded(orders=((),), refreshes=(2,), at_once=2))
     walk.take("f1 begins to read", "f1 begins to read")
 
@@ -203,6 +215,7 @@ def test_an_invalid_name_of_a_view_scope_gives_no_settings(name: str) -> None:
 
 
 def test_a_state_is_shown_in_words() -> None:
+    """In this scope, f1 creates u, commits and binds a policy. Here its commit is lost."""
     walk = Run(built("journal"))
     walk.take("f1.1 is called", "f1 begins to read", "f1.2 is unheard")
 

@@ -46,6 +46,7 @@ def replayed_in_reverse(player, monkeypatch):
     ],
 )
 def test_a_saved_fault_hits_the_same_batch_in_any_order(steps, monkeypatch):
+    """A fault hits one of two batches. Replayed in the opposite order, it hits the same segment."""
     player = played(*steps)
 
     again = replayed_in_reverse(player, monkeypatch)
@@ -56,16 +57,22 @@ def test_a_saved_fault_hits_the_same_batch_in_any_order(steps, monkeypatch):
 
 
 def test_an_act_on_one_segment_needs_no_name():
+    """With only one batch, the saved step gets no suffix such as "for r1.s0"."""
     step = "2: f1 produces a0 and waits, but it misses b2"
 
     assert script_of(played(step)).steps[1] == step
 
 
 def test_a_fault_for_a_segment_that_the_step_does_not_touch_is_unmet():
+    """The record a0 goes to r1, so a fault for r2.s0 has nothing to hit."""
     assert played("2: f1 produces a0 and waits, but it misses b2 for r2.s0").unmet
 
 
 def test_a_produce_that_fails_after_other_ranges_makes_another_run(monkeypatch):
+    """A produce stops at the lost batch c3.
+
+    It has stored a0 by then, but not in the reversed order.
+    """
     player = played("2: f1 produces a0 c3 and waits, but the batch is lost (2)")
     reached = partial_produces(player.footprints)
 

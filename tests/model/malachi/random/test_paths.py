@@ -55,8 +55,10 @@ def random_path(space, seed):
 @pytest.mark.long_except(every=8)
 @pytest.mark.parametrize("name", CLUSTERS)
 def test_a_random_path_becomes_a_run_with_the_same_end(name):
-    # `state[1]` encodes the cluster's variables, of which the control plane is the fourth from
-    # last.
+    """The run violates the same invariants as the path, and ends with the same control plane.
+
+    `state[1]` encodes the cluster's variables, of which the control plane is the fourth from last.
+    """
     settings, rules = settings_named(name), rules_of(name)
     space = scripted_model(name, settings.script, settings.faults, rules).steps[0].rule.space
 
@@ -64,7 +66,7 @@ def test_a_random_path_becomes_a_run_with_the_same_end(name):
         tasks, state, broken = random_path(space, seed)
         run = script_of_tasks(settings.script, rules, tasks)
 
-        if run is None:  # as in the last test
+        if run is None:  # some faults within an atomic act cannot be written as a step
             assert any(task.is_whole and fault_at for task, fault_at in tasks)
             continue
         player = replayed(run, rules)
@@ -77,6 +79,7 @@ def test_a_random_path_becomes_a_run_with_the_same_end(name):
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["client-quiet-range", "open-pair"])
 def test_a_counterexample_becomes_a_run_that_breaks_the_same_invariant(name):
+    """Searching that run as a scope, and converting its trace once more, gives the same steps."""
     model = model_named(name)
     trace = search(model).trace
 
@@ -89,6 +92,11 @@ def test_a_counterexample_becomes_a_run_that_breaks_the_same_invariant(name):
 
 
 def test_a_fault_in_the_second_of_two_like_messages_of_an_atomic_act_has_no_run():
+    """After a split, one atomic produce sends two batches.
+
+    The first three moves have no fault, or one in the first batch. The fourth hits the second
+    batch, and cannot be converted to a run.
+    """
     script = Script(
         first=("f1 splits r0",), together=(("f1 produces a0 b3 at once",),), last=(), frontends=1
     )

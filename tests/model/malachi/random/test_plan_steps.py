@@ -2,6 +2,9 @@
 
 The *plan* is the order in which to adopt the repairs. An *alarm* is a violation that no known bug
 excuses. In a run, "2: goes on" delivers the next message of act 2.
+
+`played` returns the player and the alarms. To *roll* is to fence and seal the active segment. A
+frontend's *journal* has its recent commands, oldest first.
 """
 
 import pytest
@@ -59,17 +62,26 @@ def played(steps, repairs):
 
 @pytest.mark.parametrize("repairs", EACH_STEP)
 def test_what_a_repair_is_meant_to_do_raises_no_alarm(repairs):
+    """Repairs change how these four runs go.
+
+    At no step of the plan may that count as a violation.
+    """
     for steps in (REFUSED_SPLIT, EXPIRED_EDGE, FENCED_AGAIN, UNRECOVERED_READ):
         assert played(steps, repairs)[1] == set(), steps
 
 
 def test_records_whose_removal_was_requested_cannot_expire_too_early():
+    """An operator asks to delete r0.s0, and then retention runs. All six steps pass."""
     player, alarms = played(REMOVED_TWICE, ["no-replay"])
 
     assert (alarms, len(player.played)) == (set(), 6)
 
 
 def test_the_sweep_that_malachi_has_may_delete_the_copy_of_an_empty_segment():
+    """The only batch is lost, so the segment is sealed empty.
+
+    Step 0 of the plan is today's Malachi.
+    """
     player, alarms = played(SWEPT_EMPTY, repairs_after(0))
 
     assert alarms == set()
@@ -77,12 +89,20 @@ def test_the_sweep_that_malachi_has_may_delete_the_copy_of_an_empty_segment():
 
 
 def test_keep_edge_does_not_excuse_deleting_the_copy_of_a_listed_record(monkeypatch):
+    """The defect sends no deletion, and returns the frontend (`given[2]`) with "no longer listed".
+
+    So the copy of a segment that the control plane still lists is deleted.
+    """
     monkeypatch.setattr(calling, "expire_segment", lambda *given: (given[2], False))
 
     assert "no_copy_goes_that_the_control_plane_names" in played(EXPIRED_EDGE, ["keep-edge"])[1]
 
 
 def test_fetch_topic_may_journal_a_refused_seal_that_record_fence_hides():
+    """Frontend f1 seals and drops the segment while f2's fence is in flight, so f2's seal is
+    refused. With `fetch-topic`, the refusal updates f2's view, so the seal rightly enters its
+    journal.
+    """
     player, alarms = played(FENCED_AFTER_EXPIRY, ["fetch-topic"])
 
     assert isinstance(player.frontend("f2").journal[-1], SealSegment)
@@ -90,6 +110,8 @@ def test_fetch_topic_may_journal_a_refused_seal_that_record_fence_hides():
 
 
 def test_fetch_topic_does_not_excuse_a_reversed_journal(monkeypatch):
+    """The defect puts each command at the front of the journal, instead of the end."""
+
     def newest_first(front, view, command):
         kept = keep_view(front, view, command)
         return front if kept is front else replace(kept, journal=(command, *front.journal))
@@ -106,6 +128,9 @@ def test_nothing_is_exempt_with_all_repairs_or_with_none():
 
 @pytest.mark.parametrize("repairs", [[], ["wipe-first"], *EACH_STEP])
 def test_a_wipe_that_hits_the_next_topic_s_segment_is_a_known_bug(repairs):
+    """Frontend f2's order to wipe a deleted topic arrives after f3 has written b0 to the new topic
+    t. If that loses b0, the bug late-wipe must be blamed.
+    """
     player, alarms = played(WIPED_NAMESAKE, repairs)
 
     assert alarms == set()
@@ -115,5 +140,8 @@ def test_a_wipe_that_hits_the_next_topic_s_segment_is_a_known_bug(repairs):
 
 
 def test_new_range_ids_end_that_loss():
+    """If a recreated topic gets new range ids, a late wipe of the old one
+    cannot hit its segments.
+    """
     assert played(WIPED_NAMESAKE, ["fetch-topic"])[0].broken == {"no_acknowledged_record_is_lost"}
     assert played(WIPED_NAMESAKE, ["new-range-ids"])[0].broken == set()

@@ -3,6 +3,11 @@
 A step begins with the number of its act. "At once" completes the act, and "2: goes on" delivers the
 next message of act 2. A report's `but_for` names the known bugs whose violations were excused, so
 `("holds", ())` means that nothing was violated.
+
+In a step, f1 is a frontend, b1 a broker, a0 a record, and r0.s0 a segment of the range r0. A
+*vnode* is a shard of the control plane. To *roll* is to fence and seal the active segment, or
+*head*. The *audit* ends a run by writing and reading back. All repairs of the protocol apply,
+unless a test passes others.
 """
 
 import os
@@ -87,13 +92,17 @@ def test_a_seed_gives_the_same_run_whatever_the_hashes():
 @pytest.mark.long_except(every=2)
 @pytest.mark.parametrize("repair", ["fetch-topic", "pass-closed", "keep-edge", "new-range-ids"])
 def test_random_runs_soon_find_a_violation_when_one_repair_is_left_out(repair):
-    """`python -m bench.detection.random_runs` does this for every repair."""
+    """One of the first 400 runs fails.
+
+    `python -m bench.detection.random_runs` tries every repair.
+    """
     runs = zip(range(400), runs_without(repair, 0), strict=False)
 
     assert any(broken for _, (_, broken) in runs)
 
 
 def test_a_repair_replaces_only_invariants_that_there_are():
+    """`REPLACED` lists the invariants that each repair switches off. They must be a small share."""
     replaced = {name for names in REPLACED.values() for name in names}
 
     assert REPLACED.keys() <= ALL
@@ -114,6 +123,10 @@ def test_a_step_is_read_as_it_is_written():
 
 
 def test_a_fault_numbered_2_hits_the_second_matching_message():
+    """After the split, a0 and b3 travel in two batches.
+
+    The second is lost, so only a0 is stored.
+    """
     steps = ["1: f1 splits r0 at once", "2: f1 produces a0 b3 and waits, but the batch is lost (2)"]
 
     player = ClusterSampler(ALL).new_player(1, Script())
@@ -127,6 +140,7 @@ DAMAGED = ("1: f1 produces a0 at once", "2: the copies at b1 are damaged")
 
 
 def test_a_damaged_primary_s_empty_answer_is_believed_only_without_the_repair():
+    """The primary b1 has lost a0. Only with `any-replica` is its empty answer not trusted."""
     steps, cluster = (*DAMAGED, "3: the consumer reads through f1"), {"brokers": 3, "replicas": 3}
 
     assert searched(steps, **cluster).but_for == ()
@@ -134,7 +148,10 @@ def test_a_damaged_primary_s_empty_answer_is_believed_only_without_the_repair():
 
 
 def test_a_silent_vnode_hides_no_topic_that_has_moved_away():
-    """[REP-3] Its old copy of the topic would come last when the vnodes are merged."""
+    """[REP-3] The topic leaves the vnode v2 and gets a policy. Then v2 misses f1's refresh.
+
+    What f1 has cached of v2 still has the old topic, which must not override the new one.
+    """
     steps = ("1: t moves to a new first vnode", "2: f2 binds t to zones")
 
     report = searched((*steps, "3: f1 refreshes at once, but v2 does not answer", "4: f1 is asked"))
@@ -142,7 +159,7 @@ def test_a_silent_vnode_hides_no_topic_that_has_moved_away():
     assert (report.verdict, report.but_for) == ("holds", ())
 
 
-FOUND = {
+FALSE_ALARMS = {
     "a sealed topic is read": ("1: f1 produces a0 at once; 2: f1 seals t", {}),
     "a sealed topic's head takes a batch": ("1: f1 produces a0; 2: f1 seals t; 1: goes on", {}),
     "a damaged primary refuses a roll's fence": (
@@ -221,9 +238,9 @@ FOUND = {
 
 
 @pytest.mark.slow_except(every=4)
-@pytest.mark.parametrize("name", FOUND)
+@pytest.mark.parametrize("name", FALSE_ALARMS)
 def test_runs_that_were_once_false_alarms_pass(name):
-    steps, cluster = FOUND[name]
+    steps, cluster = FALSE_ALARMS[name]
 
     report = searched(steps.split("; "), **cluster)
 
@@ -231,6 +248,10 @@ def test_runs_that_were_once_false_alarms_pass(name):
 
 
 def test_a_deleted_topic_s_deadlines_do_not_bind_the_next_topic_with_its_segment_ids():
+    """Segments of r1 and r2 are sealed, and their topic is created and split anew.
+
+    The new segments reuse these ids, and must not inherit the old ones' deadlines.
+    """
     steps = ("1: f2 splits r0 at once", "2: f2 produces a0 b3 at once")
     again = ("3: f2 merges r1 and r2 at once", "4: f2 deletes t and creates it again at once")
 
@@ -238,6 +259,10 @@ def test_a_deleted_topic_s_deadlines_do_not_bind_the_next_topic_with_its_segment
 
 
 def test_a_head_that_outlives_its_topic_rolls_the_next_topic_s_segment_too_early():
+    """Frontend f2 still counts a0 for its cached head after f1 has recreated the topic.
+
+    So the audit's writes fill the new segment too soon, which the known bug excuses.
+    """
     steps = ("1: f2 produces a0 at once", "2: f1 deletes t and creates it again at once")
 
     report = searched((*steps, "3: b3 stops"), frozenset(), brokers=3, roll_at=2)
@@ -246,6 +271,7 @@ def test_a_head_that_outlives_its_topic_rolls_the_next_topic_s_segment_too_early
 
 
 def test_a_step_without_its_message_says_so():
+    """Act 1 completes at once, so "1: goes on" has nothing to deliver."""
     script = replace(Script(), steps=("1: f1 produces a0 at once", "1: goes on", "2: f1 seals v"))
 
     trace = search(model_named(name_of_run(script, ALL))).trace
@@ -254,6 +280,7 @@ def test_a_step_without_its_message_says_so():
 
 
 def test_the_deletion_of_a_topic_excuses_no_change_to_the_ranges_of_another(monkeypatch):
+    """The seeded defect also deletes t when u is deleted. The loss of t's range must be noticed."""
     delete = controlplane.delete_topic
     script = Script(vnodes=1, steps=("1: f1 creates u at once", "2: f1 deletes u at once"))
     assert not rule_verdicts(script, ClusterSampler(ALL).rules).broken
@@ -268,6 +295,10 @@ def test_the_deletion_of_a_topic_excuses_no_change_to_the_ranges_of_another(monk
 
 
 def test_a_split_that_is_replayed_on_an_older_read_belongs_to_stale_replay():
+    """Frontend f2's refresh reads the metadata before a0 is written, and completes after f2's
+    split. Replaying the split on that read gives a parent without its segment, so the consumer
+    misses a0.
+    """
     steps = ("1: f2 refreshes", "2: f1 produces a0 at once", "3: f1 rolls at once")
     steps += ("4: f2 splits r0 at once", "1: goes on", "5: the consumer reads through f2 at once")
 
@@ -278,6 +309,10 @@ def test_a_split_that_is_replayed_on_an_older_read_belongs_to_stale_replay():
 
 @pytest.mark.parametrize("vnode", ["new", "new first"])
 def test_the_positions_that_a_deleted_topic_left_at_its_old_vnode_hide_no_commit(vnode):
+    """The group h commits, t is deleted and created on another vnode, and h commits again.
+
+    The new commit must be visible, whether the new vnode sorts first or last.
+    """
     steps = ("1: f1 commits r0 at 0.2 for h", "2: f1 deletes t at once")
     steps += (f"3: t moves to a {vnode} vnode", "4: f1 creates t at once")
 
@@ -285,7 +320,10 @@ def test_the_positions_that_a_deleted_topic_left_at_its_old_vnode_hide_no_commit
 
 
 def test_a_record_beyond_one_fenced_follower_is_still_of_the_same_segment():
-    """The primary is mute, and f1 has its end from an older acknowledgement (RFR-23)."""
+    """The answer for a1 reaches f1 late, after c0, d0 and two failovers that fence only b2.
+
+    The primary is down by then, so f1 may take its end from that old answer (RFR-23).
+    """
     steps = (
         *("1: f1 produces a1", "1: goes on", "1: goes on", "1: goes on"),
         *("2: f2 produces c0 at once", "3: the consumer reads through f2 at once"),
@@ -307,8 +345,11 @@ def played(*lines, **settings):
 
 
 def test_only_the_coordinator_settles_a_fence_without_its_seal():
-    # An act `offers` the lines that a random run may draw now. Settling is offered only after the
-    # seal.
+    """A fence's answer is lost, so the segment is fenced but not sealed.
+
+    A random run may draw (`offers`) "things settle" only after the coordinator has found that fence
+    and sealed the segment.
+    """
     lines = ("f1 produces a0 at once", "f1 rolls at once, but the fence gets no answer")
     lines += ("f1 produces c0 at once",)
     sealed = played(*lines, "f1 looks for orphaned fences at once")
@@ -320,6 +361,7 @@ def test_only_the_coordinator_settles_a_fence_without_its_seal():
 
 @pytest.mark.parametrize(("replicas", "may_damage"), [(1, False), (3, True)])
 def test_damage_spares_a_majority_of_the_replicas_that_a_late_move_lists(replicas, may_damage):
+    """A delayed command will make b4 a replica. A run may damage b4 only if it is one of three."""
     move = "f1 replaces b1 by b4 in r0.s0 at once, but set_segment_replicas is late"
     player = played(
         "f1 produces a0 at once", "f1 rolls at once", move, brokers=4, replicas=replicas
@@ -345,7 +387,10 @@ def duplicated_during_a_migration(line):
     ],
 )
 def test_a_command_that_a_migration_refused_never_takes_effect(line):
-    """[REP-22]"""
+    """[REP-22] A command is refused during a migration, and its duplicate arrives afterwards.
+
+    The duplicate changes the topic only without the repair `topic-versions`.
+    """
     steps = duplicated_during_a_migration(line)
     with_it, without = (
         ClusterSampler(it).new_player(1, Script()) for it in (ALL, ALL - {"topic-versions"})
@@ -360,6 +405,7 @@ def test_a_command_that_a_migration_refused_never_takes_effect(line):
 
 
 def test_the_duplicate_of_a_refused_commit_is_a_commit_without_an_answer():
+    """The duplicate may take effect after the refusal, so the checker accepts either position."""
     steps = duplicated_during_a_migration("commits r0 at 0.1 for g at once, but commit_offset")
 
     assert searched(steps).verdict == "holds"
@@ -376,6 +422,11 @@ def overtaken_commit(late, confirmed):
 
 @pytest.mark.parametrize("confirmed", ["start", "0.1"])
 def test_a_late_commit_may_move_a_group_forward_only_where_no_commit_moves_it_back(confirmed):
+    """A delayed commit of 0.2 overwrites a confirmed lower position.
+
+    The documented protocol allows rewinding a group, so that undoes a client's wish. The repaired
+    one only moves groups forward.
+    """
     steps = overtaken_commit("0.2", confirmed)
 
     repaired, documented = searched(steps), searched(steps, frozenset())
@@ -386,6 +437,10 @@ def test_a_late_commit_may_move_a_group_forward_only_where_no_commit_moves_it_ba
 
 @pytest.mark.parametrize(("late", "confirmed"), [("start", "0.1"), ("0.1", "0.2")])
 def test_a_late_commit_that_moves_a_group_back_harms_it_whatever_repairs_are_named(late, confirmed):
+    """The rules claim the repair `commit-upward` without having it, and its own invariant is off.
+
+    A delayed commit rewinds the group, which the guarantee to clients must still catch.
+    """
     script = Script(messages="apart", steps=overtaken_commit(late, confirmed))
     rules = ClusterSampler(frozenset(with_dependencies(["fetch-topic"]))).rules
     in_name_only = replace(rules, repairs=rules.repairs | {"commit-upward"})
@@ -397,6 +452,11 @@ def test_a_late_commit_that_moves_a_group_back_harms_it_whatever_repairs_are_nam
 
 
 def test_the_audit_stops_no_majority_of_the_segment_that_a_waiting_produce_opens():
+    """The produce of c0 waits for a seal while three of four brokers stop.
+
+    The audit must keep a majority alive for the segment that c0 opens later, or it would raise a
+    false alarm.
+    """
     steps = ("1: f1 produces a0 at once", "2: f1 rolls at once, but seal_segment gets no answer")
     steps += ("3: f1 produces c0 at once", "4: b2 stops", "5: b3 stops", "6: f1 refreshes at once")
 
@@ -404,6 +464,11 @@ def test_the_audit_stops_no_majority_of_the_segment_that_a_waiting_produce_opens
 
 
 def test_bytes_sent_to_a_refused_segment_roll_the_next_one_with_its_id_early():
+    """With the only broker down, f2 sends two batches to a segment whose registration was refused.
+
+    Their bytes count towards the real segment with that id, which rolls before it has three
+    records.
+    """
     steps = ("1: f1 produces aaa2 at once", "2: b1 stops", "3: f2 rolls at once")
     steps += ("4: f2 produces baa0 at once", "5: f2 produces caa0 at once")
 
@@ -414,6 +479,9 @@ def test_bytes_sent_to_a_refused_segment_roll_the_next_one_with_its_id_early():
 
 
 def test_a_frontend_need_not_count_a_segment_that_it_forgot_with_a_failed_batch():
+    """Frontend f1 opens a segment with all replicas in one rack, but the produce fails and f1
+    forgets it. Its answers to queries may then leave that badly placed segment out.
+    """
     steps = (
         "1: f1 hears that the racks are a a a at once",
         "2: f1 produces a0 and waits, but it misses b2 and it misses b3",
@@ -469,6 +537,9 @@ RARE_HARMS = {
 
 @pytest.mark.parametrize(("bug", "invariant"), RARE_HARMS)
 def test_a_rare_harm_of_a_bug_is_known_and_ends_with_its_repairs(bug, invariant):
+    """Each run violates its invariant, only its bug is blamed, and that bug's
+    repairs make it pass.
+    """
     script = settings_named(RARE_HARMS[bug, invariant]).script
     documented = ClusterSampler(frozenset())
     repairs = next(each for each in PROTOCOL_BUGS if each.name == bug).repairs
@@ -485,6 +556,10 @@ def test_a_rare_harm_of_a_bug_is_known_and_ends_with_its_repairs(bug, invariant)
 
 
 def test_the_copies_of_a_deleted_topic_outlive_their_retention_until_orphans_are_swept():
+    """A topic with a sealed segment is deleted, and retention no longer sees the copy on disk.
+
+    Only the repair `orphan-sweep` removes it.
+    """
     script = settings_named(
         "run:roll_at=2,messages=apart,steps=1: f2 produces aaa3 aab0 aac_ and waits at once;"
         " 2: things settle at once; 3: f1 deletes t;"

@@ -50,6 +50,10 @@ def shrink(monkeypatch):
 
 
 def test_a_step_stays_if_only_the_harm_to_a_client_needs_it(shrink, monkeypatch):
+    """The roll fails in any case, but only with both produces does the short seal cut off a record.
+
+    So all steps stay, unless the shrinker is told that no client is harmed.
+    """
     assert shrink() == LINES
 
     monkeypatch.setattr(SealsTooShort, "harms_a_client", lambda *_: False)
@@ -58,6 +62,10 @@ def test_a_step_stays_if_only_the_harm_to_a_client_needs_it(shrink, monkeypatch)
 
 
 def test_a_failing_shrinker_leaves_the_longer_run(shrink, monkeypatch, capsys):
+    """A part of the shrinker is made to raise an exception.
+
+    The user still gets the run, and a warning.
+    """
     monkeypatch.setattr(shrinking, "_simpler_clusters", lambda _: [].index(1))
 
     assert shrink() == LINES

@@ -83,6 +83,7 @@ def test_a_preferred_kind_brings_the_kinds_and_settings_that_it_needs():
 
 
 def test_a_run_makes_every_kind_of_query():
+    """Even a run that only produces makes all queries, and reaches its final check (the audit)."""
     player = run_of(0, "produce")
 
     assert set(queries()) <= {ACTS.get(name) for name in player.reached}
@@ -90,6 +91,9 @@ def test_a_run_makes_every_kind_of_query():
 
 
 def test_several_acts_complete_at_a_frontend_while_its_message_is_held():
+    """In some run, a frontend begins a refresh, commits twice or more, and only
+    then gets the reply.
+    """
     runs = ("; ".join(script_of(run_of(seed, "refresh", "commit")).steps) for seed in range(10))
     overtaken = r"(\d+): (f\d) refreshes; (\d+: \2 commits [^;]+; ){2,}\1: goes on"
 
@@ -107,6 +111,7 @@ def test_an_outage_loses_every_later_message_of_its_kind():
 
 
 def test_a_check_plays_both_sorts_of_runs(monkeypatch):
+    """Of 14 runs, six are swarm runs and the others ordinary random runs."""
     seeds = []
     monkeypatch.setattr(ClusterSampler, "count_run", lambda _self, seed, _tally: seeds.append(seed))
 
@@ -121,6 +126,10 @@ def test_a_check_plays_both_sorts_of_runs(monkeypatch):
 @pytest.mark.parametrize("seed", range(BLOCK + 1, BLOCK + 31))
 @pytest.mark.parametrize("protocol", [DOCUMENTED, REPAIRED], ids=lambda protocol: protocol.name)
 def test_a_saved_swarm_run_plays_again_and_a_search_agrees(protocol, seed):
+    """The run is saved as a scope's name.
+
+    Its replay ends in the same state, with no fault left out.
+    """
     player = protocol.sampler().play(seed)
     name = name_of_run(script_of(player), protocol.repairs)
 
@@ -135,6 +144,10 @@ def test_a_saved_swarm_run_plays_again_and_a_search_agrees(protocol, seed):
     ("name", "outcome"), [("last-commit-only", "broken"), ("ranges-in-arrival-order", "changed")]
 )
 def test_a_check_tells_a_rare_harm_from_a_reordering(name, outcome, tmp_path):
+    """Apply a stored patch to a copy of the project.
+
+    The first does harm, and the second only reorders.
+    """
     copy = Checkout(tmp_path)
     (patch,) = DESIGN_CHANGES.glob(f"*-{name}.patch")
 
