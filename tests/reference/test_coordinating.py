@@ -99,7 +99,7 @@ def listing(*segments: tuple[SegmentId, Segment]) -> Metadata:
 
 
 def answer(broker: Broker, end: int, size: int = 0) -> FenceAnswer:
-    """What a fenced replica said."""
+    """A fenced replica's reply: the end offset of its copy, and the copy's size in bytes."""
     return FenceAnswer(broker, Offset(end), ByteSize(size))
 
 
@@ -112,14 +112,14 @@ def seal(segment_id: SegmentId, length: int, size: int = 0) -> SealSegment:
 
 
 def test_a_failover_asks_the_live_replicas_of_a_segment_whose_primary_is_dead() -> None:
-    """[HEA-8, S38] In set order."""
+    """[HEA-8, S38] B1 is dead. The other two are asked in the order of the replica set."""
     metadata = listing(active(S0, replicas=(B1, B3, B2)))
 
     assert failover_candidates(metadata, {B2, B3}) == ((S0, (B3, B2)),)
 
 
 def test_a_failover_asks_those_replicas_whose_copy_did_not_fail() -> None:
-    """[HEA-8, S38] Also where the primary is alive and a follower's copy failed."""
+    """[HEA-8, S38] All brokers are alive, but a failed copy of this segment starts a failover."""
     metadata = listing(active())
 
     assert failover_candidates(metadata, ALL, {(S0, B2)}) == ((S0, (B1, B3)),)
@@ -127,7 +127,12 @@ def test_a_failover_asks_those_replicas_whose_copy_did_not_fail() -> None:
 
 
 def test_a_failover_skips_segments_that_are_healthy_sealed_or_without_live_replicas() -> None:
-    """[HEA-8, S38] A live primary, a dead follower, a sealed segment, none left, none at all."""
+    """[HEA-8, S38] B3 is dead.
+
+    It is only a follower of the first segment, and the only replica of the second. The third
+    segment has no replicas. In the last line the primary is dead, but the segment is already
+    sealed.
+    """
     well = active(S0)
     none_left = active(S1, replicas=(B3,))
     none = active(S2, replicas=())
@@ -145,7 +150,10 @@ def test_failovers_are_listed_by_ascending_id() -> None:
 
 
 def test_a_failover_seals_at_the_highest_end_and_puts_its_holder_first() -> None:
-    """[HEA-10, HEA-11, S5, S38] With the holder's bytes, the rest in their order."""
+    """[HEA-10, HEA-11, S5, S38] B3 has the longest copy, from offset 4 to 7.
+
+    So the seal has its 3 records and 30 bytes, and B3 becomes the primary.
+    """
     metadata = listing(active(S0, start=4))
     answers = {S0: [answer(B2, 6, 20), answer(B3, 7, 30)]}
 
@@ -155,7 +163,7 @@ def test_a_failover_seals_at_the_highest_end_and_puts_its_holder_first() -> None
 
 
 def test_of_several_copies_with_the_highest_end_the_lowest_name_counts() -> None:
-    """[HEA-10, S38] Whichever answered first."""
+    """[HEA-10, S38] B3 and B2 both end at 7. B2 is chosen, although B3 answered first."""
     metadata = listing(active(S0, replicas=(B1, B3, B2)))
     answers = {S0: [answer(B3, 7, 30), answer(B2, 7, 20)]}
 
@@ -178,7 +186,10 @@ def test_of_several_copies_with_the_highest_end_the_lowest_name_counts() -> None
 def test_a_failover_needs_the_answers_of_more_than_half_of_the_replicas(
     replicas: tuple[Broker, ...], heard: list[Broker], planned: bool
 ) -> None:
-    """[HEA-9, HEA-25, S38] Below that an acknowledged record might be lost."""
+    """[HEA-9, HEA-25, S38] A minority might lack an acknowledged record.
+
+    B1 is dead. In the case "well", the primary is B2, so no failover is needed.
+    """
     metadata = listing(active(S0, replicas=replicas))
 
     plan = failover_plan(metadata, {B2, B3}, {S0: [answer(each, 3) for each in heard]}, NOW)
@@ -187,7 +198,11 @@ def test_a_failover_needs_the_answers_of_more_than_half_of_the_replicas(
 
 
 def test_the_answer_of_a_failed_copy_counts_for_nothing() -> None:
-    """[HEA-12, S38] Neither for the end nor for the majority, nor does a stranger's."""
+    """[HEA-12, S38] The copy at B1 has failed, and b9 is no replica.
+
+    So their higher ends are ignored, and the seal is at 3. In `fewer`, only B2 counts, which is no
+    majority.
+    """
     metadata = listing(active())
     answers = {S0: [answer(B1, 9), answer(B2, 3), answer(B3, 2), answer(Broker("b9"), 99)]}
     fewer = {S0: [answer(B1, 9), answer(B2, 3)]}
@@ -199,7 +214,7 @@ def test_the_answer_of_a_failed_copy_counts_for_nothing() -> None:
 
 
 def test_a_failover_plans_by_ascending_id_and_seals_before_it_moves() -> None:
-    """[HEA-13, HEA-25] A segment that too few answered for is passed over."""
+    """[HEA-13, HEA-25] Of three segments, the one with a single answer is left out."""
     metadata = listing(active(S1), active(S0), active(L0))
     heard = [answer(B2, 1), answer(B3, 1)]
 
@@ -219,7 +234,11 @@ def test_a_failover_plans_by_ascending_id_and_seals_before_it_moves() -> None:
     st.sets(st.sampled_from([B2, B3]), min_size=0),
 )
 def test_a_failover_hides_nothing_that_a_majority_holds(ends: list[int], live: set[Broker]) -> None:
-    """[HEA-9, HEA-10, S5, S38] What two of three copies hold stays below the edge."""
+    """[HEA-9, HEA-10, S5, S38] The seal includes every record that two of three copies have.
+
+    Those records end at the median of `ends`. The primary is dead, so the segment is sealed only if
+    both followers are alive.
+    """
     by_broker = dict(zip(ALL, ends, strict=True))
     metadata = listing(active())
 
@@ -238,7 +257,10 @@ def test_a_failover_hides_nothing_that_a_majority_holds(ends: list[int], live: s
 
 
 def test_the_live_primaries_are_asked_about_their_active_segments() -> None:
-    """[HEA-14, HEA-16, P2] In order, each with its start; nothing else is asked."""
+    """[HEA-14, HEA-16, P2] The result lists each primary with its (segment, start offset) pairs.
+
+    The last three segments are left out: one has no replica, one a dead primary, and one is sealed.
+    """
     metadata = listing(
         active(S1, start=4, replicas=(B2, B1)),
         active(L0, start=2, replicas=(B1, B2)),
@@ -254,7 +276,11 @@ def test_the_live_primaries_are_asked_about_their_active_segments() -> None:
 
 
 def test_an_orphaned_fence_is_sealed_at_what_its_primary_answers() -> None:
-    """[HEA-15, HEA-16, S4, P2] A segment that is sealed or gone meanwhile is passed over."""
+    """[HEA-15, HEA-16, S4, P2] Three primaries answer (segment, end, bytes).
+
+    Only the active segment is sealed, with the length 6 - 4. Of the others, one is sealed already
+    and one is not listed.
+    """
     metadata = listing(active(S0, start=4), closed(S1))
     answers = [(each, Offset(6), ByteSize(20)) for each in (S1, S0, S2)]
 
@@ -274,12 +300,16 @@ def test_an_orphaned_fence_is_sealed_at_what_its_primary_answers() -> None:
 def test_a_segment_that_cannot_or_need_not_be_healed_is_left_alone(
     listed: tuple[SegmentId, Segment], live: tuple[Broker, ...]
 ) -> None:
-    """[HEA-27, S5] Not short of a copy, nobody to copy to, or not closed yet."""
+    """[HEA-27, S5] Healing needs a sealed segment, a dead replica, and a spare broker."""
     assert healing_candidates(listing(listed), live) == ()
 
 
 def test_a_failed_copy_of_a_sealed_segment_on_a_live_broker_moves_nobody() -> None:
-    """[HEA-8, HEA-27] The reference waits for the death of the broker; the source does not say."""
+    """[HEA-8, HEA-27] B1 is alive, but its copies of both segments have failed.
+
+    Only the active segment fails over. The sealed one is healed, from B1 to B3, only once B1 is
+    dead. Malachi's documents leave this case open.
+    """
     metadata = listing(closed(S0, replicas=(B1, B2)), active(S1, start=1, replicas=(B1, B2)))
     failed = [(S0, B1), (S1, B1)]
 
@@ -300,7 +330,11 @@ def test_the_first_dead_replica_gives_its_place_to_the_lowest_live_broker_outsid
 
 
 def test_a_copy_above_the_sealed_edge_is_to_be_cut_there() -> None:
-    """[HEA-18, S5, S16] One at the edge is fine; an active segment has no edge."""
+    """[HEA-18, S5, S16] The sealed segment ends at 4 + 3 = 7, and B1's copy of it at 8.
+
+    The copies that end at 99 belong to an active segment and to an unlisted one, which have no
+    sealed end.
+    """
     metadata = listing(closed(S0, start=4, length=3), active(S1, start=7))
     ends = [(S0, B1, Offset(8)), (S0, B2, Offset(7)), (S1, B1, Offset(99)), (S2, B1, Offset(99))]
 
@@ -319,7 +353,10 @@ def expired(metadata: Metadata, age: int | None, size: int | None) -> Iterable[S
 
 
 def test_a_sealed_segment_expires_once_more_than_the_limit_has_passed() -> None:
-    """[HEA-19, HEA-21, S30] At the limit it stays, and so does one sealed nobody knows when."""
+    """[HEA-19, HEA-21, S30] At time 100, only the segment sealed at 49 is older than 50.
+
+    Active segments, and those without a time of sealing, do not expire by age.
+    """
     metadata = listing(
         closed(S0, sealed_at=49),
         closed(S1, start=1, sealed_at=50),
@@ -332,7 +369,11 @@ def test_a_sealed_segment_expires_once_more_than_the_limit_has_passed() -> None:
 
 
 def test_sealed_segments_expire_from_the_lowest_start_while_the_rest_is_too_large() -> None:
-    """[HEA-20, HEA-21, HEA-22, S30] Newest first in the answer; the sum at the limit fits."""
+    """[HEA-20, HEA-21, HEA-22, S30] Three sealed segments have 10 bytes each.
+
+    They expire in the order of their start offsets until the rest fits the limit. The result lists
+    the newest first.
+    """
     metadata = listing(
         closed(S0, start=5, size=10),
         closed(S1, start=0, size=10),
@@ -347,7 +388,11 @@ def test_sealed_segments_expire_from_the_lowest_start_while_the_rest_is_too_larg
 
 
 def test_segments_expire_by_age_before_size_and_each_is_listed_once() -> None:
-    """[HEA-19, HEA-20, HEA-22, S30] By range, in ascending order."""
+    """[HEA-19, HEA-20, HEA-22, S30] The size limit 0 makes all four segments expire.
+
+    Three are too old as well, and are not listed twice. Within a range, those come before the one
+    that expires only by size.
+    """
     metadata = listing(
         closed(S0, start=0, size=10, sealed_at=0),
         closed(S1, start=1, size=10, sealed_at=0),
@@ -366,7 +411,10 @@ def test_the_bytes_of_another_range_do_not_count() -> None:
 
 
 def test_an_active_segment_is_rolled_by_age_at_its_topics_limit() -> None:
-    """[HEA-24, ROL-15, S28] Or when nobody knows since when it is open."""
+    """[HEA-24, ROL-15, S28] At time 100, a segment opened at 50 has reached the limit.
+
+    A segment without an opening time is rolled too. The topic `OTHER` has no limit.
+    """
     young, due, unknown = (
         active(S0, opened_at=51),
         active(S1, opened_at=50),

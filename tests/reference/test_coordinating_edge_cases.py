@@ -32,7 +32,7 @@ def expired(limit: int, segments: dict[SegmentId, Segment]) -> tuple[SegmentId, 
 
 
 def test_every_range_loses_its_oldest_segment_first_whatever_the_ids() -> None:
-    """[HEA-20, HEA-21] Ids need not be in the order of starts, in no range."""
+    """[HEA-20, HEA-21] In both ranges, the segment with the higher id starts first."""
     segments = {
         S0: closed(ROOT, 5, 10),
         S1: closed(ROOT, 0, 10),
@@ -44,13 +44,16 @@ def test_every_range_loses_its_oldest_segment_first_whatever_the_ids() -> None:
 
 
 def test_an_empty_segment_and_one_of_unknown_size_count_for_nothing() -> None:
-    """[HEA-20] Neither when the bytes are added up, nor when it goes."""
+    """[HEA-20] Such segments fit a limit of 0 bytes.
+
+    Deleting one frees nothing, so under a limit of 4, the 5-byte segment after it expires too.
+    """
     assert expired(0, {S0: closed(ROOT, 0, 0), S1: closed(ROOT, 1, None)}) == ()
     assert expired(4, {S0: closed(ROOT, 0, 0), S1: closed(ROOT, 1, 5)}) == (S1, S0)
 
 
 def test_a_segment_counts_for_the_range_that_lists_it_whatever_its_id_says() -> None:
-    """[HEA-20] Its id names the left range, and the root has it."""
+    """[HEA-20] The id `L0` names `LEFT`, but its 10 bytes bring `ROOT` over the limit."""
     segments = {L0: closed(ROOT, 0, 10), S1: closed(ROOT, 1, 10)}
 
     assert expired(10, segments) == (L0,)

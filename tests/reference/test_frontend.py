@@ -21,7 +21,9 @@ from tests.support.oracles.values import B1, frontend
 
 
 def test_a_frontend_opens_with_brokers_alone() -> None:
-    """[PLC-3, PLC-4, RFR-28, S32] And holds nothing but its options and the view."""
+    """[PLC-3, PLC-4, RFR-28, S32] The other options get their defaults, and all
+    tables are empty.
+    """
     front = frontends.open(brokers=[B1])
 
     options = front.options
@@ -38,7 +40,7 @@ def test_a_frontend_opens_with_brokers_alone() -> None:
 
 
 def test_a_frontend_opens_on_the_view_it_is_given() -> None:
-    """[PLC-4, RFR-28] A restart begins with what was read anew."""
+    """[PLC-4, RFR-28] The view is the cached metadata, which a restart reads again."""
     view = frontend().view
 
     assert frontends.open(brokers=(B1,), view=view).view == view
@@ -125,9 +127,12 @@ def test_whatever_happens_segments_tile_and_acknowledged_records_stay_below_the_
 def test_whatever_happened_every_roll_settles_and_every_range_takes_writes_again(
     steps: list[tuple[str, int, int]],
 ) -> None:
-    """[ROL-38, ROL-39, RFR-30, RFR-31, RNG-1, P1, P2, P3, P7, P9, P10] Without a restart."""
-    # At the end, each of the three frontends writes three records, and all nine must be
-    # acknowledged.
+    """[ROL-38, ROL-39, RFR-30, RFR-31, RNG-1, P1, P2, P3, P7, P9, P10] The cluster recovers.
+
+    After random steps, `settle` lets it finish its pending work, so no segment may still be waiting
+    for its seal. Then each of the three frontends writes three records, and all nine must be
+    acknowledged.
+    """
     cluster = cluster_of(3)
     for step, who, pick in steps:
         getattr(cluster, step)(who, pick)

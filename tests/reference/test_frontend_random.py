@@ -1,4 +1,8 @@
-"""One frontend under random calls, beside a plain model; and what a refresh brings back."""
+"""One frontend under random calls, beside a plain model; and what a refresh brings back.
+
+A frontend's *view* is its cached metadata, and its *journal* lists the commands that it has applied
+to that view. A refresh installs a snapshot with `put_cache`, and then replays the journal.
+"""
 
 from dataclasses import replace
 
@@ -141,6 +145,8 @@ def test_the_counter_is_what_a_plain_model_says_after_any_calls(
     made: list[tuple[str, int, int]],
 ) -> None:
     """[ROL-6, ROL-29, ROL-44, PRD-9, PRD-10, PRD-16, PRD-23, RFR-12, RFR-20, HEA-4, S9, S10]."""
+    # After each call, both must agree on the next offset, the next segment number, the cached
+    # active segment, and the segment whose roll is pending.
     front, counter = frontend(), Counter()
 
     for name, seq, number in made:
@@ -194,7 +200,11 @@ def order(  # noqa: PLR0911 # one case for each call
 def test_an_older_read_and_the_journal_make_the_view_with_all_own_commands(
     made: list[tuple[str, int]], pick: int
 ) -> None:
-    """[RFR-1, RFR-3, RFR-6, RFR-8, RFR-9, RFR-10, RFR-33, S21, S31, S35, D34, D35, D36, D37]."""
+    """[RFR-1, RFR-3, RFR-6, RFR-8, RFR-9, RFR-10, RFR-33, S21, S31, S35, D34, D35, D36, D37] A
+    frontend sends random commands, and `reads` keeps a snapshot of the metadata after each.
+    Installing any of these and replaying the journal must restore the latest view, without sending
+    a command.
+    """
     control = ControlPlane(clock=None)
     front = journal(frontend())
     reads = [control.view]
@@ -213,7 +223,11 @@ def test_an_older_read_and_the_journal_make_the_view_with_all_own_commands(
 
 @pytest.mark.parametrize("mode", ["authoritative", "raft"])
 def test_a_refresh_brings_the_others_work_and_keeps_this_frontends_own(mode: str) -> None:
-    """[RFR-1, RFR-3, RFR-8, RNG-42, RNG-43, S21] In each of the shared modes."""
+    """[RFR-1, RFR-3, RFR-8, RNG-42, RNG-43, S21] Two frontends create a topic each.
+
+    The snapshot `read` has only the other frontend's topic, so the journal has to bring back this
+    frontend's own.
+    """
     control = ControlPlane(mode=mode)
     mine, theirs = journal(frontend()), frontend()
     theirs, _ = create_topic(theirs, TopicName("theirs"), 4, control)

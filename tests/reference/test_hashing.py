@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from malachi_model.reference.hashing import PLAIN_SIZE, Atom, EmptyList, Term, phash2, position_of
 
 VECTORS = Path(__file__).parents[1] / "data" / "vectors" / "phash2.jsonl"
-WHOLE = 1 << 32
+HASH_RANGE = 1 << 32
 
 
 def rows() -> list[dict[str, Any]]:
@@ -39,7 +39,7 @@ def term_of(written: list[Any]) -> Term:
 
 
 def test_every_recorded_term_hashes_as_erlang_hashes_it() -> None:
-    """[PLC-21] Two neighbours that hash apart would place a key in two ranges."""
+    """[PLC-21] With any other hash, a key would go to another range than in Malachi."""
     recorded = rows()
 
     wrong = [row for row in recorded if phash2(term_of(row["term"]), row["size"]) != row["phash2"]]
@@ -47,31 +47,31 @@ def test_every_recorded_term_hashes_as_erlang_hashes_it() -> None:
     assert (len(recorded), wrong) == (2000, [])
 
 
-@given(st.binary(max_size=40), st.integers(1, WHOLE))
+@given(st.binary(max_size=40), st.integers(1, HASH_RANGE))
 def test_a_smaller_range_takes_the_remainder_of_the_whole_hash(data: bytes, size: int) -> None:
     """[PLC-22] The whole hash has 32 bits."""
-    assert phash2(data, size) == phash2(data, WHOLE) % size
+    assert phash2(data, size) == phash2(data, HASH_RANGE) % size
 
 
 def test_a_hash_without_a_size_has_27_bits() -> None:
-    """[PLC-21] So `phash2` does with one argument."""
-    assert phash2(b"k0") == phash2(b"k0", PLAIN_SIZE) == phash2(b"k0", WHOLE) % (1 << 27)
+    """[PLC-21] That is the default of Erlang's `phash2/1`."""
+    assert phash2(b"k0") == phash2(b"k0", PLAIN_SIZE) == phash2(b"k0", HASH_RANGE) % (1 << 27)
 
 
 @given(st.one_of(st.none(), st.binary(max_size=20)), st.integers(1, 32))
 def test_a_position_lies_in_its_keyspace(key: bytes | None, bits: int) -> None:
-    """[PLC-22] So every key has an owner while the ranges tile."""
+    """[PLC-22] So every key belongs to some range of its topic."""
     assert 0 <= position_of(key, 1 << bits) < 1 << bits
 
 
 def test_a_record_without_a_key_falls_where_the_atom_nil_does() -> None:
     """[PLC-21] None is a key like any other."""
-    assert position_of(None, WHOLE) == phash2(Atom("nil"), WHOLE)
+    assert position_of(None, HASH_RANGE) == phash2(Atom("nil"), HASH_RANGE)
 
 
 @given(st.text(max_size=20))
 def test_a_text_hashes_as_its_bytes(text: str) -> None:
-    """[PLC-21] Topic names are binaries where they were recorded."""
+    """[PLC-21] In Malachi, a topic name is an Erlang binary."""
     assert phash2(text) == phash2(text.encode())
 
 
@@ -89,5 +89,5 @@ def test_a_text_hashes_as_its_bytes(text: str) -> None:
     ],
 )
 def test_terms_that_differ_in_kind_order_or_sign_hash_apart(first: Term, second: Term) -> None:
-    """[PLC-21] These pairs are told apart by the recorded scheme."""
-    assert phash2(first, WHOLE) != phash2(second, WHOLE)
+    """[PLC-21] Each pair would collide if the hash ignored types, nesting, order or sign."""
+    assert phash2(first, HASH_RANGE) != phash2(second, HASH_RANGE)

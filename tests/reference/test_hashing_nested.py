@@ -4,9 +4,9 @@ import pytest
 
 from malachi_model.reference.hashing import Atom, EmptyList, Term, phash2
 
-WHOLE = 1 << 32
+HASH_RANGE = 1 << 32
 
-INSIDE: list[tuple[Term, int]] = [
+TUPLES: list[tuple[Term, int]] = [
     ((None,), 4144250807),
     ((b"t", None), 381803195),
     ((b"t", None, b"u"), 1168061357),
@@ -21,7 +21,7 @@ INSIDE: list[tuple[Term, int]] = [
     ((b"",), 682464809),
     ((b"t", b"", 1), 4241040357),
 ]
-"""What a term comes to behind others: each is mixed into the state that they leave."""
+"""Tuples and their hashes. Each element is mixed into the hash of the elements before it."""
 NUMBERS: list[tuple[int, int]] = [
     (0, 1286990002),
     (1, 1055937920),
@@ -38,23 +38,23 @@ NUMBERS: list[tuple[int, int]] = [
     (-(1 << 64), 1707290991),
     ((1 << 128) + 1, 3546337503),
 ]
-"""Numbers behind `t`: where small ones end, and where a further word begins."""
+"""Each n with the hash of (b"t", n), around the sizes at which Erlang's encoding changes."""
 BLOCKS = [(11, 654843389), (12, 2182395667), (13, 2188739600), (26, 601610322)]
-"""So many letters of the alphabet behind `t`: around one block of twelve bytes, and beyond two."""
+"""Pairs of (length in bytes, hash). The hash consumes bytes in blocks of twelve."""
 NAMES = [("\x7f", 127), ("\x80", 128), ("\xfe", 254), ("\xff", 255), ("\u0100", 3264)]
-"""Names of one character, around the last one that counts as one byte."""
+"""Atoms of one character with their hashes, around the ends of ASCII and of Latin-1."""
 
 
-@pytest.mark.parametrize(("term", "recorded"), INSIDE)
+@pytest.mark.parametrize(("term", "recorded"), TUPLES)
 def test_a_term_in_a_tuple_hashes_as_erlang_hashes_it(term: Term, recorded: int) -> None:
     """[PLC-21] Replicas are placed by the hash of a tuple."""
-    assert phash2(term, WHOLE) == recorded
+    assert phash2(term, HASH_RANGE) == recorded
 
 
 @pytest.mark.parametrize(("number", "recorded"), NUMBERS)
 def test_a_number_in_a_tuple_hashes_as_erlang_hashes_it(number: int, recorded: int) -> None:
     """[PLC-21] A segment's sequence is a number in the tuple that places it."""
-    assert phash2((b"t", number), WHOLE) == recorded
+    assert phash2((b"t", number), HASH_RANGE) == recorded
 
 
 @pytest.mark.parametrize(
@@ -67,16 +67,16 @@ def test_a_number_in_a_tuple_hashes_as_erlang_hashes_it(number: int, recorded: i
     ],
 )
 def test_a_large_number_alone_hashes_as_erlang_hashes_it(number: int, recorded: int) -> None:
-    """[PLC-21] The smallest ones that are not small, and the first of two words."""
-    assert phash2(number, WHOLE) == recorded
+    """[PLC-21] These lie just beyond 28 bits with a sign, and just beyond one 64-bit word."""
+    assert phash2(number, HASH_RANGE) == recorded
 
 
 @pytest.mark.parametrize(("length", "recorded"), BLOCKS)
 def test_bytes_in_a_tuple_hash_as_erlang_hashes_them(length: int, recorded: int) -> None:
-    """[PLC-21] The state so far goes in as the seed of the first block."""
+    """[PLC-21] The hash of the earlier elements is the seed for hashing the bytes."""
     letters = bytes(range(ord("a"), ord("a") + length))
 
-    assert phash2((b"t", letters), WHOLE) == recorded
+    assert phash2((b"t", letters), HASH_RANGE) == recorded
 
 
 @pytest.mark.parametrize(("name", "recorded"), NAMES)
@@ -84,4 +84,4 @@ def test_a_character_of_a_name_counts_as_one_byte_up_to_the_last_latin_one(
     name: str, recorded: int
 ) -> None:
     """[PLC-21] Later characters count as the bytes of their UTF-8."""
-    assert phash2(Atom(name), WHOLE) == recorded
+    assert phash2(Atom(name), HASH_RANGE) == recorded

@@ -76,7 +76,11 @@ def busy() -> Frontend:
 
 
 def test_the_next_produce_goes_to_the_healed_replicas() -> None:
-    """[HEA-2, HEA-3, S23, D47] The cached head follows; an owed roll keeps its primary."""
+    """[HEA-2, HEA-3, S23, D47] Healing makes B2 the primary, and the head is updated.
+
+    Apart from the view and the journal, nothing else changes, so the pending roll keeps its old
+    primary.
+    """
     front = busy()
     command = moved(S0, B2, B1)
 
@@ -91,7 +95,7 @@ def test_the_next_produce_goes_to_the_healed_replicas() -> None:
 
 
 def test_healing_another_segment_leaves_the_head_where_it_is() -> None:
-    """[HEA-2, S10, S23] Of the same range, or of one without a head."""
+    """[HEA-2, S10, S23] A move neither changes the head of another segment, nor creates a head."""
     front = replace(busy(), view=view_after(CREATE, opened(S0), sealed(S0, 2), opened(S1, 2)))
 
     assert apply_heal(front, [moved(S1, B2)], in_memory).heads == front.heads
@@ -101,7 +105,11 @@ def test_healing_another_segment_leaves_the_head_where_it_is() -> None:
 
 @pytest.mark.parametrize("length", [2, 20])
 def test_a_seal_from_healing_moves_the_counter_to_the_sealed_end(length: int) -> None:
-    """[HEA-4, S9, S10] Down as well as up, and the owed roll goes with it."""
+    """[HEA-4, S9, S10] The counter is 9, and the segment starts at 3.
+
+    So one length lowers the counter, and the other raises it. The head and the pending roll are
+    dropped.
+    """
     front = replace(busy(), view=view_after(CREATE, opened(S0, 3)))
 
     healed = apply_heal(front, [sealed(S0, length)], in_memory)
@@ -117,7 +125,7 @@ def test_a_seal_from_healing_moves_the_counter_to_the_sealed_end(length: int) ->
 
 
 def test_a_seal_from_healing_that_loses_a_race_adopts_the_recorded_end() -> None:
-    """[HEA-4, S6, S9] The command said 7, the view that came with the refusal says 2."""
+    """[HEA-4, S6, S9] Healing asks for the length 7, but the segment is already sealed at 2."""
     control = ControlPlane(view_after(CREATE, opened(S0), sealed(S0, 2)))
 
     healed, reply = apply_heal_reply(busy(), [sealed(S0, 7)], control)
@@ -138,7 +146,10 @@ def test_sealing_an_older_segment_in_a_heal_keeps_the_head_and_the_counter() -> 
 
 @pytest.mark.parametrize("view", [view_after(CREATE), view_after(CREATE, opened(S0))])
 def test_a_healed_seal_without_a_listed_edge_only_evicts_the_head(view: View) -> None:
-    """[HEA-5, S9] The counter and the owed roll stay; there is no edge to sit down at."""
+    """[HEA-5, S9] The seal is refused, and the returned view has no sealed end.
+
+    So the frontend has no new value for its counter, and keeps both that and its pending roll.
+    """
     front = busy()
 
     healed = apply_heal(front, [sealed(S0, 2)], answering(NoSuchSegment(), view))
@@ -147,7 +158,7 @@ def test_a_healed_seal_without_a_listed_edge_only_evicts_the_head(view: View) ->
 
 
 def test_a_healed_seal_without_a_listed_edge_evicts_no_other_head() -> None:
-    """[HEA-5, S10] Only the head that the command names."""
+    """[HEA-5, S10] The refused seals name an older segment, and a segment of another topic."""
     front = replace(busy(), heads=caching(head_of(S1, 2)))
 
     assert apply_heal(front, [sealed(S0, 2)], answering(NoSuchSegment())) == front
@@ -169,7 +180,10 @@ def test_a_healed_seal_without_a_listed_edge_evicts_no_other_head() -> None:
 def test_a_heal_answers_ok_only_if_every_command_succeeded(
     replies: list[CommandReply], answer: CommandReply
 ) -> None:
-    """[HEA-6, HEA-7, S24, D08] Else the first failure; whoever deletes a copy has to see it."""
+    """[HEA-6, HEA-7, S24, D08] Otherwise it returns the first failure.
+
+    The caller must see that failure before it deletes a copy. All commands are sent in either case.
+    """
     left = iter(replies)
     commands = [moved(S0, B2) for _ in replies]
 
@@ -180,7 +194,11 @@ def test_a_heal_answers_ok_only_if_every_command_succeeded(
 
 
 def test_every_command_is_sent_in_order_whatever_the_ones_before_it_were_answered() -> None:
-    """[HEA-1, HEA-6, S24] And both forms leave the frontend alike."""
+    """[HEA-1, HEA-6, S24] The first command names an unknown segment, and is refused.
+
+    The other two still take effect. `apply_heal` and `apply_heal_reply` differ only in that the
+    latter returns the refusal.
+    """
     control, again = ControlPlane(busy().view), ControlPlane(busy().view)
     commands: list[Command] = [moved(S1, B3), moved(S0, B2), sealed(S0, 2)]
 
@@ -195,7 +213,7 @@ def test_every_command_is_sent_in_order_whatever_the_ones_before_it_were_answere
 
 
 def test_deleting_a_segment_in_a_heal_changes_only_the_view() -> None:
-    """[HEA-1, HEA-5] Only new replicas and seals speak of a head."""
+    """[HEA-1, HEA-5] Only a move or a seal affects the head, so a deletion leaves it cached."""
     front = replace(frontend(opened(S0), sealed(S0, 2)), heads=caching(head_of(S0)))
 
     healed, reply = apply_heal_reply(front, [DeleteSegment(S0)], in_memory)
@@ -205,7 +223,7 @@ def test_deleting_a_segment_in_a_heal_changes_only_the_view() -> None:
 
 
 def test_the_view_that_comes_with_a_refused_heal_is_kept() -> None:
-    """[HEA-1, S21] It is the control plane's own word."""
+    """[HEA-1, S21] The refusal comes with newer metadata, which has a second topic."""
     news = view_after(CREATE, CreateTopic(OTHER, 1))
     front = busy()
 

@@ -70,7 +70,11 @@ P = (Broker("p"),)
 
 
 def test_segments_open_close_and_tile_on_opaque_offsets() -> None:
-    """[RNG-16, RNG-18, RNG-19] Also through a ring of vnodes."""
+    """[RNG-16, RNG-18, RNG-19] The first segment starts at 3, and is sealed with 4 records.
+
+    So the next one is refused at 6 and accepted at 7. The other numbers are ring tokens, key bits,
+    times and sizes, which do not matter here.
+    """
     view: View = sharded([(VnodeId("v0"), 5), (VnodeId("v1"), 9)])
 
     view, created = command(view, CreateTopic(ROOT.topic, 2))
@@ -84,7 +88,7 @@ def test_segments_open_close_and_tile_on_opaque_offsets() -> None:
 
 
 def test_the_largest_edge_is_found_among_opaque_ones() -> None:
-    """[RNG-16] By comparison alone."""
+    """[RNG-16] A segment's edge is its start plus its sealed length: 3 + 4, and then 7 + 0."""
     metadata = Metadata()
     for told in (
         CreateTopic(ROOT.topic, 2),
@@ -100,7 +104,11 @@ def test_the_largest_edge_is_found_among_opaque_ones() -> None:
 
 
 def test_a_log_stores_closes_and_reads_at_opaque_offsets() -> None:
-    """[ROL-31, ROL-1, ROL-2, RDG-35, HEA-18] Its records are counted, its offsets are not."""
+    """[ROL-31, ROL-1, ROL-2, RDG-35, HEA-18] Two records get the offsets 5 and 6.
+
+    So the fence reports the end 7, and a later append is refused with that end. Reading and
+    truncating work on opaque offsets too.
+    """
     log, answer = append(Log(opaque(5)), (Record(None, b"a"), Record(None, b"b")))
     closed, end, _ = fence(log)
 

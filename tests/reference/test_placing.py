@@ -144,19 +144,19 @@ def test_a_replica_set_has_distinct_brokers_and_is_clamped(
 def test_spreading_uses_domains_evenly(
     brokers: list[Broker], factor: int, known: Map[Broker, Attributes]
 ) -> None:
-    """[PLC-8] A domain takes a further replica only when no domain with room has fewer."""
+    """[PLC-8] A rack with an unused broker is at most one replica behind any other rack."""
     placed = place(SEGMENT, brokers, factor, "rack", known)
 
     assert isinstance(placed, tuple)
-    here = {one: known.get(one, Map[str, str]()).get("rack") for one in brokers}
-    used, room = Counter(here[one] for one in placed), Counter(here.values())
-    left = [domain for domain in room if used[domain] < room[domain]]
+    rack_of = {one: known.get(one, Map[str, str]()).get("rack") for one in brokers}
+    used, available = Counter(rack_of[one] for one in placed), Counter(rack_of.values())
+    left = [domain for domain in available if used[domain] < available[domain]]
     assert all(used[full] - used[domain] <= 1 for full in used for domain in left)
 
 
 @given(broker_lists)
 def test_a_broker_that_leaves_moves_nobody_else(brokers: list[Broker]) -> None:
-    """[PLC-5] Ranks are of each broker alone, so the rest keep their order."""
+    """[PLC-5] A broker's rank does not depend on the others, so they keep their order."""
     whole = ranking(SEGMENT, brokers)
 
     rest = ranking(SEGMENT, [broker for broker in brokers if broker != whole[0]])
@@ -179,7 +179,7 @@ def test_too_few_domains_are_refused_under_a_hard_policy() -> None:
 
 
 def test_too_few_domains_are_kept_under_a_soft_policy() -> None:
-    """[PLC-11] Thin is better than nowhere, if the operator says so."""
+    """[PLC-11] Both brokers are in one rack, although two racks are asked for."""
     placed = place(SEGMENT, names("a", "b"), 2, "rack", attributes(a="x", b="x"), 2, "soft")
 
     assert isinstance(placed, tuple)
@@ -187,32 +187,32 @@ def test_too_few_domains_are_kept_under_a_soft_policy() -> None:
 
 
 def test_an_unknown_placement_policy_is_treated_as_hard() -> None:
-    """[PLC-13] A spelling mistake must not thin out replicas."""
+    """[PLC-13] A misspelt policy must not allow too few domains."""
     placed = place(SEGMENT, names("a"), 1, None, None, 2, "sofft")
 
     assert placed == InsufficientDomains(1, 2)
 
 
 def test_brokers_without_the_attribute_are_one_domain() -> None:
-    """[PLC-9] What is not known to be apart is taken to be together."""
+    """[PLC-9] Broker a is in rack x. The racks of b and c are unknown, so they count as one."""
     known = attributes(a="x")
 
     assert domains_covered(names("a", "b", "c"), "rack", known) == 2
 
 
 def test_each_broker_is_a_domain_where_nothing_spreads() -> None:
-    """[PLC-12] Then min_domains asks for so many replicas."""
+    """[PLC-12] Without an attribute to spread by, the distinct brokers are counted."""
     assert domains_covered(names("a", "b", "b"), None, Map()) == 2
 
 
 def test_a_replica_set_needs_a_replica_and_a_broker() -> None:
-    """[PLC-7] Neither can be made up."""
+    """[PLC-7] If both are missing, the lack of brokers is reported."""
     assert place(SEGMENT, names("a"), 0) == InvalidReplicationFactor()
     assert place(SEGMENT, (), 0) == NoBrokers()
 
 
 def opened(*brokers: str, spread_by: str | None, min_domains: int | None) -> Frontend:
-    """A frontend with topics t and u, whose segments all stand on brokers a and b."""
+    """A frontend whose topics t, u and v have 2, 1 and 0 sealed segments, all on a and b."""
     front = open_frontend(brokers=names(*brokers), spread_by=spread_by, min_domains=min_domains)
     view = front.view
     for topic, count in (("t", 2), ("u", 1), ("v", 0)):
@@ -281,7 +281,10 @@ def test_new_brokers_and_attributes_replace_the_old_ones_and_move_nothing() -> N
 
 
 def test_replica_sets_in_too_few_domains_are_counted_for_each_topic() -> None:
-    """[PLC-18] Sealed segments count too, and a topic without any thin one is left out."""
+    """[PLC-18] Without attributes, a and b are one domain, so all three segments count.
+
+    With the brokers in different racks, none does.
+    """
     front = opened("a", "b", spread_by="rack", min_domains=2)
     apart = set_broker_attributes(front, attributes(a="x", b="y"))
 
@@ -293,12 +296,12 @@ def test_replica_sets_in_too_few_domains_are_counted_for_each_topic() -> None:
 def test_no_domain_violation_is_reported_without_a_spread_requirement(
     spread_by: str | None, min_domains: int | None
 ) -> None:
-    """[PLC-19] Distinct brokers are not counted instead."""
+    """[PLC-19] A violation needs both `spread_by` and `min_domains` to be set."""
     assert domain_violations(opened("a", spread_by=spread_by, min_domains=min_domains)) == Map()
 
 
 def test_domain_violations_can_be_counted_in_given_metadata() -> None:
-    """[PLC-20] It saves merging the vnodes twice."""
+    """[PLC-20] If metadata is passed in, it is used in place of the frontend's own."""
     front = opened("a", spread_by="rack", min_domains=2)
     blank = open_frontend(brokers=names("a"), spread_by="rack", min_domains=2)
 

@@ -45,8 +45,10 @@ from tests.support.oracles.writers import HIGH, LOW, failing_for, halves, planne
 
 
 def test_a_dispatch_says_all_that_a_primary_needs() -> None:
-    """[PRD-15] The base is the segment's start, the offsets are the plan's."""
-    # The segment starts at 3, with the primary B2. The two records are planned for offsets 5 and 6.
+    """[PRD-15] The segment starts at 3 with the primary B2, and the counter is 5.
+
+    So the dispatch has the base offset 3, and the offsets 5 to 6 for its two records.
+    """
     front = frontend(opened(S0, 3, (B2, B1)))
 
     _, reply = produce_plan(replace(front, offsets=counting(5)), TOPIC, batch(2), nobody)
@@ -56,7 +58,7 @@ def test_a_dispatch_says_all_that_a_primary_needs() -> None:
 
 
 def test_a_plan_reserves_offsets_before_anything_is_sent() -> None:
-    """[PRD-16, S9] The next plan begins behind it, sent or not."""
+    """[PRD-16, S9] The second plan starts after the first, which has not been sent."""
     front = writer(4)
 
     once, first = produce_plan(front, TOPIC, batch(2), nobody)
@@ -68,7 +70,10 @@ def test_a_plan_reserves_offsets_before_anything_is_sent() -> None:
 
 
 def test_a_plan_whose_second_group_fails_returns_the_frontend_it_was_given() -> None:
-    """[PRD-17, S11, D41] The first group's head and reservation are dropped with it."""
+    """[PRD-17, S11, D41] `LEFT` registers a segment, and then `RIGHT` times out.
+
+    The frontend forgets the head and the offsets that it had reserved for `LEFT`.
+    """
     front = replace(halves(), journal=())
     control = ControlPlane(front.view)
     records = [record(key=LOW), record(key=HIGH)]
@@ -80,7 +85,7 @@ def test_a_plan_whose_second_group_fails_returns_the_frontend_it_was_given() -> 
 
 
 def test_a_failed_dispatch_gives_no_offsets_back() -> None:
-    """[PRD-18, PRD-28, S9, D42] The batch may stand in the log all the same."""
+    """[PRD-18, PRD-28, S9, D42] The failed batch may still be stored, at the offsets 4 and 5."""
     front, _ = produce_plan(writer(4), TOPIC, batch(2), nobody)
 
     # The dispatch failed: nothing is told to the frontend, and nothing changes.
@@ -90,7 +95,11 @@ def test_a_failed_dispatch_gives_no_offsets_back() -> None:
 
 
 def test_a_plan_tallies_what_it_sends_and_owes_a_roll_at_the_threshold() -> None:
-    """[PRD-26, ROL-11, ROL-12, ROL-36, S28, D02, D28] Nothing is sealed and nothing refused."""
+    """[PRD-26, ROL-11, ROL-12, ROL-36, S28, D02, D28] A segment is full after two records.
+
+    The second plan therefore makes a roll due. The third still goes to the same segment, because
+    nobody has sealed it yet.
+    """
     size = encoded_size(batch(1)[0])
     front = replace(
         writer(), options=replace(writer().options, segment_max_bytes=ByteSize(2 * size))
@@ -107,8 +116,11 @@ def test_a_plan_tallies_what_it_sends_and_owes_a_roll_at_the_threshold() -> None
 
 
 def test_a_crossed_threshold_keeps_the_roll_that_is_owed_already() -> None:
-    """[ROL-11, ROL-13, S25, S28, D27] With its send mark, and that of another segment too."""
-    # The owed roll's fence was sent at time 9. At time 10, its retry after 100 ms is not due.
+    """[ROL-11, ROL-13, S25, S28, D27] The head is full while another segment's roll is pending.
+
+    That roll is not replaced. Its fence was sent at time 9, so at time 10 its retry after 100 ms is
+    not due.
+    """
     size = encoded_size(batch(1)[0])
     front = replace(
         writer(tally=size),
@@ -123,7 +135,7 @@ def test_a_crossed_threshold_keeps_the_roll_that_is_owed_already() -> None:
 
 
 def test_every_group_is_tallied_for_its_own_head() -> None:
-    """[PRD-26, S28] A head owes for what was sent to it alone."""
+    """[PRD-26, S28] Each head counts only the bytes of the records in its own range."""
     front = halves()
     records = [record("long", LOW), record("x", HIGH), record("y", HIGH)]
 
@@ -137,7 +149,11 @@ def test_every_group_is_tallied_for_its_own_head() -> None:
 
 
 def test_a_produce_reports_the_offsets_that_the_primary_assigned() -> None:
-    """[PRD-19, S8, S9, D06] Another frontend wrote between; the plan was a guess."""
+    """[PRD-19, S8, S9, D06] The frontend plans the offsets 4 to 6.
+
+    Another frontend has written meanwhile, so the primary reports 12 as the last offset. The
+    producer is told 10 to 12.
+    """
     primary = Primary([Appended(Offset(12))])
 
     front, reply = produce(writer(4), TOPIC, batch(3), primary, nobody)
@@ -148,7 +164,7 @@ def test_a_produce_reports_the_offsets_that_the_primary_assigned() -> None:
 
 
 def test_a_produce_tallies_what_was_acknowledged() -> None:
-    """[PRD-26, ROL-11, ROL-12, S28] And owes the roll at the threshold."""
+    """[PRD-26, ROL-11, ROL-12, S28] One record fills the segment, so a roll becomes due."""
     size = encoded_size(batch(1)[0])
     front = replace(writer(), options=replace(writer().options, segment_max_bytes=size))
 
@@ -159,7 +175,11 @@ def test_a_produce_tallies_what_was_acknowledged() -> None:
 
 
 def test_a_produce_keeps_the_groups_that_committed_and_stops_at_the_failing_one() -> None:
-    """[PRD-20, PRD-21, PRD-28, S11] The failing group leaves only its registration behind."""
+    """[PRD-20, PRD-21, PRD-28, S11] The batch for `LEFT` succeeds, and that for `RIGHT` fails.
+
+    The frontend keeps nothing about `RIGHT`, although its new segment stays registered in the
+    control plane.
+    """
     control = ControlPlane(halves().view)
     front = replace(halves(), journal=())
     primary = Primary([Appended(Offset(0)), Failed("no_quorum")])
@@ -176,7 +196,10 @@ def test_a_produce_keeps_the_groups_that_committed_and_stops_at_the_failing_one(
 
 
 def test_a_produce_stops_before_the_groups_behind_the_failing_one() -> None:
-    """[PRD-20, S11] The order is that of the ranges."""
+    """[PRD-20, S11] `LEFT` goes first, whatever the order of the records.
+
+    Its batch times out, so no segment is registered for `RIGHT`.
+    """
     control = ControlPlane(halves().view)
     primary = Primary([Failed("timeout")])
 
@@ -187,7 +210,7 @@ def test_a_produce_stops_before_the_groups_behind_the_failing_one() -> None:
 
 
 def test_a_produce_whose_registration_fails_keeps_the_groups_before_it() -> None:
-    """[PRD-20, S11] They are durable."""
+    """[PRD-20, S11] The batch for `LEFT` is stored before `RIGHT` fails to register."""
     control = ControlPlane(halves().view)
     records = [record(key=LOW), record(key=HIGH)]
 
@@ -200,17 +223,21 @@ def test_a_produce_whose_registration_fails_keeps_the_groups_before_it() -> None
 
 
 def test_a_sealed_refusal_evicts_the_cached_head_and_moves_the_counter_to_its_end() -> None:
-    """[PRD-22, S9, S10, P3] The retry opens where this segment closed."""
+    """[PRD-22, S9, S10, P3] The segment was fenced at 2, so the next one must start there."""
     front = replace(writer(4), rolling=owing(roll_of(S0)))
 
-    seated, reply = produce(front, TOPIC, batch(1), Primary([Sealed(Offset(2))]), nobody)
+    after_refusal, reply = produce(front, TOPIC, batch(1), Primary([Sealed(Offset(2))]), nobody)
 
     assert reply == Sealed(Offset(2))
-    assert seated == replace(front, offsets=counting(2), heads=Map(), rolling=Map())
+    assert after_refusal == replace(front, offsets=counting(2), heads=Map(), rolling=Map())
 
 
 def test_a_sealed_refusal_of_a_segment_opened_in_this_call_undoes_the_opening_first() -> None:
-    """[PRD-21, PRD-22, S10] Then nothing names the segment, so nothing is seated."""
+    """[PRD-21, PRD-22, S10] The frontend caches the head only during this call.
+
+    The refusal undoes that. Now neither a head nor a roll names the segment, so the counter is not
+    set to its end.
+    """
     front = replace(frontend(opened(S0)), journal=())
 
     refused = produce(front, TOPIC, batch(1), Primary([Sealed(Offset(2))]), nobody)
@@ -219,7 +246,10 @@ def test_a_sealed_refusal_of_a_segment_opened_in_this_call_undoes_the_opening_fi
 
 
 def test_a_sealed_refusal_of_an_adopted_head_clears_the_roll_that_names_it() -> None:
-    """[PRD-22, ROL-7, S10] The frontend from before the opening owes that roll."""
+    """[PRD-22, ROL-7, S10] The frontend has no head, but a pending roll of the segment.
+
+    Because that roll names the segment, the refusal drops the roll and sets the counter to 2.
+    """
     front = replace(frontend(opened(S0)), rolling=owing(roll_of(S0)))
 
     refused = produce(front, TOPIC, batch(1), Primary([Sealed(Offset(2))]), nobody)
@@ -235,14 +265,17 @@ def test_a_sealed_refusal_of_an_adopted_head_clears_the_roll_that_names_it() -> 
 
 @pytest.mark.parametrize(("last", "counter"), [(2, 6), (5, 6), (6, 7), (9, 10)])
 def test_an_adopted_answer_only_raises_the_counter(last: int, counter: int) -> None:
-    """[PRD-23, S8, S9, D06, D19] Batches in flight keep their reservations."""
+    """[PRD-23, S8, S9, D06, D19] The counter becomes max(6, last + 1).
+
+    Lowering it would reuse the offsets of batches that are still in flight.
+    """
     front = writer(6)
 
     assert adopt_offsets(front, ROOT, S0, Offset(last)) == replace(front, offsets=counting(counter))
 
 
 def test_an_answer_for_a_segment_that_is_not_the_head_changes_nothing() -> None:
-    """[PRD-24, S1, S10, D18] It would raise the counter past the sealed edge."""
+    """[PRD-24, S1, S10, D18] A late reply could otherwise raise the counter past a sealed end."""
     front = replace(writer(1), unrecovered=frozenset({ROOT}))
     headless = replace(front, heads=Map())
 
@@ -253,7 +286,10 @@ def test_an_answer_for_a_segment_that_is_not_the_head_changes_nothing() -> None:
 
 @pytest.mark.parametrize("last", [3, 9])
 def test_any_adopted_answer_ends_the_wait_for_a_recovery(last: int) -> None:
-    """[PRD-25, RFR-26, S20, P6, D32] Also one that equals what was planned."""
+    """[PRD-25, RFR-26, S20, P6, D32] A range is unrecovered while its end is unknown.
+
+    The primary's reply tells that end, even if it does not move the counter, as with `last` = 3.
+    """
     front = replace(writer(4), unrecovered=frozenset({ROOT, LEFT}))
 
     adopted = adopt_offsets(front, ROOT, S0, Offset(last))
@@ -262,7 +298,7 @@ def test_any_adopted_answer_ends_the_wait_for_a_recovery(last: int) -> None:
 
 
 def test_a_produce_to_an_unrecovered_range_is_sent_and_ends_the_wait() -> None:
-    """[PRD-25, RFR-26, RFR-32, S20, P6, D32] What the primary reports is the end."""
+    """[PRD-25, RFR-26, RFR-32, S20, P6, D32] The primary's reply reveals the unknown end."""
     front = replace(writer(0), unrecovered=frozenset({ROOT}))
 
     front, reply = produce(front, TOPIC, batch(1), Primary([Appended(Offset(7))]), nobody)

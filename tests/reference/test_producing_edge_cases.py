@@ -33,13 +33,13 @@ from tests.support.oracles.values import (
     opened,
 )
 
-TWO = replace(head_of(S0), replica_set=(B2, B1))
+HEAD_ON_B2 = replace(head_of(S0), replica_set=(B2, B1))
 """A head whose primary is not the first broker by name."""
 
 
 def test_a_full_head_owes_its_roll_to_its_primary() -> None:
-    """[ROL-11, ROL-13] The first of its replicas is asked where it ends, and no other."""
-    front = replace(frontend(max_bytes=1), heads=caching(TWO), offsets=counting(0))
+    """[ROL-11, ROL-13] One record fills the head. The fence is for its first replica."""
+    front = replace(frontend(max_bytes=1), heads=caching(HEAD_ON_B2), offsets=counting(0))
 
     planned, _ = produce_plan(front, TOPIC, batch(1), nobody)
 
@@ -47,8 +47,8 @@ def test_a_full_head_owes_its_roll_to_its_primary() -> None:
 
 
 def test_the_roll_of_a_cached_head_goes_to_its_primary() -> None:
-    """[ROL-24] Also where the view has nothing to say."""
-    roll = active_roll(replace(frontend(), heads=caching(TWO)), ROOT)
+    """[ROL-24] The metadata lists no segment, so the roll is built from the head."""
+    roll = active_roll(replace(frontend(), heads=caching(HEAD_ON_B2)), ROOT)
 
     assert roll is not None
     assert roll.primary == B2
@@ -74,7 +74,7 @@ def test_a_batch_goes_to_the_listed_head_at_its_primary() -> None:
 
 
 def test_a_frontend_opens_with_every_option_that_it_is_given() -> None:
-    """[PLC-3, PLC-4] None is lost on the way, and none is taken for another."""
+    """[PLC-3, PLC-4] Each argument ends up in the matching field of `Options`."""
     attributes = Map({B1: Map({"rack": "r1"})})
 
     front = frontends.open(
@@ -93,20 +93,20 @@ def test_a_frontend_opens_with_every_option_that_it_is_given() -> None:
 
 
 def test_a_frontend_opens_with_one_replica_and_hard_placement_by_default() -> None:
-    """[PLC-3] One copy, and a policy that refuses to place thinly."""
+    """[PLC-3] The hard policy refuses replicas that cover too few failure domains."""
     assert frontends.open(brokers=[B1]).options == Options((B1,))
     assert Options((B1,)).replication_factor == 1
     assert Options((B1,)).placement_policy == "hard"
 
 
 def test_a_placement_without_a_policy_accepts_too_few_domains() -> None:
-    """[PLC-11] Who names no policy wants no refusal."""
+    """[PLC-11] For `place` itself, the default policy is soft."""
     # One replica, spread by rack, cannot cover the two racks that are asked for.
     assert place(S0, [B1], 1, "rack", Map(), 2) == (B1,)
 
 
 def test_removing_a_missing_key_leaves_a_map_unchanged() -> None:
-    """A head that is not cached can be let go of."""
+    """So a frontend can drop a head without first checking that it has one."""
     some = Map({"a": 1})
 
     assert without(some, "b") == some
@@ -122,5 +122,5 @@ def test_removing_a_missing_key_leaves_a_map_unchanged() -> None:
     ],
 )
 def test_the_encoded_size_counts_key_value_headers_and_overhead(record: Record, size: int) -> None:
-    """[PRD-1] Its key and value, what surrounds them, and each header with its own surround."""
+    """[PRD-1] The overhead is 39 bytes for the record, and 8 for each header."""
     assert encoded_size(record) == size

@@ -4,6 +4,8 @@
 Its *head* is its cached active segment. `counting(n)` is its next offset (the *counter*), and
 `numbering(n)` its next segment number (the *sequence*). `dispatches` lists each planned batch with
 its first and last offset. `answering(reply, view)` and `nobody` stand in for the control plane.
+
+`RACES` are the refusals that mean that another frontend has registered a segment first.
 """
 
 from dataclasses import replace
@@ -56,7 +58,11 @@ from tests.support.oracles.writers import RACES, dispatches, planned, unsent, wr
 
 
 def test_a_cached_head_is_written_to_whatever_the_view_lists() -> None:
-    """[PRD-8, S23] Only a refusal or a refresh moves a frontend off it."""
+    """[PRD-8, S23] The frontend has segment 0 cached, and its counter is 4.
+
+    It writes there although its metadata lists that segment as sealed. Only a refusal or a refresh
+    drops a head.
+    """
     front = replace(writer(4), view=view_after(CREATE, opened(S0), sealed(S0, 1), opened(S1, 1)))
 
     _, reply = produce_plan(front, TOPIC, batch(2), nobody)
@@ -66,7 +72,11 @@ def test_a_cached_head_is_written_to_whatever_the_view_lists() -> None:
 
 
 def test_a_listed_head_is_adopted_with_an_empty_tally() -> None:
-    """[PRD-9, S9, S27] The counter is raised to its start and the sequence past its own."""
+    """[PRD-9, S9, S27] The metadata lists segment 3, starting at 7, as active.
+
+    The frontend caches it and writes at 7. It counts only its own bytes towards the segment's size,
+    and its next segment number is 4.
+    """
     front = frontend(opened(segment_of(3), 7, (B2, B1)))
 
     front, reply = produce_plan(front, TOPIC, batch(1), nobody)
@@ -79,7 +89,7 @@ def test_a_listed_head_is_adopted_with_an_empty_tally() -> None:
 
 
 def test_adopting_a_head_lowers_neither_counter_nor_sequence() -> None:
-    """[PRD-9, S9, S27] A frontend that knows of more keeps what it knows."""
+    """[PRD-9, S9, S27] Segment 0 starts at 0, but the frontend keeps its higher 5 and 9."""
     front = replace(frontend(opened(S0)), offsets=counting(5), sequences=numbering(9))
 
     front, reply = produce_plan(front, TOPIC, batch(1), nobody)
@@ -89,7 +99,7 @@ def test_adopting_a_head_lowers_neither_counter_nor_sequence() -> None:
 
 
 def test_a_listed_head_without_a_replica_is_not_adopted() -> None:
-    """[PRD-9, PRD-11] There is nobody to send to."""
+    """[PRD-9, PRD-11] The frontend tries to register segment 0 itself, which already exists."""
     front = frontend(opened(S0, 0, ()))
 
     refused = produce_plan(front, TOPIC, batch(1), in_memory)
@@ -98,7 +108,11 @@ def test_a_listed_head_without_a_replica_is_not_adopted() -> None:
 
 
 def test_a_new_segment_is_registered_at_the_counter_under_the_next_sequence() -> None:
-    """[PRD-10, PRD-33, S1, S21, S27, S32] On the replicas that placement chooses; it is cached."""
+    """[PRD-10, PRD-33, S1, S21, S27, S32] The range has no active segment.
+
+    With the counter 5 and the sequence 2, the frontend registers segment 2 at offset 5, and caches
+    it as its head.
+    """
     control = ControlPlane()
     front = replace(frontend(), offsets=counting(5), sequences=numbering(2), journal=())
 
@@ -115,7 +129,7 @@ def test_a_new_segment_is_registered_at_the_counter_under_the_next_sequence() ->
 
 
 def test_the_first_segment_of_a_range_is_registered_at_0() -> None:
-    """[PRD-10, PRD-16, PRD-32] Where the frontend has neither a counter nor a sequence."""
+    """[PRD-10, PRD-16, PRD-32] A missing counter and a missing sequence both count as 0."""
     control = ControlPlane()
 
     front, reply = produce_plan(frontend(), TOPIC, batch(1), control)
@@ -127,7 +141,7 @@ def test_the_first_segment_of_a_range_is_registered_at_0() -> None:
 
 @pytest.mark.parametrize("race", RACES, ids=lambda race: race.name)
 def test_a_lost_race_adopts_the_head_that_came_with_the_answer(race: Refusal) -> None:
-    """[PRD-11, S2] The view was stale; the refusal brought a newer one, which is kept."""
+    """[PRD-11, S2] The refusal brings metadata with the winner's segment, at offset 4 on B2."""
     news = view_after(CREATE, opened(S1, 4, (B2,)))
     front = replace(frontend(), offsets=counting(1), journal=())
 
@@ -139,9 +153,11 @@ def test_a_lost_race_adopts_the_head_that_came_with_the_answer(race: Refusal) ->
 
 
 def test_in_raft_mode_a_frontend_writes_to_a_segment_whose_registration_was_refused() -> None:
-    """[PRD-11, RNG-43, S5, D40] A bug of that mode: the control plane never knew the segment.
+    """[PRD-11, RNG-43, S5, D40] This pins a known bug of that mode.
 
-    The log refused the registration, and the caller's own view, which is behind, took it.
+    Segment 0 is active, so the control plane refuses segment 1. The frontend still applies the
+    command to its stale metadata, where it succeeds, and writes to a segment that the control plane
+    does not know.
     """
     control = ControlPlane(view_after(CREATE, opened(S0)), mode="raft")
     behind = replace(frontend(), sequences=numbering(1))
@@ -155,7 +171,7 @@ def test_in_raft_mode_a_frontend_writes_to_a_segment_whose_registration_was_refu
 
 @pytest.mark.parametrize("race", RACES, ids=lambda race: race.name)
 def test_a_lost_race_without_a_head_to_adopt_keeps_nothing_of_the_view(race: Refusal) -> None:
-    """[PRD-11, PRD-12, S21] The refusal is answered, and the frontend is what it was."""
+    """[PRD-11, PRD-12, S21] The winner's segment has no replicas, so the produce fails."""
     news = view_after(CREATE, opened(S1, 4, ()))
     front = replace(frontend(), offsets=counting(1), journal=())
 
@@ -168,7 +184,7 @@ def test_a_lost_race_without_a_head_to_adopt_keeps_nothing_of_the_view(race: Ref
     ids=lambda one: one.name,
 )
 def test_any_other_failed_registration_leaves_the_frontend_as_it_was(refusal: Refusal) -> None:
-    """[PRD-13, S11, S21, D40] Even where a view with a head came along."""
+    """[PRD-13, S11, S21, D40] These are no lost races, so the returned metadata is ignored."""
     news = view_after(CREATE, opened(S1, 4))
     front = replace(frontend(), journal=())
     fun = answering(refusal, news)
@@ -198,7 +214,7 @@ def test_an_unexpected_reply_to_a_registration_is_returned_as_an_error(
 
 
 def test_a_new_segment_is_placed_by_the_options_of_the_frontend() -> None:
-    """[PLC-15, PRD-10, S32] As many replicas as there are brokers, at most."""
+    """[PLC-15, PRD-10, S32] With a replication factor of 2, it gets two of the three brokers."""
     control = ControlPlane()
     front = frontend(brokers=(B1, B2, B3), copies=2)
 
@@ -210,7 +226,7 @@ def test_a_new_segment_is_placed_by_the_options_of_the_frontend() -> None:
 
 
 def test_a_failed_placement_registers_no_segment() -> None:
-    """[PLC-17, S32] A hard policy refuses before anything is registered."""
+    """[PLC-17, S32] Two brokers cannot cover the three failure domains that are required."""
     front = frontend(brokers=(B1, B2), copies=2, min_domains=3)
     refusal = InsufficientDomains(2, 3)
 
@@ -237,8 +253,11 @@ def test_a_topic_that_is_bound_to_no_policy_asks_for_none() -> None:
 def test_a_topics_policy_spreads_its_segments_in_place_of_the_frontends_own_rule(
     policy: TopicPolicy | None, covered: int
 ) -> None:
-    """[PLC-14, S32] Also one that turns spreading off; an undefined name changes nothing."""
-    # Nine domains are impossible, so the refusal reveals how many were counted, and thus by what.
+    """[PLC-14, S32] The three brokers share a rack, but each has its own room.
+
+    The frontend spreads by rack, unless the topic's policy is defined. Nine domains are impossible,
+    so the refusal reveals how many were counted: 1 by rack, and 3 by room or by broker.
+    """
     front = frontend(
         BindTopicPolicy(TOPIC, PolicyName("gold")), brokers=(B1, B2, B3), copies=3, min_domains=9
     )

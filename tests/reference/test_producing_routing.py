@@ -46,7 +46,11 @@ def test_a_record_takes_39_bytes_its_parts_and_8_bytes_for_each_header() -> None
 def test_each_record_goes_to_the_one_active_range_that_owns_its_position(
     keys: list[bytes | None], splits: int
 ) -> None:
-    """[PRD-2, PRD-3, PRD-7, S36] In ascending range id, order kept, nothing lost or doubled."""
+    """[PRD-2, PRD-3, PRD-7, S36] Each record's value is its index in the input.
+
+    That shows that every record is sent once, and in order within its range. There is one batch for
+    each range, in the order of their ids.
+    """
     commands = [SplitRange(RangeId(TOPIC, Sequence(seq))) for seq in range(splits)]
     front = frontend(*commands)
     records = [record(str(place), key) for place, key in enumerate(keys)]
@@ -94,7 +98,10 @@ def test_the_one_range_of_a_whole_keyspace_takes_every_key_unhashed() -> None:
 def test_the_one_range_of_half_a_keyspace_takes_its_half_alone(
     only: RangeId, owned: bytes, other: bytes
 ) -> None:
-    """[PRD-3, PRD-4, S36] A view that lists no owner of a key routes it nowhere."""
+    """[PRD-3, PRD-4, S36] The metadata is edited to list only one half of the split topic.
+
+    Being the only range does not give it the other half's keys.
+    """
     front = halves()
     known = metadata(front)
     ((vnode, _),) = front.view.vnodes.items()
@@ -109,7 +116,7 @@ def test_the_one_range_of_half_a_keyspace_takes_its_half_alone(
 
 
 def test_a_retired_range_is_sent_nothing() -> None:
-    """[PRD-3, S14, S36] After a merge the child owns what its parents owned."""
+    """[PRD-3, S14, S36] After the merge, both keys go to the new range 3."""
     front = halves(MergeRanges(LEFT, RIGHT))
 
     _, reply = produce_plan(front, TOPIC, [record(key=LOW), record(key=HIGH)], in_memory)
@@ -128,7 +135,7 @@ def test_one_unroutable_record_refuses_the_batch_before_a_segment_opens() -> Non
 
 
 def test_a_later_record_that_no_range_owns_opens_no_segment_for_the_earlier_ones() -> None:
-    """[PRD-4, S11] Routing comes first, for the whole call."""
+    """[PRD-4, S11] `HIGH` is hashed to 99, outside the keyspace. All keys are routed first."""
     options = replace(
         frontend().options, position_fun=lambda key, _: Position(99 if key == HIGH else 0)
     )

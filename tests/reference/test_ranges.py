@@ -112,37 +112,37 @@ def send(front: Frontend, command: Command, view: vnodes.View, reply: CommandRep
     return answered[0]
 
 
-KEEPS = (
+NON_RESHAPING_COMMANDS = (
     CREATE,
     CommitOffset(GROUP, TOPIC, POSITIONS),
     BindTopicPolicy(TOPIC, GOLD),
     DeleteSegment(S0),
 )
-STAYS = (SPLIT, MergeRanges(LEFT, RIGHT))
+RESHAPING_COMMANDS = (SPLIT, MergeRanges(LEFT, RIGHT))
 
 
-@pytest.mark.parametrize("command", KEEPS, ids=lambda command: command.tag)
+@pytest.mark.parametrize("command", NON_RESHAPING_COMMANDS, ids=lambda command: command.tag)
 @pytest.mark.parametrize("reply", [Ok(), NoSuchTopic()], ids=["ok", "refused"])
 def test_the_view_that_comes_with_a_reply_is_kept_even_with_a_refusal(
     command: Command, reply: CommandReply
 ) -> None:
-    """[RNG-39, RFR-6, S21] A refusal may come with the news that explains it."""
-    news = view_after(CREATE, CreateTopic(OTHER, 2))
+    """[RNG-39, RFR-6, S21] The newer metadata may explain why the command was refused."""
+    newer_view = view_after(CREATE, CreateTopic(OTHER, 2))
     front = replace(EMPTY, journal=())
 
-    answered = send(front, command, news, reply)
+    answered = send(front, command, newer_view, reply)
 
-    assert answered == replace(front, view=news, journal=(command,))
+    assert answered == replace(front, view=newer_view, journal=(command,))
 
 
-@pytest.mark.parametrize("command", STAYS, ids=lambda command: command.tag)
+@pytest.mark.parametrize("command", RESHAPING_COMMANDS, ids=lambda command: command.tag)
 @pytest.mark.parametrize("reply", [ActiveSegmentExists(), NotBuddies(), Failed("timeout")])
 def test_a_refused_reshape_returns_the_frontend_as_it_was(command: Command, reply: Refusal) -> None:
-    """[RNG-15, P9, S21] It can be tried again, and changed nothing."""
+    """[RNG-15, P9, S21] The frontend even ignores the newer view that comes with the refusal."""
     front = replace(frontend(opened(S0)), journal=())
-    news = view_after(CREATE, CreateTopic(OTHER, 2))
+    newer_view = view_after(CREATE, CreateTopic(OTHER, 2))
 
-    answered = send(front, command, news, reply)
+    answered = send(front, command, newer_view, reply)
 
     assert answered == front
 
@@ -150,9 +150,9 @@ def test_a_refused_reshape_returns_the_frontend_as_it_was(command: Command, repl
 def test_a_strange_answer_to_a_reshape_returns_the_frontend_as_it_was() -> None:
     """[RNG-15] Only success brings a view that is kept."""
     front = replace(frontend(), journal=())
-    news = view_after(CREATE, CreateTopic(OTHER, 2))
+    newer_view = view_after(CREATE, CreateTopic(OTHER, 2))
 
-    answered = send(front, SPLIT, news, Unexpected("noise"))
+    answered = send(front, SPLIT, newer_view, Unexpected("noise"))
 
     assert answered == front
 
@@ -170,7 +170,7 @@ def test_a_split_keeps_the_view_and_the_command_it_sent() -> None:
 
 
 def test_a_successful_split_changes_only_the_view_and_the_journal() -> None:
-    """[RNG-50] What is remembered of the parent is left to the next refresh."""
+    """[RNG-50] The parent's cached segment and next offset stay until a refresh."""
     control = ControlPlane()
     front = replace(frontend(), heads=caching(head_of(S0)), offsets=counting(3), journal=())
 
@@ -180,7 +180,10 @@ def test_a_successful_split_changes_only_the_view_and_the_journal() -> None:
 
 
 def test_a_split_of_a_range_that_is_still_written_seals_nothing_by_itself() -> None:
-    """[RNG-14, S4, S13, D49] The length would be this frontend's guess."""
+    """[RNG-14, S4, S13, D49] The range has an active segment, so the split is refused.
+
+    Without fencing that segment, the frontend could only guess its length.
+    """
     control = ControlPlane(view_after(CREATE, opened(S0)))
     front = replace(frontend(opened(S0)), heads=Map({ROOT: head_of(S0)}))
 
@@ -191,7 +194,7 @@ def test_a_split_of_a_range_that_is_still_written_seals_nothing_by_itself() -> N
 
 
 def test_a_merge_sends_one_command_and_keeps_its_view() -> None:
-    """[RNG-14, S13] Both parents' heads were sealed by the caller."""
+    """[RNG-14, S13] Neither parent has an active segment, so the merge succeeds."""
     control = ControlPlane(view_after(CREATE, SPLIT))
     front = frontend(SPLIT)
 
@@ -204,7 +207,7 @@ def test_a_merge_sends_one_command_and_keeps_its_view() -> None:
 
 @pytest.mark.parametrize("written", [LEFT, RIGHT])
 def test_a_merge_is_refused_while_either_parent_is_still_written(written: RangeId) -> None:
-    """[RNG-11, RNG-15, S13, P9, D51] The caller fences both heads."""
+    """[RNG-11, RNG-15, S13, P9, D51] The caller must first seal both active segments."""
     front = frontend(SPLIT, opened(segment_of(0, written)))
 
     assert merge_ranges(front, LEFT, RIGHT, in_memory) == (front, ActiveSegmentExists())
@@ -238,7 +241,7 @@ def test_the_active_ranges_are_those_that_tile_the_keyspace_now() -> None:
 
 
 def test_only_a_sealed_segment_can_be_removed() -> None:
-    """[RNG-20, S30] Retention never takes the write head."""
+    """[RNG-20, S30] Retention must never delete the active segment."""
     front = frontend(opened(S0))
 
     refused = delete_segment(front, S0, in_memory)
@@ -270,7 +273,7 @@ def test_a_commit_reaches_the_shared_control_plane() -> None:
 
 
 def test_a_topic_is_bound_to_a_policy_by_name_and_detached_with_none() -> None:
-    """[RNG-27, RNG-28] Whether a definition backs the name is not asked."""
+    """[RNG-27, RNG-28] Binding does not check that a policy of this name exists."""
     front = frontend()
 
     bound, reply = bind_topic_policy(front, TOPIC, GOLD, in_memory)
@@ -283,7 +286,7 @@ def test_a_topic_is_bound_to_a_policy_by_name_and_detached_with_none() -> None:
 
 
 def test_the_topics_of_a_policy_are_listed_over_all_vnodes_in_order() -> None:
-    """[RNG-29] Sorted, and only those bound to this very name."""
+    """[RNG-29] Five topics are spread over two vnodes, and all but e are bound to `GOLD`."""
     names = [TopicName(name) for name in ("d", "a", "c", "b", "e")]
     ring = vnodes.sharded([(VnodeId("v0"), 1 << 31), (VnodeId("v1"), (1 << 32) - 1)])
     commands: list[Command] = [CreateTopic(name, 1) for name in names]
@@ -312,7 +315,7 @@ def test_the_flat_view_is_the_union_of_all_vnodes() -> None:
 
 
 def test_a_frontend_learns_nothing_from_a_command_without_an_answer() -> None:
-    """[RNG-40, S21] Applied or not, its view stays and its journal too."""
+    """[RNG-40, S21] After a timeout, the view and the journal are unchanged."""
     front = replace(frontend(), journal=())
 
     silent, reply = create_topic(front, OTHER, 4, answering(Failed("timeout")))

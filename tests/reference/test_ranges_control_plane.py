@@ -159,7 +159,10 @@ REFUSALS: list[tuple[tuple[Command, ...], Command, CommandReply]] = [
 def test_the_first_check_that_fails_answers_and_nothing_changes(
     told: tuple[Command, ...], command: Command, reply: CommandReply
 ) -> None:
-    """[RNG-3, RNG-4, RNG-9, RNG-11] Each row breaks one check, and some a later one too."""
+    """[RNG-3, RNG-4, RNG-9, RNG-11] Each row is (earlier commands, command, refusal).
+
+    Some commands are wrong in two ways, which pins the order of the checks.
+    """
     before = after(*told)
 
     unchanged, answer = apply(before, command)
@@ -184,7 +187,7 @@ def test_a_topic_has_one_root_range_over_its_whole_keyspace(bits: int) -> None:
 
 
 def test_a_split_makes_halves_that_remember_all_their_ancestors() -> None:
-    """[RNG-10] Left first, and ancestors oldest first."""
+    """[RNG-10] Range 1 has the key positions 0 and 1. Ancestors are listed oldest first."""
     metadata, reply = apply(after(*HALVES), SplitRange(r(1)))
 
     assert reply == Created((r(3), r(4)))
@@ -195,7 +198,7 @@ def test_a_split_makes_halves_that_remember_all_their_ancestors() -> None:
 
 
 def test_a_merge_lists_a_shared_ancestor_once() -> None:
-    """[RNG-12, S15] In whichever order the buddies are named."""
+    """[RNG-12, S15] Both halves descend from range 0, and follow it in the command's order."""
     metadata, reply = apply(after(*HALVES), MergeRanges(r(2), r(1)))
 
     assert reply == Created((r(3),))
@@ -205,7 +208,11 @@ def test_a_merge_lists_a_shared_ancestor_once() -> None:
 
 
 def test_a_merge_remembers_the_ancestors_of_both() -> None:
-    """[RNG-12, S15] The first's, then the second's, then the two."""
+    """[RNG-12, S15] Range 1 is split into 3 and 4, which merge into 5.
+
+    Then 5 and 2 merge into 6, in either order. Range 6 lists their ancestors first, and then these
+    two in the command's order.
+    """
     rejoined = (*HALVES, SplitRange(r(1)), MergeRanges(r(3), r(4)))
 
     first = after(*rejoined, MergeRanges(r(5), r(2)))
@@ -224,7 +231,7 @@ def test_ranges_over_keyspaces_of_different_size_are_no_buddies() -> None:
 
 
 def test_a_range_id_is_not_given_twice_while_its_topic_lives() -> None:
-    """[RNG-8] A deleted topic that is created again counts from 0."""
+    """[RNG-8] The ids 0 to 3 are used, so a split gets 4 and 5. A recreated topic gets 0."""
     merged = after(*HALVES, MergeRanges(r(1), r(2)))
 
     assert tell(merged, SplitRange(r(3))) == Created((r(4), r(5)))
@@ -232,7 +239,7 @@ def test_a_range_id_is_not_given_twice_while_its_topic_lives() -> None:
 
 
 def test_a_registered_segment_is_what_was_registered() -> None:
-    """[RNG-18] The clock that came with the command dates it."""
+    """[RNG-18] Its opening time is the time at which the command was applied."""
     metadata, reply = apply(after(create()), register(s(0, 5), 7), Millis(3))
 
     assert reply == Ok()
@@ -241,14 +248,18 @@ def test_a_registered_segment_is_what_was_registered() -> None:
 
 
 def test_a_range_that_lists_nothing_takes_any_start() -> None:
-    """[RNG-17] Also when retention took all that it listed."""
+    """[RNG-17] The only segment ended at 3 and was deleted, so even the start 1 is accepted."""
     emptied = after(*CLOSED, DeleteSegment(s(0, 0)))
 
     assert tell(emptied, register(s(0, 0), 1)) == Ok()
 
 
 def test_the_next_segment_begins_at_the_largest_edge() -> None:
-    """[RNG-16, S1] Whatever the order of ids; a removed middle leaves the edge alone."""
+    """[RNG-16, S1] Segments 0, 7 and 2 are sealed in this order, and end at 3, 5 and 6.
+
+    The range's edge is the highest of these ends, even after the middle segment is deleted. A child
+    of the range has no edge yet.
+    """
     more = after(*CLOSED, register(s(0, 7), 3), seal(s(0, 7), 2), register(s(0, 2), 5))
     metadata, _ = apply(apply(more, seal(s(0, 2), 1))[0], DeleteSegment(s(0, 7)))
 
@@ -258,7 +269,7 @@ def test_the_next_segment_begins_at_the_largest_edge() -> None:
 
 
 def test_a_seal_records_what_closing_answered() -> None:
-    """[RNG-19] Length, bytes and time, once."""
+    """[RNG-19] The seal in `CLOSED` has the length 3, 43 bytes, and the time 9."""
     metadata = after(*CLOSED)
 
     one = metadata.segments[s(0, 0)]
@@ -285,7 +296,7 @@ def test_a_split_and_a_merge_leave_every_segment_where_it_is() -> None:
 
 
 def test_the_same_seal_again_moves_nothing() -> None:
-    """[RNG-19, S6] Not even the time and the bytes."""
+    """[RNG-19, S6] A repeat with the same length succeeds, and its size and time are ignored."""
     metadata = after(*CLOSED)
     again = SealSegment(s(0, 0), Count(3), ByteSize(99), Millis(99))
 
@@ -293,7 +304,7 @@ def test_the_same_seal_again_moves_nothing() -> None:
 
 
 def test_a_sealed_segment_can_be_removed() -> None:
-    """[RNG-20, S30] And is then unknown."""
+    """[RNG-20, S30] Afterwards its range lists no segment."""
     metadata = after(*CLOSED, DeleteSegment(s(0, 0)))
 
     assert segments_of(metadata, r(0)) == ()

@@ -56,39 +56,42 @@ def registered(range_id: RangeId, segment_id: SegmentId) -> RegisterSegment:
 
 
 BOTH = (CreateTopic(HERE.topic, 4), CreateTopic(THERE.topic, 4))
-STRANGE = SegmentId(THERE, Sequence(7))
+MISNAMED = SegmentId(THERE, Sequence(7))
 """An id that names another range than the one that it is registered under."""
 
 
 def test_a_segment_belongs_to_the_range_that_registered_it_whatever_its_id_says() -> None:
-    """[RNG-2, RNG-17] The frontend names the id; the range is what the command is about."""
-    metadata = after(*BOTH, registered(HERE, STRANGE))
-    segment = metadata.segments[STRANGE]
+    """[RNG-2, RNG-17] The id names `THERE`, but the command registers it under `HERE`."""
+    metadata = after(*BOTH, registered(HERE, MISNAMED))
+    segment = metadata.segments[MISNAMED]
 
-    assert segments_of(metadata, HERE) == ((STRANGE, segment),)
+    assert segments_of(metadata, HERE) == ((MISNAMED, segment),)
     assert segments_of(metadata, THERE) == ()
-    assert active_segment(metadata, HERE) == (STRANGE, segment)
+    assert active_segment(metadata, HERE) == (MISNAMED, segment)
     assert active_segment(metadata, THERE) is None
 
 
 def test_a_topic_is_removed_with_the_segments_of_its_ranges_whatever_their_ids_say() -> None:
-    """[RNG-23] The other topic keeps its own."""
+    """[RNG-23] Both ids name `THERE`, but `MISNAMED` is deleted with the topic of `HERE`."""
     metadata = after(
-        *BOTH, registered(HERE, STRANGE), registered(THERE, SegmentId(THERE, Sequence(0)))
+        *BOTH, registered(HERE, MISNAMED), registered(THERE, SegmentId(THERE, Sequence(0)))
     )
 
     here, _ = apply(metadata, DeleteTopic(HERE.topic))
     there, _ = apply(metadata, DeleteTopic(THERE.topic))
 
     assert set(here.segments) == {SegmentId(THERE, Sequence(0))}
-    assert set(there.segments) == {STRANGE}
+    assert set(there.segments) == {MISNAMED}
 
 
 def test_a_topic_is_taken_out_with_its_own_segments_alone() -> None:
-    """[RNG-36] What another topic lists stays, and does not travel."""
+    """[RNG-36] Extracting a topic, to move it to another vnode, exports just its segments.
+
+    These include one whose id names another topic.
+    """
     mine, other = SegmentId(HERE, Sequence(0)), SegmentId(THERE, Sequence(0))
     metadata = after(*BOTH, registered(HERE, mine), registered(THERE, other))
-    strange = after(*BOTH, registered(HERE, STRANGE))
+    strange = after(*BOTH, registered(HERE, MISNAMED))
 
     kept, answer = apply(metadata, ExtractTopic(HERE.topic))
     _, moved = apply(strange, ExtractTopic(HERE.topic))
@@ -98,7 +101,7 @@ def test_a_topic_is_taken_out_with_its_own_segments_alone() -> None:
     assert (set(answer.topic.segments), set(kept.segments)) == ({mine}, {other})
     assert isinstance(moved, Exported)
     assert moved.topic is not None
-    assert set(moved.topic.segments) == {STRANGE}
+    assert set(moved.topic.segments) == {MISNAMED}
 
 
 def test_a_segment_of_a_topic_that_stays_is_sealed_while_another_topic_moves() -> None:
@@ -112,19 +115,22 @@ def test_a_segment_of_a_topic_that_stays_is_sealed_while_another_topic_moves() -
 
 
 def test_a_ring_has_32_bits_by_default() -> None:
-    """[RNG-30] As many as the hash has values."""
+    """[RNG-30] That is the width of the hash of a topic's name."""
     assert single().ring_bits == sharded([(V0, 0)]).ring_bits == 32
 
 
 def test_a_vnode_that_was_not_held_before_is_taken_as_it_was_read() -> None:
-    """[RFR-2, S21] There is nothing to keep of it, and it is no error."""
+    """[RFR-2, S21] `retain(new, old, unread)` keeps the old metadata of unreadable vnodes.
+
+    The old view has no `V1`, so there is nothing to keep.
+    """
     new = sharded([(V0, 5), (V1, LAST)])
 
     assert retain(new, sharded([(V0, 5)]), [V1]) == new
 
 
 def test_retaining_the_metadata_of_an_unread_vnode_still_takes_the_new_ring() -> None:
-    """[RFR-2] What is kept is a vnode's metadata, not where it stood."""
+    """[RFR-2] `V0` could not be read, so it keeps its topic, but its token changes to 5."""
     held = after(CreateTopic(HERE.topic, 4))
     old = View(((LAST, V0),), Map({V0: held}))
     new = sharded([(V0, 5), (V1, LAST)])
@@ -143,7 +149,10 @@ def several() -> View:
 
 
 def test_topics_that_move_are_listed_in_ascending_order_and_all_of_them_are_held() -> None:
-    """[RNG-44] A vnode that takes over the whole ring but one place takes over every topic."""
+    """[RNG-44] A new vnode just before `V0` takes over almost the whole ring.
+
+    So all four topics move away from `V0`, and are marked as migrating.
+    """
     view = several()
     names = sorted(merged(view).topics)
 

@@ -62,7 +62,11 @@ def tiles(spans: Iterable[tuple[int, int]], size: int) -> bool:
 def test_active_ranges_tile_the_keyspace_after_any_splits_and_merges(
     bits: int, choices: list[tuple[bool, int]]
 ) -> None:
-    """[RNG-1, RNG-45, S36] Blocks stay powers of two, aligned to their size."""
+    """[RNG-1, RNG-45, S36] Each block's size is a power of two, and divides its start.
+
+    `pick` selects two active ranges, where the factor 7 only varies the second. Refused commands
+    change nothing.
+    """
     metadata = apply(Metadata(), CreateTopic(T, bits))[0]
     for is_split, pick in choices:
         active = [one for one, known in ranges_of(metadata, T) if known.state is State.ACTIVE]
@@ -78,7 +82,7 @@ def test_active_ranges_tile_the_keyspace_after_any_splits_and_merges(
 
 @given(st.integers(1, 4), st.lists(st.integers(0, 99), max_size=12))
 def test_every_split_can_be_merged_back(bits: int, picks: list[int]) -> None:
-    """[RNG-13] The halves of a block are buddies, and only they."""
+    """[RNG-13] The two halves can be merged, even if the right one is named first."""
     metadata = apply(Metadata(), CreateTopic(T, bits))[0]
     for pick in picks:
         active = [one for one, known in ranges_of(metadata, T) if known.state is State.ACTIVE]
@@ -93,7 +97,11 @@ def test_every_split_can_be_merged_back(bits: int, picks: list[int]) -> None:
 def test_registered_segments_tile_the_offsets_of_their_range(
     choices: list[tuple[int, int]],
 ) -> None:
-    """[RNG-16, RNG-2, S1, S2] Only the start at the edge is taken, whatever is tried."""
+    """[RNG-16, RNG-2, S1, S2] Each segment tries to start `slip` away from the last end.
+
+    Only a slip of 0 is accepted, except for the first segment. While a segment is active, a second
+    one, numbered 99, is refused.
+    """
     metadata = apply(Metadata(), CreateTopic(T, 2))[0]
     edge: int | None = None
     for seq, (slip, length) in enumerate(choices):
@@ -140,7 +148,11 @@ any_command = st.one_of(
 def test_no_sequence_of_commands_breaks_what_the_control_plane_promises(
     told: list[Command],
 ) -> None:
-    """[RNG-1, RNG-2, RNG-3] A refusal changes nothing, a topic tiles, a range has one head."""
+    """[RNG-1, RNG-2, RNG-3] A refused command changes nothing.
+
+    The active ranges of an active topic cover its keys exactly, a range has at most one active
+    segment, and no range or migration outlives its topic.
+    """
     metadata = Metadata()
     for command in [CreateTopic(T, 2), CreateTopic(U, 1), *told]:
         before = metadata

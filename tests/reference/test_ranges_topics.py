@@ -51,7 +51,7 @@ def test_deleting_a_topic_keeps_its_committed_offsets() -> None:
 
 
 def test_a_commit_overwrites_what_it_names_and_keeps_the_rest() -> None:
-    """[RNG-24] Also backwards: only a replay takes the higher of two."""
+    """[RNG-24] The second commit moves range 1 back to its start, and leaves range 2 alone."""
     here, there = Cursor(0, Offset(5)), Cursor(0, Offset(6))
     first = CommitOffset(G, T, Map[RangeId, CommittedPosition]({r(1): here, r(2): there}))
     second = CommitOffset(G, T, at(r(1)))
@@ -62,7 +62,10 @@ def test_a_commit_overwrites_what_it_names_and_keeps_the_rest() -> None:
 
 
 def test_a_commit_drops_positions_outside_the_active_ranges() -> None:
-    """[RNG-24] New ones and stored ones, in retired ranges, unknown ones and other topics'."""
+    """[RNG-24] The stored position in range 0 is dropped, because that range was split.
+
+    So are the new positions in the unknown range 9 and in the other topic.
+    """
     held = CommitOffset(G, T, at(r(0)))
     stray = CommitOffset(G, T, at(r(9), r(0, U), r(1)))
 
@@ -79,7 +82,7 @@ def test_a_commit_for_an_unknown_topic_drops_nothing() -> None:
 
 
 def test_a_policy_is_bound_by_name_and_detached_by_none() -> None:
-    """[RNG-27] Nothing asks whether the name means anything."""
+    """[RNG-27] Binding does not check that a policy of this name exists."""
     name = PolicyName("fast")
     bound = after(create(), BindTopicPolicy(T, name))
 
@@ -88,7 +91,10 @@ def test_a_policy_is_bound_by_name_and_detached_by_none() -> None:
 
 
 def test_an_ended_migration_leaves_no_trace() -> None:
-    """[RNG-35] The mark is part of what the vnode knows; clearing none is fine."""
+    """[RNG-35] Beginning a migration marks the topic, and ending it clears the mark.
+
+    Either command can be repeated.
+    """
     before = after(*HEAD)
     marked, _ = apply(before, BeginMigration(T))
 
@@ -99,7 +105,11 @@ def test_an_ended_migration_leaves_no_trace() -> None:
 
 
 def test_a_topic_is_taken_out_whole_and_put_in_as_it_was() -> None:
-    """[RNG-36] The mark stays behind: it belonged to the move."""
+    """[RNG-36] `T` is extracted from a vnode that also has `U`.
+
+    Inserting it there again, or into an empty vnode, restores its segment and its committed
+    positions, but not its migration mark.
+    """
     commit = CommitOffset(G, T, at(r(0)))
     whole = after(*HEAD, commit)
     beside = after(create(U), CommitOffset(G, U, at(r(0, U))))
@@ -116,5 +126,5 @@ def test_a_topic_is_taken_out_whole_and_put_in_as_it_was() -> None:
 
 
 def test_extracting_an_unknown_topic_changes_nothing() -> None:
-    """[RNG-36] The answer says so."""
+    """[RNG-36] The reply is an empty export."""
     assert apply(after(create(U)), ExtractTopic(T)) == (after(create(U)), Exported(None))

@@ -5,6 +5,9 @@
 `opened(id, start, replicas)` and `sealed(id, length)`, or are `closed(start, length)`. A `Shelf`
 serves each `stretch(first, count)` of records, and notes (broker, segment, offset, limit) in
 `asked`.
+
+`read` takes the frontend, the range, an offset, the most records, and the stores. The stores
+`unasked` fail the test if they are read. An *edge* is the end of a sealed segment.
 """
 
 from dataclasses import replace
@@ -37,14 +40,14 @@ from tests.support.oracles.values import (
 
 @pytest.mark.parametrize("offset", [6, 7, -1])
 def test_a_read_at_the_counter_or_below_0_is_the_end_and_asks_nobody(offset: int) -> None:
-    """[RDG-1, S33] What this frontend has not learned of is not read."""
+    """[RDG-1, S33] The frontend knows only the offsets 0 to 5."""
     front = reader(*three(), root=6)
 
     assert read(front, ROOT, Offset(offset), Count(9), unasked) == Eof()
 
 
 def test_a_range_of_which_nothing_is_known_is_at_its_end() -> None:
-    """[RDG-1, S33] Nothing was produced to it, or nobody knows of it."""
+    """[RDG-1, S33] The first range has no counter, and the second does not exist."""
     elsewhere = RangeId(OTHER, Sequence(0))
 
     assert read(reader(*three()), ROOT, Offset(0), Count(9), unasked) == Eof()
@@ -58,7 +61,10 @@ def test_a_range_of_which_nothing_is_known_is_at_its_end() -> None:
 def test_a_read_asks_the_segment_that_serves_the_offset_up_to_its_edge(
     offset: int, segment_id: SegmentId, asked: int
 ) -> None:
-    """[RDG-3, RDG-6, RDG-7, S16, S33, D55] At its primary; an open one has no edge."""
+    """[RDG-3, RDG-6, RDG-7, S16, S33, D55] `asked` is the limit that the primary gets.
+
+    In a sealed segment, it is the distance to the edge. In the active one, it is the caller's 9.
+    """
     front = reader(*three(), root=6)
     shelf = Shelf({each: stretch(0, 9) for each in (S0, S1, S2)})
 
@@ -69,7 +75,10 @@ def test_a_read_asks_the_segment_that_serves_the_offset_up_to_its_edge(
 
 
 def test_what_a_store_holds_above_the_sealed_edge_is_not_delivered() -> None:
-    """[RDG-6, S5, S16, D55] The next segment has those offsets."""
+    """[RDG-6, S5, S16, D55] The first segment is sealed at 2, but its store has a third record.
+
+    The consumer must get offset 2 from the next segment.
+    """
     front = reader(opened(S0), sealed(S0, 2), opened(S1, 2), root=4)
     shelf = Shelf({S0: stretch(0, 3), S1: (record("real", None, 2),)})
 
@@ -98,7 +107,10 @@ def test_a_read_below_the_earliest_start_begins_there() -> None:
 
 
 def test_a_read_in_a_hole_goes_on_at_the_nearest_segment_above() -> None:
-    """[RDG-4, RDG-32, RDG-33, S19, P5, D52] Not at the end, and not at one further up."""
+    """[RDG-4, RDG-32, RDG-33, S19, P5, D52] Only the offsets 0, 3 and 5 are listed.
+
+    A read at 1 therefore continues at 3.
+    """
     front = reader(*three(), DeleteSegment(S0), root=6)
     holed = replace(front, view=view_of({S0: closed(0, 1), S1: closed(3, 1), S2: closed(5, 1)}))
     shelf = Shelf({S1: stretch(3, 1)})
@@ -108,7 +120,7 @@ def test_a_read_in_a_hole_goes_on_at_the_nearest_segment_above() -> None:
 
 
 def test_the_nearest_segment_above_a_hole_need_not_have_the_lowest_id() -> None:
-    """[RDG-4, S19] The start decides, and the id only between equals."""
+    """[RDG-4, S19] The segments start at 7, 3 and 5, so a read at 1 goes to the second."""
     listed = {S0: closed(7, 1), S1: closed(3, 1), S2: closed(5, 1)}
     front = replace(reader(root=9), view=view_of(listed))
     shelf = Shelf({})
@@ -119,7 +131,7 @@ def test_the_nearest_segment_above_a_hole_need_not_have_the_lowest_id() -> None:
 
 
 def test_a_read_above_everything_that_is_listed_is_at_the_end() -> None:
-    """[RDG-4, RDG-33, S33] Though the counter is higher: the offsets were burned, or expired."""
+    """[RDG-4, RDG-33, S33] The counter is 6, but no listed segment has a record from 3 on."""
     front = reader(opened(S0), sealed(S0, 2), root=6)
     empty = replace(front, view=view_of({S0: closed(0, 2), S1: closed(4, 0)}))
 
@@ -140,7 +152,11 @@ def test_an_empty_segment_serves_nothing_and_the_one_at_its_start_does(empty: Se
 
 
 def test_of_several_segments_that_serve_an_offset_the_latest_start_is_asked() -> None:
-    """[RDG-3] And of one start the lowest id."""
+    """[RDG-3] Segment 0 has the offsets 0 to 8, and overlaps all others.
+
+    Offset 3 is also in segments 1 and 2, which start later, and the lower id wins that tie. Offsets
+    1 and 5 are only in segment 0.
+    """
     listed = {S0: closed(0, 9), S2: closed(2, 2), S1: closed(2, 2), segment_of(3): closed(4, 1)}
     front = replace(reader(root=9), view=view_of(listed))
     shelf = Shelf({each: stretch(0, 9) for each in listed})
@@ -156,7 +172,7 @@ def test_of_several_segments_that_serve_an_offset_the_latest_start_is_asked() ->
 
 
 def test_of_several_segments_above_a_hole_with_one_start_the_lowest_id_is_asked() -> None:
-    """[RDG-4, RDG-5] Of those that serve anything."""
+    """[RDG-4, RDG-5] Three segments start at 5. Segment 0 is empty, so segment 1 is asked."""
     listed = {S0: closed(5, 0), S2: closed(5, 2), S1: closed(5, 2), segment_of(3): closed(7, 2)}
     front = replace(reader(root=9), view=view_of(listed))
     shelf = Shelf({})
@@ -167,7 +183,7 @@ def test_of_several_segments_above_a_hole_with_one_start_the_lowest_id_is_asked(
 
 
 def test_a_failed_read_is_an_error_and_not_an_end() -> None:
-    """[RDG-8, RDG-36, S17, S18, D57] Nor is a segment that nobody keeps."""
+    """[RDG-8, RDG-36, S17, S18, D57] A segment without replicas is an error too."""
     front = reader(opened(S0), root=1)
     bare = reader(opened(S0, 0, ()), root=1)
     away = failing_at(S0, Shelf({}))
@@ -180,7 +196,7 @@ def test_a_failed_read_is_an_error_and_not_an_end() -> None:
 
 @pytest.mark.parametrize("budget", [0, -1])
 def test_an_empty_budget_is_refused(budget: int) -> None:
-    """[RDG-10] It could not move any reader."""
+    """[RDG-10] With a limit below one record, a reader could never advance."""
     front = reader(opened(S0), root=1)
     replies = [
         read(front, ROOT, Offset(0), Count(budget), unasked),

@@ -26,7 +26,11 @@ EMPTY = Shelf({})
 
 
 def test_the_skip_for_an_ancestor_with_empty_stores_starts_at_its_highest_sealed_end() -> None:
-    """[RDG-22, S17] What lies below an edge is a store's to answer for, and it said `eof`."""
+    """[RDG-22, S17] The parent's segments end at 4, but the frontend knows the end 6.
+
+    Only the offsets 4 and 5 are reported as skipped. The lower ones are still listed, although
+    their stores return nothing.
+    """
     two = (opened(S0), sealed(S0, 2), opened(S1, 2), sealed(S1, 2), SPLIT)
 
     page = consume(reader(*two, root=6), START, 9, EMPTY, LEFT)
@@ -36,7 +40,7 @@ def test_the_skip_for_an_ancestor_with_empty_stores_starts_at_its_highest_sealed
 
 
 def test_an_ancestor_that_expired_whole_is_counted_from_its_first_record() -> None:
-    """[RDG-22, RDG-40, S17] Where it lists nothing there is no edge to begin at."""
+    """[RDG-22, RDG-40, S17] The parent's only segment is deleted, so all 4 offsets are skipped."""
     gone = (opened(S0), sealed(S0, 4), SPLIT, DeleteSegment(S0))
 
     page = consume(reader(*gone, root=4), START, 9, unasked, LEFT)
@@ -46,14 +50,17 @@ def test_an_ancestor_that_expired_whole_is_counted_from_its_first_record() -> No
 
 
 def test_an_ancestor_that_never_held_a_record_lost_none() -> None:
-    """[RDG-22, RDG-25, S17] It lists an empty segment, and nobody counted anything there."""
+    """[RDG-22, RDG-25, S17] The parent has only an empty segment, so the page has no skip."""
     page = consume(reader(opened(S0), sealed(S0, 0), SPLIT), START, 9, unasked, LEFT)
 
     assert page == Page((), at(1, 0))
 
 
 def test_a_budget_that_holds_no_record_is_refused_by_its_name() -> None:
-    """[RDG-10] The answer says which argument is wrong, and how."""
+    """[RDG-10] The refusal names `max_records`, even for the unknown range `LEFT`.
+
+    Only a history that is already `DONE` is answered without this check.
+    """
     refusal = InvalidArgument("max_records", "is 0, and must be 1 or more")
     front = reader(opened(S0), root=0)
 

@@ -28,7 +28,10 @@ from tests.support.oracles.values import (
 
 
 def test_each_nonempty_read_of_a_history_becomes_one_page() -> None:
-    """[RDG-9, RDG-11, RDG-26, S33, S34, P8] And ends by itself."""
+    """[RDG-9, RDG-11, RDG-26, S33, S34, P8] Three segments of two records give three pages.
+
+    An empty last page says that the history is done.
+    """
     pages = history(reader(*three(), root=6), ROOT, 9, THREE)
 
     assert pages == [
@@ -40,7 +43,11 @@ def test_each_nonempty_read_of_a_history_becomes_one_page() -> None:
 
 
 def test_a_history_page_outside_the_slice_is_empty_and_moves_on() -> None:
-    """[RDG-13, RDG-26, RDG-27, S34, P8] Its cursor stands behind what was read."""
+    """[RDG-13, RDG-26, RDG-27, S34, P8] The parent's three records are filtered out.
+
+    They give two empty pages, whose cursors still advance. The range's own record is not filtered
+    by key.
+    """
     front = reader(opened(S0), sealed(S0, 3), SPLIT, opened(L0), root=3, left=1)
     shelf = Shelf({S0: stretch(0, 3, HIGH), L0: (record("own", HIGH, 0),)})
 
@@ -55,7 +62,11 @@ def test_a_history_page_outside_the_slice_is_empty_and_moves_on() -> None:
 
 
 def test_a_history_goes_to_the_next_source_where_a_read_finds_nothing() -> None:
-    """[RDG-26, RDG-27, S34, P8, D59] Be it an end, or an answer without a record."""
+    """[RDG-26, RDG-27, S34, P8, D59] Every store replies with zero records.
+
+    The reader takes that as the end of the source, so the history finishes, and a consumer moves on
+    from the parent to `LEFT`.
+    """
     front = reader(opened(S0), sealed(S0, 3), SPLIT, opened(L0), root=3, left=1)
 
     def empty(*_asked: object) -> ReadReply:
@@ -66,7 +77,7 @@ def test_a_history_goes_to_the_next_source_where_a_read_finds_nothing() -> None:
 
 
 def test_a_history_that_is_done_stays_done_before_any_other_check() -> None:
-    """[RDG-28, S34, P8] Whatever became of the range, and of the budget."""
+    """[RDG-28, S34, P8] Neither the unknown range nor the page size 0 is refused."""
     gone = stream_history(reader(), LEFT, DONE, Count(0), unasked)
 
     assert gone == HistoryPage((), DONE)
@@ -85,7 +96,10 @@ def test_a_whole_history_is_read_into_one_list() -> None:
 
 
 def test_a_history_below_an_unrecovered_counter_is_not_refused() -> None:
-    """[RDG-16, S18] The refusal is the consumer's; a history is asked by an operator."""
+    """[RDG-16, S18] A range is unrecovered while its end is unknown.
+
+    That blocks consumers, but an operator may still read its history.
+    """
     front = replace(reader(opened(S0), root=0), unrecovered=frozenset({ROOT}))
 
     assert read_history(front, ROOT, unasked) == Records(())

@@ -5,6 +5,8 @@
 gets only its *slice*: the key `LOW`, but not `HIGH`. `reader(..., root=n)` knows that `ROOT` ends
 at n. A `Shelf` stores each `stretch(first, count)`, and `three()` and `THREE` have three segments
 of two records.
+
+`Skip(range, source_range, first, count, ...)` tells the consumer about offsets that are gone.
 """
 
 from dataclasses import replace
@@ -58,7 +60,10 @@ from tests.support.oracles.values import (
 
 
 def test_an_unknown_range_is_refused_before_an_unrecovered_one() -> None:
-    """[RDG-15, RDG-16, S18, S20, D30] Neither is answered by an empty page."""
+    """[RDG-15, RDG-16, S18, S20, D30] Both ranges are marked as unrecovered: their end is unknown.
+
+    `LEFT` does not exist, and that error comes first. Neither range returns an empty page.
+    """
     front = replace(reader(opened(S0)), unrecovered=frozenset({ROOT, LEFT}))
 
     assert read_consume(front, LEFT, START, Count(9), unasked) == NoSuchRange()
@@ -77,7 +82,10 @@ def test_a_page_is_filled_over_segments_up_to_its_budget() -> None:
 
 
 def test_a_page_is_filled_over_sources_and_ends_where_the_range_is_caught_up() -> None:
-    """[RDG-12, RDG-13, RDG-17, RDG-18, S15, S34] The ancestor's slice first, then all its own."""
+    """[RDG-12, RDG-13, RDG-17, RDG-18, S15, S34] The parent's records come first.
+
+    Its record b is outside the slice. The range's own records are not filtered, so e is delivered.
+    """
     front = reader(opened(S0), sealed(S0, 3), SPLIT, opened(L0), root=3, left=2)
     shelf = Shelf(
         {
@@ -96,7 +104,10 @@ def test_a_page_is_filled_over_sources_and_ends_where_the_range_is_caught_up() -
 def test_the_slice_of_an_ancestor_ends_before_the_end_of_the_block(
     half: RangeId, kept: list[str]
 ) -> None:
-    """[RDG-13, RNG-45, S15, S16] The upper half begins with the position in the middle."""
+    """[RDG-13, RNG-45, S15, S16] The split divides 16 key positions between 7 and 8.
+
+    Each record has its position as its value.
+    """
     front = reader(opened(S0), sealed(S0, 4), SPLIT, root=4)
     positions = (0, 7, 8, 15)
     stored = tuple(record(str(at), bytes([at]), i) for i, at in enumerate(positions))
@@ -107,7 +118,7 @@ def test_the_slice_of_an_ancestor_ends_before_the_end_of_the_block(
 
 
 def test_the_budget_counts_what_is_kept_of_an_ancestor() -> None:
-    """[RDG-9, RDG-13, S33] And never more than it is kept, whatever lies between."""
+    """[RDG-9, RDG-13, S33] Only the records 1, 4 and 5 are in the slice, so 1 and 4 fill a page."""
     front = reader(opened(S0), sealed(S0, 6), SPLIT, root=6)
     keys = (HIGH, LOW, HIGH, HIGH, LOW, LOW)
     shelf = Shelf({S0: tuple(record(str(i), key, i) for i, key in enumerate(keys))})
@@ -119,7 +130,10 @@ def test_the_budget_counts_what_is_kept_of_an_ancestor() -> None:
 
 
 def test_the_cursor_comes_from_the_records_and_not_from_what_was_asked() -> None:
-    """[RDG-11, RDG-20, RDG-21, RDG-25, S16, S17, D53] The hole between is a skip."""
+    """[RDG-11, RDG-20, RDG-21, RDG-25, S16, S17, D53] The consumer asks for offset 1.
+
+    The store returns offset 2, so the cursor moves to 3, and offset 1 is reported as skipped.
+    """
     front = reader(opened(S0), root=9)
     shelf = Shelf({S0: stretch(2, 1)})
 
@@ -130,7 +144,10 @@ def test_the_cursor_comes_from_the_records_and_not_from_what_was_asked() -> None
 
 
 def test_a_caught_up_consumer_stays_on_the_range_and_gets_what_comes_later() -> None:
-    """[RDG-18, RDG-34, S34, D58] With an empty page, however often it asks."""
+    """[RDG-18, RDG-34, S34, D58] After two records, the consumer gets empty pages.
+
+    Once a third record is stored, the same cursor delivers it.
+    """
     front = reader(opened(S0), root=2)
     shelf = Shelf({S0: stretch(0, 2)})
 
@@ -151,7 +168,10 @@ def test_a_range_that_was_never_written_is_caught_up_at_0() -> None:
 
 
 def test_a_consumer_below_the_retained_records_advances_and_gets_a_skip() -> None:
-    """[RDG-19, RDG-20, RDG-25, S17, S34] Though nothing is there to read yet."""
+    """[RDG-19, RDG-20, RDG-25, S17, S34] The only segment starts at 4, and is empty.
+
+    A new consumer skips the offsets 0 to 3. One that is already at 7 stays there.
+    """
     front = reader(opened(S0, 4), root=4)
 
     page = consume(front, START, 9, Shelf({}))
@@ -163,7 +183,10 @@ def test_a_consumer_below_the_retained_records_advances_and_gets_a_skip() -> Non
 
 
 def test_a_gap_is_reported_as_a_skip_only_by_the_page_that_crosses_it() -> None:
-    """[RDG-20, RDG-21, RDG-38, S17] Each loss is told once."""
+    """[RDG-20, RDG-21, RDG-38, S17] The offsets 1 and 2 lie between two segments.
+
+    While the second segment is empty, the cursor waits at 1. The skip comes with the record at 3.
+    """
     listed = {S0: closed(0, 1), S1: replace(closed(3, 0), state=State.ACTIVE, length=None)}
     front = replace(reader(root=4), view=view_of(listed))
 
@@ -176,7 +199,7 @@ def test_a_gap_is_reported_as_a_skip_only_by_the_page_that_crosses_it() -> None:
 
 
 def test_one_failed_read_discards_the_whole_page() -> None:
-    """[RDG-8, S17, S18, D57] The cursor the consumer holds is still good."""
+    """[RDG-8, S17, S18, D57] The second segment fails. The consumer can retry with its cursor."""
     front = reader(*three(), root=6)
 
     assert read_consume(front, ROOT, START, Count(9), failing_at(S1, THREE)) == Failed("away")

@@ -38,7 +38,10 @@ def ancestor(*commands: Command, **counters: int) -> Frontend:
 
 
 def test_the_skip_for_an_ancestors_expired_prefix_ends_at_the_first_record_read() -> None:
-    """[RDG-20, RDG-21, RDG-25, S17] Whether or not that record is in the slice."""
+    """[RDG-20, RDG-21, RDG-25, S17] The offsets 0 and 1 have expired.
+
+    Record x at offset 2 ends the skip, although its key is filtered out.
+    """
     front = ancestor(DeleteSegment(S0), root=4)
     shelf = Shelf({S1: (record("x", HIGH, 2), record("y", LOW, 3))})
 
@@ -49,7 +52,7 @@ def test_the_skip_for_an_ancestors_expired_prefix_ends_at_the_first_record_read(
 
 
 def test_what_an_ancestor_lost_at_its_end_is_counted_from_its_highest_edge() -> None:
-    """[RDG-22, RDG-25, S17, P5] To the counter that this frontend has of it."""
+    """[RDG-22, RDG-25, S17, P5] The remaining segment ends at 2, and the counter is 4."""
     front = ancestor(DeleteSegment(S1), root=4)
     shelf = Shelf({S0: stretch(0, 2, HIGH)})
 
@@ -60,7 +63,7 @@ def test_what_an_ancestor_lost_at_its_end_is_counted_from_its_highest_edge() -> 
 
 
 def test_what_an_ancestor_lost_is_counted_from_the_highest_of_several_edges() -> None:
-    """[RDG-22, S17] Two segments are listed, and the end behind both is gone."""
+    """[RDG-22, S17] The segments end at 2 and 4, and the counter is 6, so 4 and 5 are lost."""
     front = ancestor(root=6)
     shelf = Shelf({S0: stretch(0, 2, HIGH), S1: stretch(2, 2, HIGH)})
 
@@ -71,7 +74,7 @@ def test_what_an_ancestor_lost_is_counted_from_the_highest_of_several_edges() ->
 
 
 def test_an_ancestor_that_expired_whole_is_counted_from_the_cursor() -> None:
-    """[RDG-22, RDG-32, S17, P5] Its counter says how much it held."""
+    """[RDG-22, RDG-32, S17, P5] The cursor is at 1 and the counter is 4, so 3 offsets are lost."""
     front = ancestor(DeleteSegment(S0), DeleteSegment(S1), root=4)
 
     page = consume(front, at(0, 1), 9, unasked, LEFT)
@@ -81,7 +84,10 @@ def test_an_ancestor_that_expired_whole_is_counted_from_the_cursor() -> None:
 
 
 def test_an_ancestor_with_an_open_head_is_counted_from_where_that_begins() -> None:
-    """[RDG-22, RDG-40, S17] What no store shows any more of what was counted there."""
+    """[RDG-22, RDG-40, S17] The parent's metadata is edited to list one active segment, from 2.
+
+    Its store is empty and the counter is 5, so the offsets 2 to 4 are lost.
+    """
     listed = {S1: replace(closed(2, 0), state=State.ACTIVE, length=None)}
     front = reader(SPLIT, root=5)
     known = front.view.vnodes
@@ -96,7 +102,11 @@ def test_an_ancestor_with_an_open_head_is_counted_from_where_that_begins() -> No
 
 
 def test_an_ancestor_whose_end_was_never_learned_is_an_unknown_loss_above_0() -> None:
-    """[RDG-23, RDG-24, RFR-35, S17] At 0 nothing shows that anything was ever there."""
+    """[RDG-23, RDG-24, RFR-35, S17] Both segments have expired, and the parent's end is unknown.
+
+    `front` has no counter, and `waiting` only a placeholder. A cursor at 1 shows that records
+    existed, so it gets a skip with the count None. A cursor at the start gets no skip.
+    """
     front = ancestor(DeleteSegment(S0), DeleteSegment(S1))
     waiting = replace(
         ancestor(DeleteSegment(S0), DeleteSegment(S1), root=0), unrecovered=frozenset({ROOT})
@@ -109,7 +119,11 @@ def test_an_ancestor_whose_end_was_never_learned_is_an_unknown_loss_above_0() ->
 
 
 def test_an_ancestor_that_lists_something_or_whose_end_is_known_is_no_unknown_loss() -> None:
-    """[RDG-23, RDG-24, S17] Read to its end, it has lost nothing."""
+    """[RDG-23, RDG-24, S17] The cursor is at the parent's end, 4.
+
+    The frontend can tell that from its counter, from the listed segments, or from both, so it
+    reports no skip.
+    """
     known = ancestor(DeleteSegment(S0), DeleteSegment(S1), root=4)
 
     assert consume(known, at(0, 4), 9, unasked, LEFT) == Page((), at(1, 0))
@@ -118,7 +132,11 @@ def test_an_ancestor_that_lists_something_or_whose_end_is_known_is_no_unknown_lo
 
 
 def test_the_skips_of_a_page_come_oldest_first() -> None:
-    """[RDG-20, RDG-25, S17] All of them from where the page was asked."""
+    """[RDG-20, RDG-25, S17] One page crosses three gaps.
+
+    They are the parent's deleted first segment, the offsets from the parent's edge 4 to its counter
+    9, and the deleted first segment of `LEFT`.
+    """
     front = ancestor(
         DeleteSegment(S0), opened(L0, 0), sealed(L0, 2), opened(L1, 2), DeleteSegment(L0),
         root=9, left=3,
@@ -138,7 +156,10 @@ def test_the_skips_of_a_page_come_oldest_first() -> None:
 
 
 def test_an_ancestor_shared_by_two_parents_is_read_once() -> None:
-    """[RDG-12, RDG-39, RNG-12, S15, S16, D61] Then the parents, then the range itself."""
+    """[RDG-12, RDG-39, RNG-12, S15, S16, D61] `ROOT` is split, and its halves merge into `CHILD`.
+
+    The sources are `ROOT`, `LEFT`, `RIGHT` and `CHILD`, so the cursor ends in source 3.
+    """
     front = reader(
         opened(S0), sealed(S0, 1), SPLIT, opened(L0), sealed(L0, 1), MergeRanges(LEFT, RIGHT),
         opened(segment_of(0, CHILD)), root=1, left=1, child=1,

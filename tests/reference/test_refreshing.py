@@ -80,15 +80,19 @@ def commit(offset: int | None, range_id: RangeId = ROOT, source: int = 0) -> Com
 
 
 def test_a_read_view_replaces_the_one_held_and_nothing_else() -> None:
-    """[RFR-1, S21] Heads, counters, rolls and journal are this frontend's own."""
+    """[RFR-1, S21] `put_cache` installs the view, and leaves the frontend's other tables alone."""
     front = busy()
-    news = view_after(CREATE, opened(S0), sealed(S0, 2))
+    newer_view = view_after(CREATE, opened(S0), sealed(S0, 2))
 
-    assert put_cache(front, news) == replace(front, view=news)
+    assert put_cache(front, newer_view) == replace(front, view=newer_view)
 
 
 def test_a_vnode_that_could_not_be_read_keeps_the_view_that_was_held() -> None:
-    """[RFR-2, S18, S21, D33] A blank one would delete live topics from the cache."""
+    """[RFR-2, S18, S21, D33] A refresh reads one of two vnodes, and finds its topics sealed.
+
+    The vnode `lost` is unreadable, so the new view has nothing for it. The frontend keeps its old
+    topics, which would otherwise seem deleted.
+    """
     names = [TopicName(name) for name in ("a", "b", "c", "d", "e", "f")]
     held = view_after(*(CreateTopic(name, 1) for name in names), view=RING)
     front = frontends.open(brokers=(B1,), view=held)
@@ -105,7 +109,7 @@ def test_a_vnode_that_could_not_be_read_keeps_the_view_that_was_held() -> None:
 
 
 def test_a_vnode_that_the_new_ring_lacks_is_not_kept() -> None:
-    """[RFR-2] The ring that was read says which vnodes there are."""
+    """[RFR-2] `V1` is reported as unreadable, but it has left the ring, so it is dropped."""
     front = frontends.open(brokers=(B1,), view=RING)
     alone = vnodes.sharded([(V0, 0)])
 
@@ -116,7 +120,7 @@ def test_a_vnode_that_the_new_ring_lacks_is_not_kept() -> None:
 
 
 def test_no_journal_is_kept_until_it_is_asked_for() -> None:
-    """[RFR-5, PLC-4, S35] With the view as the only copy, nothing would ever read it."""
+    """[RFR-5, PLC-4, S35] A journal starts only when `journal` is called."""
     front, _ = create_topic(frontend(), OTHER, 1, in_memory)
 
     assert front.journal is None
@@ -132,7 +136,7 @@ def test_a_journal_that_is_kept_already_stays() -> None:
 
 
 def test_the_journal_is_taken_once_and_oldest_first() -> None:
-    """[RFR-6, RFR-7, S35] It stays on, and is empty again."""
+    """[RFR-6, RFR-7, S35] Taking the journal empties it, but does not switch it off."""
     front = journal(frontend())
     front, _ = create_topic(front, OTHER, 1, in_memory)
     front, _ = commit_offset(front, GROUP, TOPIC, commit(5).positions, in_memory)
@@ -145,7 +149,7 @@ def test_the_journal_is_taken_once_and_oldest_first() -> None:
 
 
 def test_a_command_that_changed_nothing_or_got_no_answer_is_not_journaled() -> None:
-    """[RFR-6, S35, D38] Replayed, it would make something up."""
+    """[RFR-6, S35, D38] A replay could otherwise apply a command that never took effect."""
     front = journal(frontend())
 
     refused, reply = create_topic(front, TOPIC, 1, in_memory)
@@ -159,7 +163,10 @@ def test_a_command_that_changed_nothing_or_got_no_answer_is_not_journaled() -> N
 
 
 def test_a_replay_brings_back_what_an_older_read_lacks() -> None:
-    """[RFR-3, RFR-8, S21, D34] Then a produce to the new topic is not refused."""
+    """[RFR-3, RFR-8, S21, D34] A frontend creates a topic, and then installs an older view.
+
+    The topic is unknown until the journal is replayed.
+    """
     control = ControlPlane()
     old = control.view
     front, _ = create_topic(journal(frontend()), OTHER, 1, control)
@@ -215,7 +222,10 @@ def test_a_replay_passes_over_what_no_vnode_owns() -> None:
 def test_a_replayed_commit_keeps_the_higher_position(
     held: CommitOffset, replayed: CommitOffset, result: CommitOffset
 ) -> None:
-    """[RFR-10, RFR-11, RFR-33, S31, D37] `start`, then by source, then offset."""
+    """[RFR-10, RFR-11, RFR-33, S31, D37] Positions compare by source, then by offset.
+
+    `START` is the lowest.
+    """
     front = frontend(held)
 
     after = replay_journal(front, [replayed])
@@ -224,7 +234,9 @@ def test_a_replayed_commit_keeps_the_higher_position(
 
 
 def test_a_replayed_commit_is_judged_range_by_range() -> None:
-    """[RFR-10, RFR-33, S31] One range may be ahead, the other behind, a third new."""
+    """[RFR-10, RFR-33, S31] Replaying the offset 9 raises `LEFT` from 5, and leaves
+    `RIGHT` at 12.
+    """
     positions = Map[RangeId, CommittedPosition](
         {LEFT: Cursor(0, Offset(9)), RIGHT: Cursor(0, Offset(9))}
     )
@@ -243,10 +255,11 @@ def test_a_replayed_commit_of_a_group_that_the_read_lacks_is_applied() -> None:
 
 
 def test_a_journal_replay_applies_a_refused_registration_once_the_conflict_is_gone() -> None:
-    """[RFR-6, RFR-9, S5] A bug: the view lists a head that the control plane never knew.
+    """[RFR-6, RFR-9, S5] This pins a known bug.
 
-    The refusal brought a view with the head of somebody else, which was adopted, so the command
-    was journaled. Where the read no longer lists that head as active, the replay takes.
+    The frontend registers segment 1, which is refused because segment 0 is active. The refusal
+    changes its view, so the command is journaled. After segment 0 is sealed, the replay succeeds,
+    and the view lists a segment that the control plane does not know.
     """
     control = ControlPlane(view_after(CREATE, opened(S0)))
     front = replace(journal(frontend()), sequences=numbering(1))

@@ -27,7 +27,7 @@ L0, R0 = segment_of(0, LEFT), segment_of(0, RIGHT)
 
 
 def test_every_stale_head_and_every_stale_roll_is_dropped() -> None:
-    """[RFR-12, RFR-15, S22] Not only those of the first range."""
+    """[RFR-12, RFR-15, S22] Both ranges are cleaned up, and continue at their sealed ends."""
     view = view_after(CREATE, SPLIT, opened(L0), opened(R0), sealed(L0, 2), sealed(R0, 3))
     front = replace(
         frontend(),
@@ -43,7 +43,7 @@ def test_every_stale_head_and_every_stale_roll_is_dropped() -> None:
 
 
 def test_every_stale_roll_is_dropped_though_no_head_is_cached() -> None:
-    """[RFR-15, S22, P10] An owed roll of an uncached segment has no head to go with."""
+    """[RFR-15, S22, P10] A roll can be pending for a segment that was never cached."""
     view = view_after(CREATE, SPLIT, opened(L0), opened(R0), sealed(L0, 2), sealed(R0, 3))
     front = replace(frontend(), view=view, rolling=owing(roll_of(L0), roll_of(R0)))
 

@@ -4,6 +4,9 @@
 and awaits the fence that it sent at time 5. `counting(n)` is its next offset (the *counter*), and
 `numbering(n)` its next segment number. The commands `opened(id, start)` and `sealed(id, length)`
 give a segment its *edge*, start plus length. To *seed* is to take over what a recovery has found.
+
+A range is *unrecovered* while its end is unknown. `seed_unrecovered_range` records a recovery that
+has learned only the next segment number. A range is *retired* once it is split or merged.
 """
 
 from dataclasses import replace
@@ -69,7 +72,11 @@ RING = vnodes.sharded([(V0, 1 << 31), (V1, (1 << 32) - 1)])
 def test_a_head_that_the_view_calls_sealed_is_dropped_and_the_counter_set_to_its_edge(
     counter: int,
 ) -> None:
-    """[RFR-12, RFR-19, RFR-30, S9, S22, P3, D04] Down as well as up; the fence stays awaited."""
+    """[RFR-12, RFR-19, RFR-30, S9, S22, P3, D04] The segment ends at 3 + 2 = 5.
+
+    The counter moves there from below or from above. At time 6, within a wait of 9 ms, the fence is
+    still awaited.
+    """
     front = replace(
         busy(),
         offsets=counting(counter),
@@ -84,7 +91,7 @@ def test_a_head_that_the_view_calls_sealed_is_dropped_and_the_counter_set_to_its
 
 
 def test_the_head_of_a_retired_range_is_evicted_and_its_counter_left_alone() -> None:
-    """[RFR-13, S22] Where the view lists the head no more."""
+    """[RFR-13, S22] The range was split, and the view lists no segment that gives an edge."""
     front = replace(busy(), view=view_after(CREATE, SPLIT), rolling=Map())
 
     dropped = drop_stale_active_segments(front)
@@ -93,16 +100,16 @@ def test_the_head_of_a_retired_range_is_evicted_and_its_counter_left_alone() -> 
 
 
 def test_the_roll_of_a_sealed_head_goes_with_it_and_that_of_a_retired_range_stays() -> None:
-    """[RFR-34, S22, P1] Sealed needs no fence any more; retired may still be open."""
+    """[RFR-34, S22, P1] A sealed segment needs no fence. That of a retired range still may."""
     front = busy()
     closed = replace(front, view=view_after(CREATE, opened(S0), sealed(S0, 9)))
     retired = replace(front, view=view_after(CREATE, SPLIT))
 
-    seated = drop_stale_active_segments(closed)
-    evicted = drop_stale_active_segments(retired)
+    after_seal = drop_stale_active_segments(closed)
+    after_split = drop_stale_active_segments(retired)
 
-    assert (seated.rolling, seated.fencing) == (Map(), front.fencing)
-    assert (evicted.heads, evicted.rolling) == (Map(), front.rolling)
+    assert (after_seal.rolling, after_seal.fencing) == (Map(), front.fencing)
+    assert (after_split.heads, after_split.rolling) == (Map(), front.rolling)
 
 
 @pytest.mark.parametrize(
@@ -119,7 +126,11 @@ def test_a_head_that_the_view_does_not_call_sealed_stays(view: View) -> None:
 
 @pytest.mark.parametrize("cached", [True, False], ids=["cached", "uncached"])
 def test_a_roll_whose_segment_is_sealed_is_dropped_with_its_wait(cached: bool) -> None:
-    """[RFR-15, RFR-19, RFR-31, S22, S26, P1, P10, D23] Whether this frontend cached it or not."""
+    """[RFR-15, RFR-19, RFR-31, S22, S26, P1, P10, D23] Segment 0 is sealed.
+
+    Its roll and its awaited fence are dropped, whether the frontend has segment 1 as its head or
+    has no head.
+    """
     front = replace(
         busy(),
         heads=caching(head_of(S1, 2)) if cached else Map(),
@@ -132,7 +143,11 @@ def test_a_roll_whose_segment_is_sealed_is_dropped_with_its_wait(cached: bool) -
 
 
 def test_a_roll_behind_a_later_head_is_dropped_though_its_segment_is_gone() -> None:
-    """[RFR-15, RFR-31, S22, P10, D23] Then the next roll of the range can be owed."""
+    """[RFR-15, RFR-31, S22, P10, D23] Segment 0 has been deleted, and segment 1 is active.
+
+    Dropping the old roll makes room for that of segment 1, because a range has only one pending
+    roll.
+    """
     front = replace(
         busy(),
         heads=Map(),
@@ -147,7 +162,7 @@ def test_a_roll_behind_a_later_head_is_dropped_though_its_segment_is_gone() -> N
 
 
 def test_a_dropped_roll_ends_no_wait_for_another_segment() -> None:
-    """[RFR-19, S26] The wait is the other segment's."""
+    """[RFR-19, S26] The stale roll is for segment 0, but the awaited fence is for segment 1."""
     front = replace(
         busy(),
         heads=Map(),
@@ -169,14 +184,17 @@ def test_a_dropped_roll_ends_no_wait_for_another_segment() -> None:
     ids=["nothing", "an older head", "itself", "an older sealed"],
 )
 def test_the_roll_of_a_head_that_the_view_has_not_caught_up_with_is_kept(view: View) -> None:
-    """[RFR-16, S22, P1, D07, D24] The leader's view may be behind."""
+    """[RFR-16, S22, P1, D07, D24] None of these views shows that segment 1 has ended."""
     front = replace(busy(), heads=Map(), rolling=owing(roll_of(S1, 0, 5)), view=view)
 
     assert drop_stale_active_segments(front) == front
 
 
 def test_stale_heads_are_dropped_before_rolls_so_the_fence_stays_awaited() -> None:
-    """[RFR-18, RFR-19, S22] A roll that goes with its head leaves the wait standing."""
+    """[RFR-18, RFR-19, S22] Dropping the stale head also removes its roll.
+
+    The later pass over stale rolls, which would end the wait for the fence, then finds nothing.
+    """
     front = replace(busy(), view=view_after(CREATE, opened(S0), sealed(S0, 2), opened(S1, 2)))
 
     dropped = drop_stale_active_segments(front)
@@ -193,7 +211,7 @@ def test_stale_heads_are_dropped_before_rolls_so_the_fence_stays_awaited() -> No
 def test_a_seed_raises_counter_and_sequence_and_lowers_neither(
     offset: int, seq: int, counter: int, floor: int
 ) -> None:
-    """[RFR-20, S9, S27, D29] Seeding again never rewinds what is live."""
+    """[RFR-20, S9, S27, D29] The results are max(4, offset) and max(2, seq)."""
     front = replace(frontend(), offsets=counting(4), sequences=numbering(2))
 
     seeded = seed_range_state(front, ROOT, Offset(offset), Sequence(seq))
@@ -202,14 +220,14 @@ def test_a_seed_raises_counter_and_sequence_and_lowers_neither(
 
 
 def test_a_restarted_frontend_learns_the_end_and_the_next_sequence_by_a_seed() -> None:
-    """[RFR-20, RFR-29, S18, S27, D05] An offset of 0 is an end, too."""
+    """[RFR-20, RFR-29, S18, S27, D05] Even zeros are stored, because 0 differs from unknown."""
     seeded = seed_range_state(frontend(), ROOT, Offset(0), Sequence(0))
 
     assert (seeded.offsets, seeded.sequences) == (counting(0), numbering(0))
 
 
 def test_a_seed_ends_the_wait_for_a_recovery() -> None:
-    """[RFR-21, RFR-25, RFR-32, S20, P6] Of its own range."""
+    """[RFR-21, RFR-25, RFR-32, S20, P6] Of two unrecovered ranges, only the seeded one recovers."""
     front = seed_unrecovered_range(frontend(), ROOT, Sequence(1))
     front = seed_unrecovered_range(front, LEFT, Sequence(1))
 
@@ -220,7 +238,7 @@ def test_a_seed_ends_the_wait_for_a_recovery() -> None:
 
 
 def test_a_range_whose_end_was_never_learned_becomes_unrecovered() -> None:
-    """[RFR-22, RFR-24, RFR-25, S20] With an inert zero, and the sequence the metadata tells."""
+    """[RFR-22, RFR-24, RFR-25, S20] Its counter gets the placeholder 0."""
     front = seed_unrecovered_range(frontend(), ROOT, Sequence(3))
 
     assert is_unrecovered(front, ROOT)
@@ -230,7 +248,10 @@ def test_a_range_whose_end_was_never_learned_becomes_unrecovered() -> None:
 
 @pytest.mark.parametrize("counter", [0, 4])
 def test_a_known_end_survives_a_probe_that_failed(counter: int) -> None:
-    """[RFR-23, RFR-24, RFR-35, S20, D31] Only the sequence is raised, also where it is 0."""
+    """[RFR-23, RFR-24, RFR-35, S20, D31] A range with a counter, even 0, stays recovered.
+
+    The failed recovery only raises its next segment number.
+    """
     front = replace(frontend(), offsets=counting(counter))
 
     probed = seed_unrecovered_range(front, ROOT, Sequence(3))
@@ -239,14 +260,20 @@ def test_a_known_end_survives_a_probe_that_failed(counter: int) -> None:
 
 
 def test_marking_an_unrecovered_range_again_changes_nothing() -> None:
-    """[RFR-22, RFR-24, RFR-35, S20] Its zero is no end, and its sequence never falls."""
+    """[RFR-22, RFR-24, RFR-35, S20] The placeholder 0 is not mistaken for a known end.
+
+    The next segment number does not fall from 3 to 1.
+    """
     front = seed_unrecovered_range(frontend(), ROOT, Sequence(3))
 
     assert seed_unrecovered_range(front, ROOT, Sequence(1)) == front
 
 
 def test_offsets_that_a_plan_reserved_do_not_end_the_wait() -> None:
-    """[RFR-22, RFR-25, RFR-26, S20] Only what a primary answered does; the reservation stays."""
+    """[RFR-22, RFR-25, RFR-26, S20] Planning two records raises the counter to 2.
+
+    That is only a guess, so the range stays unrecovered until a primary's reply is adopted.
+    """
     front = seed_unrecovered_range(frontend(opened(S0)), ROOT, Sequence(1))
 
     front, _ = produce_plan(front, TOPIC, batch(2), nobody)
@@ -258,7 +285,7 @@ def test_offsets_that_a_plan_reserved_do_not_end_the_wait() -> None:
 
 
 def test_a_seal_does_not_end_the_wait_for_a_recovery() -> None:
-    """[RFR-27, S20] Recorded, or learned by a refusal."""
+    """[RFR-27, S20] The frontend either seals the segment itself, or has a write refused by it."""
     front = replace(busy(), unrecovered=frozenset({ROOT}), view=view_after(CREATE, opened(S0)))
 
     recorded, reply = record_seal(front, roll_of(S0), Offset(2), ByteSize(0), NOW, in_memory)
@@ -270,7 +297,7 @@ def test_a_seal_does_not_end_the_wait_for_a_recovery() -> None:
 
 
 def test_a_listed_head_stays_though_a_sealed_segment_has_a_higher_id() -> None:
-    """[RFR-36] Only a head that the view lacks can have expired."""
+    """[RFR-36] The view lists the head as active, so the higher id does not make it stale."""
     front = replace(busy(), view=view_after(CREATE, opened(S1), sealed(S1, 0), opened(S0)))
 
     assert drop_stale_active_segments(front) == front

@@ -4,6 +4,9 @@ A frontend *owes* `roll_of(segment, start, sent_at)` until the segment is sealed
 `fencing_of(segment, sent_at)`. `roller(next_offset)` has both for `S0`, sent at time 5. Two
 `Millis` in a call are the time now and the length of the wait. `numbering(n)` is the next segment
 number.
+
+A *head* is a range's active segment. `request_rolls` asks for *age rolls*, of segments that have
+been open too long. `active_roll` builds the *roll on demand* that a split or a merge needs.
 """
 
 from dataclasses import replace
@@ -80,7 +83,7 @@ def listed(start: int = 0, state: State = State.ACTIVE, range_id: RangeId = ROOT
 
 
 def test_owed_rolls_are_listed_in_ascending_range_id_and_not_marked() -> None:
-    """[ROL-14, S28] However many, and however they were owed."""
+    """[ROL-14, S28] Listing the rolls does not mark their fences as sent."""
     ids = [RangeId(ROOT.topic, Sequence(seq)) for seq in range(20)]
     rolls = [roll_of(segment_of(0, one)) for one in ids]
     front = replace(frontend(), rolling=owing(*reversed(rolls)))
@@ -91,7 +94,10 @@ def test_owed_rolls_are_listed_in_ascending_range_id_and_not_marked() -> None:
 
 
 def test_an_age_roll_is_owed_for_a_segment_that_is_not_cached() -> None:
-    """[ROL-15, ROL-16, S27, S28, D25, D26] Its successor needs another id."""
+    """[ROL-15, ROL-16, S27, S28, D25, D26] The roll is built from the given segment.
+
+    The next segment number rises to 1, so that the successor gets a new id.
+    """
     front = frontend()
     segment = replace(listed(3), replica_set=(B2, B1))
 
@@ -108,7 +114,7 @@ def test_an_age_roll_is_owed_for_a_segment_that_is_not_cached() -> None:
     ids=["sealed", "no replica"],
 )
 def test_an_age_roll_skips_what_is_sealed_or_has_no_replica(segment: Segment) -> None:
-    """[ROL-15, ROL-16, S28] Sequence and roll stay as they are, and the others are owed."""
+    """[ROL-15, ROL-16, S28] Of the two segments, only the usable one in `LEFT` has any effect."""
     front = frontend()
 
     asked = request_rolls(front, [(S2, segment), (segment_of(0, LEFT), listed(range_id=LEFT))])
@@ -118,7 +124,10 @@ def test_an_age_roll_skips_what_is_sealed_or_has_no_replica(segment: Segment) ->
 
 
 def test_the_id_of_a_rolled_segment_is_never_registered_again() -> None:
-    """[ROL-37, ROL-16, S27, D26] Neither once its roll is owed nor once it is sealed."""
+    """[ROL-37, ROL-16, S27, D26] The frontend rolls segment 0, which it has never written to.
+
+    Its next produce must register segment 1.
+    """
     control = ControlPlane(view_after(CREATE, opened(S0)))
     owes = request_rolls(frontend(opened(S0)), [(S0, listed())])
 
@@ -131,7 +140,10 @@ def test_the_id_of_a_rolled_segment_is_never_registered_again() -> None:
 
 
 def test_a_second_request_keeps_the_owed_roll_and_its_send_mark() -> None:
-    """[ROL-13, ROL-16, S25, S28, D27] Only the sequence is raised once more."""
+    """[ROL-13, ROL-16, S25, S28, D27] The fence for segment 0 is sent at time 0.
+
+    A request for segment 1 then only raises the next segment number, so no fence is due at time 10.
+    """
     front = request_rolls(frontend(), [(S0, listed())])
     front, _ = fences_to_send(front, Millis(0), Millis(100))
 
@@ -164,7 +176,7 @@ def test_a_fence_is_sent_at_once_then_not_before_the_retry_then_again() -> None:
 
 
 def test_a_sent_fence_is_marked_and_awaited_in_place_of_another() -> None:
-    """[ROL-18, S25, S26] The roll keeps the time, the range the wait."""
+    """[ROL-18, S25, S26] The roll records the time 100, and its fence replaces the awaited one."""
     front = replace(frontend(), rolling=owing(roll_of(S1)), fencing=awaiting(fencing_of(S0)))
 
     sent, rolls = fences_to_send(front, Millis(100), Millis(50))
@@ -174,7 +186,7 @@ def test_a_sent_fence_is_marked_and_awaited_in_place_of_another() -> None:
 
 
 def test_fences_go_out_in_ascending_range_id() -> None:
-    """[ROL-17] Each of the ranges that owes one, and only when it is due."""
+    """[ROL-17] Range 3 is left out, because its fence was sent only 1 ms ago."""
     ids = [RangeId(ROOT.topic, Sequence(seq)) for seq in range(20)]
     rolls = [roll_of(segment_of(0, one), sent_at=99 if one == ids[3] else None) for one in ids]
     front = replace(frontend(), rolling=owing(*reversed(rolls)))
@@ -198,7 +210,7 @@ def test_a_fence_is_awaited_less_than_a_window_long(now: int, awaited: bool) -> 
 
 
 def test_a_fence_is_awaited_for_its_own_segment_and_range_alone() -> None:
-    """[ROL-19, S26] Another segment's refusal is not this roll's doing."""
+    """[ROL-19, S26] The wait has not expired, but it is for segment 0 of `ROOT` only."""
     front = replace(frontend(), fencing=awaiting(fencing_of(S0)))
 
     assert not is_awaiting_fence(front, ROOT, S1, Millis(1), Millis(9))
@@ -206,7 +218,10 @@ def test_a_fence_is_awaited_for_its_own_segment_and_range_alone() -> None:
 
 
 def test_the_lowest_awaiting_range_of_the_topic_is_named() -> None:
-    """[ROL-21, ROL-42, S26] The answer is the same every time."""
+    """[ROL-21, ROL-42, S26] `ROOT` has the lowest id, but its wait from time -100 has expired.
+
+    `LEFT` comes next.
+    """
     others = RangeId(OTHER, Sequence(0))
     fences = [fencing_of(segment_of(0, one)) for one in (RIGHT, LEFT, others)]
     front = replace(frontend(), fencing=awaiting(fencing_of(S0, -100), *fences))
@@ -216,7 +231,7 @@ def test_the_lowest_awaiting_range_of_the_topic_is_named() -> None:
 
 
 def test_a_failed_fence_is_awaited_no_more_and_its_roll_stays_owed() -> None:
-    """[ROL-22, S26, P1, D46] With the time of its last send, so that the retry is paced."""
+    """[ROL-22, S26, P1, D46] The roll keeps its time of sending, which delays the retry."""
     front = roller(9)
 
     forgotten = forget_fence(front, roll_of(S0))
@@ -225,7 +240,7 @@ def test_a_failed_fence_is_awaited_no_more_and_its_roll_stays_owed() -> None:
 
 
 def test_a_failed_fence_does_not_end_the_wait_for_another() -> None:
-    """[ROL-22, S26] Nor does one of a range that awaits nothing."""
+    """[ROL-22, S26] The failures are for another segment, and for another range."""
     front = roller(9)
 
     assert forget_fence(front, roll_of(S1)) == front
@@ -233,7 +248,11 @@ def test_a_failed_fence_does_not_end_the_wait_for_another() -> None:
 
 
 def test_a_produce_refused_behind_an_own_fence_is_planned_again_once_it_is_answered() -> None:
-    """[PRD-29, ROL-20, ROL-42, ROL-4, S26, P2, P4] In the segment that follows, at its edge."""
+    """[PRD-29, ROL-20, ROL-42, ROL-4, S26, P2, P4] The frontend's own fence overtakes a write.
+
+    The write is refused, and the range waits for the fence's answer. That answer seals the segment
+    at 4, so the retry goes to the next segment at offset 4.
+    """
     front = roller(9)
     refused = forget_sealed(front, ROOT, S0, Offset(4))
     waits = range_awaiting_fence(refused, ROOT.topic, Millis(6), Millis(100))
@@ -251,7 +270,11 @@ def test_a_produce_refused_behind_an_own_fence_is_planned_again_once_it_is_answe
 
 
 def test_the_roll_on_demand_is_that_of_the_listed_head_whoever_opened_it() -> None:
-    """[ROL-23, ROL-40, S13, D01] A split runs where the operator is, not where the producer is."""
+    """[ROL-23, ROL-40, S13, D01] The metadata lists segment 1 as active.
+
+    It is rolled even if this frontend has cached an older segment or none, because any frontend may
+    run a split.
+    """
     front = replace(
         frontend(opened(S0), sealed(S0, 2), opened(S1, 2, (B2, B1))),
         heads=caching(head_of(S0)),
@@ -262,7 +285,10 @@ def test_the_roll_on_demand_is_that_of_the_listed_head_whoever_opened_it() -> No
 
 
 def test_the_roll_on_demand_falls_back_on_the_cached_head() -> None:
-    """[ROL-24, S13] Only where the view has nothing to say, not where its head has no replica."""
+    """[ROL-24, S13] The cache is used only if the metadata lists no active segment.
+
+    In `bare`, it lists one without replicas, so there is no roll.
+    """
     front = replace(frontend(), heads=caching(head_of(S0, 3)))
     bare = replace(front, view=view_after(CREATE, opened(S1, 3, ())))
 
@@ -271,7 +297,7 @@ def test_the_roll_on_demand_falls_back_on_the_cached_head() -> None:
 
 
 def test_there_is_no_roll_on_demand_without_a_head_that_has_a_replica() -> None:
-    """[ROL-24, S13] Sealed segments are closed already."""
+    """[ROL-24, S13] `front` has only a sealed segment, and `bare` a head without replicas."""
     front = frontend(opened(S0), sealed(S0, 2))
     bare = replace(front, heads=Map({ROOT: replace(head_of(S1, 2), replica_set=())}))
 
@@ -280,7 +306,7 @@ def test_there_is_no_roll_on_demand_without_a_head_that_has_a_replica() -> None:
 
 
 def test_a_range_retires_only_after_its_head_is_fenced_and_sealed() -> None:
-    """[ROL-40, S13, P9, D50] The split waits for the roll on demand, whichever frontend runs it."""
+    """[ROL-40, S13, P9, D50] The same split is refused before the seal, and accepted after it."""
     control = ControlPlane(view_after(CREATE, opened(S0)))
     operator = frontend(opened(S0))
     roll = active_roll(operator, ROOT)

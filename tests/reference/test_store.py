@@ -41,7 +41,7 @@ batches = st.lists(st.lists(st.sampled_from("abc"), min_size=1, max_size=3), max
 
 @given(st.integers(0, 9), batches)
 def test_a_log_gives_the_next_offsets_in_order(start: int, told: list[list[str]]) -> None:
-    """[ROL-31, S8] It answers the last one it gave."""
+    """[ROL-31, S8] Each reply has the offset of the batch's last record."""
     log, total = Log(Offset(start)), 0
     for keys in told:
         log, answer = append(log, batch(*keys))
@@ -68,7 +68,7 @@ def test_a_fenced_log_refuses_every_append(
 
 
 def test_a_fence_sent_twice_answers_the_same_end() -> None:
-    """[ROL-1, S3] Retrying a fence is safe, so a lost answer costs nothing."""
+    """[ROL-1, S3] So a fence is safe to retry. The two records have 40 and 41 bytes."""
     once = fence(log_of(4, "a", "bb"))
 
     twice = fence(once[0])
@@ -78,17 +78,17 @@ def test_a_fence_sent_twice_answers_the_same_end() -> None:
 
 
 def test_a_fence_reports_the_original_end_even_if_the_copy_has_grown_since() -> None:
-    """[ROL-1] A resurrected copy that holds more still names the edge it was closed at."""
+    """[ROL-1] `append_past_latch` adds a record in spite of the fence."""
     fenced, end, size = fence(log_of(4, "a"))
-    swollen = append_past_latch(fenced, batch("b"))
+    grown = append_past_latch(fenced, batch("b"))
 
-    assert swollen.end == end + 1
-    assert fence(swollen) == (swollen, end, size)
-    assert append(swollen, batch("c")) == (swollen, Sealed(end))
+    assert grown.end == end + 1
+    assert fence(grown) == (grown, end, size)
+    assert append(grown, batch("c")) == (grown, Sealed(end))
 
 
 def test_a_replica_that_was_never_written_answers_its_start() -> None:
-    """[ROL-33, S3] And no bytes."""
+    """[ROL-33, S3] An empty log that starts at 7 ends at 7, and has 0 bytes."""
     assert fence(Log(Offset(7)))[1:] == (7, 0)
 
 
@@ -116,7 +116,7 @@ def test_a_read_returns_records_from_its_offset_up_to_its_limit(offset: int, at_
 
 
 def test_a_cut_copy_ends_at_the_edge_and_stays_closed() -> None:
-    """[HEA-18, S5] What stood above was never part of the log."""
+    """[HEA-18, S5] Cutting at 4 leaves one record of 40 bytes, and fences the copy."""
     trimmed = cut(log_of(3, "a", "b", "c"), Offset(4))
 
     assert fence(trimmed) == (trimmed, 4, 40)
@@ -133,7 +133,7 @@ def test_a_batch_is_acknowledged_when_a_majority_holds_it() -> None:
 
 
 def test_a_batch_without_a_majority_stays_stored_at_the_primary() -> None:
-    """[ROL-32] So its error is indefinite, and the offsets are used up."""
+    """[ROL-32] So the error is indefinite: the producer cannot assume that nothing is stored."""
     copies, answer = append_with_quorum(Map(), (P, Q, X), Offset(4), batch("a"), frozenset())
 
     assert answer == NO_QUORUM
@@ -161,7 +161,7 @@ def test_a_follower_that_missed_a_batch_gets_it_with_the_next() -> None:
 
 
 def test_a_fenced_primary_stores_and_copies_nothing() -> None:
-    """[ROL-2] The refusal is definite."""
+    """[ROL-2] The refusal is definite: the producer knows that the batch is not stored."""
     copies = Map({P: fence(log_of(0, "a"))[0]})
 
     assert append_with_quorum(copies, (P, Q), Offset(0), batch("b"), ALL) == (
@@ -182,7 +182,7 @@ def test_a_fenced_follower_takes_no_copy() -> None:
 
 
 def test_a_follower_that_is_ahead_stores_nothing_and_counts() -> None:
-    """[ROL-32] It answers with its own end, and nobody compares records."""
+    """[ROL-32] Q has other records, but only its end is checked, so it completes the majority."""
     copies = Map({Q: log_of(0, "z", "y")})
 
     after, answer = append_with_quorum(copies, (P, Q), Offset(0), batch("a"), ALL)

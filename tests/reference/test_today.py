@@ -1,4 +1,10 @@
-"""The rules of today's Malachi, on the states that short runs leave."""
+"""The rules of today's Malachi, on the states that short runs leave.
+
+A node is a frontend and a broker in one process, such as f1 and b1. A range's *head* is its active
+segment, and its *leader* is the node of that segment's primary, here f1. The *mark* is the high-
+water mark, in `durable`. `WRITE` stores two records. An operation runs to its end if it says "at
+once", and otherwise takes only its first step.
+"""
 
 import pytest
 
@@ -28,27 +34,27 @@ def after(*lines, **settings):
 
 
 def test_a_node_that_redirects_a_producer_has_reserved_nothing():
-    """[TDY-1]"""
+    """[TDY-1] f2 is not the leader, so it counts no offset and no byte, and starts no roll."""
     asked = after("f2 produces a0 at once", roll_at=1).frontend("f2")
 
     assert (asked.offsets[R0], asked.heads[R0].bytes, len(asked.rolling)) == (0, 0, 0)
 
 
 def test_the_leader_acknowledges_what_another_node_was_asked_to_write():
-    """[TDY-2]"""
+    """[TDY-2] f2 redirects the producer to f1, so only f1 gets a mark."""
     cluster = after("f2 produces a0 at once")
 
     assert [cluster.frontend(name).durable.get(R0) for name in ("f1", "f2")] == [1, None]
 
 
 def test_a_node_serves_a_range_unless_it_knows_another_leader():
-    """[TDY-3]"""
+    """[TDY-3] f2 serves consumers itself, until a refresh tells it that b1 is the leader."""
     assert today.serving_node(after(WRITE).frontend("f2"), "b2", R0) == "b2"
     assert today.serving_node(after(WRITE, "f2 refreshes at once").frontend("f2"), "b2", R0) == "b1"
 
 
 def test_only_a_cursor_past_a_known_end_is_refused():
-    """[TDY-4]"""
+    """[TDY-4] The range ends at 2. While it is unrecovered, that end counts as unknown."""
     front = after(WRITE).frontend("f1")
 
     assert today.is_beyond_the_end(front, R0, Cursor(0, 3))
@@ -58,7 +64,7 @@ def test_only_a_cursor_past_a_known_end_is_refused():
 
 
 def test_a_consumer_gets_no_record_at_or_above_the_mark():
-    """[TDY-5]"""
+    """[TDY-5] With the mark lowered to 1, a consumer gets one record. A plain read gets both."""
     cluster = after(WRITE)
     front = replace(cluster.frontend("f1"), durable=Map({R0: 1}))
 
@@ -73,7 +79,7 @@ def test_a_consumer_gets_no_record_at_or_above_the_mark():
 
 @pytest.mark.parametrize("end", [1, 3])
 def test_a_sealed_end_becomes_the_mark_even_if_it_is_lower(end):
-    """[TDY-6]"""
+    """[TDY-6] The mark is 2 when the frontend learns that the segment was sealed at `end`."""
     front = after(WRITE).frontend("f1")
 
     sealed = today.copy_counters_to_durable(rolling.forget_sealed, front, R0, S0, end)
@@ -82,7 +88,7 @@ def test_a_sealed_end_becomes_the_mark_even_if_it_is_lower(end):
 
 
 def test_a_new_view_is_installed_before_the_ends_are_known():
-    """[TDY-7]"""
+    """[TDY-7] `RunStep(2)` continues the refresh. f2 then knows the segment, but not its end."""
     cluster = after(WRITE, "f2 refreshes")
     cluster.play(RunStep(2))
 
@@ -92,12 +98,12 @@ def test_a_new_view_is_installed_before_the_ends_are_known():
 
 @pytest.mark.parametrize("line", ["f1 refreshes", "f1 recovers"])
 def test_a_task_is_skipped_while_another_of_its_kind_runs(line):
-    """[TDY-8]"""
+    """[TDY-8] The task is started twice, but only one request is in flight."""
     assert len(after(line, line).messages) == 1
 
 
 def test_a_cached_head_takes_the_listed_replicas():
-    """[TDY-9]"""
+    """[TDY-9] The cached replica b9 is wrong, and the refresh restores the listed one."""
     front = after(WRITE).frontend("f1")
     stale = replace(front, heads=Map({R0: replace(front.heads[R0], replica_set=("b9",))}))
 
@@ -106,7 +112,11 @@ def test_a_cached_head_takes_the_listed_replicas():
 
 @pytest.mark.parametrize(("length", "recovered"), [(1, 0), (None, None)])
 def test_an_empty_segment_hides_the_next_one_unless_that_is_active(length, recovered):
-    """[TDY-10]"""
+    """[TDY-10] An empty segment and its successor start at the same offset.
+
+    Recovery wrongly uses the empty one's length 0, which is a known bug. It uses the successor only
+    if that is active, with the length None.
+    """
     metadata = ranges.metadata(after(WRITE).frontend("f1"))
     head = metadata.segments[S0]
     listed = Map({S0: replace(head, length=0), S1: replace(head, length=length)})
@@ -134,7 +144,11 @@ def test_the_mark_of_three_replicas_is_the_second_highest_answer(ends, mark):
 
 
 def test_a_range_waits_until_its_end_and_its_mark_are_known():
-    """[TDY-13]"""
+    """[TDY-13] The last argument of `recover_mark` is the end that a majority has reported.
+
+    None leaves a range without a mark unrecovered, and an unrecovered range gets no mark. Otherwise
+    the mark rises to that end, and never falls.
+    """
     cluster = after(WRITE)
     wait, marked = cluster.rules.seed_unrecovered_range, cluster.frontend("f1")
     unmarked = replace(marked, durable=Map())
@@ -157,17 +171,24 @@ def test_a_range_waits_until_its_end_and_its_mark_are_known():
     ],
 )
 def test_only_two_kinds_of_refused_commands_leave_the_view_alone(command, reply, view):
-    """[TDY-14]"""
+    """[TDY-14] The two kinds are commits and replacements of replicas.
+
+    Strings stand in for the metadata: "held" is the frontend's old view, and "applied" is the view
+    with the command applied.
+    """
     assert today.keep_view_if_refused(lambda *_: "applied", "new", "held", command, reply) == view
 
 
 def test_a_split_ends_in_the_step_in_which_it_begins():
-    """[TDY-15]"""
+    """[TDY-15] The split is not run "at once", but both halves exist after its first step."""
     assert len(ranges.active_range_ids(after(WRITE, "f1 splits r0").frontend("f1"), "t")) == 2
 
 
 def test_a_failover_goes_on_after_a_refusal_and_stops_without_an_answer():
-    """[TDY-16]"""
+    """[TDY-16] Command b is refused, and c times out, so d is never sent.
+
+    The tuple of sent commands stands in for the frontend.
+    """
     replies = {"a": Ok(), "b": NoSuchSegment(), "c": Failed("timeout"), "d": Ok()}
 
     def send(sent, commands, _command_fun):
@@ -178,7 +199,11 @@ def test_a_failover_goes_on_after_a_refusal_and_stops_without_an_answer():
 
 @pytest.mark.parametrize(("vnodes", "is_listed"), [(1, True), (2, False)])
 def test_only_with_several_vnodes_a_frontend_rolls_a_head_that_it_lacks(vnodes, is_listed):
-    """[TDY-17]"""
+    """[TDY-17] f2 sweeps for old heads, and starts a roll of the one that f1 has opened.
+
+    With one vnode it finds that head in its own metadata. With two it asks the vnodes, so its
+    metadata need not list the head.
+    """
     front = after(WRITE, "f2 sweeps", vnodes=vnodes).frontend("f2")
 
     assert R0 in front.rolling

@@ -1,4 +1,9 @@
-"""The ring, the sharded view, and the three ways in which a command reaches it."""
+"""The ring, the sharded view, and the three ways in which a command reaches it.
+
+A *view* is a copy of the metadata of all vnodes. `authoritative` and `raft` take the control
+plane's view, the caller's view and a command, and return both new views and the reply. `retain(new,
+old, unread)` keeps the old metadata of the vnodes that a refresh could not read.
+"""
 
 import json
 from dataclasses import fields, replace
@@ -177,12 +182,12 @@ FIRST = SegmentId(root(LOW), Sequence(0))
     ids=lambda told: told.tag,
 )
 def test_a_command_is_routed_by_the_topic_that_it_names_first(told: Command) -> None:
-    """[RNG-32, RNG-49] That of its range or segment where it names no topic; the second waits."""
+    """[RNG-32, RNG-49] A range or a segment stands for its topic. A second topic is ignored."""
     assert topic_of(told) == LOW
 
 
 def test_one_flat_view_has_what_all_vnodes_hold() -> None:
-    """[RNG-37] Marks of topics on the move included."""
+    """[RNG-37] This includes the committed offsets, and which topics are migrating."""
     commit = CommitOffset(Group("g"), HIGH, Map())
     view = after(halves(), CreateTopic(LOW, 1), CreateTopic(HIGH, 1), commit)
     view, _ = submit_to(view, V1, BeginMigration(HIGH))
@@ -217,7 +222,7 @@ def test_an_empty_ring_owns_nothing() -> None:
     ],
 )
 def test_a_command_without_a_routing_topic_is_not_known(told: Command) -> None:
-    """[RNG-32, RNG-48] What moves topics is told to a vnode, and not to a ring."""
+    """[RNG-32, RNG-48] Migration commands must be sent to a specific vnode, not routed."""
     view = after(halves(), CreateTopic(LOW, 1))
 
     assert command(view, told) == (view, UnknownCommand())
@@ -236,14 +241,17 @@ def test_a_merge_across_topics_is_refused_before_it_is_routed() -> None:
 def test_the_log_has_no_guard_against_a_merge_across_topics(
     view: View, reply: CommandReply
 ) -> None:
-    """[RNG-33] The vnode of the first range finds out, or does not know the second."""
+    """[RNG-33] In Raft mode, the merge goes unchecked to the vnode of the first range.
+
+    That vnode refuses it, because the second range has another topic or is unknown there.
+    """
     view = after(view, CreateTopic(LOW, 1), CreateTopic(HIGH, 1))
 
     assert raft(view, view, MergeRanges(root(LOW), root(HIGH))) == (view, view, reply)
 
 
 def test_in_memory_the_callers_view_is_the_control_plane() -> None:
-    """[RNG-41] Nothing else holds what was told."""
+    """[RNG-41] The command is applied directly to the given view."""
     assert in_memory(single(), CreateTopic(LOW, 1)) == (
         after(single(), CreateTopic(LOW, 1)),
         Created((root(LOW),)),
@@ -260,7 +268,10 @@ def test_in_authoritative_mode_a_reply_brings_the_view_of_the_control_plane() ->
 
 
 def test_in_raft_mode_the_caller_applies_even_a_refused_command_to_its_own_view() -> None:
-    """[RNG-43] What the log refused may stand in a view that was behind."""
+    """[RNG-43] Two frontends register the same segment, on different brokers.
+
+    The control plane refuses the second, but that frontend's stale view now lists its own version.
+    """
     segment = SegmentId(root(LOW), Sequence(0))
     theirs = RegisterSegment(root(LOW), segment, (Broker("p"),), Offset(0))
     mine = RegisterSegment(root(LOW), segment, (Broker("q"),), Offset(0))
@@ -284,7 +295,10 @@ def test_raft_commits_a_command_that_the_callers_stale_view_cannot_apply() -> No
 
 
 def test_an_unreadable_vnode_keeps_its_old_metadata_in_the_view() -> None:
-    """[RFR-2, S21] A vnode that was read is taken as it was read, also when it holds less."""
+    """[RFR-2, S21] The new view is empty, and only the unread `V1` keeps its topic.
+
+    Nothing is kept of a vnode that the new ring lacks.
+    """
     old = after(halves(), CreateTopic(LOW, 1), CreateTopic(HIGH, 1))
 
     kept = retain(halves(), old, [V1])
@@ -296,7 +310,7 @@ def test_an_unreadable_vnode_keeps_its_old_metadata_in_the_view() -> None:
 
 
 def test_all_that_is_known_of_a_vnode_that_could_not_be_read_is_kept() -> None:
-    """[RFR-2, S21, S31] Its positions, ranges, segments and moves too, and not its topics alone."""
+    """[RFR-2, S21, S31] The last assertion checks that the test has filled every field."""
     segment = SegmentId(root(HIGH), Sequence(0))
     positions: Positions = Map({root(HIGH): Cursor(0, Offset(2))})
     old = after(
@@ -316,7 +330,7 @@ def test_all_that_is_known_of_a_vnode_that_could_not_be_read_is_kept() -> None:
 
 @given(st.integers(0, (1 << 32) - 2).filter((1 << 31).__ne__))
 def test_a_split_vnode_takes_over_exactly_what_routes_to_it(token: int) -> None:
-    """[RNG-44] Nothing is lost, nothing is doubled, and nothing else moves."""
+    """[RNG-44] `V2` joins at any unused token. No topic is lost, and only its own topics move."""
     view = after(halves(), *(CreateTopic(topic, 1) for topic in NAMES))
     moving = dict(topics_moving(view, V2, token))
 
@@ -330,7 +344,11 @@ def test_a_split_vnode_takes_over_exactly_what_routes_to_it(token: int) -> None:
 
 
 def test_a_topic_on_the_move_takes_no_command_until_it_has_arrived() -> None:
-    """[RNG-44, RNG-34] A command that lands behind an extract would be lost."""
+    """[RNG-44, RNG-34] `V2` joins at the hash of `LOW`, so only that topic moves.
+
+    It refuses commands during the move, because they could be lost. Afterwards its old vnode no
+    longer knows it.
+    """
     view = after(halves(), CreateTopic(LOW, 1), CreateTopic(HIGH, 1))
     token = phash2(LOW, 1 << 32)
 
@@ -344,7 +362,7 @@ def test_a_topic_on_the_move_takes_no_command_until_it_has_arrived() -> None:
 
 
 def test_a_command_that_changes_nothing_answers_the_view_it_was_given() -> None:
-    """[RNG-3] Not only an equal one, so that nobody has to compare."""
+    """[RNG-3] It is the same object, so a caller can detect a change with `is`."""
     view = after(halves(), CreateTopic(LOW, 1))
 
     same, _ = command(view, SetSegmentReplicas(SegmentId(root(LOW), Sequence(0)), ()))

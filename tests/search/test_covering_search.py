@@ -138,6 +138,7 @@ def reached(graph):
 
 @pytest.mark.parametrize("seeds", SEEDS, ids=str)
 def test_the_exact_search_reaches_what_the_plain_one_does_and_the_wide_one_no_less(seeds):
+    """The last assertion checks that the wide search often does reach more."""
     wider = 0
     for seed in seeds:
         toy = _Toy(seed)

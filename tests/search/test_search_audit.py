@@ -164,6 +164,7 @@ def test_a_rule_that_changes_a_value_it_is_given_is_named(golden) -> None:
 
 
 def test_the_audit_reports_a_nondeterministic_rule() -> None:
+    """The label changes with each call. That also looks like a read of hidden state."""
     numbers = count()
 
     def rule(left: int) -> list[Outcome]:
@@ -177,6 +178,7 @@ def test_the_audit_reports_a_nondeterministic_rule() -> None:
 
 
 def test_the_audit_reports_a_rule_that_depends_on_object_identity() -> None:
+    """The audit calls the rule again with an equal copy of `token`, for which `is` fails."""
     token = ("a", "b")
 
     def rule(held: tuple[str, str]) -> list[Outcome]:
@@ -194,6 +196,7 @@ def unordered(held: frozenset[str]) -> list[Outcome]:
 
 
 def test_a_rule_that_answers_in_the_order_of_a_set_answers_differently() -> None:
+    """The order of a set depends on the hash seed, so such a search could not be repeated."""
     step = Step("s", "r", ("left",), ("left",), unordered)
     model = counters(initial={"left": frozenset("abc"), "right": 0}, steps=(step,))
 
@@ -239,6 +242,7 @@ def test_the_audit_explains_why_a_value_is_mutable(value: object, golden) -> Non
     ids=type_name,
 )
 def test_a_constant_value_is_equal_to_a_fresh_one(value: object) -> None:
+    """An immutable value passes the audit, and `clone` keeps its value and its types."""
     assert why_mutable(value) is None
     assert clone(value) == value
     assert nested_types(clone(value)) == nested_types(value)
@@ -372,6 +376,8 @@ def test_the_audit_names_the_step_whose_rule_raises() -> None:
 
 
 def test_the_audit_reports_a_step_invariant_that_reads_an_undeclared_variable(golden) -> None:
+    """The invariant applies to all steps, but the left counter's step has no access to `right`."""
+
     def holds(_step: Step, before: Parts, _after: Parts) -> bool:
         return before["right"] is not None
 
@@ -383,6 +389,7 @@ def test_the_audit_reports_a_step_invariant_that_reads_an_undeclared_variable(go
 
 
 def test_a_name_that_the_model_does_not_have_ends_the_audit() -> None:
+    """There is no variable "middle". The audit stops there, and never calls `failing`."""
     model = counters(laws=(Law("l", "T-1", "It holds.", ("middle",), failing),))
 
     assert [each.kind for each in audit(model)] == ["names"]

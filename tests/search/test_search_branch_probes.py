@@ -41,6 +41,10 @@ def probed(tmp_path):
 
 
 def test_a_branch_is_listed_until_it_is_taken(probed):
+    """The numbers are lines of `SOURCE`.
+
+    The condition in line 5 is listed only once the `if` around it has been entered.
+    """
     sign, halves, missing = probed
 
     assert (sign(0), sign(5), halves([4])) == ("", "above", [2])
@@ -62,6 +66,7 @@ def test_an_error_keeps_its_line(probed):
 
 
 def test_a_function_that_differs_from_its_file_gets_no_probes(tmp_path):
+    """`sign` is edited on disk after loading, so only `halves` still matches its source."""
     (tmp_path / "rules.py").write_text(SOURCE)
     module = runpy.run_path(str(tmp_path / "rules.py"))
     (tmp_path / "rules.py").write_text(SOURCE.replace("< 0", "< 1"))

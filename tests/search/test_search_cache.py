@@ -45,6 +45,10 @@ def test_others_may_read_a_file_as_far_as_the_mask_for_new_files_lets_them(
 def test_a_file_that_somebody_else_can_have_written_is_read_only_from_a_named_folder(
     own_folder: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """In the default folder, files that are world-writable or have another owner are ignored.
+
+    In a folder that the user has chosen explicitly, both are trusted.
+    """
     write_file("mine.json", "mine")
     write_file("anybodys.json", "anybody's")
     (own_folder / "anybodys.json").chmod(0o666)
@@ -60,6 +64,11 @@ def test_a_file_that_somebody_else_can_have_written_is_read_only_from_a_named_fo
 def test_nothing_half_written_is_left_behind(
     own_folder: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """A write is interrupted just before its rename, and removes its temporary file.
+
+    It also removes an old partial file, but keeps a fresh one, which another process may be
+    writing.
+    """
     own_folder.mkdir()
     old, fresh = own_folder / f"a{cache.PART}", own_folder / f"b{cache.PART}"
     for part in (old, fresh):

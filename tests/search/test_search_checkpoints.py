@@ -1,8 +1,8 @@
 """Long searches: checkpoints, kills, memory that runs short, disks that are full.
 
-`SIZE` is the frontends, segments and batches of the benchmark model `fencecore`, and `WHOLE` its
-states, transitions and depth. `counters(n)` has two counters that rise to n. A *row* is a packed
-state, and machine code takes over after `plain_states` states.
+`SIZE` is the frontends, segments and batches of the benchmark model `fencecore`, and `FULL_COUNTS`
+its states, transitions and depth. `counters(n)` has two counters that rise to n. A *row* is a
+packed state, and machine code takes over after `plain_states` states.
 """
 
 import errno
@@ -30,7 +30,7 @@ from tests.support.harness.sampling import sample_and_sweep
 from tests.support.searches.search_models import below, counters
 
 SIZE = (2, 3, 1)
-WHOLE = (79_149, 411_228, 31)
+FULL_COUNTS = (79_149, 411_228, 31)
 
 
 def options(folder: Path | None, **changes: object) -> Options:
@@ -48,6 +48,7 @@ def counts(report: Report) -> tuple[int, int, int]:
 
 @pytest.mark.slow
 def test_a_search_that_was_stopped_goes_on_and_ends_as_if_it_never_was(tmp_path: Path) -> None:
+    """Stop and resume a search four times, and compare it with an uninterrupted one."""
     whole = search(fencecore(*SIZE), options=options(None))
 
     stops = [
@@ -57,7 +58,7 @@ def test_a_search_that_was_stopped_goes_on_and_ends_as_if_it_never_was(tmp_path:
     last = search(fencecore(*SIZE), options=options(tmp_path, resume=True))
 
     assert [each.verdict for each in stops] == ["unfinished"] * 4
-    assert counts(last) == WHOLE == counts(whole)
+    assert counts(last) == FULL_COUNTS == counts(whole)
     assert last.rule_calls == whole.rule_calls
     assert last.laws == whole.laws
 
@@ -103,7 +104,7 @@ def test_kills_change_nothing(kills, tmp_path: Path) -> None:
     # in the same folder, unless the search was over. Each finished search must have the right
     # counts.
     draw = random.Random(20)
-    whole = " ".join(map(str, WHOLE)) + " holds\n"
+    whole = " ".join(map(str, FULL_COUNTS)) + " holds\n"
     killed = 0
     searches = 0
 
@@ -134,6 +135,7 @@ def test_a_checkpoint_of_other_rules_is_refused_by_name(tmp_path: Path, golden) 
 def test_a_checkpoint_is_refused_if_the_rules_behave_differently_despite_an_equal_hash(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
+    """All models get the same hash here, so only the rules' results can tell 12 from 80."""
     monkeypatch.setattr(fingerprints, "deep_hash", lambda *_, **__: "")
     search(counters(80), max_states=1_000, options=options(tmp_path, plain_states=50))
 
@@ -144,6 +146,7 @@ def test_a_checkpoint_is_refused_if_the_rules_behave_differently_despite_an_equa
 @pytest.mark.slow_except(every=3)
 @pytest.mark.parametrize("name", ["rows-0-0", "rows-0-1", "calls"])
 def test_a_damaged_checkpoint_is_refused(tmp_path: Path, name: str, golden) -> None:
+    """Flip one bit near the end of a file of states, or of recorded rule calls."""
     search(counters(80), max_states=1_000, options=options(tmp_path, plain_states=50))
     path = next(tmp_path.glob(f"*/{name}"))
     data = path.read_bytes()
@@ -172,6 +175,7 @@ def test_a_checkpoint_of_another_version_or_no_checkpoint_at_all_is_refused(
 def test_a_checkpoint_that_says_other_numbers_than_were_kept_is_refused(
     tmp_path: Path, name: str, golden
 ) -> None:
+    """Add 1 to one field of the checkpoint's JSON file, and try to resume."""
     search(counters(80), max_states=1_000, options=options(tmp_path, plain_states=50))
     path = tmp_path / "counters" / STATE
     given = json.loads(path.read_text("utf-8"))
@@ -196,6 +200,7 @@ def test_where_there_is_no_checkpoint_the_search_begins_anew_and_says_so(
 
 @pytest.mark.slow
 def test_rows_that_do_not_fit_into_memory_go_to_the_disk(tmp_path: Path) -> None:
+    """With a budget of one byte, even the disk cannot help. With a large one, the search ends."""
     tight = options(None, memory=1, spill=tmp_path)
     wide = options(None, memory=1 << 40, spill=tmp_path)
 
@@ -203,7 +208,7 @@ def test_rows_that_do_not_fit_into_memory_go_to_the_disk(tmp_path: Path) -> None
     whole = search(fencecore(*SIZE), options=wide)
 
     assert (stopped.verdict, stopped.stopped_by) == ("unfinished", "memory")
-    assert counts(whole) == WHOLE
+    assert counts(whole) == FULL_COUNTS
 
 
 @pytest.mark.slow
@@ -215,7 +220,7 @@ def test_a_search_on_disk_counts_the_same(tmp_path: Path, monkeypatch: pytest.Mo
 
     report = search(fencecore(*SIZE), options=options(None, memory=1 << 30, spill=tmp_path))
 
-    assert counts(report) == WHOLE
+    assert counts(report) == FULL_COUNTS
     assert list(tmp_path.iterdir()) == []
 
 
@@ -224,13 +229,17 @@ def test_a_search_on_disk_counts_the_same(tmp_path: Path, monkeypatch: pytest.Mo
 def test_a_full_disk_is_a_clean_stop_from_which_the_search_goes_on(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
-    room = iter(range(12))
-    take = os.posix_fallocate
+    """Memory seems full, so the rows go to files, and the disk fills after 12 allocations.
+
+    A second search without the memory limit resumes and finishes.
+    """
+    allowed_allocations = iter(range(12))
+    real_fallocate = os.posix_fallocate
 
     def fallocate(file: int, start: int, size: int) -> None:
-        if next(room, None) is None:
+        if next(allowed_allocations, None) is None:
             raise OSError(errno.ENOSPC, "No space left on device")
-        take(file, start, size)
+        real_fallocate(file, start, size)
 
     monkeypatch.setattr(
         "malachi_model.checker.search.compiled.budget.resident_bytes", lambda: 1 << 30
@@ -245,13 +254,15 @@ def test_a_full_disk_is_a_clean_stop_from_which_the_search_goes_on(
     assert (stopped.verdict, stopped.stopped_by) == ("unfinished", "disk")
     (line,) = said
     golden("check", line, tmp_path)
-    assert counts(last) == WHOLE
+    assert counts(last) == FULL_COUNTS
 
 
 @pytest.mark.linux("posix_fallocate")
 def test_a_disk_that_is_full_from_the_start_is_a_clean_stop_as_well(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
+    """Memory seems full, so the rows must go to files, but the first allocation fails."""
+
     def fallocate(_file: int, _start: int, _size: int) -> None:
         raise OSError(errno.ENOSPC, "No space left on device")
 
@@ -273,6 +284,10 @@ def test_a_disk_that_is_full_from_the_start_is_a_clean_stop_as_well(
 def test_an_interrupted_search_keeps_what_it_found(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """Ctrl-C arrives in the sixth round, before any periodic checkpoint.
+
+    The search is then resumed.
+    """
     calls = iter(range(5))
 
     def interrupted() -> int:
@@ -290,7 +305,7 @@ def test_an_interrupted_search_keeps_what_it_found(
 
     last = search(fencecore(*SIZE), options=options(tmp_path, resume=True))
 
-    assert counts(last) == WHOLE
+    assert counts(last) == FULL_COUNTS
 
 
 def interrupting(check: object) -> object:

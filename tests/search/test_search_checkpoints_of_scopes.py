@@ -70,6 +70,11 @@ def run_and_kill(folder: Path, scope: str, draw: random.Random) -> str:
 
 @sample_and_sweep("kills", 3, 20)
 def test_a_scope_that_is_killed_again_and_again_counts_the_same(kills, tmp_path: Path) -> None:
+    """Kill a search soon after a checkpoint, at which it prints "kept", and resume it.
+
+    If it finishes first, a new one starts in a new folder. Each finished search must have the
+    scope's recorded counts.
+    """
     scope = "race"
     draw = random.Random(21)
     found = scope_named(scope)

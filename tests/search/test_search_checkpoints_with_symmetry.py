@@ -52,6 +52,7 @@ BROKEN = trio(laws=(Law("apart", "T-1", "Apart.", ("a", "c"), both_three),))
 def test_a_search_up_to_symmetry_goes_on_after_stops(
     tmp_path: Path, model: Model, stops: tuple[int, ...], plain_states: int
 ) -> None:
+    """Stop at each number of states in `stops`. The final report equals an uninterrupted one."""
     options = kept(tmp_path, plain_states=plain_states)
     whole = search(model, options=replace(OPTIONS, plain_states=plain_states))
 
@@ -86,7 +87,10 @@ print(timeless(search(fencecore(*size), options=kept(Path(sys.argv[1])))))
 
 
 def run_and_kill(folder: Path, size: str, moment: int) -> str | None:
-    """Search in a process that is killed as it writes for the nth time; answer what it found."""
+    """Search in a process that dies at its nth `fsync`, or never if `moment` is 0.
+
+    Return its report, or None if it was killed.
+    """
     command = [sys.executable, "-c", KILLED, str(folder), size, str(moment)]
     run = subprocess.run(command, capture_output=True, text=True, check=False)
     assert run.returncode in {0, -signal.SIGKILL}, run.stderr
@@ -97,7 +101,7 @@ def run_and_kill(folder: Path, size: str, moment: int) -> str | None:
 def test_a_search_up_to_symmetry_that_is_killed_as_it_writes_goes_on(tmp_path: Path) -> None:
     whole = search(fencecore(2, 1, 1), options=OPTIONS)
 
-    # A checkpoint is written five times over: two files of rows, the calls, the state, its folder.
+    # A checkpoint calls `fsync` five times, so these moments hit different stages of writing one.
     said = [run_and_kill(tmp_path, "2,1,1", moment) for moment in (3, 9, 12, 1)]
     last = search(fencecore(2, 1, 1), options=kept(tmp_path))
 
@@ -108,6 +112,11 @@ def test_a_search_up_to_symmetry_that_is_killed_as_it_writes_goes_on(tmp_path: P
 @pytest.mark.slow
 @sample_and_sweep("kills", 1, 5)
 def test_kills_change_nothing_up_to_symmetry(kills, tmp_path: Path) -> None:
+    """Kill a search at random moments, and resume it.
+
+    If it finishes first, a new one starts in a new folder. Each finished search must equal an
+    uninterrupted one.
+    """
     draw = random.Random(22)
     whole = f"{timeless(search(fencecore(3, 1, 1), options=OPTIONS))}\n"
     killed = searches = 0

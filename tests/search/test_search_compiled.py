@@ -45,7 +45,7 @@ def same(left: Report, right: Report) -> bool:
 def test_an_expensive_goal_is_counted_only_in_the_first_layers(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """The same layers in both engines, and then it is said that there are more."""
+    """Both engines stop counting at the same depth, and mark the count as partial."""
     # Of the 31 * 31 states, 28 * 31 have left > 2. `MOST_ASKED` limits the goal's evaluations.
     model = counters(30, goals=(Goal("far", ("left", "right"), lambda left, _: left > 2),))
     monkeypatch.setattr(evaluation, "MOST_ASKED", 31 * 31)
@@ -61,6 +61,7 @@ def test_an_expensive_goal_is_counted_only_in_the_first_layers(
 
 
 def test_a_goal_that_is_reached_after_counting_ended_has_one_count_in_both_engines(monkeypatch):
+    """Counting stops after about 50 evaluations, long before `left` reaches 29."""
     model = counters(30, goals=(Goal("far", ("left", "right"), lambda left, _: left > 28),))
     monkeypatch.setattr(evaluation, "MOST_ASKED", 50)
 
@@ -72,7 +73,7 @@ def never_both(_step: Step, before: Parts, _after: Parts) -> bool:
     return dict(before) != {"left": 7, "right": 7}
 
 
-ODD = StepLaw("never_both", "T-2", "Not both.", frozenset({"swap"}), never_both)
+NO_SWAP_AT_SEVEN = StepLaw("never_both", "T-2", "Not both.", frozenset({"swap"}), never_both)
 ACK = "AckBelowEnd"
 
 
@@ -91,8 +92,8 @@ def defective() -> Model:
     [
         counters(30),
         counters(30, laws=(below(12),)),
-        counters(30, step_laws=(ODD,)),
-        counters(30, laws=(below(14),), step_laws=(ODD,)),
+        counters(30, step_laws=(NO_SWAP_AT_SEVEN,)),
+        counters(30, laws=(below(14),), step_laws=(NO_SWAP_AT_SEVEN,)),
         counters(30, laws=(replace(below(99), speaks=lambda right: right % 3 == 0),)),
         counters(30, goals=(Goal("far", ("left",), lambda left: left == 30),)),
         fencecore(2, 2, 1),
@@ -158,9 +159,11 @@ def test_regrouping_steps_changes_no_layer_and_no_trace(seed, monkeypatch):
 @pytest.mark.parametrize("idle", [0, 55, 120])
 @pytest.mark.parametrize("seed", range(20, 40))
 def test_skipping_successors_of_commuting_steps_changes_no_layer_and_no_trace(seed, idle):
-    """An arrival has two words of bits, and the last one stands for all later steps."""
-    # A state's arrival is the step that first reached it. Idle steps move the real ones across the
-    # ends of both words.
+    """The engine skips some successors, depending on the step that first reached a state.
+
+    It looks that step up in a mask of two 64-bit words, whose last bit stands for all later steps.
+    The idle steps push the 16 real ones across the end of each word.
+    """
     model = drawn(seed, idle)
 
     assert same(search(model, options=compiled(plain_states=1)), search(model, options=PLAIN))
@@ -168,12 +171,13 @@ def test_skipping_successors_of_commuting_steps_changes_no_layer_and_no_trace(se
 
 @pytest.mark.slow
 def test_most_successors_of_fencecore_never_reach_the_visited_set(monkeypatch):
-    offered, take_in = [], Partition.add_states
+    """Fewer than 60% of the transitions cost a lookup, and yet all states are found."""
+    offered, add_states = [], Partition.add_states
 
     def counting(partition, machine, rows):
         # `rows` is (address, number of rows).
         offered.append(rows[1])
-        take_in(partition, machine, rows)
+        add_states(partition, machine, rows)
 
     monkeypatch.setattr(Partition, "add_states", counting)
 
@@ -209,6 +213,7 @@ def wide(variables: int, most: int) -> Model:
 
 @pytest.mark.slow
 def test_rows_grow_wider_as_more_values_are_met() -> None:
+    """The row is laid out after 20 states, before the counters have taken all their 41 values."""
     model = wide(3, 40)
 
     assert same(search(model, options=compiled()), search(model, options=PLAIN))
@@ -216,7 +221,10 @@ def test_rows_grow_wider_as_more_values_are_met() -> None:
 
 @pytest.mark.slow
 def test_rows_widen_when_one_step_yields_more_new_values_than_fit() -> None:
-    """Their ids are too wide even for the word that they stand in; the rows grow first."""
+    """Each of 21 variables goes from 0 to 1, and then to 40 new values at once.
+
+    Their ids do not fit the current row. The search must widen it, and still find all those states.
+    """
 
     def burst(value: int) -> list[Outcome]:
         afters = {0: [1], 1: range(2, 42)}.get(value, ())
@@ -252,7 +260,7 @@ def test_a_search_in_machine_code_stops_at_its_limits() -> None:
     assert (by_time.verdict, by_time.stopped_by) == ("unfinished", "max_seconds")
 
 
-IMPORTED = """
+PRINT_IMPORTS = """
 import sys
 from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
 from malachi_model.checker.search.explore import search
@@ -264,7 +272,7 @@ print(sorted({"numpy", "llvmlite", "networkx"} & sys.modules.keys()))
 @pytest.mark.slow
 def test_a_small_scope_needs_no_compiler() -> None:
     told = subprocess.run(
-        [sys.executable, "-c", IMPORTED], capture_output=True, text=True, check=True
+        [sys.executable, "-c", PRINT_IMPORTS], capture_output=True, text=True, check=True
     )
 
     assert told.stdout == "[]\n"
@@ -304,6 +312,7 @@ def test_damaged_machine_code_is_not_run(tmp_path: Path, monkeypatch: pytest.Mon
 def test_a_search_says_once_why_its_machine_code_is_not_kept(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
+    """The cache folder lies below a regular file, so both writes fail."""
     (tmp_path / "file").write_text("", "utf-8")
     monkeypatch.setattr(machinecode, "compile_to_object", lambda *_: b"code")
     monkeypatch.setattr(machinecode, "_said", set())
@@ -320,6 +329,7 @@ def test_a_search_says_once_why_its_machine_code_is_not_kept(
 def test_the_search_does_without_the_compiler_when_memory_is_short(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
+    """With no cached code and only 10 MB of address space, the search warns and still finishes."""
     monkeypatch.setenv(FOLDER_VARIABLE, str(tmp_path))
     monkeypatch.setattr(machinecode, "_made", {})
     monkeypatch.setattr(machinecode, "address_space_left", lambda: 10 << 20)
@@ -362,6 +372,7 @@ def test_a_kernel_does_in_machine_code_what_it_does_in_python() -> None:
 def test_a_changed_callee_changes_the_hash_of_the_machine_code(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """Edit a helper in a copy of the sources. The argument of `code_hash` is the words in a row."""
     for name in machinecode.SOURCES:
         source = Path(machinecode.__file__).with_name(name)
         (tmp_path / name).write_bytes(source.read_bytes())
@@ -375,7 +386,7 @@ def test_a_changed_callee_changes_the_hash_of_the_machine_code(
     assert machinecode.code_hash(1) != machinecode.code_hash(2)
 
 
-TOLD = """
+PRINT_REPORT = """
 import sys
 from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
 from malachi_model.checker.search.compiled.partitions import Partition
@@ -392,7 +403,7 @@ print(format_trace(report.trace))
 def test_counts_and_traces_are_the_same_for_every_hash_seed_and_number_of_workers() -> None:
     told = {
         subprocess.run(
-            [sys.executable, "-c", TOLD, workers],
+            [sys.executable, "-c", PRINT_REPORT, workers],
             env={**os.environ, "PYTHONHASHSEED": seed},
             capture_output=True,
             text=True,
@@ -408,6 +419,7 @@ def test_counts_and_traces_are_the_same_for_every_hash_seed_and_number_of_worker
 @pytest.mark.slow_except(every=3)
 @pytest.mark.parametrize("expected", [1, 23_867, 10**12])
 def test_an_expected_size_changes_nothing_that_is_found(expected):
+    """The size is only a hint, here far too low, exact, and far too high."""
     report = search(fencecore(2, 2, 1), options=compiled(expected_states=expected))
     assert (report.states, report.transitions, report.depth) == (23_867, 119_514, 26)
 
@@ -415,6 +427,10 @@ def test_an_expected_size_changes_nothing_that_is_found(expected):
 @pytest.mark.parametrize("options", [PLAIN, compiled()], ids=["plain", "compiled"])
 @pytest.mark.parametrize("limit", [12, 99])
 def test_a_per_variable_invariant_gives_the_same_verdict_with_fewer_evaluations(options, limit):
+    """With `is_of_each`, the invariant is evaluated once for each value of each counter.
+
+    Without it, it is evaluated for each pair of values.
+    """
     whole = Law("below", "T-1", "", ("left", "right"), lambda *values: max(values) < limit)
 
     joint, single = (

@@ -61,10 +61,10 @@ def still(*_values: object) -> list[Outcome]:
 
 
 GOAL = Goal("g", ("left",), always)
-COMES = ProgressGoal("p", "T-1", "It comes.", "possible", ("left",), always)
+PROGRESS_GOAL = ProgressGoal("p", "T-1", "It comes.", "possible", ("left",), always)
 INVARIANT = Law("l", "T-1", "It holds.", ("left",), always)
 STEP_INVARIANT = StepLaw("l", "T-1", "It holds.", frozenset({"swap"}), never)
-BROKEN: dict[str, tuple[Model, str]] = {
+MISDECLARED: dict[str, tuple[Model, str]] = {
     "a rule that a step invariant misspells": (
         counters(step_laws=(replace(STEP_INVARIANT, rule_names=frozenset({"swap", "typo"})),)),
         "the step invariant l checks the rule 'typo', which is not there; the rules are swap, up",
@@ -91,7 +91,7 @@ BROKEN: dict[str, tuple[Model, str]] = {
     ),
     "two goals": (counters(goals=(GOAL, GOAL)), "counters: two of its goals are called 'g'"),
     "two progress goals": (
-        counters(progress=(COMES, COMES)),
+        counters(progress=(PROGRESS_GOAL, PROGRESS_GOAL)),
         "counters: two of its invariants are called 'p'",
     ),
     "two steps": (
@@ -119,7 +119,7 @@ BROKEN: dict[str, tuple[Model, str]] = {
         "goal g: the model has no part 'middle'",
     ),
     "a part that a progress goal reads": (
-        counters(progress=(replace(COMES, reads=("middle",)),)),
+        counters(progress=(replace(PROGRESS_GOAL, reads=("middle",)),)),
         "progress goal p: the model has no part 'middle'",
     ),
     "a part where the world may rest": (
@@ -127,7 +127,7 @@ BROKEN: dict[str, tuple[Model, str]] = {
         "the accepting states: the model has no part 'middle'",
     ),
     "a kind of progress": (
-        counters(progress=(replace(COMES, kind="likely"),)),
+        counters(progress=(replace(PROGRESS_GOAL, kind="likely"),)),
         "progress goal p: its kind is 'likely', not possible or inevitable",
     ),
     "no parts": (
@@ -137,9 +137,9 @@ BROKEN: dict[str, tuple[Model, str]] = {
 }
 
 
-@pytest.mark.parametrize("what", list(BROKEN))
+@pytest.mark.parametrize("what", list(MISDECLARED))
 def test_a_model_with_a_wrong_name_is_refused_and_told_by_the_audit(what: str) -> None:
-    model, text = BROKEN[what]
+    model, text = MISDECLARED[what]
 
     with pytest.raises(ModelError) as refused:
         check_contract(model)
@@ -150,7 +150,7 @@ def test_a_model_with_a_wrong_name_is_refused_and_told_by_the_audit(what: str) -
 
 @pytest.mark.parametrize("entry", list(ENTRIES))
 def test_every_entry_point_validates_the_names_in_a_model_first(entry: str) -> None:
-    model, text = BROKEN["a rule that a step invariant misspells"]
+    model, text = MISDECLARED["a rule that a step invariant misspells"]
 
     with pytest.raises(ModelError, match=text):
         ENTRIES[entry](model)
@@ -223,7 +223,7 @@ def uncompared(_left: int) -> list[Outcome]:
     return [Outcome("sore", (Sore("eq"),))]
 
 
-RAW: dict[str, tuple[Model, str, str]] = {
+MISBEHAVING: dict[str, tuple[Model, str, str]] = {
     "a bare value": (
         with_rule(bare),
         "step s",
@@ -254,7 +254,7 @@ RAW: dict[str, tuple[Model, str, str]] = {
     ),
     "a goal": (counters(goals=(replace(GOAL, reached=leaving),)), "the goal g", "SystemExit: 3"),
     "a progress goal": (
-        counters(progress=(replace(COMES, reached=leaving),)),
+        counters(progress=(replace(PROGRESS_GOAL, reached=leaving),)),
         "the progress goal p",
         "raises SystemExit: 3",
     ),
@@ -266,17 +266,17 @@ RAW: dict[str, tuple[Model, str, str]] = {
 }
 
 
-@pytest.mark.parametrize("what", list(RAW))
+@pytest.mark.parametrize("what", list(MISBEHAVING))
 def test_an_exception_in_a_model_is_blamed_on_the_function_that_raised_it(what: str) -> None:
-    model, who, text = RAW[what]
+    model, who, text = MISBEHAVING[what]
 
     with pytest.raises(ModelError, match=f"^{who}.*{text}"):
         search(model)
 
 
-@pytest.mark.parametrize("what", list(RAW))
+@pytest.mark.parametrize("what", list(MISBEHAVING))
 def test_the_audit_complains_of_what_a_model_raises_and_raises_nothing(what: str) -> None:
-    model, _, _ = RAW[what]
+    model, _, _ = MISBEHAVING[what]
 
     kinds = {each.kind for each in audit(model)}
 
@@ -284,6 +284,8 @@ def test_the_audit_complains_of_what_a_model_raises_and_raises_nothing(what: str
 
 
 def test_a_value_that_raises_in_a_comparison_does_not_crash_the_audit() -> None:
+    """Two values have the same hash, and raise only when they are compared with each other."""
+
     class Touchy(Sore):
         __hash__ = Sore.__hash__
 
@@ -333,6 +335,7 @@ def hungry(most: int, left: int) -> list[Outcome]:
     ids=["plain", "compiled", "at once"],
 )
 def test_a_search_that_uses_up_the_memory_is_unfinished(options: Options, most: int) -> None:
+    """The added rule raises `MemoryError` at left = `most`. At 0, that is the initial state."""
     steps = (*counters(40).steps, Step("s", "r", ("left",), ("left",), partial(hungry, most)))
 
     report = search(counters(40, steps=steps, laws=(below(99),)), options=options)
@@ -365,6 +368,7 @@ def searched_with_address_space(beyond: int) -> str:
 @pytest.mark.slow
 @pytest.mark.linux("a limit on the address space")
 def test_a_search_takes_no_more_address_space_than_it_needs() -> None:
+    """With 200 MB to spare, the search finishes."""
     assert searched_with_address_space(200 << 20) == "holds None 23867\n"
 
 
@@ -386,6 +390,7 @@ def test_an_invariant_that_uses_up_the_memory_late_ends_either_engine_unfinished
 
 
 def test_an_invariant_that_is_broken_before_the_memory_is_used_up_stays_broken() -> None:
+    """The first swap breaks the invariant, one step before a rule raises `MemoryError`."""
     steps = (*counters().steps, Step("s", "r", ("left",), ("left",), partial(hungry, 1)))
 
     report = search(counters(steps=steps, step_laws=(replace(STEP_INVARIANT, holds=never),)))
@@ -409,10 +414,11 @@ def test_a_progress_goal_that_uses_up_the_memory_leaves_the_search_unfinished() 
 
 
 def test_a_limit_of_states_ends_a_search_that_has_more_of_them() -> None:
+    """A limit equal to the number of states is enough, and one less is not."""
     whole = search(counters(40))
 
     cut = search(counters(40), max_states=whole.states - 1)
-    lossy = search(counters(40), max_states=whole.states)
+    exact = search(counters(40), max_states=whole.states)
 
-    assert (cut.verdict, lossy.verdict) == ("unfinished", "holds")
+    assert (cut.verdict, exact.verdict) == ("unfinished", "holds")
     assert cut.states >= whole.states

@@ -49,6 +49,7 @@ def edges_of(graph: Graph) -> list[tuple[int, int, str]]:
 
 @pytest.mark.slow
 def test_the_graph_has_every_state_at_its_depth_and_every_outcome() -> None:
+    """The counters have 12 edges that raise each of the two, and 16 swaps."""
     graph, report = reachable_graph(fencecore(2, 1, 1)), search(fencecore(2, 1, 1))
 
     assert len(graph.nodes) == report.states
@@ -58,6 +59,7 @@ def test_the_graph_has_every_state_at_its_depth_and_every_outcome() -> None:
 
 
 def test_a_slice_by_depth_leaves_the_later_states_out() -> None:
+    """The deepest states are not expanded, so the swap from node 3 to node 5 is missing."""
     graph = reachable_graph(counters(), max_depth=2)
 
     assert [dict(node.parts) for node in graph.nodes] == [
@@ -83,6 +85,7 @@ def test_a_slice_by_a_predicate_keeps_the_edges_between_its_states() -> None:
 
 @pytest.mark.parametrize(("radius", "states"), [(0, 3), (1, 8), (9, 16)])
 def test_a_slice_around_a_trace_keeps_what_is_near_it(radius: int, states: int) -> None:
+    """The counterexample raises `right` twice, so it has 3 of the 16 states."""
     trace = search(counters(laws=(below(2),))).trace
     assert trace is not None
 
@@ -92,6 +95,7 @@ def test_a_slice_around_a_trace_keeps_what_is_near_it(radius: int, states: int) 
 
 
 def test_a_projection_merges_states_that_agree_on_its_variables() -> None:
+    """Of the six states, the receiver waits in four and is served in two."""
     view = project_graph(reachable_graph(relay(1)), ["receiver"])
 
     assert [(dict(node.parts), node.states) for node in view.nodes] == [
@@ -124,6 +128,10 @@ def chooser() -> Model:
 
 
 def test_a_minimised_view_tells_states_apart_by_what_comes_after() -> None:
+    """The bell has not rung in three states: undecided, about to ring, and never to ring.
+
+    A plain view merges them. A minimised one keeps them apart, joined by edges labelled `UNSEEN`.
+    """
     merged = project_graph(reachable_graph(chooser()), ["bell"])
     minimised = project_graph(reachable_graph(chooser()), ["bell"], is_minimised=True)
 
@@ -138,6 +146,7 @@ def test_a_minimised_view_tells_states_apart_by_what_comes_after() -> None:
 
 
 def test_a_minimised_view_merges_what_only_silent_steps_tell_apart() -> None:
+    """The letter can still arrive from all 8 waiting states, so they become one node."""
     minimised = project_graph(reachable_graph(relay(3)), ["receiver"], is_minimised=True)
 
     assert [node.states for node in minimised.nodes] == [8, 4]
@@ -206,6 +215,7 @@ def bisimilar(seen: Sequence[int], arrows: Sequence[NumberedEdge]) -> set[tuple[
 
 @pytest.mark.parametrize("seed", range(60))
 def test_classes_are_those_of_the_largest_bisimulation(seed: int) -> None:
+    """Compare with the naive algorithm above, on random graphs of 7 nodes and 10 edges."""
     draw = random.Random(seed)
     seen = [draw.randrange(2) for _ in range(7)]
     arrows = [
@@ -219,6 +229,7 @@ def test_classes_are_those_of_the_largest_bisimulation(seed: int) -> None:
 
 
 def test_networkx_is_given_the_states_as_text() -> None:
+    """The node without outgoing edges is the deadlock."""
     made = as_networkx(reachable_graph(diners()))
 
     assert isinstance(made, nx.MultiDiGraph)
@@ -305,6 +316,7 @@ def test_the_command_shows_the_view_of_one_frontend(capsys: pytest.CaptureFixtur
 def test_the_command_looks_around_the_counterexample(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """The counterexample raises `right` twice, so its three states all have left = 0."""
     stands_for(monkeypatch, counters(laws=(below(2),)))
 
     code = run(["graph", "toy", "--around", "0"])

@@ -65,9 +65,12 @@ def test_inserting_rows_in_chunks_on_disk_equals_inserting_them_at_once(tmp_path
 def test_rows_go_to_files_before_the_next_growth_would_pass_the_budget(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    # `held` fakes the memory in use: 80 of 100 MB, then 94, and 60 once the rows are in files.
-    budget, held = RamBudget(100 << 20, tmp_path), iter([80 << 20, 94 << 20, 60 << 20, 60 << 20])
-    monkeypatch.setattr(budgets, "resident_bytes", lambda: next(held))
+    # `resident` fakes the memory in use: 80 of 100 MB, then 94, and 60 once the rows are in files.
+    budget, resident = (
+        RamBudget(100 << 20, tmp_path),
+        iter([80 << 20, 94 << 20, 60 << 20, 60 << 20]),
+    )
+    monkeypatch.setattr(budgets, "resident_bytes", lambda: next(resident))
 
     owners = [Partition(1), Partition(1)]
     first = budget.make_room_or_stop(owners, 0), budget.is_spilled
@@ -79,6 +82,7 @@ def test_rows_go_to_files_before_the_next_growth_would_pass_the_budget(
 def test_a_search_stops_if_spilling_rows_cannot_meet_the_memory_budget(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
+    """The process seems to use 150 of 100 MB, even with its rows in files."""
     budget = RamBudget(100 << 20, tmp_path)
     monkeypatch.setattr(budgets, "resident_bytes", lambda: 150 << 20)
 
@@ -118,6 +122,8 @@ def test_a_search_that_changes_its_layout_on_disk_stays_there(
 def test_new_rows_stay_in_memory_where_the_disk_has_no_room_for_them(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """The budget of one byte asks for files, but the disk is full. The partitions still work."""
+
     def full(_file: int, _start: int, _size: int) -> None:
         raise OSError(errno.ENOSPC, "No space left on device")
 
@@ -131,6 +137,7 @@ def test_new_rows_stay_in_memory_where_the_disk_has_no_room_for_them(
 
 
 def test_a_block_keeps_its_contents_when_it_grows(tmp_path: Path) -> None:
+    """Grow a block three times, in memory and in a file, and mark its last word each time."""
     log, on_disk = Block(10), Block(10, tmp_path / "log")
     for block in (log, on_disk):
         block.put(0, range(10))
@@ -147,13 +154,17 @@ def test_a_block_keeps_its_contents_when_it_grows(tmp_path: Path) -> None:
 def test_without_a_budget_a_search_ends_before_the_system_would_end_it(
     monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
+    """The default budget comes from the machine's memory.
+
+    Just below it, 10 more rows fit, but a million do not. Just above it, even 10 do not.
+    """
     budget, owners = memory_budget(None, None), [Partition(1), Partition(1)]
-    held = [budget.most - owners[0].index_bytes, budget.most + 1]
-    monkeypatch.setattr(budgets, "resident_bytes", lambda: held[0])
+    resident = [budget.most - owners[0].index_bytes, budget.most + 1]
+    monkeypatch.setattr(budgets, "resident_bytes", lambda: resident[0])
 
     assert budget.make_room_or_stop(owners, 10) is None
     stops = [budget.make_room_or_stop(owners, 1 << 20)]
-    del held[0]
+    del resident[0]
     stops.append(budget.make_room_or_stop(owners, 10))
 
     for stop in stops:
@@ -175,6 +186,7 @@ def test_without_a_budget_a_search_ends_before_the_system_would_end_it(
 def test_the_limit_of_a_container_is_the_memory_that_there_is(
     group: str, file: str, tmp_path: Path
 ) -> None:
+    """Fake the files of cgroups v2 and v1. A search may use 15/16 of the limit: 60 of 64 MB."""
     (tmp_path / "proc/self").mkdir(parents=True)
     (tmp_path / "proc/self/cgroup").write_text(f"1:name=systemd:/\n{group}\n")
     without = memory_allowed(tmp_path)
@@ -190,6 +202,10 @@ def test_the_limit_of_a_container_is_the_memory_that_there_is(
 def test_rows_that_do_not_fit_go_to_no_folder_in_memory(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
+    """The temporary folder is a RAM disk, so the search prefers `LASTING`, normally /var/tmp.
+
+    It uses the RAM disk, with a warning, if `LASTING` is missing or the user asks for it.
+    """
     in_memory, lasting, warned = tmp_path / "memory", tmp_path / "lasting", list[str]()
     in_memory.mkdir()
     monkeypatch.setattr(budgets, "gettempdir", lambda: str(in_memory))
@@ -208,6 +224,7 @@ def test_rows_that_do_not_fit_go_to_no_folder_in_memory(
 
 
 def test_a_folder_is_in_memory_where_the_system_mounts_it_so(tmp_path: Path) -> None:
+    """Fake /proc/self/mountinfo, with each type of file system for the folder's device."""
     mounts, device = tmp_path / "mounts", tmp_path.stat().st_dev
     line = f"30 1 {os.major(device)}:{os.minor(device)} / /tmp rw shared:5 - %s none rw\n"
 

@@ -33,6 +33,7 @@ def test_no_two_variables_share_a_bit_and_the_highest_bit_is_reserved(counts: li
 @pytest.mark.slow
 @given(COUNTS, st.randoms(use_true_random=False))
 def test_a_row_gives_back_the_ids_it_was_made_of(counts: list[int], random: st.DataObject) -> None:
+    """`counts` has each variable's number of values. A row's top bit marks it as present."""
     layout = layout_for(counts)
     ids = tuple(random.randrange(count) for count in counts)
     variables = range(len(counts))

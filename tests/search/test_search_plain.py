@@ -52,6 +52,7 @@ def test_the_plain_search_finds_what_a_naive_loop_finds(model: Model) -> None:
 
 
 def test_the_trace_is_a_shortest_one_and_the_first_in_the_order_of_the_steps() -> None:
+    """The search stops at the violation of `below(2)`, so `below(4)` stays undecided."""
     report = search(counters(laws=(below(2), below(4))))
 
     assert report.verdict == "broken"
@@ -85,6 +86,7 @@ def test_a_step_invariant_is_broken_by_the_last_step_of_its_trace() -> None:
 
 
 def test_a_goal_that_no_state_reaches_fails_the_model(golden) -> None:
+    """Four states have left = 3, but the sum of the counters never exceeds 6."""
     goals = (
         Goal("far", ("left",), lambda left: left == 3),
         Goal("too_far", ("left", "right"), lambda left, right: left + right == 7),
@@ -103,15 +105,16 @@ def never(_left: int) -> list[Outcome]:
 
 
 def test_a_rule_that_never_fires_fails_the_model_unless_it_is_expected(golden) -> None:
+    """The reverse fails too: "swap" is declared dead, but it fires."""
     steps = (*counters().steps, Step("rest", "rest", ("left",), ("left",), never))
 
     unexpected = search(counters(steps=steps))
     expected = search(counters(steps=steps, expected_dead=frozenset({"rest"})))
-    woken = search(counters(expected_dead=frozenset({"swap"})))
+    fired_anyway = search(counters(expected_dead=frozenset({"swap"})))
 
     assert unexpected.failures == ("the rule rest never fires",)
     assert expected.verdict == "holds"
-    golden("check", woken.failures)
+    golden("check", fired_anyway.failures)
 
 
 def test_a_search_that_passes_a_limit_is_unfinished() -> None:
@@ -163,6 +166,7 @@ def list_rule(_left: int) -> list[Outcome]:
 def test_a_model_that_breaks_its_contract_is_refused_by_the_name_of_the_step(
     step: Step, golden
 ) -> None:
+    """The last two cases read an unknown variable, and repeat the name of a step."""
     model = counters(steps=(*counters().steps, step))
 
     with golden.raises("check", ModelError):
@@ -177,6 +181,7 @@ def test_an_invariant_that_raises_is_named() -> None:
 
 
 def test_a_trace_that_the_rules_do_not_confirm_is_an_internal_error(golden) -> None:
+    """Spoil a real trace in three ways: a wrong state, a missing last step, and a wrong start."""
     invariant = below(2)
     trace = search(counters(laws=(invariant,))).trace
     assert trace is not None
@@ -194,13 +199,14 @@ def test_a_trace_that_the_rules_do_not_confirm_is_an_internal_error(golden) -> N
 
 
 def test_a_story_tells_what_changed_and_how_to_see_it_again(golden) -> None:
+    """A printed trace shows each step's changes, and the command that reproduces it."""
     trace = search(counters(laws=(below(2),))).trace
     assert trace is not None
 
     golden("check", format_trace(trace, "malachi-model check counters"))
 
 
-TOLD = """
+PRINT_REPORT = """
 from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.report.malachi.runs.counterexamples import format_trace
@@ -214,7 +220,7 @@ print(format_trace(report.trace))
 def test_counts_and_traces_are_the_same_under_every_hash_seed() -> None:
     told = {
         subprocess.run(
-            [sys.executable, "-c", TOLD],
+            [sys.executable, "-c", PRINT_REPORT],
             env={**os.environ, "PYTHONHASHSEED": seed},
             capture_output=True,
             text=True,

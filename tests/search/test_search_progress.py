@@ -52,6 +52,7 @@ def test_a_message_eventually_arrives_if_losses_are_bounded(losses: int) -> None
 def test_the_time_limit_stops_the_check_of_progress_and_its_time_is_reported(
     monkeypatch, late_step
 ):
+    """The clock jumps by an hour in one phase of the liveness check."""
     original, clock = getattr(progress, late_step), time.perf_counter
 
     def after_an_hour(*given):
@@ -68,6 +69,7 @@ def test_the_time_limit_stops_the_check_of_progress_and_its_time_is_reported(
 
 
 def test_an_interrupt_after_the_search_stops_the_graph_and_judges_no_goal(monkeypatch):
+    """Simulate Ctrl-C just before the graph is built, so that it gets only the initial state."""
     graphs = []
 
     def interrupted(tables, limits):
@@ -88,6 +90,7 @@ def test_an_interrupt_after_the_search_stops_the_graph_and_judges_no_goal(monkey
     ("losses", "of_goal", "verdict"), [(1, "holds", "unfinished"), (None, "broken", "broken")]
 )
 def test_an_interrupt_keeps_the_goals_that_were_judged(monkeypatch, losses, of_goal, verdict):
+    """Simulate Ctrl-C while the goal is checked. Its verdict stays, and deadlocks go unchecked."""
     model = relay(losses)
     (goal,) = model.progress
 
@@ -113,6 +116,11 @@ def test_unbounded_message_loss_gives_a_lasso_counterexample(golden) -> None:
     ("fair", "moves"), [({"send"}, 1), ({"deliver"}, 0), ({"the letter is posted"}, 1), (set(), 0)]
 )
 def test_without_fairness_a_message_may_never_arrive(fair: set[str], moves: int, golden) -> None:
+    """If only sending is fair, the run stalls after one step.
+
+    Otherwise it stalls at once. A loop that starts at the end of the trace means that nothing more
+    happens.
+    """
     report = search(replace(relay(1), fair=frozenset(fair)))
 
     assert verdicts(report)["the_letter_arrives"] == "broken"
@@ -122,6 +130,7 @@ def test_without_fairness_a_message_may_never_arrive(fair: set[str], moves: int,
 
 
 def test_the_name_of_a_step_makes_that_step_alone_fair() -> None:
+    """`fair` takes names of steps, as well as names of rules such as "send"."""
     by_steps = frozenset({"the letter is posted", "the post delivers"})
 
     assert search(replace(relay(2), fair=by_steps)).verdict == "holds"
@@ -139,6 +148,11 @@ def posted_arrives(model: Model, fair: str) -> Model:
 
 
 def test_a_progress_goal_is_required_only_after_its_trigger_holds() -> None:
+    """Fair delivery is enough without losses, because an unposted letter need not arrive.
+
+    A posted letter can stay undelivered if only sending is fair, or be lost and never resent if
+    only delivery is.
+    """
     owing = search(posted_arrives(relay(0), "deliver"))
     unfair = search(posted_arrives(relay(0), "send"))
     losing = search(posted_arrives(relay(1), "deliver"))
@@ -157,6 +171,7 @@ def test_a_goal_that_cannot_be_reached_any_more_is_shown_by_the_way_there(golden
 
 
 def test_a_goal_that_stays_possible_holds_without_any_fairness() -> None:
+    """A careful owner never locks the key in, so the box can always be opened again."""
     careful = search(locked_box(is_careful=True))
 
     assert careful.verdict == "holds"
@@ -164,6 +179,9 @@ def test_a_goal_that_stays_possible_holds_without_any_fairness() -> None:
 
 
 def test_a_reachability_goal_is_required_only_where_its_trigger_holds() -> None:
+    """The box has to be openable only while the key is outside, so locking the key
+    in is allowed.
+    """
     model = locked_box()
     goal = replace(
         model.progress[0],
@@ -183,6 +201,11 @@ def test_a_deadlock_is_a_violation_unless_the_state_is_accepting(golden) -> None
 
 
 def test_a_state_that_steps_only_lead_back_to_is_a_dead_end() -> None:
+    """At (3, 3), only the idle step is enabled.
+
+    That is a deadlock unless the state is accepting. The trace to it raises `left` three times, so
+    its fourth step raises `right` from 0.
+    """
     idle = Step("idle", "idle", ("left",), ("left",), lambda left: [Outcome("it idles", (left,))])
     rest = Accepting("T-1", "Both are full.", ("left", "right"), lambda *both: both == (3, 3))
     model = counters(steps=(*counters().steps[:2], idle), accepting=rest)
@@ -193,6 +216,7 @@ def test_a_state_that_steps_only_lead_back_to_is_a_dead_end() -> None:
 
 
 def test_progress_is_not_judged_where_an_invariant_is_broken_or_the_search_is_cut() -> None:
+    """Liveness needs the whole graph. The goal is borrowed from `relay`, and is never decided."""
     goal = relay().progress[0]
     broken = search(
         counters(laws=(below(2),), progress=(replace(goal, reads=("left",)),), fair=frozenset())
@@ -232,6 +256,11 @@ def trace_of(model: Model) -> Trace:
 
 
 def test_a_lasso_that_the_rules_do_not_confirm_is_an_internal_error(golden) -> None:
+    """Spoil a real lasso in four ways.
+
+    The loop does not close, the goal is reached in it, the trigger never holds, or the run stops
+    although a fair step is enabled.
+    """
     model = relay(losses=None)
     goal, trace = model.progress[0], trace_of(model)
     early = replace(goal, reached=lambda receiver: receiver == "waits")
@@ -248,6 +277,7 @@ def test_a_lasso_that_the_rules_do_not_confirm_is_an_internal_error(golden) -> N
 
 
 def test_an_unconfirmed_dead_end_or_unreachable_goal_is_an_internal_error(golden) -> None:
+    """Spoil each real counterexample twice: cut its trace short, and make its last state legal."""
     box, table = locked_box(), diners()
     lost, stuck, rest = trace_of(box), trace_of(table), table.accepting
     assert rest is not None

@@ -92,6 +92,7 @@ def test_a_walk_into_a_dead_end_is_shrunk_to_the_way_there() -> None:
 
 
 def test_a_long_walk_through_fencecore_finds_its_defect_in_few_steps() -> None:
+    """`fencecore` models fencing and sealing. Its seeded defect can break either invariant."""
     model = fencecore(2, 2, 2, has_defect=True)
 
     report = simulate(model, walks=200, steps=500, seed=7)
@@ -104,6 +105,7 @@ def test_a_long_walk_through_fencecore_finds_its_defect_in_few_steps() -> None:
 
 
 def test_no_single_move_of_a_shrunk_run_can_be_left_out() -> None:
+    """Shrinking an already shrunk counterexample changes nothing."""
     model = fencecore(2, 2, 2, has_defect=True)
     report = simulate(model, walks=200, steps=500, seed=3)
     assert report.broken is not None
@@ -178,6 +180,7 @@ def test_walks_stop_when_their_time_is_used_up() -> None:
 
 
 def test_walks_say_how_far_they_are() -> None:
+    """After each walk, the callback gets the numbers of walks and steps so far."""
     heard: list[tuple[int, int]] = []
 
     simulate(counters(), walks=2, steps=5, progress=lambda *said: heard.append(said))
@@ -209,7 +212,7 @@ def test_a_shrunk_run_is_as_short_as_the_search_says_where_there_is_one_way() ->
     assert report.trace == shortest
 
 
-TOLD = """
+PRINT_REPORT = """
 from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
 from malachi_model.checker.search.simulation import simulate
 from malachi_model.checker.report.malachi.runs.counterexamples import format_trace
@@ -223,7 +226,7 @@ print(format_trace(report.trace))
 def test_a_seed_walks_the_same_way_under_every_hash_seed() -> None:
     told = {
         subprocess.run(
-            [sys.executable, "-c", TOLD],
+            [sys.executable, "-c", PRINT_REPORT],
             env={**os.environ, "PYTHONHASHSEED": seed},
             capture_output=True,
             text=True,
@@ -236,6 +239,7 @@ def test_a_seed_walks_the_same_way_under_every_hash_seed() -> None:
 
 
 def test_a_seed_walks_the_way_it_always_walked() -> None:
+    """The values are recorded from a run, so that a seed which a user has saved stays valid."""
     report = simulate(counters(most=30, laws=(below(9),)), seed=11)
 
     assert (report.walks, report.steps, report.walked) == (1, 27, 27)

@@ -35,6 +35,7 @@ def test_every_shortest_way_to_a_broken_invariant_is_found_in_the_order_of_the_s
 
 
 def test_shortest_traces_to_the_same_state_are_listed_separately() -> None:
+    """Any two increments break `left + right < 2`. The two middle traces both end in (1, 1)."""
     invariant = replace(
         below(9), reads=("left", "right"), holds=lambda left, right: left + right < 2
     )
@@ -86,6 +87,7 @@ def test_an_invariant_that_the_initial_state_breaks_has_one_counterexample() -> 
 
 
 def test_a_deadlock_has_only_one_shortest_trace_listed() -> None:
+    """For a deadlock, only the given trace is returned, although either diner could begin."""
     trace = first_of(search(diners()).trace)
 
     assert all_shortest_traces(diners(), trace, 10) == (trace,)

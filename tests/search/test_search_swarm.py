@@ -20,6 +20,7 @@ SETTINGS = (Setting("bits", 0, (2, 3)), Setting("replicas", 3, (1, 5)))
 
 
 def test_a_kind_brings_all_its_prerequisites():
+    """A merge needs a split, which needs the setting "bits". The kinds a to j need nothing."""
     drawn = {draw_kinds(Random(seed), KINDS, 1) for seed in range(200)}
 
     assert drawn == {("bits", "merge", "split"), ("bits", "split"), *map(tuple, "abcdefghij")}
@@ -49,6 +50,7 @@ def test_only_the_kind_that_edited_code_needs_is_preferred():
 
 
 def test_a_kind_that_edited_code_handles_is_preferred_at_once():
+    """`note_involved` raises a kind's weight above 1, without waiting for any run."""
     affinities = Affinities()
 
     affinities.note_involved(["c"])

@@ -187,6 +187,7 @@ def test_a_symmetry_can_rename_values_without_renaming_variables(engine: Engine)
 
 @pytest.mark.parametrize("engine", ["plain", "compiled"])
 def test_an_invariant_that_tells_colours_apart_breaks_on_a_renamed_state(engine: Engine) -> None:
+    """The search keeps one state for all three colours of b, and must still check green."""
     invariant = Law("not_green", "T-2", "B is not green.", ("b",), lambda b: b != "green")
     options = Options(symmetry=True, engine=engine, plain_states=2)
 
@@ -212,6 +213,12 @@ def test_an_invariant_that_tells_colours_apart_breaks_on_a_renamed_state(engine:
     ],
 )
 def test_a_false_symmetry_is_refused(model: Model, golden) -> None:
+    """Each model declares a symmetry that it does not have, except `counters()`, which has none.
+
+    In order: c has another limit, c starts elsewhere, variables are renamed one way only, and steps
+    are not renamed. After `counters()` come two invalid renamings of values, two wrong tables of
+    names, and a step that lacks one colour.
+    """
     with golden.raises("check", ModelError):
         search(model, options=REDUCED)
 
@@ -227,7 +234,7 @@ def test_progress_goals_and_dead_ends_are_not_judged_up_to_symmetry(golden) -> N
 
 @pytest.mark.slow
 def test_a_larger_symmetry_group_switches_to_the_compiled_engine_sooner() -> None:
-    """Plain Python would make six states of each, where three frontends change places."""
+    """Three frontends have six permutations, so each state costs more than with two."""
     few, many = (
         search(fencecore(2, 1, 1), options=REDUCED),
         search(fencecore(3, 1, 1), options=REDUCED),

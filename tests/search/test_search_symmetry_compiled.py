@@ -137,6 +137,7 @@ def test_a_symmetry_that_fails_late_in_the_search_is_refused(options: Options, g
 
 @pytest.mark.parametrize("options", [PLAIN, compiled()], ids=["plain", "compiled"])
 def test_a_guard_that_breaks_the_symmetry_is_refused(options: Options, golden) -> None:
+    """The guard of a's step allows two rounds, but those of b and c allow three."""
     model = line()
     tight, loose = (Guard(("a",), lambda rounds, most=most: rounds < most) for most in (2, 3))
     guards = {"a joins": tight, "b joins": replace(loose, reads=("b",))}
@@ -149,6 +150,7 @@ def test_a_guard_that_breaks_the_symmetry_is_refused(options: Options, golden) -
 
 @pytest.mark.slow
 def test_rows_that_spill_to_the_disk_are_searched_up_to_symmetry(tmp_path: Path) -> None:
+    """A budget of one byte stops the search with a warning. A large budget changes no result."""
     options = compiled(memory=1, spill=tmp_path)
     said: list[str] = []
 
@@ -186,6 +188,7 @@ def test_a_trace_up_to_symmetry_is_the_same_after_a_stop(tmp_path: Path) -> None
 
 @pytest.mark.slow
 def test_a_whole_search_takes_no_checkpoint_of_one_up_to_symmetry(tmp_path: Path, golden) -> None:
+    """The full search ignores the reduced one's checkpoint, warns, and finds all states."""
     keeping = compiled(plain_states=300, checkpoint=tmp_path, checkpoint_seconds=0.0)
     said: list[str] = []
     search(fencecore(2, 2, 1), max_states=500, options=keeping)
@@ -211,24 +214,29 @@ def test_a_checkpoint_of_other_symmetries_is_refused(tmp_path: Path, golden) -> 
 def test_the_kernel_maps_each_row_to_its_canonical_representative(kind: str) -> None:
     # Give the kernel a random member of each symmetry class, packed into two words. It writes the
     # representatives to one buffer for each partition, from which they are unpacked again.
-    begun = SymmetricSearch(line(), Limits())
-    begun.run()
-    layout = layout_for([len(values) for values in begun.tables.values], least_words=2)
+    plain_search = SymmetricSearch(line(), Limits())
+    plain_search.run()
+    layout = layout_for([len(values) for values in plain_search.tables.values], least_words=2)
     assert layout.words == 2
     rows = [
-        random.Random(seed).choice(begun.tables.symmetric_states(row))
-        for seed, row in enumerate(begun.rows)
+        random.Random(seed).choice(plain_search.tables.symmetric_states(row))
+        for seed, row in enumerate(plain_search.rows)
     ]
-    renaming, buffers = RenamingTables(begun.closed, layout), Buffers(layout.words, len(rows), 1)
+    renaming, buffers = (
+        RenamingTables(plain_search.closed, layout),
+        Buffers(layout.words, len(rows), 1),
+    )
     further = SecondBuffers(buffers, layout.words)
     renaming.add_new_values()
     renaming.attach(buffers.context)
     for number, row in enumerate(rows):
         further.rows[0].put(number * layout.words, layout.pack_state(row))
     buffers.context.view[k.OUT_COUNT] = len(rows)
-    turn = load_kernels(layout.words).canonicalise if kind == "machine code" else k.canonicalise
+    canonicalise = (
+        load_kernels(layout.words).canonicalise if kind == "machine code" else k.canonicalise
+    )
 
-    turn(buffers.context.address)
+    canonicalise(buffers.context.address)
 
     found = [
         layout.unpack_ids(
@@ -237,4 +245,4 @@ def test_the_kernel_maps_each_row_to_its_canonical_representative(kind: str) -> 
         for address, count in map(buffers.successors_for, range(PARTITIONS))
         for row in range(count)
     ]
-    assert sorted(found) == sorted(map(begun.tables.canonical_state, rows))
+    assert sorted(found) == sorted(map(plain_search.tables.canonical_state, rows))

@@ -3,6 +3,9 @@
 Each number from 100 to 139 in `RULES` reaches the result of `rule` in another way. The second
 argument of `write_verdict` has the hashes of the functions that ran, and `read_verdict` returns the
 result only if it is given all of them.
+
+A verdict is stored under a *key*, a hash of what the search depends on. The *runner* is the module
+that starts the search, and a *memo* is a function with `functools.cache`.
 """
 
 import ast
@@ -31,7 +34,7 @@ from malachi_model.checker.search.verdict_cache import (
 from malachi_model.checker.support.processes import map_in_workers
 
 ROOT = Path(__file__).parents[2]
-NAME, NONE = "malachi_model.rules", frozenset()
+NAME, NO_CALLS = "malachi_model.rules", frozenset()
 RUNNER = "malachi_model.checker.part.runner"
 RULES = """
 import enum, re
@@ -161,6 +164,7 @@ def checked(text):
 @pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize(("old", "new"), CHANGES)
 def test_a_change_through_a_helper_a_constant_or_a_default_is_noticed(old, new):
+    """Each edit changes the rule's result and misses the cache. Undoing it hits the cache again."""
     before, _ = checked(RULES)
 
     after, is_cached = checked(RULES.replace(old, new))
@@ -178,6 +182,10 @@ def test_comments_and_functions_that_did_not_run_change_nothing(old, new):
 
 
 def test_a_watched_function_keeps_its_signature_and_gets_its_code_back():
+    """`recording_calls` swaps the code of functions to see which ones run.
+
+    Callers must not notice.
+    """
     module, found = loaded(RULES)
     before = signature(module.helper), module.unused.__code__
 
@@ -229,6 +237,10 @@ def test_a_watched_function_keeps_its_signature_and_gets_its_code_back():
     ],
 )
 def test_a_rule_that_can_read_anything_outside_the_key_has_no_key(top, body, said):
+    """Each rule uses something that cannot be hashed, such as the clock.
+
+    The error names it as `said`.
+    """
     module_of("SLACK = 0\ndef slack(): return 0", "elsewhere")
 
     with pytest.raises(UnknownValueError, match=rf"^rules\.\w+ depends on .*{said}"):
@@ -255,6 +267,11 @@ def test_a_rule_that_can_read_anything_outside_the_key_has_no_key(top, body, sai
 def test_what_an_import_or_a_memo_without_parameters_reads_is_in_the_key(
     text, monkeypatch, tmp_path
 ):
+    """Each rule returns a value from the environment, a file or another module.
+
+    That value is 0, 0, 1 and 0 in turn, so the second and the fourth result come from the cache.
+    """
+
     def given(slack):
         (tmp_path / "slack").write_text(slack)
         monkeypatch.setenv("SLACK", slack)
@@ -288,6 +305,7 @@ def test_what_an_import_or_a_memo_without_parameters_reads_is_in_the_key(
 def test_nothing_is_stored_once_a_rule_has_left_state_for_the_next_search(
     top, body, folder, golden
 ):
+    """Each rule changes something outside itself, so its next result could differ."""
     module, found = loaded(f"{top}\ndef rule():\n {body}")
 
     with found.recording_calls():
@@ -341,6 +359,11 @@ def test_a_key_covers_what_its_value_reaches_whatever_was_asked_for_before():
     ],
 )
 def test_the_key_has_the_files_that_the_runner_reaches(line, edited, is_reached, tmp_path):
+    """Build a toy checker whose runner consists of `line`, and add a comment to one file.
+
+    The key must change if the runner imports that file, even indirectly. A file also counts if it
+    is imported by a module next to the runner that defines `_CACHE_IGNORES`.
+    """
     package = "malachi_model.checker"
     files = {
         edited: "",
@@ -405,6 +428,7 @@ def test_the_key_stays_when_an_unrelated_package_is_installed(tmp_path, monkeypa
 
 @pytest.mark.slow
 def test_the_key_has_every_package_that_the_rules_a_search_or_a_proof_import():
+    """Each third-party import must be in `LIBRARIES`, whose versions are part of the key."""
     files = files_in_the_key(parallel_searches) | files_in_the_key(proof_run)
     for folder in ("spec", "reference", "checker/search", "checker/model", "checker/prove"):
         assert (ROOT / folder).is_dir()
@@ -425,6 +449,10 @@ def test_the_key_has_every_package_that_the_rules_a_search_or_a_proof_import():
 
 
 def test_nothing_is_stored_if_the_checker_was_saved_during_the_run(tmp_path, monkeypatch, golden):
+    """With the start time 0, the runner's file is newer than the process.
+
+    `write` returns why it refuses.
+    """
     (tmp_path / "part").mkdir()
     (tmp_path / "part" / "runner.py").touch()
     monkeypatch.setattr(verdict_cache, "STARTED", 0)
@@ -433,8 +461,9 @@ def test_nothing_is_stored_if_the_checker_was_saved_during_the_run(tmp_path, mon
 
 
 def test_a_damaged_file_is_never_believed_and_is_written_anew(folder):
-    write_verdict("other", NONE, "holds")
-    write_verdict("key", NONE, "holds")
+    """Try an empty file, an extra byte, another key's file, 50 truncations and 50 flipped bits."""
+    write_verdict("other", NO_CALLS, "holds")
+    write_verdict("key", NO_CALLS, "holds")
     whole, draw = (folder / "key").read_bytes(), random.Random(0)
     damaged = [b"", whole + b"A", (folder / "other").read_bytes()]
     for at in draw.sample(range(len(whole)), 50):
@@ -443,14 +472,18 @@ def test_a_damaged_file_is_never_believed_and_is_written_anew(folder):
 
     for content in damaged:
         (folder / "key").write_bytes(content)
-        assert read_verdict("key", NONE) is None
+        assert read_verdict("key", NO_CALLS) is None
 
-    write_verdict("key", NONE, "holds")
-    assert read_verdict("key", NONE) == "holds"
+    write_verdict("key", NO_CALLS, "holds")
+    assert read_verdict("key", NO_CALLS) == "holds"
 
 
 @pytest.mark.slow
 def test_processes_that_write_one_file_at_once_never_read_a_wrong_report(monkeypatch):
+    """Three processes store different results under one key, and each reads back only its own.
+
+    The thread count is faked, because `map_in_workers` forks only in a single-threaded process.
+    """
     monkeypatch.setattr(threading, "active_count", lambda: 1)
 
     def work(number):
@@ -467,9 +500,9 @@ def test_the_files_that_were_used_last_are_kept(folder, monkeypatch):
     # Reading "a" makes it the newest file. Pruning leaves half of `MOST_FILES`.
     monkeypatch.setattr(verdict_cache, "MOST_FILES", 4)
     for age, key in enumerate("abcde"):
-        write_verdict(key, NONE, "holds")
+        write_verdict(key, NO_CALLS, "holds")
         os.utime(folder / key, (age, age))
-    read_verdict("a", NONE)
+    read_verdict("a", NO_CALLS)
 
     prune_verdicts()
 

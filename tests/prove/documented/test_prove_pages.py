@@ -104,7 +104,11 @@ def stage_for(defect: str) -> Obligation:
 @pytest.mark.long_except(every=5)
 @pytest.mark.parametrize("defect", sorted(REFUTED))
 def test_a_defect_of_pages_is_refuted_on_plain_integers(defect: str) -> None:
-    """The page that is shown is really what the changed rule answers."""
+    """Each seeded defect, such as D30, breaks its invariant in `REFUTED`.
+
+    The solver's counterexample must replay with ordinary integers, and its report must show the
+    range and the wrong answer.
+    """
     stage, (invariant, picks) = stage_for(defect), REFUTED[defect]
 
     found = refuted(stage, invariant, picks)
@@ -119,13 +123,14 @@ def test_a_defect_of_pages_is_refuted_on_plain_integers(defect: str) -> None:
 def asking_too_far(
     front: Frontend, range_id: RangeId, offset: Offset, most: Count, stores: ReadFun
 ) -> ReadReply:
-    """[RDG-3] A change of `read`: from a billion on it begins one further."""
+    """[RDG-3] A faulty `read` that skips one record at offsets from a billion on."""
     further = Offset(offset + 1) if offset >= 1_000_000_000 else offset
     return reading_machine.read(front, range_id, further, most, stores)
 
 
 @pytest.mark.slow
 def test_a_read_that_is_wrong_from_a_billion_on_is_refuted() -> None:
+    """The counterexample's value "at" is the offset of the read."""
     stage = read_obligation(Rules(read=asking_too_far), 1)
     invariant = "a_read_steps_over_no_stored_record"
 
@@ -162,17 +167,17 @@ def offsets_of(answer: object) -> list[int]:
 
 
 def test_the_symbolic_store_answers_reads_like_the_concrete_store() -> None:
-    """[RDG-35] On 2,000 logs and questions drawn by chance."""
+    """[RDG-35] Both stores return the same offsets for 2,000 random logs and reads."""
     source = random.Random(1)
     for _ in range(2_000):
         start, length, beyond = source.randrange(4), source.randrange(5), source.randrange(3)
-        shelf = shelf_of(start, length, beyond)
+        segment_copy = shelf_of(start, length, beyond)
         records = tuple(Record(None, b"v") for _ in range(length + beyond))
         log = store.append_past_latch(store.Log(Offset(start)), records)
         at, most = Offset(source.randrange(10)), Count(source.randrange(1, 6))
-        shelves = SymbolicStore(ReplayedDraw({}, {}), (AnyRange(RANGE, (shelf,)),))
+        symbolic_store = SymbolicStore(ReplayedDraw({}, {}), (AnyRange(RANGE, (segment_copy,)),))
 
-        answer = shelves.read(BROKERS[0], segment_of(0), at, most)
+        answer = symbolic_store.read(BROKERS[0], segment_of(0), at, most)
 
         plain = store.read(log, at, most)
         assert isinstance(answer, Eof) is isinstance(plain, Eof)
@@ -208,6 +213,7 @@ def test_a_page_in_order_goes_up_and_gives_nothing_twice() -> None:
 
 
 def test_a_history_page_whose_cursor_does_not_advance_is_caught() -> None:
+    """A page must return a later cursor or `DONE`, and nothing may follow `DONE`."""
     invariant = reading.a_page_of_a_history_is_further_on
     at = Cursor(0, Offset(4))
 
@@ -232,5 +238,6 @@ def test_a_read_that_steps_over_a_record_is_caught() -> None:
 
 
 def test_a_budget_below_one_is_refused() -> None:
+    """The invariant fails if a request for 0 records gets a page instead of a refusal."""
     assert not reading.an_empty_budget_is_refused(Count(0), Page((), START))
     assert reading.an_empty_budget_is_refused(Count(1), Page((), START))

@@ -72,7 +72,11 @@ def in_turns(draw: Draw) -> tuple[object, object, int]:
 
 
 def test_a_page_equals_the_result_of_its_loop_iterations_in_sequence() -> None:
-    """[RDG-17] On 300 scenes drawn by chance, of which many go on over several turns."""
+    """[RDG-17] Compare both ways of reading on 300 random inputs.
+
+    Invalid inputs are skipped, so the last assertions check that enough remain, and that some need
+    more than two iterations.
+    """
     source = random.Random(1)
     turns: list[int] = []
     with symbolic_lengths():
@@ -88,7 +92,7 @@ def test_a_page_equals_the_result_of_its_loop_iterations_in_sequence() -> None:
 
 
 def skipping_one_more(walk: Walk, left: Walk) -> Walk:
-    """[RDG-22] A change: an ancestor's end is passed with one offset more, from a billion on."""
+    """[RDG-22] A defect: a new skip of a billion offsets or more counts one too many."""
     if len(left.skips) == len(walk.skips):
         return left
     last = left.skips[-1]
@@ -98,7 +102,7 @@ def skipping_one_more(walk: Walk, left: Walk) -> Walk:
 
 
 def forgetting_what_came(walk: Walk, left: Walk) -> Walk:
-    """[RDG-14] A change: a page that goes on drops what it held."""
+    """[RDG-14] A defect: an iteration drops the records that the page already had."""
     return replace(left, records=left.records[len(walk.records) :])
 
 
@@ -108,7 +112,7 @@ def standing_still(walk: Walk, left: Walk) -> Walk:
 
 
 def beginning_at_one(_walk: Walk, left: Walk) -> Walk:
-    """[RDG-12] A change: the next source is begun one too far."""
+    """[RDG-12] A defect: the next source is read from offset 1 instead of 0."""
     return replace(left, cursor=Cursor(left.cursor.source, Offset(1)))
 
 
@@ -136,7 +140,8 @@ CHANGES: dict[str, tuple[Change, int, str, Mapping[str, int]]] = {
     ),
     "_add_records stays": (standing_still, 0, DELIVERED, ITSELF | {"the page has begun": 0}),
 }
-"""What a function of a turn does instead, where it is given the page so far, and what falls."""
+"""The defects, each named after the function that it patches, with the invariant that it breaks.
+"""
 
 
 @pytest.mark.slow_except(every=3)
@@ -144,13 +149,17 @@ CHANGES: dict[str, tuple[Change, int, str, Mapping[str, int]]] = {
 def test_a_defect_in_one_loop_iteration_is_refuted_with_a_replayable_counterexample(
     name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """[RDG-14, RDG-22] With the page so far, the sources and the answer on plain integers."""
+    """[RDG-14, RDG-22] Patch one helper of the read loop, and prove one iteration.
+
+    The counterexample must replay with ordinary integers. Its report must show both ranges, the
+    page so far, the request and the answer.
+    """
     # `place` says which argument of the patched function is the page so far. `picks` fixes some of
     # the proof's choices by index, so that only the case with the defect runs.
     change, place, invariant, picks = CHANGES[name]
     function = name.partition(" ")[0]
-    own: Callable[..., Walk] = getattr(machine, function)
-    monkeypatch.setattr(machine, function, lambda *given: change(given[place], own(*given)))
+    original: Callable[..., Walk] = getattr(machine, function)
+    monkeypatch.setattr(machine, function, lambda *given: change(given[place], original(*given)))
     stage = iteration_obligation(1, is_child=True)
 
     found = refuted(stage, invariant, picks)
@@ -164,12 +173,12 @@ def test_a_defect_in_one_loop_iteration_is_refuted_with_a_replayable_counterexam
 
 
 def test_the_reading_module_is_restored_after_running_one_iteration() -> None:
-    own = dict(vars(machine))
+    original = dict(vars(machine))
 
     with patched_for_one_iteration(None):
-        assert vars(machine)["_consume"] is not own["_consume"]
+        assert vars(machine)["_consume"] is not original["_consume"]
 
-    assert vars(machine) == own
+    assert vars(machine) == original
 
 
 def page_with(cursor: Cursor, *skips: Skip) -> Passage:
@@ -178,6 +187,7 @@ def page_with(cursor: Cursor, *skips: Skip) -> Passage:
 
 
 def test_a_page_that_goes_back_is_caught() -> None:
+    """The request is at offset 4 of source 0, so only the last cursor lies before it."""
     invariant = reading.a_page_never_goes_back
 
     assert invariant(page_with(Cursor(0, Offset(4))))

@@ -3,6 +3,9 @@
 A step is refuted from any state that satisfies the invariants, which need not be reachable. So
 `search_violating_runs(rules, invariants, segments, most_states)` looks for a real run too. In
 `ProofSetup(n)`, n is the most segments in a range.
+
+In the name of a step, `f1` is a frontend, `f1.1` its first batch, and `f1/s0` its fence of segment
+0. A name such as D09 is a seeded defect. In JSON, a "law" is an invariant.
 """
 
 import json
@@ -44,7 +47,7 @@ from malachi_model.spec.vocabulary import Dispatch, Offset
 from testbed.second_solver import second
 from tests.support.outputs.schemas import validator
 
-RESTING: Mapping[str, tuple[str, str, int]] = {
+DEPENDENTS: Mapping[str, tuple[str, str, int]] = {
     "a_copy_begins_where_its_segment_is_listed": (
         "f1 recovers",
         "a_recovery_only_raises",
@@ -139,30 +142,41 @@ def report_of(arguments: list[str], capsys: pytest.CaptureFixture[str]) -> tuple
 
 
 def test_a_step_is_known_for_each_invariant_that_can_be_left_out() -> None:
-    assert set(RESTING) == {invariant.__name__ for invariant in TAKEN_OUT}
+    assert set(DEPENDENTS) == {invariant.__name__ for invariant in TAKEN_OUT}
 
 
 @pytest.mark.slow_except(every=5)
 @pytest.mark.long_except(every=5)
-@pytest.mark.parametrize("invariant", RESTING)
+@pytest.mark.parametrize("invariant", DEPENDENTS)
 def test_omitting_a_supporting_invariant_refutes_its_dependent_and_is_named_as_the_cause(
     invariant: str,
 ) -> None:
-    """[ROL-43, PRD-10, PRD-15, RNG-42] By a state that this very invariant excludes."""
-    step, other, segments = RESTING[invariant]
+    """[ROL-43, PRD-10, PRD-15, RNG-42] Without `invariant`, the step can start in an impossible
+    state. From there it breaks the invariant `other`. The report must name the omitted invariant as
+    one that excludes this state.
+    """
+    step, other, segments = DEPENDENTS[invariant]
 
     result: Any = run_task(step, ProofSetup(segments, without=frozenset({invariant})))
 
-    told = {each["law"]: each["refuted"] for each in result["laws"] if each["refuted"]}
+    refutations = {each["law"]: each["refuted"] for each in result["laws"] if each["refuted"]}
     assert invariant not in {each["law"] for each in result["laws"]}
-    assert invariant in told[other]["excluded_by"]
-    assert told[other]["before"] != told[other]["after"] or not told[other]["changes"]
+    assert invariant in refutations[other]["excluded_by"]
+    assert (
+        refutations[other]["before"] != refutations[other]["after"]
+        or not refutations[other]["changes"]
+    )
 
 
 @pytest.mark.slow
 def test_omitting_an_invariant_shows_a_counterexample_to_induction_without_a_run(
     only: Callable[..., None], capsys: pytest.CaptureFixture[str], golden
 ) -> None:
+    """The omitted invariant says that a fence remembers the true end of its log.
+
+    Without it, the proof starts from an empty log whose fence answers 1. No real run reaches that
+    state, so the report only lists the scopes that it has searched.
+    """
     only("f1/s0 closes")
 
     code = run(
@@ -203,6 +217,7 @@ def test_refusing_to_omit_an_invariant_lists_those_that_can_be_omitted(
 def test_an_unknown_invariant_name_gets_suggestions(
     arguments: list[str], capsys: pytest.CaptureFixture[str], golden
 ) -> None:
+    """The cases are two truncated names, an invariant outside the proof, and nonsense."""
     code = run(["prove", *arguments])
 
     assert code == Exit.USAGE
@@ -225,7 +240,11 @@ def test_a_reachable_refuted_step_is_reported_with_a_run(
     capsys: pytest.CaptureFixture[str],
     golden,
 ) -> None:
-    """[ROL-6] The rules of D09, without its name: the search finds the run by itself."""
+    """[ROL-6] The defect D09 leaves a wrong next offset after a seal.
+
+    The proof refutes that step. The search gets only the faulty rules, and finds a run of four
+    steps to the same violation.
+    """
     invariant = "a_recorded_seal_sets_the_counter_to_the_edge"
     rules = rules_of("D09")
     result: Any = run_task(
@@ -250,7 +269,10 @@ def test_an_invariant_that_is_made_false_is_refuted_by_the_command(
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    """[ROL-44] Always, or on large numbers only: those no run of a small scope comes to."""
+    """[ROL-44] Replace an invariant by one that is always false, or false from a million on.
+
+    In the second case, the counterexample must contain such a large number.
+    """
     # The processes that prove import the invariant themselves, so it is changed where they start.
     lines = [
         "from malachi_model.checker.prove import claims",
@@ -262,9 +284,9 @@ def test_an_invariant_that_is_made_false_is_refuted_by_the_command(
         "from malachi_model.checker.prove.proof_run import main; main()",
     ]
     program = "\n".join(lines)
-    own = ProverThread.command
+    original = ProverThread.command
     monkeypatch.setattr(
-        ProverThread, "command", lambda self: [own(self)[0], "-c", program, own(self)[-1]]
+        ProverThread, "command", lambda self: [original(self)[0], "-c", program, original(self)[-1]]
     )
     only("f1.1 is answered")
 
@@ -287,12 +309,12 @@ def test_a_process_that_is_killed_makes_its_step_unknown_and_exits_with_3(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     only("f1 sweeps", "initially")
-    own = ProverThread.prove_one
+    original = ProverThread.prove_one
 
     def killed(worker: ProverThread, name: str) -> Plain:
         if name == "f1 sweeps":
             worker.ensure_process().kill()
-        return own(worker, name)
+        return original(worker, name)
 
     monkeypatch.setattr(ProverThread, "prove_one", killed)
 
@@ -306,7 +328,7 @@ def test_a_process_that_is_killed_makes_its_step_unknown_and_exits_with_3(
 def adopt_below_a_million(
     front: Frontend, dispatch: Dispatch, last: Offset
 ) -> tuple[Frontend, bool]:
-    """[PRD-23] A change that no small number shows: an answer from a million on is not adopted."""
+    """[PRD-23] A defect: the frontend ignores a primary's reply from offset 1,000,000 on."""
     return (front, True) if last >= 1_000_000 else REFERENCE.adopt_answer(front, dispatch, last)
 
 
@@ -329,7 +351,7 @@ def test_a_run_is_found_for_a_defect_that_needs_a_million_records() -> None:
 
 @pytest.mark.slow
 def test_no_run_of_the_reference_breaks_an_invariant_that_is_proved() -> None:
-    """As far as a small scope goes, with every invariant judged in each of its states."""
+    """Check every proved invariant in about the first 700 states of a small cluster."""
     bounds = ScopeSettings(segments=1, refreshes=(1, 0), sweepers=("f1",), faults=1)
 
     model = model_checking_only("small", bounds, REFERENCE, invariant_names())
@@ -353,6 +375,9 @@ def test_the_initial_state_violates_no_invariant_of_the_proof() -> None:
 @pytest.mark.slow_except(every=3)
 @pytest.mark.parametrize("defect", ["D02", "D03", "D12"])
 def test_a_violating_run_is_found_for_a_defect_without_knowing_its_scope(defect: str) -> None:
+    """The search gets the faulty rules, but not the cluster in which the defect is
+    known to show.
+    """
     invariant = "a_sealed_length_is_what_closing_answered"
 
     found = search_violating_runs(rules_of(defect), {invariant, REFUTED[defect].invariant}, 2, 1000)
@@ -364,7 +389,7 @@ def test_a_violating_run_is_found_for_a_defect_without_knowing_its_scope(defect:
 def test_another_solver_gives_the_same_answers_to_what_is_exported(
     only: Callable[..., None], tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """[ROL-44, RFR-20] To every question of some proofs, in files that say what was answered."""
+    """[ROL-44, RFR-20] Export the solver queries of three steps, and compare the answers."""
     # A file's name ends with our solver's answer. `second` puts its question to the other solver.
     only("f1 recovers", "overlap", "f1/s0 is recorded")
 

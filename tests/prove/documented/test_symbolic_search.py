@@ -50,7 +50,7 @@ from malachi_model.reference.store import Log
 from malachi_model.spec.vocabulary import ByteSize, Dispatch, Offset
 
 MILLION = 1_000_000
-NUMERIC = (
+NUMERIC_DEFECTS = (
     *("D02", "D03", "D06", "D09", "D10", "D11", "D12", "D13", "D19", "D21"),
     *("D29", "D32", "D41", "D42", "D96"),
     *("D93", "D99", "D116", "D119", "D136"),
@@ -62,21 +62,24 @@ ONE_SEGMENT = ScopeSettings(batches=((1,), (1,)), segments=1, roll_at=0)
 def adopt_below_a_million(
     front: Frontend, dispatch: Dispatch, last: Offset
 ) -> tuple[Frontend, bool]:
-    """A change that no small number shows: an answer from a million on is not adopted."""
+    """A defect: the frontend ignores a primary's reply from offset 1,000,000 on."""
     if last >= MILLION:
         return front, True
     return producing.adopt_offsets(front, dispatch.range_id, dispatch.segment_id, last), True
 
 
 def fence_with_short_bytes(log: Log) -> tuple[Log, Offset, ByteSize]:
-    """A change that no small number shows: a size of 32 bits."""
+    """A defect: the size that a fence reports is capped at 32 bits."""
     closed, end, size = store.fence(log)
     return closed, end, ByteSize(min(size, (1 << 32) - 1))
 
 
 @pytest.mark.slow
 def test_a_rule_that_is_wrong_from_a_million_on_is_found_with_a_million_records() -> None:
-    """[PRD-23] The searches on small batches hold, and say nothing of large ones."""
+    """[PRD-23] The concrete search has small batches, and misses the defect.
+
+    The symbolic search finds it with the fewest records that reach offset 1,000,000.
+    """
     model = build_model(
         "million",
         ONE_SEGMENT,
@@ -95,7 +98,7 @@ def test_a_rule_that_is_wrong_from_a_million_on_is_found_with_a_million_records(
 
 
 def test_a_rule_that_is_wrong_for_four_gigabytes_is_found_with_as_many() -> None:
-    """[ROL-1] A second fence answers the bytes of the log, however many these are."""
+    """[ROL-1] The faulty fence misreports sizes from 2**32 on, so the search picks that size."""
     bounds = ScopeSettings(batches=((1,), ()), segments=1, roll_at=0, sweepers=("f1", "f2"))
     model = build_model("bytes", bounds, Rules(fence=fence_with_short_bytes))
 
@@ -108,9 +111,9 @@ def test_a_rule_that_is_wrong_for_four_gigabytes_is_found_with_as_many() -> None
 
 @pytest.mark.slow_except(every=12)
 @pytest.mark.long_except(every=6)
-@pytest.mark.parametrize("name", NUMERIC)
+@pytest.mark.parametrize("name", NUMERIC_DEFECTS)
 def test_a_numeric_defect_is_caught_by_the_same_invariant_in_as_many_steps(name: str) -> None:
-    """Any number of records includes the one of the explicit search."""
+    """Each seeded defect records how the concrete search catches it, and this search must agree."""
     defect = next(each for each in DEFECTS if each.name == name)
 
     trace = search_all_integers(defect.build()).report.trace
@@ -159,10 +162,12 @@ def states_within(model: Model, values: dict[str, int]) -> set[tuple[object, ...
 def test_symbolic_and_concrete_searches_reach_the_same_states(
     bounds: ScopeSettings, numbers: tuple[int, ...]
 ) -> None:
-    """For any integers the two searches come to the very same states, none more and none less."""
+    """Filling `numbers` into the symbolic states gives exactly the states of a concrete search."""
     # `numbers` has the records and the bytes of each batch, and last the size of a full segment.
     model = build_model("alike", bounds)
-    names = [f"{slot}.{each}" for slot in symbolic_model(model).unknowns.slots for each in WORDS]
+    names = [
+        f"{slot}.{each}" for slot in symbolic_model(model).unknowns.slots for each in BATCH_UNKNOWNS
+    ]
     values = dict(zip([*names, "segment_max_bytes"], numbers, strict=True))
 
     states = states_within(model, values)
@@ -171,7 +176,7 @@ def test_symbolic_and_concrete_searches_reach_the_same_states(
     assert len(states) >= 20
 
 
-WORDS = ("records", "bytes")
+BATCH_UNKNOWNS = ("records", "bytes")
 
 
 def restarting() -> Model:
@@ -191,9 +196,15 @@ def restarting() -> Model:
 def test_symbolic_and_concrete_searches_agree_with_restarts_and_replicas(
     build: Callable[[], Model], numbers: tuple[int, ...]
 ) -> None:
-    """[RFR-28, HEA-9, HEA-17] And as many as the explicit search finds with real records."""
+    """[RFR-28, HEA-9, HEA-17] One model restarts a frontend, and the other moves replicas.
+
+    `numbers` has the batch's records, its bytes, and the size of a full segment. The last assertion
+    also compares with a search that stores each record separately.
+    """
     model = replace(build(), progress=(), goals=())
-    names = [f"{slot}.{each}" for slot in symbolic_model(model).unknowns.slots for each in WORDS]
+    names = [
+        f"{slot}.{each}" for slot in symbolic_model(model).unknowns.slots for each in BATCH_UNKNOWNS
+    ]
     values = dict(zip([*names, "segment_max_bytes"], numbers, strict=True))
 
     states = states_within(model, values)
@@ -203,7 +214,7 @@ def test_symbolic_and_concrete_searches_agree_with_restarts_and_replicas(
 
 
 def test_a_batch_that_would_be_cut_in_two_is_refused(golden) -> None:
-    """[HEA-18] No scope does, as segments end where batches do; what did would be no answer."""
+    """[HEA-18] A symbolic batch is one value, so a log can be truncated only between batches."""
     # The log has one batch of 5 records and 500 bytes, so offset 3 lies inside it.
     with symbolic_batches():
         log = store.append_past_latch(Log(Offset(0)), counted_records("f1.1", 5, 500))
@@ -230,13 +241,17 @@ def test_a_covered_state_is_dropped_and_counted() -> None:
 
 @pytest.mark.slow
 def test_a_search_says_what_bounds_are_left(golden) -> None:
+    """Sizes are unbounded, but the numbers of batches and segments are not.
+
+    A bound's field `felt` is "hit" if it has blocked a step.
+    """
     result = search_all_integers(build_model("bounds", replace(ONE_SEGMENT, roll_at=1)))
 
-    told = {bound.name: (bound.text, bound.felt) for bound in result.report.bounds}
+    reported = {bound.name: (bound.text, bound.felt) for bound in result.report.bounds}
 
-    golden("check", told["batches"][0])
-    assert told["segments"] == ("at most 1", "hit")
-    golden("check", told["size roll"])
+    golden("check", reported["batches"][0])
+    assert reported["segments"] == ("at most 1", "hit")
+    golden("check", reported["size roll"])
 
 
 @pytest.mark.slow
@@ -251,7 +266,7 @@ def test_a_search_stops_at_a_number_of_states_and_at_a_size_of_memory() -> None:
 
 
 def test_a_rule_that_needs_the_concrete_value_of_a_symbolic_integer_is_refused(golden) -> None:
-    """Nothing is approximated: a rule that counts to an offset cannot be run."""
+    """`range(last)` needs a real integer, so the search raises instead of guessing one."""
 
     def counting(front: Frontend, dispatch: Dispatch, last: Offset) -> tuple[Frontend, bool]:
         return REFERENCE.adopt_answer(front, dispatch, Offset(len(range(last)) + 0))
@@ -265,6 +280,8 @@ def test_a_rule_that_needs_the_concrete_value_of_a_symbolic_integer_is_refused(g
 
 
 def test_an_error_on_a_feasible_path_is_raised() -> None:
+    """The rule raises only from offset 1,000,000 on, which a symbolic batch can reach."""
+
     def failing(front: Frontend, dispatch: Dispatch, last: Offset) -> tuple[Frontend, bool]:
         if last >= MILLION:
             raise ArithmeticError(str(dispatch.count))
@@ -296,6 +313,7 @@ def at_most(bound: int, name: str = "n") -> Atom:
 
 
 def test_a_region_keeps_only_constraints_that_the_others_do_not_imply() -> None:
+    """Given n <= 100, adding n <= 200 changes nothing, and n <= 5 replaces n <= 10."""
     regions = Regions((at_most(100),))
 
     low = regions.narrow(EVERYWHERE, at_most(10))
@@ -309,6 +327,7 @@ def test_a_region_keeps_only_constraints_that_the_others_do_not_imply() -> None:
 
 
 def test_a_region_is_covered_by_one_or_by_several_together() -> None:
+    """Together, n <= 10 and n > 5 cover all integers, but n <= 10 and n > 20 leave a gap."""
     regions = Regions(())
     low = regions.narrow(EVERYWHERE, at_most(10))
     high = regions.narrow(EVERYWHERE, at_most(5).negated)
@@ -357,6 +376,10 @@ WITH_FINDING = {
     "finding", sorted({name for each in RECOGNISERS.values() for name in each.in_searches})
 )
 def test_each_finding_that_a_search_tolerates_is_recognised_on_symbolic_integers(finding):
+    """A finding, such as F6, is a known bug that a search notes in `but_for` instead of failing.
+
+    In a scope that has this bug, the symbolic search must not fail either.
+    """
     scope = scope_named(WITH_FINDING[finding])
 
     assert finding in search(scope.build()).but_for
@@ -365,8 +388,10 @@ def test_each_finding_that_a_search_tolerates_is_recognised_on_symbolic_integers
 
 @pytest.mark.slow
 def test_the_size_of_a_search_is_the_same_each_time() -> None:
-    """[RNG-2] No shape of the race has more than one region: nothing there depends on sizes."""
-    # With one region for each shape, the counts equal the recorded ones of the concrete search.
+    """[RNG-2] No branch in the scope "race" depends on the size of a batch.
+
+    So each shape has one region, and the counts equal the recorded ones of the concrete search.
+    """
     scope = scope_named("race")
     assert scope is not None
     assert scope.size is not None
@@ -380,6 +405,10 @@ def test_the_size_of_a_search_is_the_same_each_time() -> None:
 
 
 def test_concrete_records_are_distinct_and_add_up_to_the_chosen_size() -> None:
+    """Ask for a batch of three records, 9 bytes above their minimum size.
+
+    The model's producing step must then hold three ordinary records of that total size.
+    """
     chosen = symbolic_model(build_model("named", ONE_SEGMENT))
     values = {"f1.1.records": 3, "f1.1.bytes": 3 * LEAST_BYTES + 9, "segment_max_bytes": 9999}
     values |= {"f2.1.records": 1, "f2.1.bytes": LEAST_BYTES}

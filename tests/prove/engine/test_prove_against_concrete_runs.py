@@ -25,6 +25,11 @@ INPUTS = 30
 
 
 def test_every_function_of_malachi_has_a_symbolic_example_or_is_listed_as_exempt() -> None:
+    """`FUNCTIONS` and `NEIGHBOURS` name Malachi's functions.
+
+    One is exempt from having a scene if it computes no number, or cannot run on symbolic integers
+    (`REFUSED`).
+    """
     shown = {scene.function for scene in SCENES}
 
     assert not (FUNCTIONS | NEIGHBOURS) - shown - WITHOUT_NUMBERS - set(REFUSED)
@@ -55,34 +60,40 @@ def test_the_symbolic_paths_of_a_function_cover_all_integers_without_overlap(sce
     assert uncovered(largest[1:]) is not None
     assert uncovered(largest[:-1]) is not None
     assert overlapping((*largest, largest[-1])) == (len(largest) - 1, len(largest))
-    assert [met for _ in range(INPUTS) if (met := difference(scene, found, source))] == []
-    edges = boundaries()[scene.name]
-    assert [met for case in edges if (met := mismatch(scene, found, case))] == []
+    assert [
+        disagreement for _ in range(INPUTS) if (disagreement := difference(scene, found, source))
+    ] == []
+    boundary_cases = boundaries()[scene.name]
+    assert [
+        disagreement for case in boundary_cases if (disagreement := mismatch(scene, found, case))
+    ] == []
     assert {path.condition for paths in found.values() for path in paths} == {
         path.condition
-        for case in edges
+        for case in boundary_cases
         for path in found[frozenset(case.picks.items())]
         if all(atom.is_true(with_quotients(path, case.values)) for atom in path.condition)
     }
 
 
 def test_a_symbolic_path_that_disagrees_with_a_concrete_run_is_detected() -> None:
+    """Replace the outcome of every path by nonsense, which the comparison must report."""
     scene = next(each for each in SCENES if each.name == "adopt_offsets")
     wrong = {
         shape: tuple(replace(path, outcome="something else") for path in paths)
         for shape, paths in explored(scene).items()
     }
 
-    met = difference(scene, wrong, random.Random(1))
+    disagreement = difference(scene, wrong, random.Random(1))
 
-    assert met is not None
-    assert "something else" in met.why
+    assert disagreement is not None
+    assert "something else" in disagreement.why
 
 
 def test_a_path_that_is_missing_is_noticed() -> None:
+    """With no paths at all, none matches the random input."""
     scene = next(each for each in SCENES if each.name == "raise_counter")
 
-    met = difference(scene, {}, random.Random(1))
+    disagreement = difference(scene, {}, random.Random(1))
 
-    assert met is not None
-    assert met.why == "0 paths are for them"
+    assert disagreement is not None
+    assert disagreement.why == "0 paths are for them"

@@ -68,6 +68,7 @@ def test_a_comparison_skips_an_infeasible_branch() -> None:
 
 
 def test_the_solver_prunes_a_path_with_contradictory_conditions() -> None:
+    """One path fails the first comparison, and one the second. None passes both."""
     explorer = Explorer()
 
     def run() -> bool:
@@ -102,6 +103,7 @@ def test_the_largest_of_three_is_found_on_every_path() -> None:
 
 
 def test_shifts_and_the_absolute_value_are_exact() -> None:
+    """Clearing the low three bits lowers a number by 0 to 7, on every path."""
     explorer = Explorer()
 
     def run() -> bool:
@@ -156,6 +158,7 @@ def test_an_assumption_that_cannot_hold_ends_the_path() -> None:
 
 
 def test_listed_values_that_an_assumption_rules_out_are_refused() -> None:
+    """`ReplayedDraw` replays fixed values in place of unknowns, and still checks assumptions."""
     with pytest.raises(ExcludedError):
         ReplayedDraw({"n": 1}, {}).assume(lambda: False)
 
@@ -187,6 +190,7 @@ def test_a_solver_that_gives_up_decides_nothing() -> None:
 
 
 def test_the_time_limit_ends_an_exploration_in_which_every_input_is_excluded(golden) -> None:
+    """There are 9**9 combinations of choices, and none yields a path or asks the solver."""
     explorer = Explorer(Solver(timeout=0.05))
     drawn = []
 
@@ -231,6 +235,7 @@ def test_a_comparison_outside_of_any_exploration_is_refused(golden) -> None:
 
 
 def test_a_keyspace_of_unknown_size_is_refused_and_not_taken_for_a_wrong_one() -> None:
+    """The size is `1 << bits`, which must raise instead of giving an ordinary refusal."""
     explorer = Explorer()
 
     def run() -> object:
@@ -241,6 +246,7 @@ def test_a_keyspace_of_unknown_size_is_refused_and_not_taken_for_a_wrong_one() -
 
 
 def test_the_bitwise_buddy_test_is_refused_on_symbolic_integers() -> None:
+    """A merge uses bit operations to check that two ranges are halves of one block of keys."""
     explorer = Explorer()
     metadata = next(iter(vnodes.single().vnodes.values()))
 
@@ -258,6 +264,7 @@ def test_the_bitwise_buddy_test_is_refused_on_symbolic_integers() -> None:
 
 
 def test_an_unknown_number_of_replicas_is_refused() -> None:
+    """Placement slices the list of brokers by this number, which needs a real integer."""
     explorer = Explorer()
 
     def run() -> object:
@@ -282,6 +289,7 @@ def test_the_store_treats_a_run_of_three_records_like_three_single_records() -> 
 
 
 def test_the_symbolic_len_is_removed_when_its_context_ends() -> None:
+    """The context shadows `len` in the reference's modules, so that lengths can be unknown."""
     with symbolic_lengths():
         assert "len" in vars(store)
 

@@ -3,6 +3,9 @@
 `prove_step(step, rules, segments)` proves that one step keeps the invariants. Within
 `seeded(defect)`, a function of the reference has the text `new` in place of `old`. `SHAPE` is the
 claim that a step leads to a state which the proof covers.
+
+`DEFECTS` are such edits, one for each function, which act only on numbers above `LARGE`, a billion.
+In a result, "laws" has the verdict of each invariant. A *repair* is a named fix of a known bug.
 """
 
 import json
@@ -78,7 +81,10 @@ def proved(monkeypatch):
 @pytest.mark.slow
 @pytest.mark.usefixtures("proved")
 def test_the_repaired_protocol_is_proved_and_the_report_begins_with_the_theorem(capsys, golden):
-    """[ROL-32, ROL-35] With one listed segment, so that the test is short."""
+    """[ROL-32, ROL-35] The default report fits one screen.
+
+    Only `-v` names the functions and the parts of the invariant. One segment keeps the test short.
+    """
     assert run(["prove", "--repaired", "--segments", "1"]) == Exit.OK
     short = capsys.readouterr().out
     run(["prove", "--repaired", "--segments", "1", "-v"])
@@ -95,6 +101,7 @@ def test_the_repaired_protocol_is_proved_and_the_report_begins_with_the_theorem(
 @pytest.mark.slow
 @pytest.mark.usefixtures("proved")
 def test_the_report_names_the_functions_that_ran_and_each_module_has_a_defect(capsys):
+    """The proof runs every function that has a defect, and each module that it runs has one."""
     run(["prove", "--repaired", "--segments", "1", "--format", "json"])
     report = json.loads(capsys.readouterr().out)
 
@@ -129,7 +136,7 @@ def test_the_steps_that_compare_segments_are_proved_with_two(step):
     ],
 )
 def test_the_steps_that_count_replicas_are_proved_with_two_and_five(replicas, step):
-    """`python -m bench.detection.durability replicas` proves all steps so."""
+    """This is a sample. `python -m bench.detection.durability replicas` proves all steps."""
     result = prove_step(step, REPAIRED, 1, replicas=replicas)
 
     assert {each["verdict"] for each in result["laws"]} == {"proved"}
@@ -146,6 +153,7 @@ def test_the_steps_that_count_replicas_are_proved_with_two_and_five(replicas, st
     ],
 )
 def test_a_defect_that_needs_more_than_three_replicas_is_refuted(step, function, old, new):
+    """Each edit hard-codes a count that is right for three replicas, and wrong for five."""
     with seeded({"function": function, "old": old, "new": new}):
         assert refuted_in(step, replicas=5)
 
@@ -198,6 +206,7 @@ def test_a_defect_that_needs_more_than_three_replicas_is_refuted(step, function,
     ],
 )
 def test_a_defect_that_needs_a_long_listing_is_refuted(step, segments, function, old, new):
+    """Each edit acts only with several or many segments, ranges or replicas."""
     with seeded({"function": function, "old": old, "new": new}):
         assert refuted_in(step, segments=segments)
 
@@ -213,6 +222,11 @@ def test_a_defect_that_needs_a_long_listing_is_refuted(step, segments, function,
     ],
 )
 def test_remainders_and_low_bits_are_exact_and_digits_never_prove(end, verdict):
+    """Replace the end that a replica reports by an expression.
+
+    The first equals that end, and is proved. The others are wrong for some ends. The last formats
+    the number as text, which the proof cannot follow, so it must stay undecided.
+    """
     with seeded({"function": "repairs.confirmed_end", "old": "copy.latch.end", "new": end}):
         (invariant,) = prove_step("a replica tells its end", REPAIRED, 1)["laws"]
 
@@ -242,6 +256,7 @@ def test_the_upper_layer_is_refuted_with_a_weaker_step(monkeypatch, name, change
 
 
 def test_a_step_that_is_never_possible_is_not_proved(monkeypatch):
+    """Both steps are disabled here. Their invariants would hold vacuously, which is no proof."""
     monkeypatch.setattr(abstract_log, "grows", lambda *_: False)
     refusing = replace(REPAIRED, command=lambda view, _: (view, SegmentExists()))
 
@@ -250,6 +265,10 @@ def test_a_step_that_is_never_possible_is_not_proved(monkeypatch):
 
 
 def test_there_are_thirty_defects_and_each_still_fits_its_function():
+    """Each edit still applies, and names the step that refutes it.
+
+    At most a tenth give a reason why they are harmless instead.
+    """
     assert len(BY_FUNCTION) == len(DEFECTS) >= 30
     assert sum("step" not in each for each in DEFECTS) <= len(DEFECTS) // 10
     assert all(
@@ -265,7 +284,11 @@ def test_there_are_thirty_defects_and_each_still_fits_its_function():
     ids=lambda each: each["function"],
 )
 def test_a_defect_that_shows_only_with_large_numbers_is_refuted(defect):
-    """A sample. `python -m bench.detection.durability defects` seeds them all."""
+    """This is a sample.
+
+    It leaves out the last three defects, which are harmless. `python -m bench.detection.durability
+    defects` tries them all.
+    """
     with seeded(defect):
         assert refuted_in(defect["step"])
 
@@ -290,6 +313,11 @@ def test_a_defect_that_shows_only_with_large_numbers_is_refuted(defect):
 def test_the_proof_in_the_mode_authoritative_has_no_shortcut_and_is_closed(
     function, step, invariant
 ):
+    """The proof of the documented protocol refutes these defects too, with large numbers.
+
+    So it really runs the edited functions. The `SHAPE` case shows that it notices a step which
+    leaves the states that it covers.
+    """
     stage = obligations(REFERENCE, 1)[step]
 
     with seeded(BY_FUNCTION[function]):
@@ -305,6 +333,7 @@ def test_the_proof_in_the_mode_authoritative_has_no_shortcut_and_is_closed(
 @pytest.mark.long_except(every=4)
 @pytest.mark.parametrize("repair", NEEDED)
 def test_without_a_needed_repair_the_proof_fails_at_its_bug(repair):
+    """`NEEDED` gives each repair's bug, and the steps that are refuted without that repair."""
     need = NEEDED[repair]
 
     assert refuted_in(need.steps[0], rules_with(REPAIRS.keys() - {repair}))
@@ -313,7 +342,11 @@ def test_without_a_needed_repair_the_proof_fails_at_its_bug(repair):
 
 
 def test_a_head_that_follows_its_sealed_segment_is_refuted():
-    """[REP-14] The new primary need not be fenced."""
+    """[REP-14] A frontend must not redirect its writes when a sealed segment moves.
+
+    The new primary may never have been fenced, and would accept them. A head is the segment that a
+    frontend writes to.
+    """
     # The defect acts only on numbers from `large` on, so -1 makes it act always.
     with seeded(BY_FUNCTION["repairs.heal_to_the_listed_replicas"], large=-1):
         assert refuted_in("an empty plan is sent") == {"a_head_is_as_it_was_opened"}
@@ -321,6 +354,7 @@ def test_a_head_that_follows_its_sealed_segment_is_refuted():
 
 @pytest.mark.slow
 def test_the_documented_protocol_fails_at_the_known_bugs(monkeypatch, capsys, golden):
+    """Without any repairs, prove one step for each. Every failure is shown as a known bug."""
     steps = [*dict.fromkeys(need.steps[0] for need in NEEDED.values())]
     monkeypatch.setattr(obligation_runs, "STEPS", steps)
     arguments = ["prove", "--mode", "raft", "--segments", "1", "--jobs", "1"]
@@ -338,6 +372,11 @@ def test_the_documented_protocol_fails_at_the_known_bugs(monkeypatch, capsys, go
 def test_a_failure_that_no_missing_repair_explains_is_shown_with_numbers(
     monkeypatch, capsys, golden
 ):
+    """The first defect acknowledges a batch without a quorum.
+
+    The omitted repair `keep-latch` does not explain that, so the report shows a counterexample
+    instead of a known bug.
+    """
     with seeded(DEFECTS[0]):
         result = prove_step("a batch arrives", REPAIRED, 1, stops_at_first=True)
     monkeypatch.setattr(command, "prove_all", lambda *_, **__: [result])
@@ -351,6 +390,11 @@ def test_a_failure_that_no_missing_repair_explains_is_shown_with_numbers(
 
 
 def test_unsupported_symbolic_operations_are_undecided_and_exceptions_are_refuted(golden):
+    """Replace the rule for a broker's restart in two ways.
+
+    One hashes a symbolic offset, which the proof cannot do. The other raises `KeyError` from a
+    billion on, which is a real failure.
+    """
     hashing = replace(REPAIRED, come_back=lambda log: {log.start: log}[log.start])
     raising = replace(REPAIRED, come_back=lambda log: log if log.start < 10**9 else {}[0])
 
@@ -376,7 +420,11 @@ def test_invalid_arguments_of_the_durability_proof_are_a_usage_error(arguments, 
 
 @pytest.mark.slow
 def test_the_invariant_holds_in_the_states_of_the_open_search():
-    """With two acts. `python -m bench.detection.durability reached` searches the whole scopes."""
+    """Check the proof's invariant in the states that any two requests or faults reach.
+
+    A part with the parameter `it` applies to such states, and each must be checked unless it is in
+    `unseen`. `python -m bench.detection.durability reached` searches further.
+    """
     # Each result is (number of states, the invariant's parts that were checked, those that broke).
     found = [
         judge_search(f"open-{each}-repaired", acts=2) for each in ("healing", "orders", "apart")
@@ -399,6 +447,7 @@ def test_the_invariant_holds_in_the_states_of_the_open_search():
 
 
 def test_the_invariant_breaks_in_the_states_of_a_protocol_that_forgets_its_fences():
+    """Without the repair `keep-latch`, a broker that deletes a copy forgets its fence."""
     # Item 2 of the result names the parts of the invariant that broke.
     name = "open-healing-repaired:without=keep-latch"
 
@@ -417,17 +466,24 @@ def test_the_invariant_breaks_in_the_states_of_a_protocol_that_forgets_its_fence
     ],
 )
 def test_another_solver_gives_the_same_answers(step):
-    heard = []
+    """`hear` collects each query with our solver's answer. `second` asks the other solver."""
+    queries = []
 
-    prove_step(step, REPAIRED, 1, hear=lambda *question: heard.append(question))
+    prove_step(step, REPAIRED, 1, hear=lambda *question: queries.append(question))
 
-    assert {answer for _, answer in heard} == {"sat", "unsat"}
-    assert [second(smt_script(step, *each)) for each in heard] == [answer for _, answer in heard]
+    assert {answer for _, answer in queries} == {"sat", "unsat"}
+    assert [second(smt_script(step, *each)) for each in queries] == [
+        answer for _, answer in queries
+    ]
 
 
 @pytest.mark.slow_except(every=5)
 @pytest.mark.parametrize("seed", range(5))
 def test_a_run_length_encoded_log_behaves_like_a_plain_log(seed):
+    """Apply the same random appends, slice and truncation to both kinds of log.
+
+    A plain record has its serial number in its timestamp, so that the contents can be compared.
+    """
     source = random.Random(seed)
 
     def spelled(log):
@@ -436,25 +492,29 @@ def test_a_run_length_encoded_log_behaves_like_a_plain_log(seed):
         return [(r.serial + n, first_offset(r) + n) for r in runs for n in range(r.count)]
 
     for _ in range(40):
-        plain = counted = store.Log(source.randrange(5))
+        plain = encoded = store.Log(source.randrange(5))
         for _ in range(source.randint(1, 3)):
             count, serial = source.randint(1, 4), plain.end
             batch = tuple(Record(None, b"", timestamp=serial + n) for n in range(count))
             plain = store.append(plain, batch)[0]
             with symbolic_lengths(), symbolic_records():
-                counted = store.append(counted, RunList(record_run(serial, count, None)))[0]
+                encoded = store.append(encoded, RunList(record_run(serial, count, None)))[0]
         part, edge = slice(source.randint(-9, 9), source.randint(-9, 9)), source.randrange(15)
         plain = store.cut(replace(plain, records=plain.records[part]), edge)
         with symbolic_lengths(), symbolic_records():
-            counted = store.cut(replace(counted, records=counted.records[part]), edge)
+            encoded = store.cut(replace(encoded, records=encoded.records[part]), edge)
 
-        assert spelled(counted) == [(each.timestamp, each.offset) for each in plain.records]
-        assert counted.latch.end == plain.latch.end
+        assert spelled(encoded) == [(each.timestamp, each.offset) for each in plain.records]
+        assert encoded.latch.end == plain.latch.end
 
 
 @pytest.mark.slow
 def test_a_failover_that_waited_for_its_write_back_undoes_no_later_move():
-    """[REP-15] Meanwhile another failover seals the segment, and healing replaces two replicas."""
+    """[REP-15] The failover of f1 pauses before it has finished.
+
+    Meanwhile f2 fails over too, and healing replaces two replicas. When f1 continues, it must not
+    restore the old replicas. In the script, lines with the same number belong to one operation.
+    """
     steps = (
         "1: f1 produces a0 at once",
         "2: f1 produces b0 at once, but it misses b2 and it misses b3",

@@ -82,7 +82,10 @@ def test_a_correct_new_message_is_proved_with_no_edit_of_the_checker(copy):
 
 
 def test_the_rules_of_a_pinned_patch_are_held_to_the_guarantees_of_their_own_revision(copy):
-    """Revision 3 has changed what an `Expire` guarantees, and the older vnode relies on more."""
+    """The patch is for an older vnode, which assumes more of `Expire` than revision 3 guarantees.
+
+    Its step is proved only if the older guarantee is used with it.
+    """
     with patched(copy, DESIGN_CHANGES / "correct-new-message.patch"):
         done = copy.run(*PROVE, "vnode", "Expire", "--runs", "0")
 
@@ -93,23 +96,33 @@ def test_the_rules_of_a_pinned_patch_are_held_to_the_guarantees_of_their_own_rev
 
 
 def test_a_harmless_edit_is_still_proved_by_the_obligations_that_run_it(copy):
+    """A no-op is added to `locate`, so only the step that calls it is proved again."""
     with copy.edited(STORE, copy.with_first_line(STORE, "locate", "_ = frontend")):
-        news = news_after_edit(copy)
+        result = news_after_edit(copy)
 
-    assert (news["verdict"], news["held"]) == ("proved", ["a store gets Locate"])
+    assert (result["verdict"], result["held"]) == ("proved", ["a store gets Locate"])
 
 
 def test_a_branch_that_no_path_takes_and_a_new_use_of_a_bound_leave_the_proof_undecided(copy):
+    """The new line gives the proof two reasons for doubt, and both are reported.
+
+    No input has the topic "scratch", and a slice may behave differently on collections larger than
+    the proof tries.
+    """
     line = "if message.segment.id.range_id.topic == 'scratch': return ()[1:]"
     with copy.edited(STORE, copy.with_first_line(STORE, "locate", line)):
-        news = news_after_edit(copy)
+        result = news_after_edit(copy)
 
-    assert news["verdict"] == "unknown"
-    assert re.search(rf"{STORE}:\d+: no path takes .*'scratch'` is true", news["lines"][1])
-    assert any("beyond the bounds: target.store.locate" in line for line in news["lines"])
+    assert result["verdict"] == "unknown"
+    assert re.search(rf"{STORE}:\d+: no path takes .*'scratch'` is true", result["lines"][1])
+    assert any("beyond the bounds: target.store.locate" in line for line in result["lines"])
 
 
 def test_a_part_of_the_proof_names_the_edited_branches_that_it_has_not_reached(copy):
+    """Edit two functions, but prove only the step for `Locate`.
+
+    That step holds, and the report lists the unreached code of both edits.
+    """
     line = "if message.segment.id.range_id.topic == 'scratch': return ()"
     text = copy.with_first_line(STORE, "locate", line)
     # The second edit is in code that only other obligations run.
@@ -127,6 +140,11 @@ def test_a_part_of_the_proof_names_the_edited_branches_that_it_has_not_reached(c
 
 
 def test_an_older_proof_names_an_edited_branch_that_no_path_takes(copy):
+    """The proof of Malachi's documented protocol reports unreached edits too.
+
+    `record_seal` gets a condition that is never true. The program proves one recording step, and
+    prints the extra result that `with_untried_edits` appends.
+    """
     rolling, line = "reference/rolling.py", "if front is None: return ()"
     program = """
 from malachi_model.checker.commands.proofs.obligation_runs import with_untried_edits
@@ -148,6 +166,11 @@ for name in obligations(asked.rules(None), 1):
 @pytest.mark.long_except("part")
 @pytest.mark.parametrize("extent", ["part", "whole"])
 def test_the_change_of_the_guide_is_refuted_until_it_has_its_guarantee(copy, extent, tmp_path):
+    """Follow the guide, whose first diff adds the message `Purge`.
+
+    The proof fails with the text that the guide shows. The second diff states what that message
+    guarantees, and then the proof holds.
+    """
     roles, guarantee = re.findall(r"(?s)```diff\n(.*?)```", GUIDE)
     (tmp_path / "roles.patch").write_text(roles)
     words = ("Purge", "Expire") if extent == "part" else ()

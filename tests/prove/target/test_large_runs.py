@@ -61,6 +61,7 @@ def test_the_reference_stores_and_serves_in_each_kind_of_run_without_a_violation
 
 @pytest.mark.parametrize("sizes", EDITS)
 def test_a_limit_is_refuted_by_a_run_just_above_it(sizes, capsys):
+    """The report names the size that exceeds the planted limit, and fits one screen."""
     with edited(*EDITS[sizes]):
         result = refute_by_runs()
     command.print_refutation(result["step"], *result["laws"])
@@ -71,6 +72,8 @@ def test_a_limit_is_refuted_by_a_run_just_above_it(sizes, capsys):
 
 
 def test_a_capped_quorum_is_refuted_with_twice_as_many_replicas(monkeypatch):
+    """A quorum capped at 7 is no majority of the 2 * 7 + 2 replicas that the run tries."""
+
     def majority(self):
         return min(len(self.replicas) // 2 + 1, 7)
 
@@ -82,6 +85,7 @@ def test_a_capped_quorum_is_refuted_with_twice_as_many_replicas(monkeypatch):
 
 
 def test_a_constant_may_be_a_number_of_bits():
+    """The edit has the constant 31, but changes only offsets from 2**31 on."""
     with edited("topics", "log.edge, ", "log.edge - (log.edge >> 31), "):
         (invariant,) = refute_by_runs()["laws"]
 
@@ -90,6 +94,10 @@ def test_a_constant_may_be_a_number_of_bits():
 
 @pytest.mark.parametrize("line", ["assert len(new.records) < 1000", "new.records[1000]"])
 def test_runs_without_a_violation_decide_nothing_even_if_a_role_crashes(line, monkeypatch):
+    """A crash loses no record, so it refutes nothing.
+
+    Only the three cheapest kinds of run are tried.
+    """
     monkeypatch.setattr(large_runs, "DIMENSIONS", DIMENSIONS[:3])
     with edited("store", NEW, f"{NEW}    {line}\n"):
         result = refute_by_runs()
@@ -104,6 +112,7 @@ def test_runs_whose_time_is_used_up_decide_nothing():
 
 @pytest.mark.slow
 def test_the_command_stays_undecided_if_no_run_breaks_the_theorem(capsys):
+    """The tiny time limit leaves the step unproved, so the command falls back on large runs."""
     part = ["prove", "--protocol", "target", "store", "Append", "--timeout", "0.001"]
     code = run([*part, "--format", "json"])
     said = capsys.readouterr()

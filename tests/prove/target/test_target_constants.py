@@ -17,8 +17,12 @@ from testbed.defects.target_edits import edited
     [("kept[:100]", 100), ("kept[: len(kept) % 9]", 9), ("kept[-1000:]", -1000)],
 )
 def test_a_large_constant_that_no_unknown_was_compared_with_is_reported(kept, number):
-    # The argument has the numbers with which the proof has compared an unknown. A comparison with a
-    # neighbour of the constant counts as a test of it.
+    """Plant a limit on the segments that `expire` keeps.
+
+    `untested_constants` gets the numbers with which the proof has compared an unknown, and reports
+    the other large constants. A neighbouring number counts too. `SMALL_TAIL_BYTES` is the one large
+    constant of the unedited code.
+    """
     assert untested_constants({SMALL_TAIL_BYTES}) == []
     with edited("topics", "last.seal.end, kept,", f"last.seal.end, {kept},"):
         (said,) = untested_constants({SMALL_TAIL_BYTES})
@@ -50,6 +54,7 @@ def test_a_large_constant_that_no_unknown_was_compared_with_is_reported(kept, nu
     ],
 )
 def test_each_spelling_of_a_constant_is_found(source, numbers, tmp_path):
+    """Load each source as a module. Numbers up to `FEW`, which is 4, do not count as large."""
     (tmp_path / "toy.py").write_text(source, "utf-8")
     spec = spec_from_file_location("malachi_model.reference.target.toy", tmp_path / "toy.py")
     module = module_from_spec(spec)

@@ -41,6 +41,7 @@ def report_without(monkeypatch, capsys):
 
 
 def test_the_report_names_the_function_of_a_branch_that_it_does_not_show(report_without):
+    """The branches of `UNPATCHED` fill the report, but its summary still names `PATCHED`."""
     steps = json.loads(report_without(UNPATCHED, PATCHED))["steps"]
 
     shown = [step["definitions"] for step in steps if step["step"] == "a branch"]
@@ -56,7 +57,11 @@ def test_the_report_names_the_function_of_a_branch_that_it_does_not_show(report_
 def test_an_untaken_branch_of_a_pinned_patch_cannot_hide_behind_others(
     report_without, functions, expected
 ):
-    # `verdict_of` ignores untaken branches outside the patch. Exit code 3 means undecided.
+    """`verdict_of` ignores untaken branches outside the functions that `PATCH` edits.
+
+    It must notice those of `PATCHED`, although the report has no room to show them. Exit code 3
+    means undecided.
+    """
     done = CompletedProcess([], 3, report_without(*functions), "")
 
     assert verdict_of(done, PATCH)[0] == expected

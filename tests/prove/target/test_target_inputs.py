@@ -78,16 +78,23 @@ def test_a_new_field_takes_every_value_of_its_type(read, expected):
 
 
 def test_a_field_that_cannot_be_chosen_never_gets_its_default():
+    """The proof cannot try every float. Using the default 0.5 would silently prove too little."""
     with pytest.raises(UncoveredError, match=r"every float for new\.share"):
         outcomes(lambda it: it.share)
 
 
 def test_only_a_listed_field_can_be_narrowed():
+    """`limit=None` fixes a field that is not in the published list of narrowings."""
     with pytest.raises(UncoveredError, match=r"narrows New\.limit"):
         outcomes(lambda it: it.limit, limit=None)
 
 
 def test_the_list_of_narrowings_names_what_exists_and_is_printed(capsys):
+    """The tables in `narrowing` have no stale entry.
+
+    `FIELDS` and `FIXED` must name real fields, `CASES` real obligations, and `UNTAKEN` real
+    branches or functions.
+    """
     command.print_narrowings(ProofSetup())
     shown = capsys.readouterr().out
 
@@ -117,6 +124,11 @@ def test_the_list_of_narrowings_names_what_exists_and_is_printed(capsys):
     ],
 )
 def test_a_statement_that_could_tell_small_inputs_from_large_ones_is_found(statement, is_bounded):
+    """The proof tries only small collections and fixed settings.
+
+    So code that could depend on those bounds, such as a slice or a loop, is flagged. Updating one
+    key or mapping each element alike is not.
+    """
     assert bool(list(bounded_uses(ast.parse(statement)))) == is_bounded
 
 
@@ -133,6 +145,11 @@ def test_a_bound_counts_for_its_whole_function_but_not_for_the_other_cases_of_a_
 
 @pytest.mark.slow
 def test_a_sample_with_wider_bounds_refutes_what_needs_a_third_vnode():
+    """The edit makes one vnode's confirmation drop all pending handovers.
+
+    That is wrong only with a handover to a third vnode, so the proof misses it and the sample finds
+    it. A sample's branches do not count as covered ("taken").
+    """
     name, sampler = "a vnode gets Joined", Sampler(450, {"target.vnode._receive"})
     with edited("vnode", "if pair[0] != sender", "if sender not in vnode.handovers"):
         proof, sample = prove_obligation(name), prove_obligation(name, sampler=sampler)
@@ -154,7 +171,10 @@ def test_a_sample_with_wider_bounds_finds_nothing_in_the_reference(name):
 
 
 def test_a_copy_of_a_refusal_does_not_take_the_place_of_the_imported_one():
-    """Loading a frozen revision or the recorded rules defines such classes."""
+    """Loading an older revision defines a second class with the same name and module.
+
+    The proof must leave it out when it lists the subclasses of `Refusal`.
+    """
     twin = type("Unavailable", (Refusal,), {"__module__": Unavailable.__module__})
 
     found = typed.alternatives.__wrapped__(Refusal)
@@ -177,6 +197,8 @@ def test_the_names_and_keys_of_the_proof_fall_where_it_says():
 
 @pytest.mark.parametrize(("module", "name"), [(values, "encoded_size"), (store, "len")])
 def test_an_edit_of_a_replaced_function_is_reported(module, name, monkeypatch):
+    """The proof substitutes its own versions of these functions, so it would miss an edit."""
+
     def other(_):
         return 1
 
@@ -189,6 +211,7 @@ def test_an_edit_of_a_replaced_function_is_reported(module, name, monkeypatch):
 
 @pytest.mark.slow
 def test_an_output_outside_the_modelled_inputs_leaves_the_induction_undecided():
+    """The vnode now sends `CheckDisk(None)`, but no receiver was proved for that value."""
     with edited("vnode", "Send(broker, CheckDisk(disk))", "Send(broker, CheckDisk(None))"):
         result = prove_obligation("a vnode gets Tick")
 
@@ -227,6 +250,7 @@ def test_the_roles_have_no_say_in_what_was_requested(edit, obligation, condition
 
 @pytest.mark.slow
 def test_a_quorum_that_is_right_only_for_three_replicas_is_refuted():
+    """Two fenced copies are no majority of four, so the counterexample has four brokers."""
     with edited("closing", ">= closing.segment.majority", ">= 2"):
         (invariant,) = prove_obligation("a majority is fenced")["laws"]
 
@@ -252,6 +276,7 @@ def test_the_recorded_proof_is_about_the_code_as_it_is():
 def test_without_a_recorded_proof_a_timeout_lists_all_remaining_obligations_as_untried(
     monkeypatch, tmp_path
 ):
+    """With no record, everything needs proving. The time runs out in the first obligation."""
     monkeypatch.setattr(last_proof, "PATH", tmp_path / "missing.json")
 
     news = after_edit.proof_after_edit(1, limit=0.001)
@@ -261,6 +286,7 @@ def test_without_a_recorded_proof_a_timeout_lists_all_remaining_obligations_as_u
 
 
 def test_a_failure_that_a_run_reaches_comes_with_that_run():
+    """The seeded defect T05 loses a record, and the report has the steps that lead there."""
     reached = reaching.look_for_harm("T05", 1, 1)
 
     assert "violates a safety property" in next(reached.lines())

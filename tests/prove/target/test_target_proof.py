@@ -43,6 +43,12 @@ def refuted_by(result):
 def test_the_target_is_proved_and_each_guaranteeing_message_is_sent_on_a_possible_path(
     capsys, monkeypatch, tmp_path
 ):
+    """Run the whole proof, and record it in a temporary file.
+
+    Each guarantee must be checked in some step of a role, or it would only ever be assumed. The
+    committed record must list every function of the roles that an obligation calls, and the new
+    record must leave nothing to prove again.
+    """
     recorded = last_proof.LastProof().calls
     monkeypatch.setattr(last_proof, "PATH", tmp_path / "last_proof.json")
     code = run([*PROVE, "--record", "--assume-uniform", "--format", "json"])
@@ -73,7 +79,10 @@ def test_each_obligation_holds_with_five_replicas(name):
 @pytest.mark.slow
 @pytest.mark.long
 def test_two_jobs_with_any_operations_can_share_a_closing(monkeypatch):
-    # The usual proof fixes the operation in this case. None lifts that restriction.
+    """Two requests at a frontend may wait for the same segment to be fenced and sealed.
+
+    The usual proof fixes the operation in this case, and None lifts that restriction.
+    """
     name = "a frontend gets Fenced"
     monkeypatch.setitem(CASES, name, (SHARED_CLOSING._replace(operation=None),))
 
@@ -99,6 +108,7 @@ def test_an_edit_that_breaks_the_theorem_is_refuted(name, is_large):
 
 @pytest.mark.slow
 def test_a_counterexample_has_the_event_the_values_and_the_condition_on_one_screen(capsys):
+    """With this defect, a store that is no replica answers a fence, at offsets above `LARGE`."""
     with seeded("a-blank-store-votes", is_large=True):
         (invariant,) = refuted_by(prove_obligation("a store gets Fence"))
     command.print_counterexample(invariant)
@@ -112,6 +122,12 @@ def test_a_counterexample_has_the_event_the_values_and_the_condition_on_one_scre
 
 @pytest.mark.slow
 def test_a_counterexample_explains_disks_that_its_message_does_not_name(capsys):
+    """The edit lets a copy that is not open accept replicated records.
+
+    The counterexample shows the message's replicas, and then the real state in a line "in truth".
+    It must explain a difference between the two exactly if there is one, and use only the numbers 0
+    to 9.
+    """
     with edited("store", "if copy.status is not Status.OPEN:", "if False:"):
         invariant, *_ = refuted_by(prove_obligation("a store gets Replicate"))
     command.print_counterexample(invariant)
@@ -149,6 +165,7 @@ def test_a_step_whose_time_is_used_up_is_not_proved():
 
 @pytest.mark.slow
 def test_a_step_that_needs_the_value_of_an_unknown_is_not_proved():
+    """`int(limit)` needs a concrete value, which a symbolic integer does not have."""
     with edited("store", "if limit <= message.start:", "if int(limit) <= message.start:"):
         result = prove_obligation("a store gets Read")
 
@@ -158,6 +175,7 @@ def test_a_step_that_needs_the_value_of_an_unknown_is_not_proved():
 @pytest.mark.slow
 @pytest.mark.parametrize("line", ["assert False", "{}['x']", "closing.ends['x']"])
 def test_a_rule_that_crashes_on_every_path_is_not_proved(line, monkeypatch):
+    """A line that always raises is put into `is_agreed`. The error names that place."""
     name = "a coordinator gets Fenced"
     monkeypatch.setattr(command, "obligations", lambda: [name])
     monkeypatch.setattr(command, "prove_until_refuted", lambda *_: [prove_obligation(name)])
@@ -201,6 +219,7 @@ def _without_the_premise(scene):
 
 @pytest.mark.slow
 def test_a_part_of_the_proof_is_neither_the_theorem_nor_a_failure_of_the_solver(capsys):
+    """Only the obligation for `Joined` is chosen. It holds, but that does not prove the theorem."""
     assert run([*PROVE, "Joined"]) == Exit.UNDETERMINED
     said = capsys.readouterr()
     assert "UNDECIDED (partial proof): the theorem: it needs the other" in said.out
@@ -270,6 +289,7 @@ def both_spans(dice):
 
 @pytest.mark.parametrize("seed", range(3))
 def test_a_span_of_pieces_behaves_like_a_span_of_tuples(seed):
+    """Apply the same random concatenations and slices to both forms of a span of records."""
     dice = Random(seed)
     for _ in range(150):
         real, stand_in = both_spans(dice)
