@@ -79,7 +79,10 @@ def _locating_errors(file: str) -> Iterator[None]:
 
 
 def _settings_in(entries: Mapping[str, Table]) -> dict[str, ScopeSettings | Bounds]:
-    all_settings, tables = dict(naming.settings_by_name()), {**naming.scope_entries(), **entries}
+    """Read each scope's settings: its `network` table for the target, or else its `world`."""
+    # With `like`, a scope may copy the settings of a built-in scope, or of another in this file.
+    all_settings = dict(naming.settings_by_name())
+    tables = {**naming.scope_entries(), **entries}
     found: dict[str, ScopeSettings | Bounds] = {}
     for name, entry in entries.items():
         for words, reason in _mistakes(name, entry):

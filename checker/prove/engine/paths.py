@@ -246,28 +246,28 @@ class Explorer(Draw):
 
     def assume(self, holds: Callable[[], bool]) -> None:
         """Restrict the path to values that satisfy a predicate; end it if there are none."""
-        # `rule_ids` has one clause for each way in which the predicate can be true. With none, it
+        # `clauses` has one clause for each way in which the predicate can be true. With none, it
         # is never true. An empty clause means that it is always true, so there is nothing to
         # assert.
         if not self._is_replaying():
             found = [
                 (path.condition, path.witness) for path in self.branches(holds) if path.outcome
             ]
-            rule_ids = tuple(condition for condition, _ in found)
-            frames = 1 if rule_ids and all(rule_ids) else 0
-            self._turns.append(_Decision(None, 0, 1, frames=frames, clauses=rule_ids))
+            clauses = tuple(condition for condition, _ in found)
+            frames = 1 if clauses and all(clauses) else 0
+            self._turns.append(_Decision(None, 0, 1, frames=frames, clauses=clauses))
             if frames:
-                self.solver.push(*rule_ids)
+                self.solver.push(*clauses)
                 self.witness = dict(found[0][1])
-        rule_ids = self._turns[self._sofar.position].clauses
+        clauses = self._turns[self._sofar.position].clauses
         self._sofar.position += 1
-        if not rule_ids:
+        if not clauses:
             raise ExcludedError("an assumption does not hold on this path")
-        if len(rule_ids) == 1:
-            for atom in rule_ids[0]:
+        if len(clauses) == 1:
+            for atom in clauses[0]:
                 self._facts.learn(atom)
-        if all(rule_ids):
-            self._sofar.assumed.append(rule_ids)
+        if all(clauses):
+            self._sofar.assumed.append(clauses)
 
     def branches(self, run: Callable[[], Result]) -> Generator[CodePath[Result], None, None]:
         """Yield the paths of `run` under the current path's constraints, which stay unchanged."""

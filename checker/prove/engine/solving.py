@@ -185,8 +185,8 @@ class Solver:
             self._solver.pop()
 
     def _disjunction(self, alternatives: Sequence[Clause]) -> z3.BoolRef:
-        spec_rules = [self._conjunction(atoms) for atoms in alternatives]
-        return spec_rules[0] if len(spec_rules) == 1 else z3.Or(spec_rules)
+        conjunctions = [self._conjunction(atoms) for atoms in alternatives]
+        return conjunctions[0] if len(conjunctions) == 1 else z3.Or(conjunctions)
 
     def _conjunction(self, atoms: Clause) -> z3.BoolRef:
         formulas = [self._answers.formula(atom) for atom in atoms]

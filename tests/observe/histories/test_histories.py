@@ -115,6 +115,10 @@ def test_a_reordering_names_both_records_and_the_stream(lines, golden):
 
 
 def test_a_cursor_that_is_not_the_end_of_its_page_shows_as_a_loss_or_a_duplicate() -> None:
+    """Two readers reach one cursor, and only one of them has got record 2.
+
+    The other seems to have missed it, unless a read from that cursor delivers it again.
+    """
     too_far = [consume(8), page(8, 2, "1", "2"), consume(9), page(9, 2, "1")]
     too_near = [consume(7), page(7, 1, "1"), consume(8), page(8, 1, "1", "2")]
 

@@ -98,7 +98,8 @@ def test_the_end_of_the_faults_has_its_own_verdict_and_keeps_the_users_request()
 
 @pytest.mark.slow
 def test_a_request_that_leaves_the_picture_is_not_marked_as_gone():
-    # The picture shows only the last six requests.
+    # The picture shows only the last six requests. An older one has to vanish, and must not stay
+    # in view with the mark of an item that the step has removed.
     screen = choose(ask("target"), *["asks f1"] * 7)
 
     assert "p7.1" in picture(screen)
