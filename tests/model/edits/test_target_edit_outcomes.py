@@ -242,6 +242,19 @@ def test_what_never_ran_is_named_and_not_recorded(record_fences, capsys, monkeyp
     assert recorded_rules.edited_files() == ["target/closing.py"]
 
 
+def test_a_pass_says_that_only_mutated_arguments_reached_part_of_the_edit(
+    record_fences, capsys, monkeypatch
+):
+    """The edit removes a branch that no run reaches, and that does the same as the other branch."""
+    record_fences(f"    if segment.moves > 1000:\n    {FENCES}{FENCES}")
+    # The budget of the comparison grows with the runs, and this small check has only four.
+    monkeypatch.setattr(check_functions, "WORK_PER_RUN", 25 * check_functions.WORK_PER_RUN)
+
+    assert run(CHECK) == Exit.OK
+
+    assert "part of the edit in a run" in verdict_block(capsys.readouterr().out)
+
+
 def test_edit_guided_runs_are_the_same_on_any_number_of_cores(record_fences, monkeypatch):
     record_fences(FEWER_FENCES)
     monkeypatch.setattr(near_edit, "ROUND", 4)
