@@ -13,13 +13,13 @@ earlier release. The exit code is 1 if a verdict is wrong, or if the test takes 
 long.
 """
 
-import argparse
 import os
 import resource
 import subprocess
 import sys
 from pathlib import Path
 
+from bench.arguments import new_parser, one_of
 from malachi_model.checker.conform.roles.durability.fault_injection import NAMES
 from malachi_model.checker.support.exits import Exit
 from testbed.checkouts import COMMAND, ROOT
@@ -52,14 +52,12 @@ def cpu_seconds(checkout: Path) -> float:
 
 def main() -> int:
     """Print a row for each variant, or the two times."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("variants", nargs="*", metavar="VARIANT")
+    parser = new_parser(__doc__)
+    parser.add_argument("variants", nargs="*", type=one_of(VARIANTS), metavar="VARIANT")
     parser.add_argument("--times", type=int, default=5)
     parser.add_argument("--whole", action="store_true")
     parser.add_argument("--cost", type=Path, metavar="RELEASE")
     asked = parser.parse_args()
-    if unknown := set(asked.variants) - VARIANTS.keys():
-        parser.error(f"there is no variant {min(unknown)}: choose from {', '.join(VARIANTS)}")
     if asked.cost is not None:
         old, new = cpu_seconds(asked.cost.resolve()), cpu_seconds(ROOT)
         print(f"CPU seconds: {old:.1f} in the release, {new:.1f} now, ratio {new / old:.2f}")

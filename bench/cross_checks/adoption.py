@@ -11,14 +11,18 @@ import subprocess
 import sys
 import time
 
+from bench.arguments import new_parser, one_of
 from malachi_model.checker.model.malachi.bugs.plan import PLAN, repairs_after
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 
 
 def main() -> int:
     """Check each set of repairs, and print its exit code with its verdict."""
+    every = [*REPAIRS, *(str(each.number) for each in PLAN.values())]
+    parser = new_parser(__doc__)
+    parser.add_argument("names", nargs="*", type=one_of(every), metavar="NAME|NUMBER")
     codes = []
-    for name in sys.argv[1:] or [*REPAIRS, *(str(each.number) for each in PLAN.values())]:
+    for name in parser.parse_args().names or every:
         repairs = ",".join(repairs_after(int(name))) if name.isdecimal() else name
         command = [sys.executable, "-m", "malachi_model.checker", "check", "--repairs", repairs]
         begun = time.monotonic()

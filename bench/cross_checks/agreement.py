@@ -6,10 +6,10 @@ the goals too. It prints a line for each model, with the share of its states tha
 exits with 1 where two searches disagree.
 """
 
-import argparse
 import sys
 from collections.abc import Iterator
 
+from bench.arguments import new_parser
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS
 from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.search.model import Model
@@ -27,9 +27,7 @@ def models(most: int) -> Iterator[tuple[str, Model]]:
 
 def main() -> int:
     """Compare all models; answer 1 where any searches disagree."""
-    parser = argparse.ArgumentParser(
-        prog="python -m bench.cross_checks.agreement", description=__doc__
-    )
+    parser = new_parser(__doc__)
     parser.add_argument("--most", type=int, default=60_000, help="states of a scope (60,000)")
     disagreements: list[str] = []
     for name, model in models(parser.parse_args().most):

@@ -4,7 +4,6 @@ Changes of helpers, constants, defaults, invariants of harm and scripts, and rep
 drawn until so many of each kind have changed a result. Exits with 1 if the two checks ever differ.
 """
 
-import argparse
 import ast
 import random
 import re
@@ -14,6 +13,7 @@ from collections.abc import Collection, Iterator
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from bench.arguments import new_parser
 from testbed.checkouts import Checkout, reported_faults
 from testbed.outcomes import result
 
@@ -87,7 +87,7 @@ def changes_for_clients(root: Path, scopes: Collection[str]) -> Iterator[tuple[s
 
 def main() -> int:
     """Try changes, and print a line for each."""
-    parser = argparse.ArgumentParser(prog="python -m bench.cross_checks.cache", description=__doc__)
+    parser = new_parser(__doc__)
     parser.add_argument("--each", type=int, default=15, help="changes of a result, by kind (15)")
     parser.add_argument("scopes", nargs="*", default=SCOPES)
     given = parser.parse_args()

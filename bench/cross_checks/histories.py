@@ -4,7 +4,7 @@ Random histories of a small cluster, whose logs are damaged in several ways, are
 with an oracle that tries every order in which the records may have been stored. Prints how often
 each verdict came for each shape of history, and ends with 1 if one of them is wrong.
 
-    python -m bench.cross_checks.histories [LOGS]
+    python -m bench.cross_checks.histories [oracle [LOGS]]
 
 With `formats` it writes the same histories as Jepsen and as Kafka's tools do, with prefixes,
 wrappers and foreign lines, and compares the exit codes of `judge` with an oracle for offsets. Where
@@ -37,6 +37,7 @@ from random import Random
 from tempfile import TemporaryDirectory
 from typing import Any
 
+from bench.arguments import new_parser
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.observe.histories.history_checker import judge_history
 from malachi_model.checker.observe.histories.native import read_events
@@ -214,13 +215,28 @@ def large(count: int) -> Iterator[dict[str, Any]]:
     yield {"footer": {"events": 2 * number}}
 
 
+def main() -> int:
+    """Run the measurement that the command line names."""
+    defaults = {"oracle": LOGS, "formats": LOGS, "keys": KEYS, "speed": EVENTS}
+    parser = new_parser(__doc__)
+    parser.add_argument("mode", nargs="?", choices=defaults, default="oracle")
+    parser.add_argument("count", nargs="?", type=int, help="of logs, keys or events")
+    parser.add_argument("commits", nargs="*", metavar="COMMIT", help="only with `formats`")
+    given = parser.parse_args()
+    if given.commits and given.mode != "formats":
+        parser.error("only `formats` takes commits")
+    count = given.count or defaults[given.mode]
+    match given.mode:
+        case "formats":
+            return formats(count, given.commits)
+        case "keys":
+            keys(count)
+        case "speed":
+            speed(count)
+        case _:
+            return compare(count)
+    return 0
+
+
 if __name__ == "__main__":
-    arguments = sys.argv[1:]
-    if arguments[:1] == ["speed"]:
-        speed(int(arguments[1]) if arguments[1:] else EVENTS)
-    elif arguments[:1] == ["keys"]:
-        keys(int(arguments[1]) if arguments[1:] else KEYS)
-    elif arguments[:1] == ["formats"]:
-        sys.exit(formats(int(arguments[1]) if arguments[1:] else LOGS, arguments[2:]))
-    else:
-        sys.exit(compare(int(arguments[0]) if arguments else LOGS))
+    sys.exit(main())

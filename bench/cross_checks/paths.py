@@ -9,12 +9,12 @@ takes some minutes.
 import random
 import sys
 import time
-from collections.abc import Sequence
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 
+from bench.arguments import new_parser, one_of
 from malachi_model.checker.prove.engine.paths import ExcludedError
 from malachi_model.checker.prove.engine.stand_ins import symbolic_lengths
 from testbed.scenes.scene_cases import Difference, RandomDraw, explored, mismatch
@@ -63,14 +63,17 @@ def compared(inputs: int, name: str) -> Compared:
     return Compared(name, paths, count, time.process_time() - started, met)
 
 
-def main(arguments: Sequence[str]) -> int:
+def main() -> int:
     """Compare the scenes that are named, or all."""
-    inputs = int(arguments[0]) if arguments else INPUTS
-    names = set(arguments[1:])
-    chosen = [scene.name for scene in SCENES if not names or scene.name in names]
+    every = [scene.name for scene in SCENES]
+    parser = new_parser(__doc__)
+    parser.add_argument("inputs", nargs="?", type=int, default=INPUTS, metavar="INPUTS")
+    parser.add_argument("scenes", nargs="*", type=one_of(every), metavar="SCENE")
+    given = parser.parse_args()
+    chosen = given.scenes or every
     started, seconds, departing = time.perf_counter(), 0.0, 0
     with ProcessPoolExecutor(PROCESSES) as pool:
-        for each in pool.map(partial(compared, inputs), chosen):
+        for each in pool.map(partial(compared, given.inputs), chosen):
             print(each.line(), flush=True)
             seconds += each.seconds
             departing += each.met is not None
@@ -78,8 +81,8 @@ def main(arguments: Sequence[str]) -> int:
     print(
         f"{len(chosen)} scenes, {departing} depart, {seconds:.0f} s of a processor in {wall:.0f} s"
     )
-    return 1 if departing or not chosen else 0
+    return 1 if departing else 0
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))
+    sys.exit(main())

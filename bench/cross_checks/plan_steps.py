@@ -7,10 +7,10 @@ after a failure. Steps and seeds can be shared out among several commands. It en
 fails, and prints the command that shows that run.
 """
 
-import argparse
 import time
 from collections.abc import Iterator
 
+from bench.arguments import new_parser
 from malachi_model.checker.model.malachi.bugs.plan import PLAN, repairs_after
 from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
 from malachi_model.checker.model.parallel.campaign import Sample, Tally
@@ -44,7 +44,7 @@ def count_failures(step: int, seeds: range, *, has_adopted: bool) -> int:
 
 def main() -> None:
     """Print a row for each step."""
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = new_parser(__doc__)
     numbers = [each.number for each in PLAN.values()]
     parser.add_argument("steps", nargs="*", type=int, metavar="STEP")
     parser.add_argument("--seed", type=int, default=0, help="the first seed")

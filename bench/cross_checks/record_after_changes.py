@@ -13,7 +13,6 @@ changes, `make record` stops at the proof, which asks for a new guarantee or for
 The copies share one cache, so only the first pays for the protocols that no patch changes.
 """
 
-import argparse
 import os
 import shutil
 import subprocess
@@ -21,6 +20,7 @@ import sys
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from bench.arguments import new_parser
 from bench.detection.blind_defects import cpu_seconds_of_children
 from testbed.checkouts import ROOT
 from testbed.pinned_patches import PatchError, change_rules
@@ -71,7 +71,7 @@ def result_after(patch: Path, root: Path, cache: Path) -> str:
 
 def main() -> int:
     """Print the output of each step, and at the end a row for each change."""
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = new_parser(__doc__)
     parser.add_argument("patches", nargs="*", type=Path, default=CHANGES, metavar="PATCH")
     patches = parser.parse_args().patches
     rows, has_failed = [], False

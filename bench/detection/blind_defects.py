@@ -8,7 +8,6 @@ roles, in `blind_target_defects.toml`. With `--roles`, the edited copy serves th
 the default `conform run --role` of this checkout judges it.
 """
 
-import argparse
 import os
 import subprocess
 import tomllib
@@ -16,6 +15,7 @@ from pathlib import Path
 from statistics import median
 from tempfile import TemporaryDirectory
 
+from bench.arguments import new_parser
 from testbed.checkouts import COMMAND, Checkout
 from testbed.defects.blind_defects import DEFECTS, OF_THE_TARGET, text_with
 from testbed.outcomes import broken_invariant
@@ -36,7 +36,7 @@ def failure_of_role(copy: Checkout, role: str) -> str:
 
 def main() -> None:
     """Print a row for each defect, and the number that is caught."""
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = new_parser(__doc__)
     parser.add_argument("names", nargs="*", metavar="NAME")
     parser.add_argument("--only-runs", action="store_true", help="leave out the searches")
     parser.add_argument("--target", action="store_true", help="edit the target's roles")
@@ -49,6 +49,8 @@ def main() -> None:
         commands = [[*commands[-1], "--protocol", "target"]]
     if given.roles:
         defects = [each for each in defects if "role" in each]
+    if unknown := {*given.names} - {each["name"] for each in defects}:
+        parser.error(f"there is no defect {min(unknown)} among those that these options select")
     results, seconds = [], []
     with TemporaryDirectory() as folder:
         copy = Checkout(Path(folder))

@@ -8,13 +8,13 @@ source, and that copy is the frontend under test. The unedited default `conform 
 An edit of a file that no frontend runs, such as `reference/calling.py`, is named and not counted.
 """
 
-import argparse
 import tomllib
 from collections.abc import Iterable
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
+from bench.arguments import new_parser
 from testbed.checkouts import ROOT, Checkout
 from testbed.defects.blind_defects import text_with
 from testbed.outcomes import failures_of
@@ -52,9 +52,7 @@ def judge_all(defects: Iterable[dict[str, str]], checker_root: Path) -> None:
 
 def main() -> None:
     """Judge the defects that the command line names."""
-    parser = argparse.ArgumentParser(
-        prog="python -m bench.detection.blind_frontends", description=__doc__
-    )
+    parser = new_parser(__doc__)
     parser.add_argument("file", type=Path, metavar="FILE")
     parser.add_argument("names", nargs="*", metavar="NAME")
     parser.add_argument("--judge", type=Path, default=ROOT, help="judge with another checkout")

@@ -6,12 +6,12 @@ Each defect of `blind_large_defects.toml` is made as an edit of a copy of the so
 obligations of the edited role are tried first, and all others only if none of those is refuted.
 """
 
-import sys
 import tomllib
 from collections import Counter
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from bench.arguments import new_parser, one_of
 from bench.detection.blind_defects import cpu_seconds_of_children
 from testbed.checkouts import Checkout
 from testbed.defects.blind_defects import text_with
@@ -38,7 +38,10 @@ def verdict_of(copy: Checkout, module: str) -> str:
 
 def main() -> None:
     """Print a row for each defect, and the number of each verdict."""
-    names, verdicts = sys.argv[1:], Counter[str]()
+    parser = new_parser(__doc__)
+    every = [each["name"] for each in DEFECTS]
+    parser.add_argument("names", nargs="*", type=one_of(every), metavar="NAME")
+    names, verdicts = parser.parse_args().names, Counter[str]()
     with TemporaryDirectory() as folder:
         copy = Checkout(Path(folder))
         for defect in (each for each in DEFECTS if each["name"] in names or not names):

@@ -5,6 +5,7 @@ defect. It then writes a list of known failures for each, and counts the brokers
 defect that pass it.
 """
 
+from bench.arguments import new_parser
 from malachi_model.checker.conform.frontend.stand_ins.defective import FAULTY_BROKERS
 from testbed.defects.causes import first_spec_rule, passes, results_of, spec_rules_of
 
@@ -13,6 +14,7 @@ BROKERS = tuple(each for each in FAULTY_BROKERS if not each.protocol_bug)
 
 def main() -> None:
     """Print both figures."""
+    new_parser(__doc__).parse_args()
     results = {each.name: results_of(each) for each in BROKERS}
     missed = [
         each.name

@@ -36,6 +36,7 @@ from itertools import chain
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from bench.arguments import new_parser, one_of
 from bench.detection.blind_defects import cpu_seconds_of_children
 from malachi_model.checker.commands.core.checking.check_campaigns import Campaign, campaigns_for
 from malachi_model.checker.commands.core.checking.check_edit import EditCheck
@@ -308,16 +309,12 @@ def outcome_in(copy: Checkout, kind: str, bug: Bug, most_seconds: int) -> str:
 
 def main() -> None:
     """Print a row for each bug and the number of each outcome. Fail if a bug is lost."""
-    parser = argparse.ArgumentParser(
-        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
-    )
-    parser.add_argument("kinds", nargs="*", default=[*KINDS], metavar="KIND")
+    parser = new_parser(__doc__)
+    parser.add_argument("kinds", nargs="*", type=one_of(KINDS), default=[*KINDS], metavar="KIND")
     parser.add_argument("--only", default="", help="take the bugs whose names match")
     parser.add_argument("--most-seconds", type=int, default=600, help="of CPU, for each bug")
     parser.add_argument("--here", help=argparse.SUPPRESS)
     given = parser.parse_args()
-    if unknown := {*given.kinds} - {*KINDS}:
-        parser.error(f"{min(unknown)} is no kind of bug: choose from {', '.join(KINDS)}")
     bugs = [(kind, bug) for kind in given.kinds for bug in KINDS[kind]()]
     if given.here:
         print(outcome_here(next(bug for _, bug in bugs if bug.name == given.here)))

@@ -8,6 +8,7 @@ finding hides one. Run it as `python -m bench.detection.defects_in_raft`.
 import sys
 from collections import Counter
 
+from bench.arguments import new_parser, one_of
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
 from malachi_model.checker.model.malachi.defects.seeding import (
     Defect,
@@ -32,8 +33,10 @@ def noticed(fault: Defect) -> tuple[Scope, str] | None:
 
 def main() -> int:
     """Print a line for each fault, and the totals by mode. Fail if one is not noticed."""
+    parser = new_parser(__doc__)
+    parser.add_argument("names", nargs="*", type=one_of(DEFECTS_BY_NAME), metavar="DEFECT")
     totals = Counter[str]()
-    for name in sys.argv[1:] or DEFECTS_BY_NAME:
+    for name in parser.parse_args().names or DEFECTS_BY_NAME:
         if not scope_entry(DEFECTS_BY_NAME[name].scope):
             print(name, f"needs {DEFECTS_BY_NAME[name].scope}, which is larger than the default")
             totals["beyond the default"] += 1

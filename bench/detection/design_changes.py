@@ -8,12 +8,12 @@ row has the outcome, the exit code and the CPU time of `check -x --no-proof`. Th
 cache, so only the first check that gets to an unaffected protocol pays for it.
 """
 
-import argparse
 from collections import Counter
 from itertools import product
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from bench.arguments import new_parser
 from bench.detection.blind_defects import cpu_seconds_of_children
 from testbed.checkouts import Checkout
 from testbed.outcomes import outcome_of
@@ -22,7 +22,7 @@ from testbed.pinned_patches import DESIGN_CHANGES, REFACTORINGS, PatchError, pat
 
 def main() -> None:
     """Print a row for each patch and first seed, and the number of each outcome."""
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = new_parser(__doc__)
     parser.add_argument(
         "paths",
         nargs="*",

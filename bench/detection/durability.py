@@ -15,6 +15,7 @@ from inspect import isfunction
 from pathlib import Path
 from typing import Any
 
+from bench.arguments import new_parser, one_of
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.prove.engine.solving import smt_script
@@ -142,5 +143,14 @@ PARTS: dict[str, Callable[[], bool]] = {
     each.__name__: each for each in (defects, blind, repairs, replicas, reached, cvc5)
 }
 
+
+def main() -> int:
+    """Run the parts that are named, or all, and go on after one that fails."""
+    parser = new_parser(__doc__)
+    parser.add_argument("parts", nargs="*", type=one_of(PARTS), metavar="PART")
+    results = [PARTS[name]() for name in parser.parse_args().parts or PARTS]
+    return int(not all(results))
+
+
 if __name__ == "__main__":
-    sys.exit(not all([PARTS[name]() for name in sys.argv[1:] or PARTS]))  # noqa: C419 - all of them run
+    sys.exit(main())

@@ -15,6 +15,7 @@ import time
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from bench.arguments import new_parser
 from malachi_model.checker.commands.core.shared.protocols import TARGET
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.edits.near_edit import NearEdit, Trial
@@ -69,7 +70,7 @@ def measure_in(copy: Checkout, patch: Path, *options: str) -> subprocess.Complet
 
 def main() -> None:
     """Print a row for each patch and first seed."""
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = new_parser(__doc__)
     parser.add_argument("paths", nargs="+", type=Path, metavar="PATCH_OR_FOLDER")
     parser.add_argument("--first-seeds", nargs="+", type=int, default=[0], metavar="N")
     parser.add_argument("--budget", type=int, metavar="N", help="in runs of the usual length")

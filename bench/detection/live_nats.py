@@ -7,7 +7,6 @@ The pause should pass, with calls at the other two nodes throughout. The partiti
 is `true`, should be undecided. It needs `nats-server`, and takes about 45 seconds for each run.
 """
 
-import argparse
 import json
 import os
 import shlex
@@ -22,6 +21,7 @@ from itertools import pairwise
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from bench.arguments import new_parser
 from malachi_model.checker.observe.live.examples import nats_jetstream
 from malachi_model.checker.observe.live.fault_evidence import Traffic
 
@@ -86,7 +86,7 @@ def run_once(server: str, fault: str, seed: int, folder: Path) -> None:
 
 def main() -> None:
     """Run each fault several times."""
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = new_parser(__doc__)
     parser.add_argument("--runs", type=int, default=5)
     runs = parser.parse_args().runs
     server = shutil.which("nats-server", path=f"{os.environ['PATH']}:/usr/sbin")

@@ -9,12 +9,12 @@ undecided, and last the other obligations that the edit touches. The exit code i
 proved or cannot be judged.
 """
 
-import argparse
 import sys
 from collections import Counter
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from bench.arguments import new_parser
 from bench.detection.blind_defects import cpu_seconds_of_children
 from testbed.checkouts import Checkout
 from testbed.outcomes import PROVE, verdict_of
@@ -23,7 +23,7 @@ from testbed.pinned_patches import LOSSY_EDITS, PatchError, patched
 
 def main() -> int:
     """Print a row for each patch, and the number of each verdict."""
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = new_parser(__doc__)
     parser.add_argument(
         "paths", nargs="*", type=Path, default=[LOSSY_EDITS], metavar="PATCH_OR_FOLDER"
     )

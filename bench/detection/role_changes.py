@@ -7,13 +7,13 @@ serves the role, and the default run of this checkout judges it. The exit code i
 program fails.
 """
 
-import argparse
 import compileall
 import sys
 from collections import Counter
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from bench.arguments import new_parser
 from bench.detection.blind_defects import failure_of_role
 from testbed.checkouts import ROOT, Checkout
 from testbed.pinned_patches import patched
@@ -23,7 +23,7 @@ PATCHES = ROOT / "tests/data/role_changes"
 
 def main() -> int:
     """Print a row for each patch, and how many of each label fail."""
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = new_parser(__doc__)
     parser.add_argument("patches", nargs="*", type=Path, metavar="PATCH")
     patches = parser.parse_args().patches or sorted(PATCHES.glob("*.patch"))
     tried: Counter[str] = Counter()

@@ -6,12 +6,12 @@ Each patch is applied to a copy of the source, which searches until a scope is b
 if the harm has shown only in a sample of liveness.
 """
 
-import argparse
 import json
 import re
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from bench.arguments import new_parser
 from malachi_model.checker.commands.core.checking.check_searches import recorded_states
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.scopes.scopes import TARGET_SCOPES
@@ -36,7 +36,7 @@ def first_violation(copy: Checkout, names: list[str]) -> str | None:
 
 def main() -> None:
     """Print the first scope that catches each change, and the share that is caught."""
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = new_parser(__doc__)
     parser.add_argument("patches", nargs="*", type=Path, default=BLIND, metavar="PATCH")
     parser.add_argument("--scopes", default="", help="take the default scopes whose names match")
     asked = parser.parse_args()

@@ -6,10 +6,10 @@ Each scope is searched once with the true roles, and again only with those defec
 taken another step in it. The samples of liveness are left out.
 """
 
-import argparse
 import re
 from dataclasses import replace
 
+from bench.arguments import new_parser, one_of
 from bench.detection.target_defects import watching
 from malachi_model.checker.commands.core.checking.check_searches import recorded_states
 from malachi_model.checker.model.common.scope_levels import Level
@@ -37,8 +37,9 @@ def searched(name: str, roles: Roles, max_seconds: float | None = None) -> Repor
 
 def main() -> None:
     """Print the first scope that catches each defect, and the share that is caught."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("names", nargs="*", metavar="DEFECT")
+    parser = new_parser(__doc__)
+    every = [each.name for each in TARGET_DEFECTS]
+    parser.add_argument("names", nargs="*", type=one_of(every), metavar="DEFECT")
     parser.add_argument("--scopes", help="take the scopes whose names match, of any level")
     asked = parser.parse_args()
     safety = {each.__name__ for each in SAFETY_INVARIANTS}

@@ -6,13 +6,13 @@ Each seed is played once with the true roles, and again only with those defects 
 taken another step in it.
 """
 
-import argparse
 import sys
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import fields
 from typing import Any
 
+from bench.arguments import new_parser, one_of
 from malachi_model.checker.model.target.defects.catalogue import TARGET_DEFECTS
 from malachi_model.checker.model.target.defects.seeding import TargetDefect
 from malachi_model.checker.model.target.playing.role_errors import StepFunction
@@ -74,8 +74,9 @@ def rows(defects: Sequence[TargetDefect], seeds: range) -> Iterator[str]:
 
 def main() -> None:
     """Print the first run that catches each defect."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("names", nargs="*", metavar="DEFECT")
+    parser = new_parser(__doc__)
+    every = [each.name for each in TARGET_DEFECTS]
+    parser.add_argument("names", nargs="*", type=one_of(every), metavar="DEFECT")
     parser.add_argument("--runs", type=int, default=1_500)
     parser.add_argument("--seed", type=int, default=0)
     asked = parser.parse_args()

@@ -13,6 +13,7 @@ from collections.abc import Callable
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from bench.arguments import new_parser, one_of
 from bench.detection.blind_defects import cpu_seconds_of_children
 from malachi_model.checker.model.target.random.random_runs import (
     play_seed,
@@ -89,7 +90,7 @@ def replicas() -> bool:
 
 
 def runs() -> bool:
-    """Judge the messages of 96 random runs, and compare the time with that of the runs."""
+    """Judge the messages of 100 random runs, and compare the time with that of the runs."""
     playing = judging = 0.0
     broken = []
     for seed in range(100):
@@ -107,5 +108,14 @@ PARTS: dict[str, Callable[[], bool]] = {
     each.__name__: each for each in (cost, edits, cvc5, replicas, runs)
 }
 
+
+def main() -> int:
+    """Run the parts that are named, or all, and go on after one that fails."""
+    parser = new_parser(__doc__)
+    parser.add_argument("parts", nargs="*", type=one_of(PARTS), metavar="PART")
+    results = [PARTS[name]() for name in parser.parse_args().parts or PARTS]
+    return int(not all(results))
+
+
 if __name__ == "__main__":
-    sys.exit(not all([PARTS[name]() for name in sys.argv[1:] or PARTS]))  # noqa: C419 - all of them run
+    sys.exit(main())

@@ -5,6 +5,7 @@ python -m bench.generators.edges > checker/generated/edges.jsonl
 
 import sys
 
+from bench.arguments import new_parser
 from testbed.scenes.edges import (
     edges,
 )
@@ -12,6 +13,7 @@ from testbed.scenes.edges import (
 
 def main() -> None:
     """Write the cases."""
+    new_parser(__doc__).parse_args()
     for line in edges():
         sys.stdout.write(line + "\n")
 

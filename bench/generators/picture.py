@@ -9,6 +9,7 @@ from threading import Thread
 
 from playwright.sync_api import Browser, sync_playwright
 
+from bench.arguments import new_parser
 from malachi_model.checker.tools.explorer.server import ExplorerServer
 from testbed.screenshots import FILE, HEADER, TARGET_FILE, mark, screen, target_screen
 
@@ -44,6 +45,7 @@ def shoot_window(browser: Browser, address: str) -> bytes:
 
 def main() -> None:
     """Open the screens in Chromium, and write the pictures."""
+    new_parser(__doc__).parse_args()
     pictures = ((FILE, screen(), shoot_comparison), (TARGET_FILE, target_screen(), shoot_window))
     with ExplorerServer() as server, sync_playwright() as driver:
         Thread(target=server.serve_forever, daemon=True).start()

@@ -9,7 +9,6 @@ most for their cost are taken, and other random runs fill the rest of the budget
 takes about ten CPU minutes.
 """
 
-import argparse
 import json
 import os
 import sys
@@ -17,6 +16,7 @@ from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
 
+from bench.arguments import new_parser
 from malachi_model.checker.conform.roles.default_runs import (
     SELECTED,
     case_names,
@@ -73,7 +73,7 @@ def update(path: Path, key: str, value: object) -> None:
 
 def main() -> None:
     """Choose the runs of each role, and write them."""
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = new_parser(__doc__)
     parser.add_argument("--seeds", type=int, default=SEEDS, help="how many random runs are tried")
     given = parser.parse_args()
     # A mutant may look at only some entries of a map, and their order depends on the hash seed.

@@ -12,7 +12,6 @@ walks have real values (`real_walks.py`).
 `--record` also makes them the list that the tests expect. Each form takes minutes.
 """
 
-import argparse
 import json
 import os
 import sys
@@ -20,6 +19,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from random import Random
 
+from bench.arguments import new_parser
 from bench.generators.real_walks import real_walks
 from bench.generators.role_runs import update
 from bench.generators.walk_moves import Mover, drawn_moves
@@ -262,7 +262,7 @@ def surviving_mutants(scenarios: Iterable[Scenario], mutants: Iterable[Mutant]) 
 
 def main() -> None:
     """Build the walks, or print their survivors."""
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = new_parser(__doc__)
     parser.add_argument("--survivors", action="store_true")
     parser.add_argument("--record", action="store_true")
     options = parser.parse_args()

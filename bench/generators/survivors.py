@@ -11,13 +11,13 @@ after `bench.generators.role_runs`, which choose the default runs anew. A new wa
 mutants too, so end with `python -m bench.generators.selected_walks --survivors --record`.
 """
 
-import argparse
 import json
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from functools import partial
 from pathlib import Path
 
+from bench.arguments import new_parser
 from bench.generators.role_runs import update
 from bench.generators.survivor_gaps import DocumentedGaps, Gaps, TargetGaps
 from malachi_model.checker.support.garbage import infrequent_gc
@@ -64,7 +64,7 @@ def _violation_in(gaps: Gaps, mutant: Mutant, seed: int) -> str | None:
 
 def main() -> None:
     """Sort the survivors, and count the verdicts."""
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = new_parser(__doc__)
     parser.add_argument("protocol", choices=("documented", "target"))
     parser.add_argument("prefixes", nargs="*", metavar="PREFIX", help="of the names of mutants")
     parser.add_argument("--runs", type=int, default=RUNS, help="how many seeds are played")

@@ -4,11 +4,11 @@
 it found. minicheck does not count transitions, so they are counted as it asks for successors.
 """
 
-import argparse
 import importlib
 import json
 from typing import Any
 
+from bench.arguments import new_parser
 from bench.peers.fencecore import INVARIANTS, Size, State, Successors, initial, successors
 
 BEYOND_ANY_SIZE = 10**9
@@ -49,8 +49,8 @@ def explore(size: Size) -> dict[str, object]:
 
 def main() -> None:
     """Search one size and print the result as JSON."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("size", nargs=3, type=int, metavar="F S B")
+    parser = new_parser(__doc__)
+    parser.add_argument("size", nargs=3, type=int, metavar="N", help="frontends, segments, batches")
     parser.add_argument("--defect", action="store_true")
     given = parser.parse_args()
     frontends, segments, batches = given.size

@@ -1,16 +1,16 @@
 """Our own search of FenceCore: `python -m bench.peers.ours 2 2 2` prints its counts as JSON."""
 
-import argparse
 import json
 
+from bench.arguments import new_parser
 from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
 from malachi_model.checker.search.explore import FIRST_STATES, Options, search
 
 
 def main() -> None:
     """Search one size, with every invariant judged and traces kept."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("size", nargs=3, type=int, metavar="F S B")
+    parser = new_parser(__doc__)
+    parser.add_argument("size", nargs=3, type=int, metavar="N", help="frontends, segments, batches")
     parser.add_argument("--workers", type=int, default=2)
     parser.add_argument("--symmetry", action="store_true")
     given = parser.parse_args()

@@ -3,11 +3,11 @@
 `python -m bench.peers.plain 2 2 1 [--defect] [--invariant AckBelowEnd]` prints what it found.
 """
 
-import argparse
 import json
 from collections.abc import Collection
 from typing import NamedTuple
 
+from bench.arguments import new_parser
 from bench.peers.fencecore import INVARIANTS, Size, initial, successors
 
 
@@ -47,8 +47,8 @@ def explore(size: Size, names: Collection[str] = tuple(INVARIANTS)) -> Found:
 
 def main() -> None:
     """Search one size and print the result as JSON."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("size", nargs=3, type=int, metavar="F S B")
+    parser = new_parser(__doc__)
+    parser.add_argument("size", nargs=3, type=int, metavar="N", help="frontends, segments, batches")
     parser.add_argument("--defect", action="store_true")
     parser.add_argument("--invariant", action="append", choices=tuple(INVARIANTS))
     given = parser.parse_args()

@@ -18,6 +18,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from bench.arguments import new_parser
 from bench.peers import pythons, rumur, spin, tlc
 from bench.peers.entrant import OURS, Entrant
 from bench.peers.fencecore import Size
@@ -178,7 +179,7 @@ def main() -> int:
 
 
 def _arguments() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="python -m bench.peers.race", description=__doc__)
+    parser = new_parser(__doc__)
     sizes = [Size(2, 2, 2), Size(2, 3, 2)]
     parser.add_argument("--sizes", nargs="+", type=_size, default=sizes, metavar="F,S,B")
     names = [OURS, pythons.ours_symmetric(COMMAND).name, *(peer.name for peer in PEERS)]

@@ -3,7 +3,6 @@
 Each search runs once, on one core, in a process of its own. Its CPU seconds leave out the imports.
 """
 
-import argparse
 import resource
 import sys
 import time
@@ -11,6 +10,7 @@ from concurrent.futures import ProcessPoolExecutor
 from multiprocessing import get_context
 from typing import NamedTuple
 
+from bench.arguments import new_parser
 from bench.peers.race import machine
 from malachi_model.checker.commands.core.checking.check_selection import scopes_named
 from malachi_model.checker.search.explore import search
@@ -55,7 +55,7 @@ def row(scope: str, acts: int, total: int) -> None:
 
 def main() -> None:
     """Measure what the command line asks for."""
-    parser = argparse.ArgumentParser(prog="python -m bench.speed.acts", description=__doc__)
+    parser = new_parser(__doc__)
     parser.add_argument("scopes", nargs="*", default=["open-single", "open-pair"])
     parser.add_argument("--acts", type=int, nargs="+", default=[2, 3, 4], help="budgets (2 3 4)")
     parser.add_argument(

@@ -8,11 +8,11 @@ has. The patch should be a correct change, since a violation ends a check early.
 changes a step of most runs. The checks after the edit have no proof. Each check runs once.
 """
 
-import argparse
 import shutil
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from bench.arguments import new_parser
 from bench.detection.blind_defects import cpu_seconds_of_children
 from malachi_model.checker.support.checkouts import has_sources
 from malachi_model.checker.versions.recorded_rules import are_rules_edited
@@ -39,7 +39,7 @@ def cpu_seconds(title: str, copy: Checkout, expected: str, *options: str) -> flo
 
 def main() -> None:
     """Print the four times and their ratios, and fail if a ratio is too high."""
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = new_parser(__doc__)
     parser.add_argument("release", type=Path)
     parser.add_argument("patch", type=Path, nargs="?", default=PATCH)
     parser.add_argument("--cold-edit", action="store_true", help="empty the caches before the edit")

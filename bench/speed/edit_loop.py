@@ -11,7 +11,6 @@ A seeded defect wraps a function. Its edit makes that function call the defect, 
 correct body to a new one. That outdates the whole cache, which an edit of one line seldom does.
 """
 
-import argparse
 import ast
 import inspect
 import os
@@ -30,6 +29,7 @@ from typing import NamedTuple
 
 import psutil
 
+from bench.arguments import new_parser
 from bench.speed.release import check
 from malachi_model.checker.model.malachi.calls.rules import COMPOSITE, RAFT, REFERENCE
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS
@@ -213,7 +213,7 @@ def print_summary(kind: str, outcomes: list[Outcome], whole: float) -> None:
 
 def main() -> None:
     """Measure T and this checkout's passes, print a row for each edit, and then the totals."""
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = new_parser(__doc__)
     parser.add_argument("release", type=Path)
     parser.add_argument("names", nargs="*", metavar="NAME")
     given = parser.parse_args()

@@ -5,12 +5,12 @@ consumes them. Seconds are processor seconds. Memory is the growth of the peak r
 leave out the imports. It fails if either grows more than 12 times.
 """
 
-import argparse
 import resource
 import time
 from concurrent.futures import ProcessPoolExecutor
 from multiprocessing import get_context
 
+from bench.arguments import new_parser
 from malachi_model import Cluster
 
 FEW, MANY = 10_000, 100_000
@@ -37,7 +37,7 @@ def measure(records: int, batch: int) -> tuple[float, float]:
 
 def main() -> None:
     """Measure, and print the ratios."""
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = new_parser(__doc__)
     parser.add_argument("--batch", type=int, default=1, help="records in one produce")
     batch = parser.parse_args().batch
     measured = []

@@ -1,6 +1,5 @@
 """This checkout beside a release, in one run: medians of whole processes, taken in turn."""
 
-import argparse
 import json
 import re
 import shutil
@@ -10,6 +9,7 @@ from pathlib import Path
 from statistics import median
 from tempfile import TemporaryDirectory
 
+from bench.arguments import new_parser
 from bench.peers.measuring import Run, run
 from bench.peers.race import machine
 from malachi_model.checker.support.checkouts import has_sources
@@ -156,7 +156,7 @@ class Bench:
 
 def main() -> None:
     """Measure what the command line asks for."""
-    parser = argparse.ArgumentParser(prog="python -m bench.speed.release", description=__doc__)
+    parser = new_parser(__doc__)
     parser.add_argument(
         "release", type=Path, help="a checkout of the release; only the row `tests` writes there"
     )

@@ -10,6 +10,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
+from bench.arguments import new_parser
 from malachi_model.checker.model.cases.replaying import replay_paths
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import scope_named
@@ -53,6 +54,7 @@ def searched_in_machine_code(scope: Scope) -> Callable[[], int]:
 
 def main() -> None:
     """Measure, and print a line for each."""
+    new_parser(__doc__).parse_args()
     calls, seconds = fastest(replayed)
     print(
         f"replay                  {calls:>9,} calls   {seconds:6.2f} s {calls / seconds:>9,.0f}/s"

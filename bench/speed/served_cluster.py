@@ -7,7 +7,6 @@ memory. A write costs more as its segment fills, so each sample of writes covers
 It needs Linux, and an otherwise idle machine.
 """
 
-import argparse
 import os
 import re
 import statistics
@@ -17,6 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from bench.arguments import new_parser
 from malachi_model import Record, connect
 from malachi_model.checker.runtime.folders import SEGMENT_BYTES
 from malachi_model.checker.runtime.served_cluster import ServedCluster
@@ -102,7 +102,7 @@ def failover_seconds(cluster: ServedCluster, fault: str) -> float:
 
 def main() -> None:
     """Print the figures, and exit with 1 if one misses its bound."""
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = new_parser(__doc__)
     parser.add_argument("--segment-bytes", type=int, default=SEGMENT_BYTES)
     size = parser.parse_args().segment_bytes
     batches = -(-size // BATCH_BYTES)

@@ -5,6 +5,7 @@ costs more than twelve times the records, or if an empty poll at 3,000 segments 
 twice the bytes of one at 10. The bytes are those of the JSON of `conform run --role`.
 """
 
+from bench.arguments import new_parser
 from testbed.target_costs import backlog, crowd, empty_poll, failover, healing
 
 SMALL, LARGE, MOST_GROWTH = 30, 300, 12
@@ -13,6 +14,7 @@ FEW_SEGMENTS, MANY_SEGMENTS, MOST_POLL_GROWTH = 10, 3_000, 2
 
 def main() -> None:
     """Measure, and print the ratios."""
+    new_parser(__doc__).parse_args()
     too_costly = []
     for case in (crowd, backlog, failover, healing):
         small, large = case(SMALL), case(LARGE)

@@ -8,7 +8,6 @@ It searches the default scopes. With `--release`, a checkout of a release then s
 include building the model; the machine code is loaded before.
 """
 
-import argparse
 import os
 import resource
 import subprocess
@@ -17,6 +16,7 @@ import time
 from dataclasses import replace
 from pathlib import Path
 
+from bench.arguments import new_parser
 from malachi_model.checker.model.scopes.scopes import TARGET_SCOPES, scope_named
 from malachi_model.checker.search.explore import Options, search
 
@@ -47,14 +47,15 @@ def seconds_of(release: Path) -> float:
     if not (release / "src/malachi_model").is_dir():
         raise SystemExit(f"{release} is no checkout: make one with `git worktree add`")
     variables = os.environ | {"PYTHONPATH": str(release.resolve() / "src")}
-    printed = subprocess.check_output([sys.executable, "-P", __file__], env=variables, text=True)
+    command = [sys.executable, "-m", __spec__.name]
+    printed = subprocess.check_output(command, env=variables, text=True)
     print(printed, end="")
     return float(printed.split()[-1])
 
 
 def main() -> None:
     """Measure, and print the ratios."""
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = new_parser(__doc__)
     parser.add_argument("--release", type=Path, metavar="FOLDER")
     parser.add_argument("--ladder", action="store_true")
     parser.add_argument("--deep", action="store_true")

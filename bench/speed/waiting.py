@@ -1,6 +1,5 @@
 """How long people wait for commands: medians of whole processes, in a copy of the checkout."""
 
-import argparse
 import shutil
 from collections.abc import Callable
 from functools import partial
@@ -8,6 +7,7 @@ from pathlib import Path
 from statistics import median
 from tempfile import TemporaryDirectory
 
+from bench.arguments import new_parser
 from bench.peers import spin
 from bench.peers.fencecore import Size
 from bench.peers.figures import disagreement
@@ -112,7 +112,7 @@ def _whole(ready: Ready, size: Size) -> Run:
 
 def main() -> None:
     """Measure what the command line asks for."""
-    parser = argparse.ArgumentParser(prog="python -m bench.speed.waiting", description=__doc__)
+    parser = new_parser(__doc__)
     parser.add_argument("--only", nargs="+", choices=PARTS, default=PARTS, help="some of the rows")
     parser.add_argument("--runs", type=int, default=3, help="the median counts (3)")
     parser.add_argument("--checkout", type=Path, default=ROOT, help="measure another version")
