@@ -10,4 +10,7 @@ engine has to find what that one finds:
 `explore` is the entry point, and chooses the engine. `progress` checks liveness on the finished
 graph, and `traces` rebuilds counterexamples and confirms them. `contract` and `audit` test that a
 model's functions are pure. `simulation` takes random walks, which are only a sample.
+
+The imports point one way: `explore` uses `compiled`, and both use the modules of this folder, which
+import no subfolder.
 """

@@ -12,9 +12,9 @@ from dataclasses import dataclass, field, fields
 from functools import lru_cache
 from typing import Any, Literal
 
-from malachi_model.checker.search.compiled.memory import resident_bytes
 from malachi_model.checker.search.model import Accepting, Model, Parts, ProgressGoal
 from malachi_model.checker.support.errors import NoMachineCodeError
+from malachi_model.checker.support.process_memory import resident_bytes
 from malachi_model.checker.support.processes import REQUEST
 
 Verdict = Literal["holds", "broken", "unfinished"]

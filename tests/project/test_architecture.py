@@ -126,8 +126,7 @@ def test_no_two_folders_import_each_other() -> None:
 
     circles = [each for each in nx.strongly_connected_components(graph) if len(each) > 1]
 
-    # The engine uses `search.model`, and `search.explore` uses the engine. Both names are released.
-    assert circles == [{"checker/search", "checker/search/compiled"}]
+    assert circles == []
 
 
 def test_no_module_is_imported_by_a_former_name() -> None:

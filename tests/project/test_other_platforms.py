@@ -15,7 +15,7 @@ from malachi_model.checker.search.cache import FOLDER_VARIABLE
 from malachi_model.checker.search.compiled import machinecode, memory
 from malachi_model.checker.search.compiled.memory import HUGE, WORD, Block
 from malachi_model.checker.search.explore import Options, search
-from malachi_model.checker.support import cgroups, processes
+from malachi_model.checker.support import cgroups, process_memory, processes
 from tests import conftest
 from tests.support.searches.search_models import counters
 
@@ -66,12 +66,14 @@ def test_without_proc_the_memory_is_what_macos_reports(tmp_path, monkeypatch):
         words[9] = 70 << 20  # ri_phys_footprint, after 16 bytes and seven other integers
         return 0 if (pid, version) == (os.getpid(), 0) else -1
 
-    monkeypatch.setattr(memory, "STATM", tmp_path / "missing")
+    monkeypatch.setattr(process_memory, "STATM", tmp_path / "missing")
     monkeypatch.setattr(resource, "getrusage", lambda _: SimpleNamespace(ru_maxrss=90 << 20))
-    monkeypatch.setattr(memory, "_libc", lambda: SimpleNamespace(proc_pid_rusage=proc_pid_rusage))
-    assert memory.resident_bytes() == 70 << 20
-    monkeypatch.setattr(memory, "_libc", SimpleNamespace)
-    assert memory.resident_bytes() == 90 << 20
+    monkeypatch.setattr(
+        process_memory, "_libc", lambda: SimpleNamespace(proc_pid_rusage=proc_pid_rusage)
+    )
+    assert process_memory.resident_bytes() == 70 << 20
+    monkeypatch.setattr(process_memory, "_libc", SimpleNamespace)
+    assert process_memory.resident_bytes() == 90 << 20
 
 
 def unsupported(*_):

@@ -20,8 +20,8 @@ from pathlib import Path
 import pytest
 
 from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
-from malachi_model.checker.search import checkpoints as fingerprints
-from malachi_model.checker.search.checkpoints import STATE, read_checkpoint, rules_hash
+from malachi_model.checker.search.compiled import checkpoints as fingerprints
+from malachi_model.checker.search.compiled.checkpoints import STATE, read_checkpoint, rules_hash
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Report
@@ -80,7 +80,7 @@ RUN = """
 import sys
 from pathlib import Path
 from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
-from malachi_model.checker.search.checkpoints import Keeper
+from malachi_model.checker.search.compiled.checkpoints import Keeper
 from malachi_model.checker.search.explore import Options, search
 
 def keep_and_tell(*given):

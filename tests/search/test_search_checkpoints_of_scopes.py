@@ -16,7 +16,7 @@ from tests.support.harness.sampling import sample_and_sweep
 pytestmark = pytest.mark.slow
 
 HASHES = """
-from malachi_model.checker.search.checkpoints import rules_hash
+from malachi_model.checker.search.compiled.checkpoints import rules_hash
 from malachi_model.checker.model.scopes.scopes import SCOPES
 for scope in SCOPES:
     print(scope.name, rules_hash(scope.build()))
@@ -39,7 +39,7 @@ def test_the_rules_of_every_scope_have_one_hash_in_every_process() -> None:
 RUN = """
 import sys
 from pathlib import Path
-from malachi_model.checker.search.checkpoints import Keeper
+from malachi_model.checker.search.compiled.checkpoints import Keeper
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.model.scopes.scopes import scope_named
 

@@ -397,6 +397,7 @@ def test_the_key_has_the_search_and_no_part_that_it_cannot_reach(runner, others)
 def test_the_key_has_every_file_of_the_engines():
     engines = {
         *(ROOT / "checker/search/compiled").glob("*.py"),
+        *(ROOT / "checker/search/explore").glob("*.py"),
         *(ROOT / "checker/search" / f"{each}.py" for each in ("breadth_first", "progress")),
         *(
             ROOT / "checker/model" / f"{each}.py"

@@ -7,5 +7,6 @@ builds all other successors from those cached results, with a few operations on 
 Read `search` first. `layout` packs a state into bits, `kernels` has the inner loops, `lookups` the
 cached results, and `partitions` the visited states. `repacking` moves those to a wider layout, and
 `budget` moves them to files if memory is short. `arrivals` and `symmetry` save work without missing
-a state. `compiling`, `machinecode` and `memory` turn the loops into machine code.
+a state. `compiling`, `machinecode` and `memory` turn the loops into machine code. `checkpoints`
+lets a search resume after it was stopped.
 """

@@ -15,9 +15,10 @@ from pathlib import Path
 from tempfile import TemporaryFile, gettempdir
 from typing import NamedTuple
 
-from malachi_model.checker.search.compiled.memory import address_space_left, resident_bytes
+from malachi_model.checker.search.compiled.memory import address_space_left
 from malachi_model.checker.search.compiled.partitions import FIRST_BITS, FULL, PARTITIONS, Partition
 from malachi_model.checker.support.cgroups import memory_limits
+from malachi_model.checker.support.process_memory import resident_bytes
 
 PLENTY_OF_MEMORY = 2 << 30
 """With more bytes than this, a hash index may be allocated at its expected size at once."""

@@ -38,10 +38,10 @@ from itertools import chain, pairwise, starmap
 from typing import NamedTuple
 
 from malachi_model.checker.search.breadth_first import Search
-from malachi_model.checker.search.checkpoints import Frontier, Keeper
 from malachi_model.checker.search.compiled import kernels as k
 from malachi_model.checker.search.compiled.arrivals import skip_masks
 from malachi_model.checker.search.compiled.budget import NO_BUDGET, RamBudget, disk_full_text
+from malachi_model.checker.search.compiled.checkpoints import Frontier, Keeper
 from malachi_model.checker.search.compiled.layout import BitLayout, ids_in_fields, layout_for
 from malachi_model.checker.search.compiled.lookups import (
     SAMPLE,

@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING, Any
 
 from malachi_model.checker.model.parallel.parallel_searches import Job
 from malachi_model.checker.model.scopes.scope_types import Scope
-from malachi_model.checker.search.compiled.memory import resident_bytes
 from malachi_model.checker.search.explore import PLAIN_STATES, Options
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import (
@@ -16,6 +15,7 @@ from malachi_model.checker.search.report import (
 from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.output import Show, complain
+from malachi_model.checker.support.process_memory import resident_bytes
 from malachi_model.checker.support.progress import METER
 
 if TYPE_CHECKING:
