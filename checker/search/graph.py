@@ -134,7 +134,7 @@ UNSEEN = "(unseen)"
 class GraphNode:
     """A node of a drawn graph: one state, or several that agree on the visible variables."""
 
-    parts: Parts
+    variables: Parts
     """The values of the state variables that the node shows."""
     depth: int
     """The length of a shortest path from the initial state to the node."""
@@ -210,7 +210,9 @@ class _EdgeLabels:
 
 def subgraph_where(graph: Graph, keep: Callable[[Parts], bool]) -> Graph:
     """Return the subgraph of the states that satisfy `keep`, with the edges between them."""
-    return _subgraph(graph, [place for place, node in enumerate(graph.nodes) if keep(node.parts)])
+    return _subgraph(
+        graph, [place for place, node in enumerate(graph.nodes) if keep(node.variables)]
+    )
 
 
 def subgraph_around(graph: Graph, trace: Trace, radius: int) -> Graph:
@@ -218,7 +220,7 @@ def subgraph_around(graph: Graph, trace: Trace, radius: int) -> Graph:
 
     The trace's states must be in the same form as those of the graph.
     """
-    indices = {_state_key(node.parts): index for index, node in enumerate(graph.nodes)}
+    indices = {_state_key(node.variables): index for index, node in enumerate(graph.nodes)}
     states = [trace.initial, *(move.parts for move in trace.moves)]
     neighbours: list[list[int]] = [[] for _ in graph.nodes]
     for edge in graph.edges:
@@ -244,9 +246,9 @@ def project_graph(graph: Graph, variables: Sequence[str], *, is_minimised: bool 
     model has no such variable.
     """
     for name in variables:
-        if any(name not in node.parts for node in graph.nodes):
-            raise ModelError(f"{graph.name}: its states have no part named {name!r}")
-    seen = [tuple(node.parts[name] for name in variables) for node in graph.nodes]
+        if any(name not in node.variables for node in graph.nodes):
+            raise ModelError(f"{graph.name}: its states have no variable named {name!r}")
+    seen = [tuple(node.variables[name] for name in variables) for node in graph.nodes]
     numbered_edges = [NumberedEdge(edge.source, edge.target, edge.label) for edge in graph.edges]
     new_number = (
         equivalence_classes(seen, numbered_edges) if is_minimised else _number_distinct(seen)
@@ -360,7 +362,7 @@ def as_json(graph: Graph) -> dict[str, object]:
 
 def _formatted_variables(node: GraphNode) -> dict[str, str]:
     """Return the text that shows each state variable of a node, by the variable's name."""
-    return {name: shown(value) for name, value in node.parts.items()}
+    return {name: shown(value) for name, value in node.variables.items()}
 
 
 def _quote_for_dot(*lines: str) -> str:

@@ -69,7 +69,7 @@ class StateGraph:
 
     def variables_of(self, state: int) -> Parts:
         """Return the values of all variables of a state, by name."""
-        return self.tables.parts_of(self.rows[state])
+        return self.tables.variables_of(self.rows[state])
 
     def path_to(self, state: int) -> list[int]:
         """Return the edges of a shortest path from the initial state to a state."""

@@ -245,7 +245,7 @@ class ClosedTables(Tables):
         Raises ModelError if two ways to compose the same permutation disagree.
         """
         permutations, made_of, products = self.group
-        # Values arrive in the order of their ids, so appending fills in `known[part][value_id]`.
+        # Values arrive in the order of their ids, so appending sets `known[variable][value_id]`.
         # Permutation 0 is the identity.
         permutations[0].known[variable].append(value_id)
 

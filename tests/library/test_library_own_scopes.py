@@ -81,7 +81,7 @@ THREE_BROKERS = f'[mine.network]\nfirst = ["p0 asks f1 to produce a"]\n{PRODUCE}
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    "kind", ["", "repeats = true\nmost_segments = 1\n"], ids=["plain", "uncut"]
+    "kind", ["", "repeats = true\nmost_segments = 1\n"], ids=["plain", "lossy"]
 )
 @pytest.mark.parametrize(
     ("patterns", "verdict"),

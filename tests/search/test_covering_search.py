@@ -1,7 +1,7 @@
 """The covering search against a plain one, on seeded random nodes that know nothing of brokers.
 
-The network keeps every message, so a plain state is (ghost, state of each node, events sent). The
-*ghost* is the value of the history variables, which a step changes through a *note*. An event is
+The network keeps every message, so a plain state is (history, state of each node, events sent). The
+*history* is the value of the history variables, which a step changes through a *note*. An event is
 (receiver, word). The covering search keeps a set of states for each node, and writes sets as bit
 masks. Its *wide* form merges more states, and so may reach too many.
 """
@@ -15,13 +15,13 @@ import pytest
 from malachi_model.checker.search.covering.search import Graph, Search, node_sets
 from malachi_model.checker.search.covering.system import (
     EndlessError,
-    GhostSummary,
+    HistorySummary,
     Signals,
     members,
 )
 from malachi_model.checker.search.covering.witnesses import witness
 
-NODES, STATES, WORDS, GHOSTS, NOTES = range(3), range(5), range(4), range(4), range(3)
+NODES, STATES, WORDS, HISTORIES, NOTES = range(3), range(5), range(4), range(4), range(3)
 RELAY, OFFER = "relay", "offer"
 SEEDS = [
     range(10),
@@ -45,10 +45,10 @@ class _ToyPhase(NamedTuple):
 
 
 class _Toy:
-    """Three nodes and a ghost with random tables, and a relay that answers one pair of words."""
+    """Three nodes and a history with random tables, and a relay that answers one pair of words."""
 
     def __init__(self, seed):
-        # `table` maps (state, event) to (next state, events sent, note). Each ghost enables one
+        # `table` maps (state, event) to (next state, events sent, note). Each history enables one
         # further event, which is in `offered`.
         random = Random(seed)
         self.pair = [(RELAY, 0), (RELAY, 1)]
@@ -61,12 +61,12 @@ class _Toy:
                 sends = random.sample(events, random.choice([0, 0, 1, 1, 2]))
                 note = random.choice(NOTES) if random.random() < 0.2 else None
                 self.table[state, (node, word)] = target, sends, OFFER if word == OFFER else note
-        self.next_ghost = {
-            (ghost, note): random.choice([ghost, *GHOSTS])
-            for ghost, note in product(GHOSTS, [*NOTES, OFFER])
+        self.next_history = {
+            (history, note): random.choice([history, *HISTORIES])
+            for history, note in product(HISTORIES, [*NOTES, OFFER])
         }
-        self.offered = [(random.choice(NODES), OFFER) for _ in GHOSTS]
-        self.binding = [frozenset(random.sample(events, 7)) for _ in GHOSTS]
+        self.offered = [(random.choice(NODES), OFFER) for _ in HISTORIES]
+        self.binding = [frozenset(random.sample(events, 7)) for _ in HISTORIES]
         given = random.sample(events, 3)
         self.start = 0, (0, 0, 0), frozenset(given)
         self.signals = Signals()
@@ -91,24 +91,24 @@ class _Toy:
     def run_that_sends(self, inbox, _wanted):
         return inbox, [RELAY]
 
-    def after(self, ghost, note):
-        return self.next_ghost[ghost, self.signals.values[note]]
+    def after(self, history, note):
+        return self.next_history[history, self.signals.values[note]]
 
-    def summary(self, ghost):
-        # A note is visible if it changes this ghost. An offer always is.
-        seen = {OFFER, *(note for note in NOTES if self.next_ghost[ghost, note] != ghost)}
-        phase = _ToyPhase(frozenset(seen), self.binding[ghost])
-        return GhostSummary(self.bits([self.offered[ghost]]), phase, ghost)
+    def summary(self, history):
+        # A note is visible if it changes this history. An offer always is.
+        seen = {OFFER, *(note for note in NOTES if self.next_history[history, note] != history)}
+        phase = _ToyPhase(frozenset(seen), self.binding[history])
+        return HistorySummary(self.bits([self.offered[history]]), phase, history)
 
     def plain_steps(self, whole):
         """Return the state after each event that is possible, without any reduction."""
-        ghost, states, sent = whole
-        steps = {RELAY: (ghost, states, sent | {self.relayed})} if sent >= {*self.pair} else {}
-        for event in {*sent, self.offered[ghost]} - {*self.pair}:
+        history, states, sent = whole
+        steps = {RELAY: (history, states, sent | {self.relayed})} if sent >= {*self.pair} else {}
+        for event in {*sent, self.offered[history]} - {*self.pair}:
             node = event[0]
             target, sends, note = self.table.get((states[node], event), (states[node], (), None))
             after = (*states[:node], target, *states[node + 1 :])
-            steps[event] = self.next_ghost.get((ghost, note), ghost), after, sent | {*sends}
+            steps[event] = self.next_history.get((history, note), history), after, sent | {*sends}
         return steps
 
 
@@ -119,7 +119,7 @@ def reached_plainly(toy):
         new = {*toy.plain_steps(whole).values()} - seen
         seen |= new
         queue += new
-    return {(ghost, states) for ghost, states, _ in seen}
+    return {(history, states) for history, states, _ in seen}
 
 
 def values_of(graph, numbers):
@@ -130,7 +130,7 @@ def values_of(graph, numbers):
 def reached(graph):
     """The history variables and node states that the covering search reaches, one by one."""
     return {
-        (state.ghost, values_of(graph, numbers))
+        (state.history, values_of(graph, numbers))
         for state in Search(graph)
         for numbers in product(*map(members, state.sets))
     }
@@ -162,7 +162,7 @@ def test_each_state_of_the_exact_search_unfolds_into_a_plain_run(seeds):
             whole = toy.start
             for event in witness(graph, state, dict(enumerate(chosen)), state.sent):
                 whole = toy.plain_steps(whole)[event]
-            assert whole[:2] == (state.ghost, values_of(graph, chosen)), seed
+            assert whole[:2] == (state.history, values_of(graph, chosen)), seed
             assert not state.sent & ~toy.bits(whole[2]), seed
 
 

@@ -101,7 +101,7 @@ def defective() -> Model:
         fencecore(2, 2, 2, has_defect=True),
         defective(),
     ],
-    ids=lambda model: f"{model.name}, {len(model.laws)} and {len(model.step_laws)} laws",
+    ids=lambda model: f"{model.name}, {len(model.laws)} and {len(model.step_laws)} invariants",
 )
 def test_both_engines_find_the_same(model: Model, workers: int) -> None:
     fast = search(model, options=compiled(workers))

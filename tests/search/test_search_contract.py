@@ -1,7 +1,8 @@
 """An invalid model gets a clear error, instead of a crash or a vacuous pass.
 
-Most tests spoil `counters()`, a toy model whose *parts* (state variables) are `left` and `right`. A
-`Step` takes its name, its rule's name, the parts that it reads, those that it writes, and the rule.
+Most tests spoil `counters()`, a toy model whose state variables are `left` and `right`. A
+`Step` takes its name, its rule's name, the variables that it reads, those that it writes, and the
+rule.
 """
 
 import subprocess
@@ -77,7 +78,7 @@ MISDECLARED: dict[str, tuple[Model, str]] = {
         counters(fair=frozenset({"swap", "typo"})),
         "counters: no step and no rule is called 'typo', yet it is fair",
     ),
-    "two laws": (
+    "two invariants": (
         counters(laws=(INVARIANT, INVARIANT)),
         "counters: two of its invariants are called 'l'",
     ),
@@ -98,41 +99,41 @@ MISDECLARED: dict[str, tuple[Model, str]] = {
         counters(steps=counters().steps[:1] * 2),
         "counters: two of its steps are called 'left up'",
     ),
-    "a part written twice": (
+    "a variable written twice": (
         counters(steps=(Step("s", "r", (), ("left", "left"), still),)),
-        "step s writes the part 'left' twice",
+        "step s writes the variable 'left' twice",
     ),
-    "a part that a step reads": (
+    "a variable that a step reads": (
         counters(steps=(Step("s", "r", ("middle",), (), still),)),
-        "step s: the model has no part 'middle'",
+        "step s: the model has no variable 'middle'",
     ),
-    "a part that a step writes": (
+    "a variable that a step writes": (
         counters(steps=(Step("s", "r", (), ("middle",), still),)),
-        "step s: the model has no part 'middle'",
+        "step s: the model has no variable 'middle'",
     ),
-    "a part that an invariant reads": (
+    "a variable that an invariant reads": (
         counters(laws=(replace(INVARIANT, reads=("middle",)),)),
-        "invariant l: the model has no part 'middle'",
+        "invariant l: the model has no variable 'middle'",
     ),
-    "a part that a goal reads": (
+    "a variable that a goal reads": (
         counters(goals=(replace(GOAL, reads=("middle",)),)),
-        "goal g: the model has no part 'middle'",
+        "goal g: the model has no variable 'middle'",
     ),
-    "a part that a progress goal reads": (
+    "a variable that a progress goal reads": (
         counters(progress=(replace(PROGRESS_GOAL, reads=("middle",)),)),
-        "progress goal p: the model has no part 'middle'",
+        "progress goal p: the model has no variable 'middle'",
     ),
-    "a part where the world may rest": (
+    "a variable of the accepting states": (
         counters(accepting=Accepting("T-1", "It rests.", ("middle",), always)),
-        "the accepting states: the model has no part 'middle'",
+        "the accepting states: the model has no variable 'middle'",
     ),
     "a kind of progress": (
         counters(progress=(replace(PROGRESS_GOAL, kind="likely"),)),
         "progress goal p: its kind is 'likely', not possible or inevitable",
     ),
-    "no parts": (
+    "no variables": (
         Model("nothing", {}, (Step("s", "r", (), (), still),)),
-        "nothing: the initial state has no parts",
+        "nothing: the initial state has no variables",
     ),
 }
 

@@ -62,7 +62,7 @@ def test_a_slice_by_depth_leaves_the_later_states_out() -> None:
     """The deepest states are not expanded, so the swap from node 3 to node 5 is missing."""
     graph = reachable_graph(counters(), max_depth=2)
 
-    assert [dict(node.parts) for node in graph.nodes] == [
+    assert [dict(node.variables) for node in graph.nodes] == [
         {"left": 0, "right": 0},
         {"left": 1, "right": 0},
         {"left": 0, "right": 1},
@@ -79,7 +79,7 @@ def test_a_slice_by_a_predicate_keeps_the_edges_between_its_states() -> None:
         reachable_graph(counters()), lambda variables: variables["left"] == variables["right"]
     )
 
-    assert [dict(node.parts)["left"] for node in graph.nodes] == [0, 1, 2, 3]
+    assert [dict(node.variables)["left"] for node in graph.nodes] == [0, 1, 2, 3]
     assert edges_of(graph) == [(each, each, "they swap") for each in range(4)]
 
 
@@ -98,7 +98,7 @@ def test_a_projection_merges_states_that_agree_on_its_variables() -> None:
     """Of the six states, the receiver waits in four and is served in two."""
     view = project_graph(reachable_graph(relay(1)), ["receiver"])
 
-    assert [(dict(node.parts), node.states) for node in view.nodes] == [
+    assert [(dict(node.variables), node.states) for node in view.nodes] == [
         ({"receiver": "waits"}, 4),
         ({"receiver": "served"}, 2),
     ]
@@ -136,7 +136,7 @@ def test_a_minimised_view_tells_states_apart_by_what_comes_after() -> None:
     minimised = project_graph(reachable_graph(chooser()), ["bell"], is_minimised=True)
 
     assert edges_of(merged) == [(0, 1, "the bell rings")]
-    assert [dict(node.parts)["bell"] for node in minimised.nodes] == [
+    assert [dict(node.variables)["bell"] for node in minimised.nodes] == [
         "silent",
         "silent",
         "silent",

@@ -234,7 +234,7 @@ def test_fairness_for_an_unknown_step_is_refused(golden) -> None:
         search(replace(relay(), fair=frozenset({"sned"})))
 
 
-def test_a_progress_goal_of_an_unknown_part_is_refused(golden) -> None:
+def test_a_progress_goal_of_an_unknown_variable_is_refused(golden) -> None:
     goal = replace(relay().progress[0], reads=("letter",))
 
     with golden.raises("check", ModelError, "the_letter_arrives"):

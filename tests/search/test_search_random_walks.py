@@ -130,7 +130,7 @@ def _choices(model: Model, sentry: WalkMonitor, report: WalkReport) -> list[Choi
             trial = AcyclicRun(sentry)
             for choice in (*path.choices, (step, outcome)):
                 trial.take_move(choice)
-            if tuple(sentry.tables.parts_of(trial.row).values()) == wanted:
+            if tuple(sentry.tables.variables_of(trial.row).values()) == wanted:
                 path = trial
                 break
     return path.choices

@@ -80,7 +80,7 @@ BROKEN = [
         line(goals=GOALS, bounds=BOUNDS, limits=LIMITS),
         *BROKEN,
     ],
-    ids=lambda model: f"{model.name}, {len(model.laws)} and {len(model.step_laws)} laws",
+    ids=lambda model: f"{model.name}, {len(model.laws)} and {len(model.step_laws)} invariants",
 )
 def test_both_engines_find_the_same_up_to_symmetry(model: Model) -> None:
     slow = search(model, options=PLAIN)

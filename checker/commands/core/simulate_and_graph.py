@@ -302,8 +302,8 @@ GraphFormat = Literal["dot", "graphml", "json"]
     "--where",
     "wheres",
     multiple=True,
-    metavar="PART=VALUE",
-    help="Include only the states in which PART has this value. May be repeated.",
+    metavar="VARIABLE=VALUE",
+    help="Include only the states in which VARIABLE has this value. May be repeated.",
 )
 @int_option(
     "--around",
@@ -315,11 +315,11 @@ GraphFormat = Literal["dot", "graphml", "json"]
 )
 @click.option(
     "--project",
-    "parts",
+    "variables",
     multiple=True,
-    metavar="PART",
-    help="Merge all states that have the same value for PART. If you repeat the option, states are"
-    " merged only if they agree on all named parts.",
+    metavar="VARIABLE",
+    help="Merge all states that have the same value for VARIABLE. If you repeat the option, states"
+    " are merged only if they agree on all named variables.",
 )
 @click.option(
     "--minimise",
@@ -343,7 +343,7 @@ def graph_command(
     depth: int | None,
     wheres: tuple[str, ...],
     radius: int | None,
-    parts: tuple[str, ...],
+    variables: tuple[str, ...],
     is_minimised: bool,
     max_states: int,
     output: Path | None,
@@ -351,11 +351,11 @@ def graph_command(
     """Export the states and steps of SCOPE as a graph, for use in other tools.
 
     The options --depth, --where and --around select which states to include, and --project then
-    merges similar states. In these options, PART names one component of a state, as shown in the
+    merges similar states. In these options, VARIABLE names one variable of a state, as shown in the
     nodes of the graph.
     """
     (scope,) = scopes_named([name])
-    if is_minimised and not parts:
+    if is_minimised and not variables:
         raise CommandError("--minimise needs --project: name the parts of the state to keep")
     graph = bounded_graph(scope, depth, max_states)
     for condition in wheres:
@@ -366,10 +366,10 @@ def graph_command(
         raise CommandError(
             "no state matches all of --depth, --where and --around: leave one out", Exit.NOTHING
         )
-    if parts:
-        for variable in parts:
+    if variables:
+        for variable in variables:
             require_variable(graph, variable)
-        graph = project_graph(graph, parts, is_minimised=is_minimised)
+        graph = project_graph(graph, variables, is_minimised=is_minimised)
     text = serialise_graph(graph, form)
     if output is None:
         say(text, nl=False)
@@ -396,10 +396,10 @@ def bounded_graph(scope: Scope, depth: int | None, max_states: int) -> Graph:
 
 
 def filter_graph(graph: Graph, condition: str) -> Graph:
-    """Return the subgraph of the states that satisfy `PART=VALUE`. Raises CommandError."""
+    """Return the subgraph of the states that satisfy `VARIABLE=VALUE`. Raises CommandError."""
     variable, sign, value = condition.partition("=")
     if not sign:
-        raise CommandError(f"--where {condition!r} is not of the form PART=VALUE")
+        raise CommandError(f"--where {condition!r} is not of the form VARIABLE=VALUE")
     require_variable(graph, variable)
     return subgraph_where(graph, lambda variables: shown(variables[variable]) == value)
 
@@ -414,9 +414,9 @@ def subgraph_near_counterexample(scope: Scope, graph: Graph, radius: int) -> Gra
 
 def require_variable(graph: Graph, variable: str) -> None:
     """Raise CommandError if the states of a graph have no state variable with this name."""
-    known = [] if not graph.nodes else list(graph.nodes[0].parts)
+    known = [] if not graph.nodes else list(graph.nodes[0].variables)
     if variable not in known:
-        said, listed = unknown("part", variable, known), ", ".join(known)
+        said, listed = unknown("variable", variable, known), ", ".join(known)
         raise CommandError(said if listed in said else f"{said} (the states show {listed})")
 
 

@@ -130,7 +130,7 @@ def text_at(variables: Mapping[str, object], path: str) -> str:
         name for name in variables if path == name or path.startswith((f"{name}.", f"{name}["))
     ]
     if not roots:
-        raise MalformedError(unknown("part called", path, variables))
+        raise MalformedError(unknown("variable called", path, variables))
     root = max(roots, key=len)
     return shown(value_at(variables[root], path.removeprefix(root)))
 

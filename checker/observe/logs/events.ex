@@ -106,7 +106,7 @@ defmodule Malachi.Recorder.Call do
     |> Map.merge(placing(data))
   end
 
-  # A produce that registers a segment or fails tells the options of placement. The judge can
+  # A produce that registers a segment or fails tells the options of placement. The checker can
   # rank only brokers whose names are atoms.
   defp placing(%{function: function, effects: effects, before: broker, reply: reply}) do
     places? = Enum.any?(effects, &(&1.kind == :command)) or match?({:error, _}, reply)

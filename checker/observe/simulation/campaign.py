@@ -186,7 +186,7 @@ class ParentSeed:
     seed: str
     worth: float
     """The seed's priority for mutation. It is halved each time that the seed is chosen."""
-    departs: int
+    mismatch_percent: int
     """The percentage of the seed's actions that precede its mismatch; 0 if it has none.
 
     Runs derived from this seed keep those actions and vary the rest, to find harm that the mismatch
@@ -271,7 +271,7 @@ class Campaign:
             elif is_steered and turn >= WARM and turn % 2 and corpus:
                 parent = max(corpus, key=lambda each: each.worth)
                 parent.worth /= 2
-                kept_percent = parent.departs or Dice(turn).pick(range(33, 83))
+                kept_percent = parent.mismatch_percent or Dice(turn).pick(range(33, 83))
                 self.seed = f"{parent.seed}.{turn}{kept_percent:02}"
             else:
                 fresh += 1
@@ -282,11 +282,11 @@ class Campaign:
                 run = play(schedule, self.members, self.coverage, needs_steps=needs_steps)
             check_invariants(run, self.members)
             # What is new after many runs is rare, and worth more than what the first ones reach.
-            departs = percent_before_mismatch(run)
-            worth = (self.coverage.score - score + 200 * (departs > kept_percent)) * turn
+            mismatch_percent = percent_before_mismatch(run)
+            worth = (self.coverage.score - score + 200 * (mismatch_percent > kept_percent)) * turn
             # A seed with the greatest allowed number of mutations cannot be mutated again.
             if worth and SEED.fullmatch(f"{self.seed}.0"):
-                corpus.append(ParentSeed(self.seed, worth, departs))
+                corpus.append(ParentSeed(self.seed, worth, mismatch_percent))
             self._add_run(run)
             yield run
 

@@ -1,13 +1,13 @@
 """The main loop of the covering search: reachability with subsumption, over sets of node states.
 
-A `State` of the search has three parts: a *ghost* (the value of the history variables), the
+A `State` of the search has three parts: a *history* (the value of the history variables), the
 messages sent so far, and a set of states for each node. It *contains* every real state that has
-this ghost, has sent no other messages, and has each node in some state of its set.
+this history, has sent no other messages, and has each node in some state of its set.
 
 A node's step is *quiet* if it changes no history variable and sends no new message, and any other
 step is a *move*. The search *saturates* each state, which adds the results of all quiet steps to
 the sets (see `node_sets`). It then follows each move to a new state. State A *covers* state B if
-both have the same ghost, and A has all of B's messages and node states. B is then dropped.
+both have the same history, and A has all of B's messages and node states. B is then dropped.
 
 Saturation also takes each *reversible* move, which only sends messages, and after which the node
 can return to every state of its set. Such messages say nothing about the node's present state, so
@@ -27,15 +27,15 @@ arrival is dropped as covered. State 2 does not cover state 1, since it lacks b1
 
 Why no reachable state is missed: by induction, each state of a real run is contained in a visited
 state. That is true of the initial state. Now let a real state be contained in the visited state S,
-and let a node take a step. The step's event is possible in S too, because S has the same ghost and
-at least the same messages, and the network never removes a message. There are two cases:
+and let a node take a step. The step's event is possible in S too, because S has the same history
+and at least the same messages, and the network never removes a message. There are two cases:
 
 1. The step is quiet in S. Its result is then contained in S, because S is saturated.
 2. The step is part of a move of S. Its result is then contained in the state after that move. That
    state is visited, or is covered by a visited state, which contains all that it contains.
 
 The argument needs pure step functions, and two promises of the system: a note that is said to be
-invisible never changes the ghost, and `Stateless.sends` leaves out no message. It also needs the
+invisible never changes the history, and `Stateless.sends` leaves out no message. It also needs the
 search to run to its end, without the filter `along`.
 
 An *exact* search also invents nothing: some real run reaches each combination of the node states,
@@ -43,11 +43,11 @@ and `witnesses` constructs that run. A *wide* search gives this up for speed. It
 send messages that are not *binding* (see `Phase.is_binding`), and it joins similar states. Both
 only make states contain more, so the induction still holds, but a violation may be a false alarm.
 
-Ghosts, messages, notes and node states are numbered. A set of them is an integer (`Bits`) in which
-bit n stands for the number n, so `a | b == b` says that `a` is a subset of `b`. A *note* is what a
-step tells the history variables. A node's *inbox* is the set of events that it can take. A ghost's
-*phase* decides which notes and messages are *visible*, that is, make a step a move. A *stateless*
-node has no set of states, because what it can send depends only on its inbox.
+Histories, messages, notes and node states are numbered. A set of them is an integer (`Bits`) in
+which bit n stands for the number n, so `a | b == b` says that `a` is a subset of `b`. A *note* is
+what a step tells the history variables. A node's *inbox* is the set of events that it can take. A
+history's *phase* decides which notes and messages are *visible*, that is, make a step a move. A
+*stateless* node has no set of states, because what it can send depends only on its inbox.
 """
 
 from collections import defaultdict
@@ -59,7 +59,7 @@ from operator import eq, or_
 from typing import TYPE_CHECKING, NamedTuple
 
 from malachi_model.checker.search.covering.node_sets import NodeSets, Visibility
-from malachi_model.checker.search.covering.system import Bits, Ghosts, Phase, System
+from malachi_model.checker.search.covering.system import Bits, Histories, Phase, System
 
 if TYPE_CHECKING:
     from random import Random
@@ -80,16 +80,16 @@ class Move(NamedTuple):
 class State:
     """A state of the search, and how it was reached."""
 
-    ghost: int
-    """The number of the ghost."""
+    history: int
+    """The number of the history."""
     sent: Bits
     sets: tuple[Bits, ...]
     """The possible states of each node, in the order of `Graph.nodes`."""
     parent: "State | None" = None
     move: Move | None = None
     depth: int = 0
-    ghosts_on_path: Bits = 1
-    """The ghosts on the path to this state, and to the states that were joined with it.
+    histories_on_path: Bits = 1
+    """The histories on the path to this state, and to the states that were joined with it.
 
     They guide the exact search that looks for a real run to a state of a wide search.
     """
@@ -123,30 +123,35 @@ class Graph:
     """Computes a system's states and moves. A wide graph also has some that cannot happen."""
 
     def __init__(
-        self, system: System, nodes: Sequence[NodeSets], ghosts: Ghosts, *, is_wide: bool = False
+        self,
+        system: System,
+        nodes: Sequence[NodeSets],
+        histories: Histories,
+        *,
+        is_wide: bool = False,
     ) -> None:
-        self.system, self.nodes, self.ghosts, self.is_wide = system, nodes, ghosts, is_wide
+        self.system, self.nodes, self.histories, self.is_wide = system, nodes, histories, is_wide
         self._visibilities: dict[Phase, Visibility] = {}
-        """One `Visibility` for each phase, which all ghosts in that phase share."""
+        """One `Visibility` for each phase, which all histories in that phase share."""
         self._contexts: dict[int, tuple[Bits, Visibility]] = {}
-        """The cached results of `context`, by ghost."""
+        """The cached results of `context`, by history."""
 
-    def context(self, ghost: int) -> tuple[Bits, Visibility]:
-        """Return the requests and faults that a ghost enables, and which signals are visible."""
-        if ghost not in self._contexts:
-            enabled, phase, _ = self.ghosts.summary(ghost)
+    def context(self, history: int) -> tuple[Bits, Visibility]:
+        """Return the requests and faults that a history enables, and which signals are visible."""
+        if history not in self._contexts:
+            enabled, phase, _ = self.histories.summary(history)
             visibility = Visibility(self.system, phase, is_wide=self.is_wide)
-            self._contexts[ghost] = enabled, self._visibilities.setdefault(phase, visibility)
-        return self._contexts[ghost]
+            self._contexts[history] = enabled, self._visibilities.setdefault(phase, visibility)
+        return self._contexts[history]
 
     def first(self) -> State:
         """Return the initial state, which is not saturated yet."""
-        # The initial ghost and each node's initial state have the number 0, whose set is 1.
+        # The initial history and each node's initial state have the number 0, whose set is 1.
         return State(0, self.system.first_events, (1,) * len(self.nodes))
 
     def moves(self, state: State) -> list[Move]:
         """Return the moves of all nodes in a saturated state."""
-        enabled, visibility = self.context(state.ghost)
+        enabled, visibility = self.context(state.history)
         events, events_for = state.sent | enabled, self.system.signals.events_for
         return [
             Move(node_index, label, targets)
@@ -161,11 +166,13 @@ class Graph:
         node_index, label, targets = move
         note = label & self.system.signals.notes
         # A label has at most one note, so the highest bit is that note's number.
-        ghost = self.ghosts.after(state.ghost, note.bit_length() - 1) if note else state.ghost
+        history = (
+            self.histories.after(state.history, note.bit_length() - 1) if note else state.history
+        )
         sets = (*state.sets[:node_index], targets, *state.sets[node_index + 1 :])
         sent = state.sent | (label & ~note)
-        ghosts_on_path = state.ghosts_on_path | (1 << ghost)
-        return State(ghost, sent, sets, state, move, state.depth + 1, ghosts_on_path)
+        histories_on_path = state.histories_on_path | (1 << history)
+        return State(history, sent, sets, state, move, state.depth + 1, histories_on_path)
 
     def saturate(self, state: State, turns: list[Turn] | None = None) -> State:
         """Add to `state`, in place, all that the nodes can do without a move, and return it.
@@ -173,7 +180,7 @@ class Graph:
         One node's messages can enable steps of another, so the nodes take turns until none sends
         anything new. If `turns` is given, each turn is appended to it.
         """
-        enabled, visibility = self.context(state.ghost)
+        enabled, visibility = self.context(state.history)
         events_for = self.system.signals.events_for
         sent, sets = state.sent, list(state.sets)
         # For a node's index: its inbox and its own sent messages when it was last saturated.
@@ -207,8 +214,8 @@ class Graph:
         The result maps each such node's index to its inbox and its own sent messages in the parent.
         As long as these stay the same, `saturate` can skip the node.
         """
-        parent, context = state.parent, self.context(state.ghost)
-        if parent is None or self.context(parent.ghost) != context:
+        parent, context = state.parent, self.context(state.history)
+        if parent is None or self.context(parent.history) != context:
             # In another phase, other steps may be quiet.
             return {}
         enabled, _ = context
@@ -230,8 +237,8 @@ class Graph:
 class Search:
     """Visits states until each state of a graph is covered by a visited one.
 
-    With `along`, the search is not complete. It enters only states whose ghost `along` accepts, and
-    takes the highest ranks first. That finds a run with a given history quickly.
+    With `along`, the search is not complete. It enters only states whose history `along` accepts,
+    and takes the highest ranks first. That finds a run with a given history quickly.
     """
 
     def __init__(self, graph: Graph, along: Callable[[int], bool] | None = None) -> None:
@@ -241,9 +248,9 @@ class Search:
         """A heap of the states to visit, each after the three numbers that decide its priority."""
         self._along = along
         self._kept: defaultdict[int, list[State]] = defaultdict(list)
-        """For each ghost, the states that no other covers: an antichain."""
+        """For each history, the states that no other covers: an antichain."""
         self._likely_covers: defaultdict[tuple[int, Bits], list[State]] = defaultdict(list)
-        """For a ghost and its visible messages, the states that have covered a state with these.
+        """For a history and its visible messages, the states that have covered a state with these.
 
         Trying them first saves most scans of `_kept`.
         """
@@ -266,14 +273,14 @@ class Search:
             for move in graph.moves(state):
                 self.transitions += 1
                 after = graph.after(state, move)
-                if self._along is None or self._along(after.ghost):
+                if self._along is None or self._along(after.history):
                     self._add(after)
 
     def _add(self, state: State) -> None:
         """Saturate and queue a state unless it is covered, and drop the states that it covers."""
-        kept, sent = self._kept[state.ghost], state.sent
-        _, visibility = self.graph.context(state.ghost)
-        likely_covers = self._likely_covers[state.ghost, sent & visibility.visible()]
+        kept, sent = self._kept[state.history], state.sent
+        _, visibility = self.graph.context(state.history)
+        likely_covers = self._likely_covers[state.history, sent & visibility.visible()]
         # Saturating is expensive, so the test comes first. That loses nothing, because the cover
         # contains the real states right after the move, and every run goes on from those.
         if _cover_among(likely_covers, state) is not None:
@@ -292,26 +299,27 @@ class Search:
                 other.is_covered = True
                 kept.remove(other)
         kept.append(state)
-        rank = self.graph.ghosts.summary(state.ghost).rank
+        rank = self.graph.histories.summary(state.history).rank
         binding = sent & visibility.visible()
-        # The order affects only speed. A state can be covered only by one with the same ghost, so
-        # it pays to find all states of a ghost before any is visited. The system ranks its ghosts
-        # so that a move usually leads to a higher rank, and so the lowest rank goes first.
+        # The order affects only speed. A state can be covered only by one with the same history, so
+        # it pays to find all states of a history before any is visited. The system ranks its
+        # histories so that a move usually leads to a higher rank, and so the lowest rank goes
+        # first.
         order = rank if self._along is None else -rank, binding.bit_count(), next(self._order)
         heappush(self.queue, (*order, state))
 
     def _join(self, state: State) -> None:
         """Enlarge a state of a wide search, so that it also covers the latest similar state.
 
-        Two states are similar if they have the same ghost, the same binding messages and the same
+        Two states are similar if they have the same history, the same binding messages and the same
         relevant traits, which are the properties of node states that the system wants kept apart.
         The union may combine node states that no real run combines.
         """
         graph = self.graph
-        _, visibility = graph.context(state.ghost)
+        _, visibility = graph.context(state.history)
         traits = [node.traits(states) for node, states in zip(graph.nodes, state.sets, strict=True)]
         join_key = (
-            state.ghost,
+            state.history,
             state.sent & visibility.visible(),
             *map(visibility.relevant_traits, traits),
         )
@@ -321,12 +329,12 @@ class Search:
             joined = state.sent | other.sent, tuple(map(or_, state.sets, other.sets))
             if joined != (state.sent, state.sets):
                 state.sent, state.sets = joined
-                state.ghosts_on_path |= other.ghosts_on_path
+                state.histories_on_path |= other.histories_on_path
                 graph.saturate(state)
 
 
 def _cover_among(others: Sequence[State], state: State) -> State | None:
-    """Return a state of `others` that covers `state`, or None. All must have the same ghost."""
+    """Return a state of `others` that covers `state`, or None. All must have the same history."""
     sent, sets = state.sent, state.sets
     for other in reversed(others):
         if other.sent & sent == sent and _are_within(sets, other.sets):

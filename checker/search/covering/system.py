@@ -8,14 +8,14 @@ The package uses these terms:
 
 - An *event* is an input of one node, such as the arrival of a message, a tick or a fault. A node's
   *inbox* is the set of events that it can take now.
-- A *ghost* is one value of the history variables, in which the invariants remember the past. No
-  node reads the ghost, but the ghost decides which requests and faults are still possible.
+- A *history* is one value of the history variables, in which the invariants remember the past. No
+  node reads the history, but the history decides which requests and faults are still possible.
 - A *note* is what one step tells the history variables, such as "the client got its reply".
 - A step's *label* is its output: the messages that it sends, and at most one note.
 - A *wide* search is an over-approximation. It merges more states than the *exact* search does, and
   so may include runs that cannot happen.
 
-Events and notes are together called *signals*. Signals, ghosts and the states of each node are
+Events and notes are together called *signals*. Signals, histories and the states of each node are
 numbered, so that a set of them is an integer and a union or a subset test is one operation. For
 example, if the signals 0 and 2 are messages and 3 is a note, the label 0b1101 has all three.
 """
@@ -114,11 +114,11 @@ class System(Protocol):
 class Phase(Protocol):
     """Decides which steps the search has to keep apart, given the history so far.
 
-    A phase is hashable. Many ghosts have the same phase, and then share cached results.
+    A phase is hashable. Many histories have the same phase, and then share cached results.
     """
 
     def is_visible(self, note: Any) -> bool:  # noqa: ANN401 - the system's own type
-        """Whether a step with this note may change the ghost.
+        """Whether a step with this note may change the history.
 
         The search ignores a note for which this returns False, so a wrong False can hide a bug.
         """
@@ -138,7 +138,7 @@ class Phase(Protocol):
         """
 
 
-class GhostSummary(NamedTuple):
+class HistorySummary(NamedTuple):
     """What the search needs to know about one value of the history variables."""
 
     enabled: Bits
@@ -151,13 +151,13 @@ class GhostSummary(NamedTuple):
     """Lower ranks are searched first. It is fastest if each note raises the rank."""
 
 
-class Ghosts(Protocol):
+class Histories(Protocol):
     """The values that the history variables can take, by number. The initial value is number 0."""
 
-    def after(self, ghost: int, note: int) -> int:
-        """Return the number of the ghost after a step, given the number of that step's note."""
+    def after(self, history: int, note: int) -> int:
+        """Return the number of the history after a step, given the number of that step's note."""
 
-    def summary(self, ghost: int) -> GhostSummary:
+    def summary(self, history: int) -> HistorySummary:
         """Return the enabled events, the phase and the rank, given these history variables."""
 
 

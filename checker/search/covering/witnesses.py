@@ -16,7 +16,7 @@ sent those two messages are found further back.
 A node's states and the *signals* (events, and notes for the history variables) are numbered. A set
 of them is an integer (`Bits`) in which bit n stands for the number n, and `members` lists it. A
 step's *label* is the set of signals that it emits, and a node's *inbox* is the set of events that
-it can take. A `Turn` is one node's share of a saturation. A *ghost* is a value of the history
+it can take. A `Turn` is one node's share of a saturation. A *history* is a value of the history
 variables. It decides which requests and faults are enabled, and which signals are *visible*, that
 is, make a step a move.
 """
@@ -44,7 +44,7 @@ def witness(graph: Graph, state: State, chosen: Mapping[int, int], needed: Bits 
         turns: list[Turn] = []
         unsaturated = graph.after(parent, move) if parent and move else graph.first()
         graph.saturate(unsaturated, turns)
-        _, visibility = graph.context(reached.ghost)
+        _, visibility = graph.context(reached.history)
         visible_notes = visibility.visible() & graph.system.signals.notes
         for turn in reversed(turns):
             unfolding.undo_turn(turn, visible_notes)
@@ -73,7 +73,7 @@ class _Unfolding:
     def undo_move(self, before: State, move: Move) -> None:
         """Prepend one step that has the visible effect of `move`, and ends in a wanted state."""
         node = self.graph.nodes[move.node_index]
-        enabled, visibility = self.graph.context(before.ghost)
+        enabled, visibility = self.graph.context(before.history)
         inbox = (before.sent | enabled) & self.graph.system.signals.events_for[node.name]
         new_signals = visibility.visible() & ~before.sent
         for state in members(before.sets[move.node_index]):

@@ -103,7 +103,7 @@ def definition_gaps(pair: Pair, name: str, old: Model, new: Model) -> Iterator[G
     for side, own, other in zip(SIDES, (old, new), (new, old), strict=True):
         only = f"only the {side} version"
         if variables := sorted(own.initial.keys() - other.initial.keys()):
-            yield Gap("scope", name, f"{only} has the parts {', '.join(variables)}")
+            yield Gap("scope", name, f"{only} has the state variables {', '.join(variables)}")
         if not pair.sources.paths:
             continue
         invariants = {invariant.name for invariant in scope_cases.all_invariants_as_broken(own)} - {

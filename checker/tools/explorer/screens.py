@@ -126,9 +126,9 @@ def shown_steps(walk: Walk) -> tuple[ShownStep, ...]:
         return kept
     correct = walk.subject.stepper_for(subjects.SPECIFIED)
     assert isinstance(correct, ModelStepper), "all rules of a scope have a model"
-    moves = tuple(Move(each.step, each.label, each.parts) for each in walk.path[1:])
+    moves = tuple(Move(each.step, each.label, each.variables) for each in walk.path[1:])
     trace, change = (
-        Trace(stage.first.parts, moves, NO_INVARIANT),
+        Trace(stage.first.variables, moves, NO_INVARIANT),
         Change(DEFECT, lambda: correct.model),
     )
     return tuple(marked_run(stage.model, trace, kept, stage.show, change).steps)
@@ -257,11 +257,11 @@ def panels_of(walk: Walk) -> list[Panel]:
     clusters = (drawn_cluster(stage, past), drawn_cluster(beside, path))
     own, other = draw_clusters(*clusters, has_ranges=stage.has_ranges)
     mark_changes(own, other)
-    is_idle = walk.at > 0 and walk.subject.scope != "" and past[-1].parts == past[-2].parts
+    is_idle = walk.at > 0 and walk.subject.scope != "" and past[-1].variables == past[-2].variables
     sides = [panel_of(walk, walk.rule, past, own, ["This step changed nothing."] * is_idle)]
     if walk.beside:
         mark_changes(other, own)
-        if not notes and path[-1].parts == past[-1].parts:
+        if not notes and path[-1].variables == past[-1].variables:
             notes = ["So far these rules make no difference."]
         sides.append(panel_of(walk, walk.beside, path, other, notes))
     return sides
@@ -293,7 +293,9 @@ def _printed_values(stage: Stepper, path: Path) -> dict[str, str]:
     """Return all components of a run's last state, as counterexamples print them."""
     if not isinstance(stage, ModelStepper):
         return stage.values(path[-1])
-    return {name: shown(value) for name, value in state_text(path[-1].parts, stage.show).items()}
+    return {
+        name: shown(value) for name, value in state_text(path[-1].variables, stage.show).items()
+    }
 
 
 def harms_of_run(stage: Stepper, path: Path) -> dict[Violated, Harm | None]:

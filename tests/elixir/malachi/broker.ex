@@ -1,6 +1,6 @@
 defmodule Malachi.Broker do
   @moduledoc """
-  A small broker frontend, written from the clauses of the specification.
+  A small broker frontend, written from the rules of the specification.
 
   The value and what opens it stand here, and every function of the document; the chapters have
   modules of their own.

@@ -128,7 +128,9 @@ def states_of(model: Model, values: dict[str, int]) -> set[tuple[object, ...]]:
         run = Search(symbolic_model(model).with_values(values, is_counted=True), Limits())
         run.run()
         return {
-            tuple(with_concrete_integers(value, {}) for value in run.tables.parts_of(row).values())
+            tuple(
+                with_concrete_integers(value, {}) for value in run.tables.variables_of(row).values()
+            )
             for row in run.rows
         }
 

@@ -85,7 +85,7 @@ def changing_places(left: str, right: str) -> Symmetry:
     """Return the symmetry that swaps two guests in all variables, steps and values."""
     other = {left: right, right: left}
 
-    def renamed(_part: str, value: Hashable) -> Hashable:
+    def renamed(_variable: str, value: Hashable) -> Hashable:
         if isinstance(value, tuple):
             return tuple(other.get(each, each) for each in value)
         return other.get(value, value) if isinstance(value, str) else value

@@ -88,8 +88,8 @@ def test_a_stored_case_plays_as_run_plays_it(path):
     screen = look(link_to(str(path)), at=END)
 
     walk = Walk(parse_link(screen.link))
-    states = [each.parts for each in run.moves] if is_of_scope else run.states[1:]
-    assert [each.parts for each in walk.past[1:]] == states
+    states = [each.variables for each in run.moves] if is_of_scope else run.states[1:]
+    assert [each.variables for each in walk.past[1:]] == states
     assert set(result.broken) <= set(violations_of_run(walk.past).values())
     assert verdict_when_saved(screen) == "as expected"
 
@@ -124,11 +124,11 @@ def test_a_batch_on_its_way_to_a_follower_is_drawn_as_a_request():
 def test_the_choices_lead_to_all_states_of_a_scope_and_to_no_other():
     scope = min((each for each in SCOPES if each.size), key=lambda each: each.size.states)
     stage = Walk(Link(scope.name)).stage
-    queue, seen = [stage.first], {tuple(stage.first.parts.values())}
+    queue, seen = [stage.first], {tuple(stage.first.variables.values())}
 
     for visit in queue:
         for following in (stage.take([visit], each.token) for each in stage.choices([visit])):
-            if (state := tuple(following.parts.values())) not in seen:
+            if (state := tuple(following.variables.values())) not in seen:
                 seen.add(state)
                 queue.append(following)
 

@@ -505,9 +505,9 @@ class Stepper:
         observer = Observer(self._configuration, history, exposures, is_wrong=told.is_wrong)
         observer.process_facts(told.facts)
         touched = [pair for each in (history, *exposures.values()) for pair in each.touched()]
-        harmed, spoken = check_answers(observer.answers)
+        harmed, applied = check_answers(observer.answers)
         slipped, checked = repair_verdicts(told.facts)
-        broken, met = harmed | slipped, spoken | checked
+        broken, met = harmed | slipped, applied | checked
         plain = self.intern_verdict(frozenset(), met, notes)
         return reads.remember(told.tree, (reads.changes(touched), broken, plain.met, plain))
 

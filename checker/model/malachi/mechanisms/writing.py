@@ -135,7 +135,7 @@ class _LimitedChange:
     def __call__(self, *variables: Hashable) -> Outcomes:
         """Make the change and reduce its budget, or return no outcome if the budget is used up."""
         *topic, left = variables
-        assert isinstance(left, Left), "it is the last part"
+        assert isinstance(left, Left), "it is the last variable"
         if not getattr(left, self.count):
             return ()
         found, fewer = self.act(Topic(*topic), left), spend(left, self.count)  # type: ignore[arg-type] # state variables have no types

@@ -1,19 +1,19 @@
 """Keeps the history variables of a covering search, and merges histories that are equivalent.
 
-A *ghost* is one value of the history variables: what clients asked and were told, what was written,
-what the vnodes recorded, and which faults happened. A step changes the ghost by its `Note`. The
-invariants about replies and about changes of metadata are checked here, in that step.
+A *history* is one value of the history variables: what clients asked and were told, what was
+written, what the vnodes recorded, and which faults happened. A step changes the history by its
+`Note`. The invariants about replies and about changes of metadata are checked here, in that step.
 
-The ghost remembers the order of past events, which multiplies the states although the invariants
+The history remembers the order of past events, which multiplies the states although the invariants
 rarely care. For example, a produce may be acknowledged before or after a roll seals its segment.
 Once both have happened, the two histories should get the same verdicts for ever. So a *slim* search
-puts ghosts into equivalence classes (`_class_of`), and keeps only the first ghost of each.
+puts histories into equivalence classes (`_class_of`), and keeps only the first history of each.
 
-That is correct if the equivalence is a bisimulation: from all ghosts of a class, the same note must
-lead to the same class and the same verdict. This is not proved. `audit` tests it after the search,
-completely if that takes at most `AUDITED_STEPS` steps, and otherwise only on a sample.
+That is correct if the equivalence is a bisimulation: from all histories of a class, the same note
+must lead to the same class and the same verdict. This is not proved. `audit` tests it after the
+search, completely if that takes at most `AUDITED_STEPS` steps, and otherwise only on a sample.
 
-A ghost's `facts.listings[TOPIC]` has all versions of the one topic's metadata, oldest first, and
+A history's `facts.listings[TOPIC]` has all versions of the one topic's metadata, oldest first, and
 each version's `cause` is the command or commit that made it, if any. A `Call` is a client's request
 with its reply. Its `since` and `until` are the indices of the versions that were the latest when it
 began and ended. Raising ReadsMoreError makes the caller search again without merging.
@@ -39,11 +39,11 @@ from malachi_model.checker.model.target.scopes.history_variables import (
     ScopeChecker,
     after_vnode_step,
     after_writes,
-    ghosts_of,
+    history_variables_of,
 )
 from malachi_model.checker.model.target.scopes.scope_lines import TOPIC
 from malachi_model.checker.model.target.simulator.actions import Ask
-from malachi_model.checker.search.covering.system import Bits, GhostSummary
+from malachi_model.checker.search.covering.system import Bits, HistorySummary
 from malachi_model.reference.target.messages import BrokerChange, Commit, Consume, Health, Roll
 from malachi_model.reference.target.values import Log
 from malachi_model.spec.maps import Map
@@ -62,7 +62,7 @@ ANY_STEP_ONE_IN = 10
 """Once in this many times it takes any waiting step, so that a sample also has other beginnings."""
 
 
-class Ghost(NamedTuple):
+class HistoryValue(NamedTuple):
     """One value of the history variables."""
 
     facts: Facts
@@ -70,15 +70,15 @@ class Ghost(NamedTuple):
     faults: frozenset[int] = frozenset()
     """The indices of those of the scope's faults that have happened."""
     is_broken: bool = False
-    """Whether the step to this ghost violated an invariant about replies or metadata changes."""
+    """Whether the step to this history violated an invariant about replies or metadata changes."""
 
     def variables(self) -> dict[str, Hashable]:
         """Return the history variables by the names that they have in the scope's `Model`."""
         return {FACTS: self.facts, CALLS: self.calls, FAULTS: self.faults}
 
 
-class GhostClasses:
-    """Numbers the classes of ghosts. Without `is_slim`, each ghost is a class of its own."""
+class HistoryClasses:
+    """Numbers the classes of histories. Without `is_slim`, each history is a class of its own."""
 
     def __init__(
         self,
@@ -89,8 +89,8 @@ class GhostClasses:
         is_slim: bool,
     ) -> None:
         self.system, self.checker, self.is_slim = system, checker, is_slim
-        self.values: list[Ghost] = []
-        """For each class, the first ghost that was found, which represents the class."""
+        self.values: list[HistoryValue] = []
+        """For each class, the first history that was found, which represents the class."""
         self.summary = cache(self._summarize)
         self._goals = [each.holds for each in goals if each.reads == (CALLS,)]
         """The predicates of those conditions of goals that are about the clients' calls."""
@@ -104,54 +104,55 @@ class GhostClasses:
         """The number of each class, by the key that `_class_of` gives it."""
         self._steps: list[dict[int, int]] = []
         """For each class, the class to which each note has led."""
-        first = ghosts_of(system.scope.first.truth)
-        # The ghost that the scope's setup has left becomes class 0. No step has led to it, so it is
-        # checked as both the start and the end of a step.
-        self._number(Ghost(*first, is_broken=bool(checker.in_ghosts(first, first))))
+        first = history_variables_of(system.scope.first.truth)
+        # The history that the scope's setup has left becomes class 0. No step has led to it, so it
+        # is checked as both the start and the end of a step.
+        self._number(HistoryValue(*first, is_broken=bool(checker.in_history(first, first))))
 
-    def after(self, ghost: int, note: int) -> int:
+    def after(self, history: int, note: int) -> int:
         """Return the number of the class after a step, given the number of that step's note."""
-        steps = self._steps[ghost]
+        steps = self._steps[history]
         if note not in steps:
-            steps[note] = self._number(self._after_note(self.values[ghost], note))
+            steps[note] = self._number(self._after_note(self.values[history], note))
         return steps[note]
 
-    def similar_to(self, ghosts: Bits) -> Callable[[int], bool]:
-        """Return a test that accepts the classes in `ghosts`, and also those with faults added.
+    def similar_to(self, histories: Bits) -> Callable[[int], bool]:
+        """Return a test that accepts the classes in `histories`, and also those with faults added.
 
-        The loosest search leaves some faults out of its ghosts. A real run to one of its states has
-        those faults, so the search for that run must accept them.
+        The loosest search leaves some faults out of its histories. A real run to one of its states
+        has those faults, so the search for that run must accept them.
         """
 
         def is_similar(number: int) -> bool:
-            """Whether this class, or the same one without its faults, is in `ghosts`."""
+            """Whether this class, or the same one without its faults, is in `histories`."""
             faultless = self._class_of(self.values[number]._replace(faults=frozenset()))
             # The search may never have met the faultless class, which then has no number.
             faultless_number = self._numbers.get(faultless, number)
-            return bool(ghosts & (1 << number | 1 << faultless_number))
+            return bool(histories & (1 << number | 1 << faultless_number))
 
         return cache(is_similar)
 
     def has_seen_a_reply(self) -> bool:
         """Whether some step has answered a request. The steps of the setup do not count."""
         answered = {
-            sum(call.result is not None for call in ghost.calls.values()) for ghost in self.values
+            sum(call.result is not None for call in history.calls.values())
+            for history in self.values
         }
         return len(answered) > 1
 
     def has_seen_a_change(self) -> bool:
         """Whether the metadata has changed, in the setup or in some step."""
-        return any(len(ghost.facts.listings[TOPIC]) > 1 for ghost in self.values)
+        return any(len(history.facts.listings[TOPIC]) > 1 for history in self.values)
 
     def audit(self) -> bool:
-        """Test that the ghosts which were merged into a class behave like its representative.
+        """Test that the histories which were merged into a class behave like its representative.
 
-        This repeats the steps of the search from the initial ghost, without merging. It raises
+        This repeats the steps of the search from the initial history, without merging. It raises
         ReadsMoreError if a step gets another verdict, or ends in another class, than it did in the
         search. It returns True if it has tested every step, and False if only a sample.
         """
         random, seen = Random(0), {self.values[0]}  # noqa: S311 - a repeatable sample
-        # Each entry has a ghost, a note, and the class to which that note led in the search.
+        # Each entry has a history, a note, and the class to which that note led in the search.
         waiting = [(self.values[0], *step) for step in self._steps[0].items()]
         for _ in range(AUDITED_STEPS):
             if not waiting:
@@ -167,24 +168,30 @@ class GhostClasses:
                 waiting += [(after, *step) for step in self._steps[number].items()]
         return not waiting
 
-    def _number(self, ghost: Ghost) -> int:
-        """Return the number of a ghost's class. The first ghost of a new class represents it."""
-        number = self._numbers.setdefault(self._class_of(ghost), len(self.values))
+    def _number(self, history: HistoryValue) -> int:
+        """Return the number of a history's class.
+
+        The first history of a new class represents it.
+        """
+        number = self._numbers.setdefault(self._class_of(history), len(self.values))
         if number == len(self.values):
-            self.values.append(ghost)
+            self.values.append(history)
             self._steps.append({})
         return number
 
-    def _after_note(self, ghost: Ghost, note: int) -> Ghost:
-        """Return the ghost after the note with this number. An exception counts as a violation."""
-        try:
-            return self._apply_note(ghost, self.system.signals.values[note])
-        except Exception:  # noqa: BLE001 - the replay raises it again, with its run
-            return ghost._replace(is_broken=True)
+    def _after_note(self, history: HistoryValue, note: int) -> HistoryValue:
+        """Return the history after the note with this number.
 
-    def _apply_note(self, ghost: Ghost, note: Note) -> Ghost:
+        An exception counts as a violation.
+        """
+        try:
+            return self._apply_note(history, self.system.signals.values[note])
+        except Exception:  # noqa: BLE001 - the replay raises it again, with its run
+            return history._replace(is_broken=True)
+
+    def _apply_note(self, history: HistoryValue, note: Note) -> HistoryValue:
         """Record a step in the history variables, and check its replies and metadata changes."""
-        facts, calls, faults, _ = ghost
+        facts, calls, faults, _ = history
         if note.offer is not None and isinstance(note.offer.happening, Ask):
             calls = self.checker.after_ask(facts, calls, note.offer.happening)
         elif note.offer is not None:
@@ -199,82 +206,84 @@ class GhostClasses:
             facts = after_vnode_step(facts, *note.listed, self.checker.clocks)
         before_replies = facts, calls
         after_replies = self.checker.after_answers(facts, calls, note.responses)
-        violations = self.checker.in_ghosts(before_replies, after_replies)
-        violations = violations or self.checker.in_change(ghost.facts, facts, calls)
-        return Ghost(*after_replies, faults, is_broken=bool(violations))
+        violations = self.checker.in_history(before_replies, after_replies)
+        violations = violations or self.checker.in_change(history.facts, facts, calls)
+        return HistoryValue(*after_replies, faults, is_broken=bool(violations))
 
-    def _class_of(self, ghost: Ghost) -> Hashable:
-        """Return the key that equivalent ghosts share.
+    def _class_of(self, history: HistoryValue) -> Hashable:
+        """Return the key that equivalent histories share.
 
         The key leaves out the old versions of the topic's metadata, apart from the commands that
         caused them. Of each client's call, it keeps what the invariants may still ask about.
         """
-        if not self.is_slim or ghost.is_broken:
-            return ghost
-        facts, history = ghost.facts, ghost.facts.listings[TOPIC]
-        latest = history[-1]
+        if not self.is_slim or history.is_broken:
+            return history
+        facts, versions = history.facts, history.facts.listings[TOPIC]
+        latest = versions[-1]
         return (
             (latest.topic, latest.positions),
             frozenset((segment.id, segment.start, segment.seal) for segment in latest.expired),
-            tuple(listing.cause for listing in history if listing.cause),
+            tuple(listing.cause for listing in versions if listing.cause),
             replace(facts, listings=facts.listings.delete(TOPIC)),
-            Map((request, _relevant_part(call, history)) for request, call in ghost.calls.items()),
+            Map(
+                (request, _relevant_part(call, versions)) for request, call in history.calls.items()
+            ),
             # A goal may ask for more of a call than the invariants do, and must not be merged away.
-            tuple(holds(ghost.calls) for holds in self._goals),
-            ghost.faults,
+            tuple(holds(history.calls) for holds in self._goals),
+            history.faults,
         )
 
-    def _summarize(self, number: int) -> GhostSummary:
-        """Return the requests and faults that a ghost enables, with its phase and its rank.
+    def _summarize(self, number: int) -> HistorySummary:
+        """Return the requests and faults that a history enables, with its phase and its rank.
 
-        The phase is the part of the ghost that decides which steps the search keeps apart.
+        The phase is the part of the history that decides which steps the search keeps apart.
         """
-        ghost, enabled = self.values[number], 0
+        history, enabled = self.values[number], 0
         for node, source in self._sources:
-            for offer in source.offers(ghost.variables()[source.variable]):
+            for offer in source.offers(history.variables()[source.variable]):
                 # A request's offer carries all calls so far in `left`. Without them, it is the same
-                # event under every ghost, so that the node's cached steps are used again.
+                # event under every history, so that the node's cached steps are used again.
                 event = offer._replace(left=None) if source.variable == CALLS else offer
                 enabled |= self.system.signals.event(node, event)
-        phase = phase_of(ghost.facts, ghost.calls, self.system.scope)
-        return GhostSummary(enabled, phase, self._rank(ghost))
+        phase = phase_of(history.facts, history.calls, self.system.scope)
+        return HistorySummary(enabled, phase, self._rank(history))
 
-    def _rank(self, ghost: Ghost) -> int:
+    def _rank(self, history: HistoryValue) -> int:
         """Count how much has happened in a history. The search visits lower ranks first.
 
-        The count affects only speed, and should rise with every step that changes the ghost.
+        The count affects only speed, and should rise with every step that changes the history.
         """
-        facts, history = ghost.facts, ghost.facts.listings[TOPIC]
+        facts, versions = history.facts, history.facts.listings[TOPIC]
         listed = self.checker.truth(facts).listed()
         return (
             sum(1 + bool(segment.seal) + segment.moves for segment in listed)
             # An expired segment counts more than it could while it was opened, sealed and moved.
-            + (3 + self.system.scope.bounds.most_moves) * len(history[-1].expired)
-            + sum(listing.cause is not None for listing in history)
+            + (3 + self.system.scope.bounds.most_moves) * len(versions[-1].expired)
+            + sum(listing.cause is not None for listing in versions)
             + sum(len(span.records) for span in facts.written.values())
-            + sum(1 + (call.result is not None) for call in ghost.calls.values())
+            + sum(1 + (call.result is not None) for call in history.calls.values())
             + len(facts.joined)
             + len(facts.memberships)
-            + len(ghost.faults)
+            + len(history.faults)
         )
 
 
-class LooseGhosts:
-    """The same ghosts, for the loosest search, which merges more states (see `phases`)."""
+class LooseHistories:
+    """The same histories, for the loosest search, which merges more states (see `phases`)."""
 
-    def __init__(self, ghosts: GhostClasses) -> None:
-        self.ghosts = ghosts
-        self.after = ghosts.after
+    def __init__(self, histories: HistoryClasses) -> None:
+        self.histories = histories
+        self.after = histories.after
         self.summary = cache(self._summarize)
 
-    def _summarize(self, ghost: int) -> GhostSummary:
-        """Return the ghost's usual summary, with its phase marked as loose."""
-        enabled, phase, rank = self.ghosts.summary(ghost)
+    def _summarize(self, history: int) -> HistorySummary:
+        """Return the history's usual summary, with its phase marked as loose."""
+        enabled, phase, rank = self.histories.summary(history)
         assert isinstance(phase, TargetPhase)
-        return GhostSummary(enabled, phase._replace(is_loose=True), rank)
+        return HistorySummary(enabled, phase._replace(is_loose=True), rank)
 
 
-def _relevant_part(call: Call, history: Sequence[Listing]) -> Hashable:
+def _relevant_part(call: Call, versions: Sequence[Listing]) -> Hashable:
     """Return the part of a client's call that the invariants may still ask about.
 
     A call refers to versions of the metadata by their indices in `history`, which depend on the
@@ -288,12 +297,12 @@ def _relevant_part(call: Call, history: Sequence[Listing]) -> Hashable:
         return "answered", call.result.is_healed
     # A call is placed in time by the number of commands that had changed the metadata.
     index = call.since if call.result is None else (call.until or 0)
-    commands_before = sum(listing.cause is not None for listing in history[: index + 1])
+    commands_before = sum(listing.cause is not None for listing in versions[: index + 1])
     if call.result is not None:
         # A refusal is kept, because the request must not take effect later either.
         refusal = call.result if isinstance(call.result, Refusal) else False
         return commands_before, "answered", refusal, refused_keys(call)
-    logs = history[index].topic.logs
+    logs = versions[index].topic.logs
     match call.operation:
         case Consume() | Commit():
             # The reply will be compared with how far each range reached when the call began: to its

@@ -46,8 +46,8 @@ model*, which takes no shortcut, and the verdict is `broken`. If it finds none, 
 searched again with the wide search, and then if necessary with the exact one. The verdict `holds`
 needs a finished search without any alarm, whose assumptions have passed their tests.
 
-A `State` of the search has a *ghost*, which is the number of a value of the history variables, the
-set of the messages `sent` so far, and a set of possible states for each node. A *goal* is a
+A `State` of the search has a *history*, which is the number of a value of the history variables,
+the set of the messages `sent` so far, and a set of possible states for each node. A *goal* is a
 situation that some run has to reach, or else the scope has not tested what it was written for.
 """
 
@@ -61,7 +61,10 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from malachi_model.checker.model.target.covering.dead_ends import LivenessSample
 from malachi_model.checker.model.target.covering.excerpts import ReadsMoreError
-from malachi_model.checker.model.target.covering.history_classes import GhostClasses, LooseGhosts
+from malachi_model.checker.model.target.covering.history_classes import (
+    HistoryClasses,
+    LooseHistories,
+)
 from malachi_model.checker.model.target.covering.replaying import Replay, Replayer
 from malachi_model.checker.model.target.covering.rounds import (
     ROUNDS_BY_COST,
@@ -229,12 +232,12 @@ class Attempt:
         self.nodes = self._node_sets()
         """For each node, the tables of its states and of the steps between them."""
         conditions = [each for goal in model.goals for each in conditions_of(goal)]
-        self.ghosts = GhostClasses(system, checker, conditions, is_slim=method.is_slim)
-        self.checker = StateChecker(self.ghosts, self.nodes, self._check_limits)
-        self.exact = Graph(system, self.nodes, self.ghosts)
+        self.histories = HistoryClasses(system, checker, conditions, is_slim=method.is_slim)
+        self.checker = StateChecker(self.histories, self.nodes, self._check_limits)
+        self.exact = Graph(system, self.nodes, self.histories)
         """The graph without over-approximation, in which real runs are constructed."""
-        ghosts = LooseGhosts(self.ghosts) if method.is_loose else self.ghosts
-        self.search = Search(Graph(system, self.nodes, ghosts, is_wide=method.is_wide))
+        histories = LooseHistories(self.histories) if method.is_loose else self.histories
+        self.search = Search(Graph(system, self.nodes, histories, is_wide=method.is_wide))
         self.replayer = Replayer(model, system, checker)
         self.unreached = {
             goal: GoalFinder(self.checker, conditions_of(goal)) for goal in model.goals
@@ -248,7 +251,7 @@ class Attempt:
         """Whether states were sampled for liveness, and it was required in none of them."""
         self._runs_to_goals: list[Replay] = []
         self._tried: dict[Goal | None, set[int]] = {}
-        """For each goal, the ghosts (histories) for which a real run was sought.
+        """For each goal, the histories for which a real run was sought.
 
         The key `VIOLATION` is present as soon as the search has raised an alarm.
         """
@@ -311,7 +314,7 @@ class Attempt:
             self._retry_more_exactly()
         if self.method.is_slim:
             # The audit raises ReadsMoreError if two merged histories behave differently.
-            is_complete = self.ghosts.audit()
+            is_complete = self.histories.audit()
             extent = "all their steps" if is_complete else "a sample of their steps"
             self.notes.append(f"the invariant checkers treat merged histories alike, on {extent}")
         # A role or an invariant may have caught a stand-in's ReadsMoreError, so raise it again.
@@ -326,12 +329,12 @@ class Attempt:
         `sought` is a goal or `VIOLATION`. Each history is tried only once, and noted in `_tried`.
         """
         tried = self._tried.setdefault(sought, set())
-        if state.ghost in tried or len(tried) == MOST_TRIES:
+        if state.history in tried or len(tried) == MOST_TRIES:
             return
-        tried.add(state.ghost)
+        tried.add(state.history)
         # A state of a wide search may have no real run. So an exact search follows the same
         # histories, and looks for states in which `find` succeeds too.
-        along = Search(self.exact, self.ghosts.similar_to(state.ghosts_on_path))
+        along = Search(self.exact, self.histories.similar_to(state.histories_on_path))
         states = islice(along, MOST_STATES_ALONG) if self.method.is_wide else [state]
         found = (
             (candidate, selection)
@@ -534,12 +537,12 @@ class Attempt:
 
     def _invariants_without_a_case(self) -> Iterator[str]:
         """Yield the names of the invariants that have had no segment, change or reply to check."""
-        invariants = self.ghosts.checker.invariants
+        invariants = self.histories.checker.invariants
         if not self.checker.cases:
             yield from (invariant.__name__ for invariant in invariants.of_segments)
-        if not self.ghosts.has_seen_a_change():
+        if not self.histories.has_seen_a_change():
             yield from (invariant.__name__ for invariant in invariants.of_changes)
-        if not self.ghosts.has_seen_a_reply():
+        if not self.histories.has_seen_a_reply():
             yield from (invariant.__name__ for invariant in invariants.of_answers)
 
     def _goal_reports(self) -> Iterator[GoalReport]:

@@ -1,9 +1,9 @@
 """Looks for a violated invariant, or for a goal, in one state of the covering search.
 
-Such a state has a *ghost* (the value of the history variables), the messages sent so far, and a set
-of states for each node. It stands for every combination of those node states. So an invariant about
-a segment's copies is checked on every combination of the stores' states. Invariants about replies
-and metadata were already checked when the ghost was computed.
+Such a state has a *history* (the value of the history variables), the messages sent so far, and a
+set of states for each node. It stands for every combination of those node states. So an invariant
+about a segment's copies is checked on every combination of the stores' states. Invariants about
+replies and metadata were already checked when the history was computed.
 
 To keep the combinations few, a *slim* search reduces each store to its *projection* on one segment:
 its disk, and its copy of that segment. For example, if each of three stores has 20 states but only
@@ -29,7 +29,7 @@ from malachi_model.checker.model.target.covering.excerpts import (
     ReadsMoreError,
     SomeFields,
 )
-from malachi_model.checker.model.target.covering.history_classes import GhostClasses
+from malachi_model.checker.model.target.covering.history_classes import HistoryClasses
 from malachi_model.checker.model.target.covering.rounds import SliceEvent
 from malachi_model.checker.model.target.invariants.truth import Truth
 from malachi_model.checker.model.target.scopes.goals import Condition
@@ -69,12 +69,12 @@ class StateChecker:
     """Checks the safety invariants on states of the search, and caches what has passed."""
 
     def __init__(
-        self, ghosts: GhostClasses, nodes: Sequence[NodeSets], check_limits: Callable[[], None]
+        self, histories: HistoryClasses, nodes: Sequence[NodeSets], check_limits: Callable[[], None]
     ) -> None:
         self._check_limits = check_limits
         self.cases = 0
         """On how many combinations of stores the invariants about segments were evaluated."""
-        self.ghosts, self.nodes, self.system = ghosts, nodes, ghosts.system
+        self.histories, self.nodes, self.system = histories, nodes, histories.system
         self.node_indices = {node.name: node_index for node_index, node in enumerate(nodes)}
         self._brokers = self.system.scope.layout.brokers
         self._store_indices = [self.node_indices[broker] for broker in self._brokers]
@@ -82,7 +82,7 @@ class StateChecker:
         """For each projection's number, the store or the stand-in that the invariants get."""
         self._numbers: dict[Hashable, int] = {}
         """The number of each projection, by the values that it shows."""
-        self._checks_of_ghost = cache(self._find_checks)
+        self._checks_of_history = cache(self._find_checks)
         self._checks_of_facts = cache(self._make_checks)
         self._checks_of_latest = cache(self._make_slim_checks)
         self._projections_of_set = cache(self._find_projections)
@@ -93,9 +93,9 @@ class StateChecker:
         """Return where in a state an invariant is violated or a role has failed, or else None."""
         # A role that fails sends the marker `failure` as if it were a message.
         failure = state.sent & self.system.failure
-        if failure or self.ghosts.values[state.ghost].is_broken:
+        if failure or self.histories.values[state.history].is_broken:
             return Selection(chosen={}, needed=failure)
-        for check in self._checks_of_ghost(state.ghost):
+        for check in self._checks_of_history(state.history):
             segment_id = check.segment.id
             # For each store, the projections that it can have in this state.
             choices = tuple(
@@ -114,7 +114,7 @@ class StateChecker:
         return None
 
     def unrecorded_faults(self, state: State) -> frozenset[int]:
-        """Return the faults that some node may have had in a state, even if the ghost lacks them.
+        """Return the faults that some node may have had in a state, even if the history lacks them.
 
         The loosest search records some faults only in the state of the node that had them.
         """
@@ -150,23 +150,23 @@ class StateChecker:
             zip(self._brokers, map(self._projections.__getitem__, projections), strict=True)
         )
         try:
-            invariants = self.ghosts.checker.invariants.of_segments
+            invariants = self.histories.checker.invariants.of_segments
             is_broken = any(invariant(truth, segment) is not None for invariant in invariants)
         except Exception as error:
-            if self.ghosts.is_slim:
+            if self.histories.is_slim:
                 # A stand-in may have caused the error, so search again with real values.
                 raise ReadsMoreError from error
             return True  # the replay raises the error again, and reports it with its run
         self.system.tripwire.require_intact()
         return is_broken
 
-    def _find_checks(self, ghost: int) -> list[_SegmentCheck]:
-        """Return a check for each segment that is in the metadata under this ghost."""
-        facts = self.ghosts.values[ghost].facts
-        if not self.ghosts.is_slim:
+    def _find_checks(self, history: int) -> list[_SegmentCheck]:
+        """Return a check for each segment that is in the metadata under this history."""
+        facts = self.histories.values[history].facts
+        if not self.histories.is_slim:
             return self._checks_of_facts(facts)
-        # Ghosts that differ only in old versions of the metadata share their checks.
-        latest = Map((name, history[-1].topic) for name, history in facts.listings.items())
+        # Histories that differ only in old versions of the metadata share their checks.
+        latest = Map((name, versions[-1].topic) for name, versions in facts.listings.items())
         return self._checks_of_latest(replace(facts, listings=Map()), latest)
 
     def _make_slim_checks(self, facts: Facts, latest: Map[TopicName, Topic]) -> list[_SegmentCheck]:
@@ -180,7 +180,7 @@ class StateChecker:
 
     def _make_checks(self, facts: Facts) -> list[_SegmentCheck]:
         """Return a new check for each segment that is in the metadata."""
-        truth = self.ghosts.checker.truth(facts)
+        truth = self.histories.checker.truth(facts)
         return [_SegmentCheck(truth, segment, set()) for segment in truth.listed()]
 
     def _find_projections(
@@ -197,7 +197,7 @@ class StateChecker:
         """Return the number of a store's projection: what a segment's invariants get to see."""
         # The invariants get `store`. A stand-in cannot be hashed, so `visible` is the key for it.
         store = visible = self.nodes[node_index].states[state].node
-        if self.ghosts.is_slim:
+        if self.histories.is_slim:
             tripwire, copy = self.system.tripwire, store.copies.get(segment_id)
             visible = store.disk, segment_id, copy
             store = SomeFields(
@@ -218,19 +218,19 @@ class GoalFinder:
 
     def __init__(self, checker: StateChecker, conditions: Sequence[Condition]) -> None:
         self.checker = checker
-        history_variables = checker.ghosts.values[0].variables().keys()
-        self._of_ghosts = [
+        history_variables = checker.histories.values[0].variables().keys()
+        self._of_history = [
             condition for condition in conditions if {*condition.reads} <= history_variables
         ]
         """The conditions that read only history variables."""
-        self._others = [condition for condition in conditions if condition not in self._of_ghosts]
+        self._others = [condition for condition in conditions if condition not in self._of_history]
         self._reads_faults = any(FAULTS in condition.reads for condition in conditions)
-        self._ghost_fits = cache(self._check_ghost)
+        self._history_fits = cache(self._check_history)
 
     def __call__(self, state: State) -> Selection | None:
         """Return where in a state the goal is reached, or None if it is not reached there."""
         faults = self.checker.unrecorded_faults(state) if self._reads_faults else frozenset()
-        if not self._ghost_fits(state.ghost, faults):
+        if not self._history_fits(state.history, faults):
             return None
         # For each node, the states that meet all conditions so far, each with the messages that it
         # needs for that. Conditions that read no node share the key None, and one dummy state.
@@ -254,11 +254,11 @@ class GoalFinder:
                 chosen[node_index] = min(found)
         return Selection(chosen, needed)
 
-    def _check_ghost(self, ghost: int, unrecorded_faults: frozenset[int]) -> bool:
+    def _check_history(self, history: int, unrecorded_faults: frozenset[int]) -> bool:
         """Whether the conditions on the history variables hold, with these faults added."""
-        known = self.checker.ghosts.values[ghost]
+        known = self.checker.histories.values[history]
         values = known._replace(faults=known.faults | unrecorded_faults).variables()
-        return all(holds(*map(values.get, reads)) for reads, holds in self._of_ghosts)
+        return all(holds(*map(values.get, reads)) for reads, holds in self._of_history)
 
     def _states_meeting(
         self, condition: Condition, state: State, node_index: int | None, among: Mapping[int, Bits]
@@ -268,7 +268,7 @@ class GoalFinder:
         `among` maps each state to the messages that earlier conditions need. Each result has those
         messages, and the one that this condition needs, if any.
         """
-        values: dict[Any, Any] = self.checker.ghosts.values[state.ghost].variables()
+        values: dict[Any, Any] = self.checker.histories.values[state.history].variables()
         # The condition is tried on an empty link, and on a link with each single message sent.
         # Each link comes with the set of the messages that are on it.
         links: list[tuple[Bits, Link]] = [(0, frozenset())]

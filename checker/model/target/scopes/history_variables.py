@@ -2,7 +2,7 @@
 
 Many invariants are about the past, such as "no acknowledged record is lost". A single run can
 simply remember its past, as `InvariantChecker` does, but a search has only the current state.
-So each state gets two *history variables* (or ghost variables), which the roles cannot read:
+So each state gets two *history variables*, which the roles cannot read:
 
 - `facts` has all versions of the metadata, the records that were written, how far clients were told
   that each range reaches, and which damaged copies healing has rebuilt only in part.
@@ -127,7 +127,7 @@ class Facts:
     partly_healed: Copies
 
 
-def ghosts_of(truth: Truth) -> tuple[Facts, Calls]:
+def history_variables_of(truth: Truth) -> tuple[Facts, Calls]:
     """Return the history variables for the state that a run has reached."""
     listings = Map((name, tuple(history)) for name, history in truth.listings.items())
     facts = Facts(
@@ -313,7 +313,7 @@ class ScopeChecker:
         """Return the violations of `at_changes` in the versions that only `after` has."""
         return self._of_new_changes(before, after, calls) if self.at_changes else {}
 
-    def in_ghosts(self, before: tuple[Facts, Calls], after: tuple[Facts, Calls]) -> Harms:
+    def in_history(self, before: tuple[Facts, Calls], after: tuple[Facts, Calls]) -> Harms:
         """Return those violations of a step that show in the history variables alone."""
         old_facts, old_calls = before
         new_facts, new_calls = after

@@ -11,7 +11,7 @@ link, runs the store b1 on it, and adds what b1 sends to b1's outgoing links. Th
 - A `Reaction` is the node's new state and its messages, after it has taken an offer.
 
 A reaction depends only on the node and its source. So the search calls a role once for each pair of
-those two values, and not once for each state of the whole cluster. The *ghosts* are the history
+those two values, and not once for each state of the whole cluster. The *history* consists of the
 variables `facts` and `calls`, which only the invariants read.
 """
 
@@ -361,14 +361,14 @@ def _label(name: Address, offer: Offer, sends: Sends) -> str:
 class NodeRule:
     """Computes the outcomes of one step of the model, in which a node takes an event from a source.
 
-    Each node and source have up to two such rules. The rule with `ghosts` has the few reactions
+    Each node and source have up to two such rules. The rule with `history` has the few reactions
     that change a history variable, and the rule without has all others. All nodes write the history
     variables, so a step that reads them can reuse its results far less often.
     """
 
-    def __init__(self, reactions: Reactions, ghosts: tuple[str, ...]) -> None:
+    def __init__(self, reactions: Reactions, history: tuple[str, ...]) -> None:
         self.reactions = reactions
-        self.ghosts = ghosts
+        self.history = history
         """The names of the history variables that this rule reads and writes."""
         self.wiring, name = reactions.wiring, reactions.name
         links = (link_name(name, to) for to in self.wiring.peers[name])
@@ -378,20 +378,20 @@ class NodeRule:
     def step(self, name: str, rule_name: str) -> Step:
         """Return the step that applies this rule."""
         node_and_source = (self.reactions.name, self.reactions.source.variable)
-        variables = (*node_and_source, *self.links, *self.ghosts)
+        variables = (*node_and_source, *self.links, *self.history)
         guard = Guard(node_and_source, self.is_enabled)
         return Step(name, rule_name, reads=variables, writes=variables, rule=self, guard=guard)
 
     def taken(self, node: Node, offering: Hashable) -> list[Reaction]:
         """Return the reactions that are this rule's outcomes, in their order."""
-        is_noted = bool(self.ghosts)
+        is_noted = bool(self.history)
         return [each for each in self.reactions.to(node, offering) if each.is_noted == is_noted]
 
     def is_enabled(self, node: Node, offering: Hashable) -> bool:
         """Whether the rule has an outcome."""
         return bool(self.taken(node, offering))
 
-    def __call__(self, node: Node, offering: Hashable, *rest: Any) -> list[Outcome]:  # noqa: ANN401 - links, then ghosts
+    def __call__(self, node: Node, offering: Hashable, *rest: Any) -> list[Outcome]:  # noqa: ANN401 - links, then history
         """Return the possible outcomes, given the values of the step's variables.
 
         `offering` is the value of the source. `rest` has the node's outgoing links, and then any
@@ -407,24 +407,24 @@ class NodeRule:
                     links[index] = with_messages(links[index], messages, is_fair=True)
                 else:
                     links[index] |= alone  # the same, without hashing each message again
-            ghosts = self._ghosts_after(node, reaction, rest[count:]) if self.ghosts else ()
-            values = (reaction.node, links[count], *links[:count], *ghosts)
+            history = self._history_after(node, reaction, rest[count:]) if self.history else ()
+            values = (reaction.node, links[count], *links[:count], *history)
             outcomes.append(Outcome(reaction.label, values))
         return outcomes
 
-    def _ghosts_after(
-        self, before: Node, reaction: Reaction, ghosts: Sequence[Any]
+    def _history_after(
+        self, before: Node, reaction: Reaction, history: Sequence[Any]
     ) -> Sequence[Hashable]:
         """Return the history variables after a reaction. `before` is the node's earlier state."""
-        after, happening, facts = reaction.node, reaction.offer.happening, ghosts[0]
+        after, happening, facts = reaction.node, reaction.offer.happening, history[0]
         if isinstance(before, Store) and isinstance(after, Store):
             return (after_store_step(facts, before, after),)
         if isinstance(before, Vnode) and isinstance(after, Vnode):
             cause = happening.message if isinstance(happening, Arrival) else None
             clocks = self.wiring.checker.clocks
             facts = after_vnode_step(facts, Listed.by(before), Listed.by(after), cause, clocks)
-            return (facts, *ghosts[1:])
-        calls = ghosts[1]  # The node is a frontend, whose rule has both history variables.
+            return (facts, *history[1:])
+        calls = history[1]  # The node is a frontend, whose rule has both history variables.
         return self.wiring.checker.after_answers(facts, calls, reaction.responses)
 
 
@@ -453,11 +453,11 @@ class AskRule(NodeRule):
             outcomes.append(Outcome(label, (frontend, new_calls, *links, new_facts)))
         return outcomes
 
-    def _ghosts_after(
-        self, _before: Node, _reaction: Reaction, ghosts: Sequence[Any]
+    def _history_after(
+        self, _before: Node, _reaction: Reaction, history: Sequence[Any]
     ) -> Sequence[Hashable]:
         """Return the history variables unchanged, because `__call__` updates them afterwards."""
-        return ghosts
+        return history
 
 
 def steps_of(wiring: Wiring, name: Address, node: Node, source: Source) -> Iterator[Step]:
@@ -475,5 +475,5 @@ def steps_of(wiring: Wiring, name: Address, node: Node, source: Source) -> Itera
     elif isinstance(node, Store | Vnode):
         # An invariant that is checked in a step sees only the variables of that step.
         is_checked = isinstance(node, Vnode) and wiring.checker.at_changes
-        ghosts = (FACTS, CALLS) if is_checked else (FACTS,)
-        yield NodeRule(reactions, ghosts).step(f"{source.step_name}, writing", source.rule_name)
+        history = (FACTS, CALLS) if is_checked else (FACTS,)
+        yield NodeRule(reactions, history).step(f"{source.step_name}, writing", source.rule_name)

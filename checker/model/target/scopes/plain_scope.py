@@ -40,7 +40,7 @@ from malachi_model.checker.model.target.scopes.history_variables import (
     Facts,
     Invariants,
     ScopeChecker,
-    ghosts_of,
+    history_variables_of,
     title_of,
 )
 from malachi_model.checker.model.target.scopes.links import (
@@ -274,7 +274,7 @@ class TargetScope:
         initial |= {_ticks_name(name): 0 for name in self.free}
         initial |= {_ticks_name(tick.node): 0 for tick in self.ticks}
         initial |= {FAULTS: frozenset()} if self.faults else {}
-        initial[FACTS], initial[CALLS] = ghosts_of(self.first.truth)
+        initial[FACTS], initial[CALLS] = history_variables_of(self.first.truth)
         return initial
 
     def _client_links(self) -> list[tuple[Address, Address]]:

@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from malachi_model.checker.model.target.playing.player import Player, ViolationError
-from malachi_model.checker.model.target.scopes.history_variables import ghosts_of
+from malachi_model.checker.model.target.scopes.history_variables import history_variables_of
 from malachi_model.checker.model.target.scopes.plain_scope import TargetScope
 from malachi_model.checker.model.target.scopes.scope_lines import any_matches
 from malachi_model.checker.model.target.scopes.scope_runs import run_of
@@ -65,4 +65,7 @@ def _succeeds_with_more_ticks(scope: TargetScope, player: Player) -> bool:
             else:
                 for node in running:
                     player.do(Fire(node, dead))
-    return not player.violations and scope.checker.unserved(*ghosts_of(player.truth)) is None
+    return (
+        not player.violations
+        and scope.checker.unserved(*history_variables_of(player.truth)) is None
+    )

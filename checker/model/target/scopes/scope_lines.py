@@ -488,10 +488,10 @@ def _run_so_far(player: Player) -> FailedRun:
 
 def first_line(line: str, reader: Reader) -> tuple[Action, list[Pattern], list[Pattern]]:
     """Return the action of a line of `first`, and the patterns of its late and lost messages."""
-    action, *clauses = line.split(";")
+    action, *phrases = line.split(";")
     patterns: dict[str, list[Pattern]] = {"late": [], "lost": []}
-    for clause in clauses:
-        fate, _, texts = clause.strip().partition(": ")
+    for phrase in phrases:
+        fate, _, texts = phrase.strip().partition(": ")
         reader.require(line, fate, list(patterns))
         patterns[fate] += [reader.pattern(text) for text in texts.split(",")]
     return reader.action(action), patterns["late"], patterns["lost"]

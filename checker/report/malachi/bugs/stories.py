@@ -237,7 +237,7 @@ def _markdown_run_lines(found: Explanation, told: DisplayedRun) -> Iterator[str]
             yield from ("", *(f"    {line}" for line in ("```text", *lines, "```")))
         if rows:
             yield ""
-            yield "    | part | before | after |"
+            yield "    | variable | before | after |"
             yield "    | --- | --- | --- |"
         for row in rows:
             yield f"    | {' | '.join(map(escape_cell, row))} |"
@@ -378,7 +378,7 @@ def _rich_run(found: Explanation, told: DisplayedRun) -> Iterator["RenderableTyp
             yield Text(FOREVER)
         yield Text(f"{number}. {phrase}", style="bold")
         yield from (Padding(Text(line), (0, 0, 0, 3)) for line in told.message_lines(number))
-        changed = Table("part", "before", "after")
+        changed = Table("variable", "before", "after")
         for row in rows:
             changed.add_row(*map(Text, row))
         yield Padding(changed if rows else Text("nothing changes"), (0, 0, 0, 3))

@@ -85,7 +85,7 @@ def _script_steps(model: Model, trace: Trace) -> Iterator[ScriptStep]:
         assert option is not None, "a written script has no audit step"
         assert done is not None, "a written script has no audit step"
         task, before = option.work.task, variables["history"]
-        assert isinstance(before, History), "that part is the observer's notes"
+        assert isinstance(before, History), "that variable is the observer's notes"
         configuration = configuration_of(rule.space.stepper.setup)
         answers = observe(configuration, before, done.facts, is_wrong=task.is_wrong).answers
         yield ScriptStep(task, done.facts, answers)

@@ -74,7 +74,7 @@ def _violating_answer(stage: Stepper, path: Path, invariant: str) -> answers.Ans
     step = next(each for each in stage.model.steps if each.name == after.step)
     if not isinstance(step.rule, JudgedRule):
         return None
-    given = answers_in(step, before.parts, after.label)
+    given = answers_in(step, before.variables, after.label)
     return next((each for each in given if invariant in broken_invariants([each])), None)
 
 

@@ -206,7 +206,9 @@ class Walk:
             return self._next_violation()
         broken = violations_of_run(self.past)
         model = judged_by(self.stage.model, self.stage.invariants.keys() - broken.keys())
-        from_here = replace(model, initial=self.path[self.at].parts, accepting=None, symmetries=())
+        from_here = replace(
+            model, initial=self.path[self.at].variables, accepting=None, symmetries=()
+        )
         options = Options(engine="plain" if sys.platform == "emscripten" else "auto")
         report = search(from_here, max_seconds=min(seconds, MOST_SECONDS), options=options)
         if report.trace is not None:
@@ -276,8 +278,8 @@ class Walk:
         if breaks is not None and breaks.invariant not in self.stage.invariants:
             # What never comes about is said of a whole run.
             breaks = own.breaks if own is not None and breaks.step == self.at else None
-        moves = tuple(Move(each.step, each.label, each.parts) for each in self.past[1:])
-        trace = Trace(self.stage.first.parts, moves, scope_cases.NO_INVARIANT)
+        moves = tuple(Move(each.step, each.label, each.variables) for each in self.past[1:])
+        trace = Trace(self.stage.first.variables, moves, scope_cases.NO_INVARIANT)
         setup = setup_for(self.subject.scope, self.rule)
         case = scope_cases.case_of(trace, setup, self.stage.show, heading.name, heading.about)
         # A twin is a later outcome with the same label. A case names outcomes by their labels.

@@ -50,7 +50,7 @@ class Choice(NamedTuple):
 class Visit:
     """A state that the explorer has reached, and the step that led to it."""
 
-    parts: Parts
+    variables: Parts
     token: str = ""
     step: str = ""
     label: str = "The start"
@@ -150,16 +150,16 @@ class ModelStepper:
         if visit not in self._known:
             found: dict[str, tuple[Choice, Step, Parts, str]] = {}
             for step in self.model.steps:
-                for label, values in run_rule(step, [visit.parts[name] for name in step.reads]):
-                    after = {**visit.parts, **dict(zip(step.writes, values, strict=True))}
+                for label, values in run_rule(step, [visit.variables[name] for name in step.reads]):
+                    after = {**visit.variables, **dict(zip(step.writes, values, strict=True))}
                     token = outcome_id(step.name, label)
-                    said = shown_label(step, visit.parts, Move(step.name, label, after))
+                    said = shown_label(step, visit.variables, Move(step.name, label, after))
                     if token in found:
                         said += self._distinguishing_suffix(found[token][2], after)
                     while token in found:
                         token += TWIN
-                    is_faulty = is_fault(step, visit.parts, after)
-                    group = FAULTS if is_faulty else actor_of_step(step, label, visit.parts)
+                    is_faulty = is_fault(step, visit.variables, after)
+                    group = FAULTS if is_faulty else actor_of_step(step, label, visit.variables)
                     found[token] = Choice(token, said, group), step, after, label
             self._known[visit] = found
         return self._known[visit]
@@ -180,9 +180,9 @@ class ModelStepper:
         visit = path[-1]
         if token not in visit.following and token in self._outcomes(visit):
             _, step, after, label = self._outcomes(visit)[token]
-            of_step = self._checker.step_violations(step, visit.parts, after)
+            of_step = self._checker.step_violations(step, visit.variables, after)
             broken = (*of_step, *self._checker.state_violations(after))
-            told = replay_step(step, visit.parts, Move(step.name, label, after), visit.shown)
+            told = replay_step(step, visit.variables, Move(step.name, label, after), visit.shown)
             steps = (*visit.shown, told)
             visit.following[token] = Visit(after, token, step.name, label, broken, shown=steps)
         return visit.following.get(token)
@@ -203,11 +203,11 @@ class ModelStepper:
 
     def cluster(self, visit: Visit) -> snapshots.DrawnCluster:
         """Return a visited state as a `DrawnCluster`, for drawing."""
-        return snapshots.cluster_of(visit.parts, self.show)
+        return snapshots.cluster_of(visit.variables, self.show)
 
     def values(self, visit: Visit) -> dict[str, str]:
         """Return all components of a state as strings, as saved cases and links have them."""
-        return {name: shown(value) for name, value in self.show(visit.parts).items()}
+        return {name: shown(value) for name, value in self.show(visit.variables).items()}
 
 
 def next_task(value: object) -> Task | None:

@@ -48,7 +48,7 @@ def frames_of(walk: TargetWalk) -> Iterator[Frame]:
     yield Frame(walk.labels[0], "start")
     for played in player.played:
         is_violation = bool(player.violations) and played is player.played[-1]
-        kind = "breach" if is_violation else _kind(player.network, played)
+        kind = "violation" if is_violation else _kind(player.network, played)
         yield Frame(wording.step_text(played), kind)
 
 

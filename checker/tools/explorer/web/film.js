@@ -2,7 +2,7 @@
 "use strict";
 
 const TRAVEL = 450, REST = 1000; // at normal speed: half of a message's way, and a frame's stay, in ms
-const MOST_TICKS = 400; // a longer timeline marks only requests, faults and the breach
+const MOST_TICKS = 400; // a longer timeline marks only requests, faults and the violation
 const MOST_UNATTENDED = 150; // a run without an end pauses after so many frames, as each one replays it
 const held = new Set(); // the messages that Play and Step leave in flight
 let playing = null; // stands for the present run of `play`, so that an earlier one ends
@@ -11,7 +11,7 @@ const wait = (milliseconds) => new Promise((done) => setTimeout(done, millisecon
 const prefersStillness = () => matchMedia("(prefers-reduced-motion)").matches;
 const travelTime = () => (prefersStillness() ? 0 : TRAVEL / $("speed").value);
 const isDue = (name) => Boolean(shown) && shown.film.due === name && shown.film.stops.includes(shown.film.frame);
-const isBroken = () => shown.film.frames[shown.film.frame][1] === "breach";
+const isBroken = () => shown.film.frames[shown.film.frame][1] === "violation";
 const arrowed = (label) => label.replace(" -> ", " → ");
 
 // The numbers of the frames that the timeline has.
@@ -42,7 +42,7 @@ function setPlaying(run) {
 
 const pause = () => setPlaying(null);
 
-// Plays until a lesson's next task, the end of a run that was there before, a breach, or rest.
+// Plays until a lesson's next task, the end of a run that was there before, a violation, or rest.
 // A counterexample that has ended begins again.
 async function play(delay = 0) {
   const run = {};

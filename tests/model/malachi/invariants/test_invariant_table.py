@@ -47,7 +47,7 @@ DEEP = [
 
 
 def outcomes_in(model, most=250):
-    """Yield each outcome of the first states, with its step and the parts around it."""
+    """Yield each outcome of the first states, with its step and the variables around it."""
     seen, queue = set(), deque([dict(model.initial)])
     while queue and len(seen) < most:
         state = queue.popleft()

@@ -2,7 +2,7 @@
 
 That search keeps every message for ever, and a set of states for each node. A *wide* search merges
 similar states, a *loose* one merges still more, and a *slim* one replaces values that nobody should
-read by placeholders. A *ghost* is one value of the history variables.
+read by placeholders. A *history* is one value of the history variables.
 
 The *plain* search visits whole cluster states one by one. A coordinator that may tick at any time
 is not searched, but run in *rounds*: restart, reports, tick, replies. Random walks test that it can
@@ -144,17 +144,19 @@ def comparable(facts, calls, *nodes):
 
 def reached(made):
     """Expand the state sets of a covering search, for comparison with a plain search."""
-    # Each of `state.sets` is a bit mask of one node's states. A ghost begins with `facts` and
+    # Each of `state.sets` is a bit mask of one node's states. A history begins with `facts` and
     # `calls`.
     numbers = {
-        (state.ghost, each) for state in made.search for each in product(*map(members, state.sets))
+        (state.history, each)
+        for state in made.search
+        for each in product(*map(members, state.sets))
     }
     return {
         comparable(
-            *made.ghosts.values[ghost][:2],
+            *made.histories.values[history][:2],
             *(node.states[number].node for node, number in zip(made.nodes, each, strict=True)),
         )
-        for ghost, each in numbers
+        for history, each in numbers
     }
 
 
@@ -547,7 +549,7 @@ def test_a_checker_that_reads_what_a_slim_search_leaves_out_is_noticed(more):
     def search_and_audit():
         for state in slim.search:
             slim.checker.violation_in(state)
-        slim.ghosts.audit()
+        slim.histories.audit()
 
     with pytest.raises(ReadsMoreError):
         search_and_audit()
