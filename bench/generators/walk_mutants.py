@@ -140,7 +140,7 @@ class MutatedFrontend:
         adapter = reference_adapter(calls)
         bench = Bench(lambda: InProcess(adapter), Limits())
         try:
-            return bench.play(scenario, scenario.steps, "L3").finding is not None
+            return bench.play(scenario, scenario.steps, "L3").mismatch is not None
         except Exception:  # noqa: BLE001 - an ill-typed mutant has made what cannot be encoded
             return True
 

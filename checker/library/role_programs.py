@@ -90,7 +90,7 @@ class RolePrograms(Cast):
             try:
                 yield
             except RuleViolationError as error:
-                said = f"The {self.acting} breaks {error.clauses}: {error}."
+                said = f"The {self.acting} breaks {error.rule_ids}: {error}."
                 raise AssertionError("\n  ".join([said, *error.details])) from None
             except ProgramError as error:
                 raise AssertionError(

@@ -139,7 +139,7 @@ def _invariant_json(stage: Obligation, worked: ObligationResult, judged: Attempt
         verdict = "unknown"
     return {
         "law": judged.invariant,
-        "clause": judged.clause,
+        "clause": judged.rule_id,
         "verdict": verdict,
         "paths": judged.paths,
         "seconds": round(judged.seconds, 3),

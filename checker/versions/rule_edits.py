@@ -248,7 +248,7 @@ class RuleEdit:
             found |= before ^ after
         return sorted(found)
 
-    def clauses(self) -> list[str]:
+    def rule_ids(self) -> list[str]:
         """Return the ids of the rules, such as TGT-8, that the edited functions' docstrings cite.
 
         For a function that cites none, take the ids of its nearest callers that do.

@@ -30,7 +30,7 @@ OTHER = {"D02": "ROL-3 ROL-36", "P1": "RDG-9", "P2": "RDG-5", "P5": "RDG-23", "P
 """The rules of the brokers that have no seeded defect, and of a seal without a fence."""
 
 
-def spec_rules_of(broker: FaultyBroker) -> list[str]:
+def rule_ids_of(broker: FaultyBroker) -> list[str]:
     """Return the rules that a broker's defect cites."""
     fault = DEFECTS_BY_NAME.get(PLAYED_AS.get(broker.name, broker.name))
     cited = OTHER.get(broker.name) or (fault and fault.function.__doc__) or ""
@@ -45,10 +45,10 @@ def results_of(broker: FaultyBroker) -> list[ScenarioResult]:
     return [run_scenario(bench, each, "L3", shrink=False) for each in telling]
 
 
-def first_spec_rule(results: Sequence[ScenarioResult]) -> str:
+def first_rule_id(results: Sequence[ScenarioResult]) -> str:
     """Return the rule of the first cause in the report."""
     weighed = [compare_with_known(each, {}, TODAY) for each in results]
-    return group_by_cause(weighed, find_shared_defects(results, "L3"))[0].clause
+    return group_by_cause(weighed, find_shared_defects(results, "L3"))[0].rule_id
 
 
 def passes(first: Sequence[ScenarioResult], second: Sequence[ScenarioResult]) -> bool:
@@ -60,5 +60,5 @@ def passes(first: Sequence[ScenarioResult], second: Sequence[ScenarioResult]) ->
         (path := Path(folder) / "known.toml").write_text(text, "utf-8")
         known = index_entries(read_known(path))
     return all(
-        compare_with_known(each, known, TODAY).is_expected for each in second if each.finding
+        compare_with_known(each, known, TODAY).is_expected for each in second if each.mismatch
     )

@@ -221,9 +221,9 @@ def test_a_rule_is_read_with_all_its_parts() -> None:
 def test_a_list_in_a_rule_keeps_a_line_for_each_item() -> None:
     text = "### XYZ-1 Do it\n\nIt is done.\n\n1. First\n   this.\n2. Then that.\n\n- One.\n- Two."
 
-    (rule_id,) = clauses_of("chapter", text)
+    (spec_rule,) = clauses_of("chapter", text)
 
-    assert rule_id.why == "1. First this.\n2. Then that.\n\n- One.\n- Two."
+    assert spec_rule.why == "1. First this.\n2. Then that.\n\n- One.\n- Two."
 
 
 def test_a_message_quotes_a_rule_by_its_id() -> None:

@@ -184,7 +184,7 @@ def test_an_edited_constant_or_import_shows_in_its_users(before, after):
     assert edit.affects(RULE)
     assert not edit.is_all_probed
     assert len(set(results(edit, 0))) == 2
-    assert edit.clauses() == ["TGT-3"]
+    assert edit.rule_ids() == ["TGT-3"]
 
 
 def test_a_changed_default_is_a_difference_and_a_new_field_is_none_yet():

@@ -109,11 +109,11 @@ def try_first_calls(adapter: AdapterSpec, bench: Bench) -> Item:
     if missing := sorted(FIRST - welcome.ops):
         return Untested(name, f"the adapter's welcome does not list {', '.join(missing)} in `ops`")
     played = run_smoke_test(bench)
-    if played.finding is None:
+    if played.mismatch is None:
         return Passed(name, played.calls, "call")
-    for line in played.finding.lines():
+    for line in played.mismatch.lines():
         say(printable(line))
-    return Failed(name, summarise(played.finding))
+    return Failed(name, summarise(played.mismatch))
 
 
 def run_smoke_test(bench: Bench) -> PlayResult:
@@ -166,7 +166,7 @@ def list_command(role: str | None, *, wrong: bool, caught: bool, is_covered: boo
                 say(line)
         return Exit.OK
     for scenario in shipped_scenarios():
-        rule_ids = ", ".join(scenario.clauses)
+        rule_ids = ", ".join(scenario.rule_ids)
         say(f"{scenario.id:<60} {'+'.join(scenario.reported_profiles):<18} {rule_ids}")
     for profile in PROFILES:
         ops = [each.name for each in OPERATIONS.values() if each.profile == profile]

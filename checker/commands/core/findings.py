@@ -716,7 +716,7 @@ def assumptions(names: tuple[str, ...], is_checklist: bool, form: Format) -> int
         rows = [
             {
                 "sentence": assumption.sentence,
-                "clause": assumption.clause,
+                "clause": assumption.rule_id,
                 "without": assumption.without,
                 "clients_see": assumption.clients_see,
                 "law": each.caught_by,

@@ -632,10 +632,10 @@ def build_report(
         "unjudged": [*sorted(campaign.unjudged), *undecided],
         "coverage": {
             "branches": len(coverage.reached),
-            "clauses": len(coverage.clauses),
+            "clauses": len(coverage.rule_ids),
             "pairs": coverage.pairs,
             "unreached_branches": [str(each) for each in coverage.missed],
-            "unreached_clauses": coverage.missed_spec_rules,
+            "unreached_clauses": coverage.missed_rule_ids,
         },
     }
 
@@ -664,7 +664,7 @@ def failure_json(
             each.name: list(each.repairs) for each in PROTOCOL_BUGS if each.name in bugs
         }
     else:
-        said = {"text": str(wrong.mismatch), "clause": wrong.mismatch.clause}
+        said = {"text": str(wrong.mismatch), "clause": wrong.mismatch.rule_id}
         content |= {"frontend": wrong.node, "call": wrong.op, **said}
     return content | save_case(asked, campaign, failure) if is_told else content
 

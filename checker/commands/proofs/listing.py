@@ -7,7 +7,7 @@ from malachi_model.checker.commands.options import Format
 from malachi_model.checker.commands.proofs.arguments import not_proved_message
 from malachi_model.checker.prove.documented.obligations import (
     invariant_names,
-    invariant_spec_rule,
+    invariant_rule_id,
 )
 from malachi_model.checker.prove.proof_run import Plain
 from malachi_model.checker.report.malachi.bugs.explanations import (
@@ -53,7 +53,7 @@ def invariant_listing() -> list[Plain]:
     return [
         {
             "law": name,
-            "clause": searched[name].clause if name in searched else invariant_spec_rule(name),
+            "clause": searched[name].rule_id if name in searched else invariant_rule_id(name),
             "is_proved": name in proved,
             "scopes": list(searched[name].scopes) if name in searched else [],
         }

@@ -20,7 +20,7 @@ class InvariantRow:
     """The proof result of one invariant, summed over all steps."""
 
     invariant: str
-    clause: str
+    rule_id: str
     steps: int = 0
     paths: int = 0
     seconds: float = 0.0

@@ -34,7 +34,7 @@ def print_invariant_table(outcome: ProofOutcome, *, is_long: bool) -> None:
     width = max((len(row.invariant) for row in rows), default=0)
     for row in rows:
         say(
-            f"{row.invariant:<{width}}  {row.clause:<7}{row.verdict:<8}"
+            f"{row.invariant:<{width}}  {row.rule_id:<7}{row.verdict:<8}"
             f" {counted(row.steps, 'step'):>8}"
             f" {row.paths:>8,} paths {row.seconds:>7.1f} s"
         )

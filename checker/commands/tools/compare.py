@@ -114,7 +114,7 @@ def compare(
         sentences = spec_rule_sentences(pair.old) | spec_rule_sentences(pair.new)
         result = comparison.compare(pair, selection)
         conclusion = conclude(comparison_checklist(pair, selection, result))
-        broken = comparison.invariant_spec_rules(pair, result)
+        broken = comparison.invariant_rule_ids(pair, result)
     if folder is not None:
         save_cases(result, folder)
     report = ComparisonReport(

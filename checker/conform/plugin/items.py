@@ -196,7 +196,7 @@ class ScenarioItem(pytest.Item):
         self.scenario = scenario
         self.player = player
         self.user_properties.append((ID, scenario.id))
-        self.extra_keyword_matches |= {*scenario.clauses, *scenario.reported_profiles}
+        self.extra_keyword_matches |= {*scenario.rule_ids, *scenario.reported_profiles}
 
     def setup(self) -> None:
         """Start the adapter. If it cannot be started, pytest reports an error, not a failure."""

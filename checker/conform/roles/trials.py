@@ -153,7 +153,7 @@ class Trial:
             yield
         except RuleViolationError as error:
             run = _interrupted_run(player)
-            self.failure = self._failure(run, error.clauses, str(error), error.details)
+            self.failure = self._failure(run, error.rule_ids, str(error), error.details)
         except ProgramError as error:
             failure = self._failure(_interrupted_run(player), LINES, str(error), ())
             raise AbortedRunError(error, failure) from None
@@ -165,7 +165,7 @@ class Trial:
             answers = tuple(f"it sends: {it}" for it in wording.answers_of(player.played[-1]))
             if name in LIVENESS:
                 answers = tuple(last_messages(player, self.cast.monitors, subject_of(harm)))
-            rule = f"{name} ({statement_of(name).clause})"
+            rule = f"{name} ({statement_of(name).rule_id})"
             failure = self._failure(Run(player, tuple(steps)), rule, harm, answers)
             self.failure = replace(failure, roles=self.cast.programs.roles)
         except LaterRevisionError:

@@ -28,7 +28,7 @@ Each maps to its main rule.
 """
 
 
-def first_cited_spec_rule(function: Callable[..., object]) -> str:
+def first_cited_rule_id(function: Callable[..., object]) -> str:
     """Return the id of the first rule that a function's docstring cites."""
     found = CITED.search(function.__doc__ or "")
     assert found is not None, f"{function.__name__} cites no rule"
@@ -36,8 +36,7 @@ def first_cited_spec_rule(function: Callable[..., object]) -> str:
 
 
 CALLS: Mapping[str, str] = {
-    name: OTHER.get(name) or first_cited_spec_rule(entry.function)
-    for name, entry in ENTRIES.items()
+    name: OTHER.get(name) or first_cited_rule_id(entry.function) for name, entry in ENTRIES.items()
 }
 """The main rule of each call, used when no more specific rule applies."""
 
@@ -140,25 +139,25 @@ READS: Mapping[str, str] = {
 """The rule that specifies each field of a read request."""
 
 
-def spec_rule_of(call: CallLine, difference: Divergence, mode: Mode) -> str:
+def rule_id_of(call: CallLine, difference: Divergence, mode: Mode) -> str:
     """Return the rule that a difference most likely violates, from its call and its path."""
     path = difference.path
     match path.split(".", 1)[0].partition("[")[0]:
         case "effects":
-            return effect_spec_rule(call, path)
+            return effect_rule_id(call, path)
         case "state":
             part = path.removeprefix("state.").partition(".")[0].partition("[")[0]
             of_view = VIEWS[mode] if part == "metadata" else STATE.get(part, CALLS[call.call])
             return OF_CALL.get((call.call, part), of_view)
         case "authority":
-            return control_plane_spec_rule(call)
+            return control_plane_rule_id(call)
         case "store":
             return "ROL-1" if ".fence" in path else "ROL-31"
         case _:
-            return reply_spec_rule(call, difference)
+            return reply_rule_id(call, difference)
 
 
-def reply_spec_rule(call: CallLine, difference: Divergence) -> str:
+def reply_rule_id(call: CallLine, difference: Divergence) -> str:
     """Return the id of the rule that a call's wrong reply most likely violates."""
     if difference.expected == "metadata_unavailable":
         waiting = call.state.get("unrecovered") if isinstance(call.state, dict) else None
@@ -174,7 +173,7 @@ def reply_spec_rule(call: CallLine, difference: Divergence) -> str:
             return {"0": "RDG-14", "1": "RDG-11", "2": "RDG-20"}[part[1]]
 
 
-def effect_spec_rule(call: CallLine, path: str) -> str:
+def effect_rule_id(call: CallLine, path: str) -> str:
     """Return the rule to report if a call's command, append or read is wrong or missing."""
     # "effects[2].request.offset" gives the index 2, the part "request", and below that "offset".
     found = EFFECT.match(path)
@@ -193,7 +192,7 @@ def effect_spec_rule(call: CallLine, path: str) -> str:
             return CALLS[call.call]
 
 
-def control_plane_spec_rule(call: CallLine) -> str:
+def control_plane_rule_id(call: CallLine) -> str:
     """Return the rule to cite if the control plane is in the wrong state after a call."""
     commands = [each["request"] for each in call.effects if each["kind"] == "command"]
     words = [command_tag(one) for one in [*commands, call.args.get("command")]]

@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Literal
 
 from malachi_model.checker.model.cases import case_types
-from malachi_model.checker.model.cases.broken_rules import spec_rule_of
+from malachi_model.checker.model.cases.broken_rules import rule_id_of
 from malachi_model.checker.model.cases.case_checker import CaseChecker, checked_invariants
 from malachi_model.checker.model.cases.case_files import StepError, reject_unknown_keys, toml_value
 from malachi_model.checker.model.cases.case_types import AnyStep, CallStep, CaseResult, MessageStep
@@ -461,7 +461,7 @@ class CallCaseRun:
         state, plane, store = self.caller.machine.encoded_state(made.frontend, has_store=has_store)
         made = replace(made, state=state, plane=plane, store=store)
         for found in expected_differences(step.expected, made):
-            rule_id = spec_rule_of(as_call_line(made), found, self.case.plane.mode)
+            rule_id = rule_id_of(as_call_line(made), found, self.case.plane.mode)
             who = f"{made.frontend} calls {made.call}"
             expected = abridged_json(found.expected)
             observed = abridged_json(found.observed)

@@ -180,7 +180,7 @@ def parse_heading(term: dict[str, terms.Term]) -> case_types.Heading:
             raise terms.MalformedError(unknown("clause", each, sorted(known)))
     name = text(field(term, "name", ""), "name")
     about = text(term.get("about", ""), "about")
-    return case_types.Heading(name=name, about=about, clauses=cited)
+    return case_types.Heading(name=name, about=about, rule_ids=cited)
 
 
 def parse_scope_table(term: dict[str, terms.Term]) -> case_types.Setup:
@@ -355,8 +355,8 @@ def _case_lines(case: Case) -> Iterator[str]:
     yield f"name = {toml_value(heading.name)}"
     if heading.about:
         yield f"about = {toml_value(heading.about)}"
-    if heading.clauses:
-        yield f"clauses = {toml_value(list(heading.clauses))}"
+    if heading.rule_ids:
+        yield f"clauses = {toml_value(list(heading.rule_ids))}"
     yield ""
     if isinstance(case, case_types.TargetCase):
         yield from _target_lines(case)

@@ -20,7 +20,7 @@ class Heading:
     name: str
     about: str = ""
     """One sentence that says what the case shows."""
-    clauses: tuple[str, ...] = ()
+    rule_ids: tuple[str, ...] = ()
     """The ids of the specification's rules that the case is about."""
 
 
@@ -201,7 +201,7 @@ class Violated:
 
     step: int
     invariant: str
-    clause: str
+    rule_id: str
     sentence: str
     finding: str | None = None
     """The known finding of the documented protocol that this violation shows, if any."""
@@ -209,9 +209,9 @@ class Violated:
     def text(self) -> str:
         """Return the message for this violation, with its rule and any known finding."""
         where = f"step {self.step} breaks" if self.step else "the initial state breaks"
-        said = f"{where} {self.invariant} [{self.clause}]: {self.sentence}"
+        said = f"{where} {self.invariant} [{self.rule_id}]: {self.sentence}"
         with suppress(KeyError):  # A user's own invariant need not have a rule.
-            said += f"\n  {quote_spec_rule(self.clause)}"
+            said += f"\n  {quote_spec_rule(self.rule_id)}"
         if self.finding is None:
             return said
         name = self.finding.partition(" ")[0]
@@ -222,7 +222,7 @@ class Violated:
         return {
             "step": self.step,
             "law": self.invariant,
-            "clause": self.clause,
+            "clause": self.rule_id,
             "sentence": self.sentence,
             "finding": self.finding,
         }

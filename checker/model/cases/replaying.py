@@ -14,7 +14,7 @@ from sys import intern
 from typing import Any, Literal
 
 from malachi_model.checker.model.cases import recordings, value_paths
-from malachi_model.checker.model.cases.broken_rules import spec_rule_of
+from malachi_model.checker.model.cases.broken_rules import rule_id_of
 from malachi_model.checker.model.cases.deviations import Deviation, Deviations, known_deviations
 from malachi_model.checker.model.cases.machine import (
     CallContext,
@@ -169,7 +169,7 @@ def try_deviation(
     return (
         kind.call == call.call
         and kind.path == value_paths.without_indices(first.path)
-        and kind.clause == spec_rule_of(call, first, machine.backend.mode)
+        and kind.clause == rule_id_of(call, first, machine.backend.mode)
         and not call_differences(machine, call, seen, kind.run)
     )
 
@@ -539,7 +539,7 @@ def tally_call(
     else:
         mismatch = call_mismatch(trace, header, call, judged.places)
         if judged.lacking is not None:
-            mismatch = replace(mismatch, clause=REPAIRS[judged.lacking].clause)
+            mismatch = replace(mismatch, clause=REPAIRS[judged.lacking].rule_id)
         tally.differences.append(mismatch)
 
 
@@ -565,6 +565,6 @@ def call_mismatch(
         n=call.n,
         frontend=call.frontend,
         call=call.call,
-        clause=spec_rule_of(call, places[0], header.plane.mode),
+        clause=rule_id_of(call, places[0], header.plane.mode),
         places=places,
     )

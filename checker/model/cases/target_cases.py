@@ -345,7 +345,7 @@ def run_target_case(case: TargetCase) -> CaseResult:
             effects = wording.effect_lines(played, player.network)
             taken.append(case_types.StepDone(wording.step_text(played), tuple(effects)))
     broken = tuple(
-        case_types.Violated(len(taken), name, statement_of(name).clause, harm)
+        case_types.Violated(len(taken), name, statement_of(name).rule_id, harm)
         for name, harm in player.violations
     )
     mismatches = tuple(_wrong_replies(player, script, taken))

@@ -31,7 +31,7 @@ def run_checklist(
     items: list[Item] = [Untested("the run", problem, Exit.USAGE) for problem in run.problems]
     if run.is_interrupted:
         items.append(Untested("the final reads", INTERRUPTED, Exit.UNFINISHED))
-    findings = [
+    results = [
         *run.gaps,
         *verdict.checklist_items("the topic"),
         *(fault.item for fault in evidence),
@@ -40,7 +40,7 @@ def run_checklist(
     open_code = Exit.UNFINISHED if run.is_interrupted else Exit.UNDETERMINED
     items += [
         replace(item, exit_code=open_code) if isinstance(item, Untested) else item
-        for item in findings
+        for item in results
     ]
     items += _optional_items(run, verdict)
     limits = "" if verdict.anomalies else _limits(evidence, demo)

@@ -316,9 +316,9 @@ def cause_of(trail: Trail, impossible: list[LogViolation]) -> Cause | None:
             if " here" in direct_text and direct_place != violation.place:
                 prefix = direct_text.replace("here", f"at {direct_place}") + "; "
             what = "this event is impossible" if is_certain else PROBABLY.format("segment")
-            return violation.place, f"{prefix}{what} ({violation.clause})"
+            return violation.place, f"{prefix}{what} ({violation.rule_id})"
     if direct is None and position is not None:
         for violation in impossible:
             if position.segment_id.range_id in map(log_format.range_of, violation.about):
-                return violation.place, f"{PROBABLY.format('range')} ({violation.clause})"
+                return violation.place, f"{PROBABLY.format('range')} ({violation.rule_id})"
     return direct

@@ -408,7 +408,7 @@ class LastStamps:
                 event, range_id, before, call_counts, range_id in learned
             ):
                 return UnexplainedChange(
-                    mismatch.clause, mention_unlogged(mismatch, call_counts), known.place
+                    mismatch.rule_id, mention_unlogged(mismatch, call_counts), known.place
                 )
         if self._journal is None or before.journal is None:
             return None
@@ -433,7 +433,7 @@ class LastStamps:
     ) -> Iterator[Mismatch]:
         """Yield the changes to a range's state that no unlogged call explains.
 
-        The `clause` of each mismatch holds the name of the changed part, not a rule id.
+        The `rule_id` of each mismatch holds the name of the changed part, not a rule id.
         """
         known, now = self._ranges[range_id], before.ranges[range_id]
         last, unlogged = known.stamp, unlogged_calls(ALL.difference(call_counts))

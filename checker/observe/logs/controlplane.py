@@ -129,7 +129,7 @@ class CommandLog:
             self._report.tally["commands", RECREATED] += 1
         else:
             self._report.tally["commands", ""] += 1
-            rule_id, about = REPAIRS[forgotten.repair].clause, frozenset({forgotten.range_id})
+            rule_id, about = REPAIRS[forgotten.repair].rule_id, frozenset({forgotten.range_id})
             earlier = (self.versions[self.index].place,) if self.index in self.versions else ()
             self._report.add_impossible(
                 LogViolation(event.place, "commands", rule_id, forgotten.text, earlier, about)
@@ -160,7 +160,7 @@ class CommandLog:
                 is_edge = "keep-edge" in event.header.repairs and is_kept_edge(
                     known.metadata, segment_id
                 )
-                rule_id = REPAIRS["keep-edge"].clause if is_edge else "RNG-43"
+                rule_id = REPAIRS["keep-edge"].rule_id if is_edge else "RNG-43"
                 violation = LogViolation(
                     event.place, "commands", rule_id, text, (known.place,), frozenset(about)
                 )
@@ -236,7 +236,7 @@ class CommandLog:
         text = str(Mismatch(path, write_reply(expected), write_reply(reply)))
         # If a control plane without one repair would reply so, cite that repair's rule.
         others = self._replies_without_each_repair(before, command).items()
-        lacking = (REPAIRS[name].clause for name, other in others if is_same_reply(other, reply))
+        lacking = (REPAIRS[name].rule_id for name, other in others if is_same_reply(other, reply))
         rule_id = next(lacking, COMMANDS.get(command.tag))
         related = tuple(earlier[-2:])
         violation = LogViolation(event.place, "commands", rule_id or "RNG-4", text, related, about)

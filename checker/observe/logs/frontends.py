@@ -20,8 +20,8 @@ from math import inf
 
 from malachi_model.checker.conform.frontend.checking.behaviours import planned_ranges
 from malachi_model.checker.conform.frontend.checking.mismatches import (
-    spec_rule_of_call,
-    spec_rule_of_state,
+    rule_id_of_call,
+    rule_id_of_state,
 )
 from malachi_model.checker.conform.frontend.checking.variants import (
     Repairs,
@@ -156,9 +156,9 @@ class FrontendLog:
             )
         if change := self._last.compare_stamp(event, before, self._learned):
             part = {**FIELDS, "journal": "journal"}.get(change.field, "view")
-            rule_id = spec_rule_of_state("", f"state.{part}", logged.mode)
+            rule_id = rule_id_of_state("", f"state.{part}", logged.mode)
             self._report_mismatch(
-                event, "continuity", change.mismatch._replace(clause=rule_id), (change.earlier,)
+                event, "continuity", change.mismatch._replace(rule_id=rule_id), (change.earlier,)
             )
         # A stamp has only the journal's length. Keep the remembered commands if they fit it.
         known_length = len(self._journal or ())
@@ -287,7 +287,7 @@ class FrontendLog:
                 return isinstance(judged, list)
 
             repair = missing_repair(logged.repairs, logged.op, is_allowed_with)
-            return missing_data or outcome._replace(clause=(repair or outcome).clause)
+            return missing_data or outcome._replace(rule_id=(repair or outcome).rule_id)
         if not missing_data and not any(
             logged_calls.replay_exactly(each, logged, check) for each in frontends
         ):
@@ -379,7 +379,7 @@ class FrontendLog:
         """Report a mismatch as a violation of `invariant`; `others` are the related events."""
         about = frozenset(log_format.ids_named_by(event.fields))
         self._report.add_impossible(
-            LogViolation(event.place, invariant, mismatch.clause, str(mismatch), others, about)
+            LogViolation(event.place, invariant, mismatch.rule_id, str(mismatch), others, about)
         )
 
 
@@ -387,7 +387,7 @@ def judge_take_journal(
     frontend: Frontend, logged: LoggedCall, before: Stamp, after: Stamp, known: tuple[Command, ...]
 ) -> Outcome:
     """Judge a `take_journal` call from the journal's length and those commands that are known."""
-    rule_id = spec_rule_of_call(logged.op)
+    rule_id = rule_id_of_call(logged.op)
     if isinstance(logged.reply, list) and len(logged.reply) != before.journal:
         return Mismatch("the number of commands", before.journal, len(logged.reply), rule_id)
     if isinstance(logged.reply, list):

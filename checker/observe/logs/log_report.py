@@ -87,7 +87,7 @@ class LogViolation(NamedTuple):
 
     place: EventPlace
     invariant: str
-    clause: str
+    rule_id: str
     text: str
     """A description of what the log shows, and of what the specification allows."""
     contradicts: tuple[EventPlace, ...] = ()
@@ -97,7 +97,7 @@ class LogViolation(NamedTuple):
         """Yield this violation's report lines; `label` labels it "impossible" or "harm"."""
         yield f"{self.place}: {label}"
         yield f"  {self.text}"
-        yield f"  {self.clause}: {sentence_of(self.clause)}"
+        yield f"  {self.rule_id}: {sentence_of(self.rule_id)}"
         yield from (f"  contradicts {each}" for each in self.contradicts)
 
     def as_item(self, label: str) -> Failed:
@@ -106,7 +106,7 @@ class LogViolation(NamedTuple):
 
     def as_json(self) -> dict[str, object]:
         """Return this violation as an object of the JSON report."""
-        said = {"law": self.invariant, "clause": self.clause, "text": self.text}
+        said = {"law": self.invariant, "clause": self.rule_id, "text": self.text}
         others = [each._asdict() for each in self.contradicts]
         return {"event": self.place._asdict(), **said, "contradicts": others}
 

@@ -87,7 +87,7 @@ class Mismatch(NamedTuple):
     path: str
     allowed: Term
     observed: Term
-    clause: str = ""
+    rule_id: str = ""
 
     def __str__(self) -> str:
         path, allowed, observed, _ = self
@@ -410,7 +410,7 @@ def effects_mismatch(behaviour: behaviours.Behaviour, logged: LoggedCall) -> Mis
                 actual_effect.command, expected, logged.op
             ):
                 return extra_command_mismatch(actual_effect.command, allowed, observed, logged.op)
-            rule_id = mismatches.spec_rule_of_effect(logged.op, expected_effect, "")
+            rule_id = mismatches.rule_id_of_effect(logged.op, expected_effect, "")
             return Mismatch(
                 f"effect ({environment.KINDS[type(actual_effect or expected_effect)]})",
                 allowed,
@@ -432,7 +432,7 @@ def extra_command_mismatch(command: Command, allowed: Term, observed: Term, op: 
     """Return the mismatch for a command that the call should not send, with its rule."""
     if isinstance(command, SealSegment):
         return Mismatch("a seal without a fence: effect (command)", allowed, observed, "ROL-3")
-    rule_id = mismatches.spec_rule_of_effect(op, CommandEffect(command), "")
+    rule_id = mismatches.rule_id_of_effect(op, CommandEffect(command), "")
     return Mismatch("effect (command)", allowed, observed, rule_id)
 
 
@@ -451,11 +451,11 @@ def reply_mismatch(reply: object, logged: LoggedCall) -> Mismatch | None:
     )
     for index, name in enumerate(parts):
         path = path.replace(f"reply.ok[{index}]", f"reply.{name}")
-    rule_id = mismatches.spec_rule_of_refusal(logged.op, [reply])
+    rule_id = mismatches.rule_id_of_refusal(logged.op, [reply])
     match logged.reply:
         case {"error": str(error)} if not rule_id:
-            rule_id = mismatches.spec_rule_naming_error(logged.op, error)
-    rule_id = rule_id or mismatches.spec_rule_of_reply(logged.op, path)
+            rule_id = mismatches.rule_id_naming_error(logged.op, error)
+    rule_id = rule_id or mismatches.rule_id_of_reply(logged.op, path)
     is_page = path == ("reply.ok" if logged.op == "read" else "reply.records")
     if (
         is_page
@@ -463,7 +463,7 @@ def reply_mismatch(reply: object, logged: LoggedCall) -> Mismatch | None:
         and len(mismatch.observed) > logged.args["max"]
     ):
         rule_id = "RDG-9"
-    return mismatch._replace(path=path, clause=rule_id)
+    return mismatch._replace(path=path, rule_id=rule_id)
 
 
 def in_range_order(reply: Term) -> Term:

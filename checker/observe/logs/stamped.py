@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from malachi_model.checker.conform.frontend.checking.mismatches import spec_rule_of_state
+from malachi_model.checker.conform.frontend.checking.mismatches import rule_id_of_state
 from malachi_model.checker.model.common.terms import MalformedError, Term
 from malachi_model.checker.model.common.wire_codecs import key_text
 from malachi_model.checker.model.malachi.calls.calls import CALLS
@@ -217,7 +217,7 @@ def state_mismatch(
     if expected == after:
         return None
     return stamp_mismatch(
-        expected, after, lambda part: spec_rule_of_state(logged.op, part, logged.mode)
+        expected, after, lambda part: rule_id_of_state(logged.op, part, logged.mode)
     )
 
 

@@ -165,7 +165,7 @@ class StoreChecker:
         if mismatch:
             about = frozenset({after.segment_id})
             violation = LogViolation(
-                event.place, "stores", mismatch.clause, str(mismatch), (before.place,), about
+                event.place, "stores", mismatch.rule_id, str(mismatch), (before.place,), about
             )
             self._report.add_impossible(violation)
 

@@ -83,7 +83,7 @@ class SeedFailure:
 
 def mismatch_cause(run: SeedRun) -> tuple[str, str] | None:
     """Return the call name and the rule of a run's mismatch, or None if it has none."""
-    return run.mismatch and (run.mismatch.op, run.mismatch.mismatch.clause)
+    return run.mismatch and (run.mismatch.op, run.mismatch.mismatch.rule_id)
 
 
 def failure_signature(run: SeedRun) -> tuple[object, ...]:

@@ -37,7 +37,7 @@ class CoveragePoint(NamedTuple):
     line: int
     function: str
     way: str
-    clauses: tuple[str, ...]
+    rule_ids: tuple[str, ...]
     """The rules cited in the function's docstring, or in the branch's comment."""
 
     def __str__(self) -> str:
@@ -131,7 +131,7 @@ class ReferenceCoverage:
         A pair (A, B) means that one call of a frontend reached A, and its next call reached B. The
         first must be a call that can change the frontend.
         """
-        cited = sorted({one for branch in self.branches for one in branch.clauses})
+        cited = sorted({one for branch in self.branches for one in branch.rule_ids})
         self._bits = {rule_id: 1 << index for index, rule_id in enumerate(cited)}
         """Maps each rule to one bit, so that a set of rules can be stored as an integer."""
         self._hit: set[int] = set()
@@ -172,7 +172,7 @@ class ReferenceCoverage:
         self._hit.clear()
         if (rule_bits := self._paths.get(path)) is None:
             self.reached |= path
-            cited = {one for index in path for one in self.branches[index].clauses}
+            cited = {one for index in path for one in self.branches[index].rule_ids}
             rule_bits = self._paths[path] = sum(map(self._bits.__getitem__, cited))
         last = self._last.get(node, 0)
         # Count the pairs only if this call reached a rule that is new after such a call.
@@ -193,9 +193,9 @@ class ReferenceCoverage:
             self._after_spec_rule[bit] |= after
 
     @property
-    def clauses(self) -> set[str]:
+    def rule_ids(self) -> set[str]:
         """The rules that were reached."""
-        return {one for index in self.reached for one in self.branches[index].clauses}
+        return {one for index in self.reached for one in self.branches[index].rule_ids}
 
     @property
     def missed(self) -> list[CoveragePoint]:
@@ -203,9 +203,9 @@ class ReferenceCoverage:
         return sorted(one for index, one in enumerate(self.branches) if index not in self.reached)
 
     @property
-    def missed_spec_rules(self) -> list[str]:
+    def missed_rule_ids(self) -> list[str]:
         """The rules that are cited only by branches that were never reached."""
-        left = {one for branch in self.missed for one in branch.clauses} - self.clauses
+        left = {one for branch in self.missed for one in branch.rule_ids} - self.rule_ids
         return sorted(left, key=lambda one: (one[:3], int(one[4:])))
 
     @property

@@ -215,7 +215,7 @@ class SimulatedFrontend:
     def _record_crash(self, run: run_types.SeedRun, op: str, crashed: Crashed) -> AbortedError:
         """Record a frontend's crash as harm, and return the exception that abandons the action."""
         said = f"{op} crashes {self.name}: {crashed.text}"
-        run.harm.append(run_types.ClientHarm("crash", mismatches.spec_rule_of_call(op), said))
+        run.harm.append(run_types.ClientHarm("crash", mismatches.rule_id_of_call(op), said))
         return AbortedError()
 
     def _frontend_after(
@@ -265,7 +265,7 @@ class SimulatedFrontend:
             for path, allowed, shown in differences(
                 comparison.visible_state(front), state, "state"
             ):
-                rule_id = mismatches.spec_rule_of_state(op, path, mode)
+                rule_id = mismatches.rule_id_of_state(op, path, mode)
                 return Mismatch(path, format_truncated(allowed), format_truncated(shown), rule_id)
             return None
 
@@ -287,7 +287,7 @@ class SimulatedFrontend:
             repair = missing_repair(
                 self.member.repairs, op, lambda fewer: isinstance(judge_with(fewer), list)
             )
-            return outcome if repair is None else outcome._replace(clause=repair.clause)
+            return outcome if repair is None else outcome._replace(rule_id=repair.rule_id)
         if len(outcome) > STATES:
             run.unjudged.add(f"{self.name} may be in too many states: let it show its own (L3)")
         else:

@@ -67,7 +67,7 @@ def case_of_mismatch(run: SeedRun, member: Member) -> CallCase | None:
     played = [
         RunStep([*_events_seen_by(found.node, each.event)], each.after.plane) for each in earlier
     ]
-    heading = _heading(run, f"{found.op}: {found.mismatch}", found.mismatch.clause)
+    heading = _heading(run, f"{found.op}: {found.mismatch}", found.mismatch.rule_id)
     case = _case_of_steps(
         run, heading, [*played, RunStep([last.event], last.after.plane)], has_replicas=False
     )
@@ -79,8 +79,8 @@ def case_of_mismatch(run: SeedRun, member: Member) -> CallCase | None:
             scenario = replace(scenario, demanded=member.repairs.demanded)
         except MalformedError:
             return False
-        finding = bench.play(scenario, scenario.steps, max(bench.welcome().level, "L2")).finding
-        return finding is not None and finding.op == found.op
+        mismatch = bench.play(scenario, scenario.steps, max(bench.welcome().level, "L2")).mismatch
+        return mismatch is not None and mismatch.op == found.op
 
     does_fail = fails(case.steps)
     return replace(case, steps=StepShrinker(fails, 500).shrink(case.steps)) if does_fail else None

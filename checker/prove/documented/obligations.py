@@ -50,8 +50,8 @@ from malachi_model.checker.prove.documented.proving import (
     invariants_in,
     model_for,
     obligation_of,
+    rule_id_of,
     shape_claim,
-    spec_rule_of,
     steps_to_prove,
     view_subset_claim,
 )
@@ -337,11 +337,11 @@ INVARIANTS: tuple[Judgement, ...] = (
 """The invariants that the prover checks in addition to the model's own step invariants."""
 
 
-def invariant_spec_rule(name: str) -> str:
+def invariant_rule_id(name: str) -> str:
     """Return the rule id of an invariant that the prover checks."""
     invariants = {invariant.__name__: invariant for invariant in INVARIANTS}
     if name in invariants:
-        return spec_rule_of(invariants[name])
+        return rule_id_of(invariants[name])
     steps = model_for(REFERENCE, 1).step_laws
     return next(invariant.clause for invariant in steps if invariant.name == name)
 

@@ -80,7 +80,7 @@ class Claim:
     """
 
     invariant: str
-    clause: str
+    rule_id: str
     holds: Callable[[], bool]
 
 
@@ -106,14 +106,14 @@ def invariants_in(module: ModuleType) -> tuple[Judgement, ...]:
     return tuple(each for each in own if isfunction(each) and (each.__doc__ or "").startswith("["))
 
 
-def spec_rule_of(invariant: Judgement) -> str:
+def rule_id_of(invariant: Judgement) -> str:
     """Return the id of the rule that an invariant cites."""
     return clause_cited(invariant)
 
 
 def claim(invariant: Judgement, *shown: object) -> Claim:
     """Return a `Claim`, to be proved later, that an invariant holds for these arguments."""
-    return Claim(invariant.__name__, spec_rule_of(invariant), lambda: invariant(*shown))
+    return Claim(invariant.__name__, rule_id_of(invariant), lambda: invariant(*shown))
 
 
 def shape_claim(*changes: tuple[object, object]) -> Claim:
@@ -129,7 +129,7 @@ def call_claims(calls: Recorder, *invariants: Judgement) -> Iterator[Claim]:
     for invariant in invariants:
         binding = bindings_of(invariant)[-1]
         holds = partial(binding.holds_in, calls.events, Queries())
-        yield Claim(invariant.__name__, spec_rule_of(invariant), holds)
+        yield Claim(invariant.__name__, rule_id_of(invariant), holds)
 
 
 def step_claims(
@@ -244,7 +244,7 @@ def frontend_claims(front: Frontend, listed: Listing) -> Iterator[Claim]:
     for invariant in FRONT_INVARIANTS:
         yield Claim(
             invariant.__name__,
-            spec_rule_of(invariant),
+            rule_id_of(invariant),
             _deferred_frontend_check(invariant, front, listed),
         )
     yield from view_claims(front.view)
@@ -259,7 +259,7 @@ def _deferred_frontend_check(
 def view_claims(view: View) -> Iterator[Claim]:
     """Yield the claim that the segments in a view form a valid list of segments."""
     invariant = supporting.a_view_is_a_listing_of_its_time
-    yield Claim(invariant.__name__, spec_rule_of(invariant), lambda: invariant(topic_listing(view)))
+    yield Claim(invariant.__name__, rule_id_of(invariant), lambda: invariant(topic_listing(view)))
 
 
 def view_subset_claim(view: View, listed: Listing) -> Claim:
@@ -267,7 +267,7 @@ def view_subset_claim(view: View, listed: Listing) -> Claim:
     invariant = supporting.a_view_lists_what_the_control_plane_does
     return Claim(
         invariant.__name__,
-        spec_rule_of(invariant),
+        rule_id_of(invariant),
         lambda: supporting.is_of(topic_listing(view), listed),
     )
 
@@ -364,7 +364,7 @@ class Attempt:
     """The proof result of one invariant for one obligation."""
 
     invariant: str
-    clause: str
+    rule_id: str
     paths: int = 0
     seconds: float = 0.0
     refuted: StepCounterexample | None = None
@@ -489,7 +489,7 @@ def prove_obligation(
                 for claim in (each for taken in path.outcome for each in taken.claims):
                     if is_wanted(claim.invariant):
                         judged = worked.invariants.setdefault(
-                            claim.invariant, Attempt(claim.invariant, claim.clause)
+                            claim.invariant, Attempt(claim.invariant, claim.rule_id)
                         )
                         _attempt_claim(explorer, claim, judged, path.picks)
         except UndecidedError as error:

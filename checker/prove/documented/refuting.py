@@ -23,7 +23,7 @@ from malachi_model.checker.model.malachi.scopes.building import build_model
 from malachi_model.checker.model.malachi.scopes.naming import settings_by_name, settings_named
 from malachi_model.checker.prove.documented import proving
 from malachi_model.checker.prove.documented.exact_pages import PAGES
-from malachi_model.checker.prove.documented.obligations import invariant_spec_rule, obligations
+from malachi_model.checker.prove.documented.obligations import invariant_rule_id, obligations
 from malachi_model.checker.prove.documented.symbolic_search import search_all_integers
 from malachi_model.checker.prove.engine.integers import NotSymbolicError
 from malachi_model.checker.search.explore import Options, search
@@ -231,14 +231,14 @@ def _state_invariant(name: str, variables: tuple[str, ...]) -> Law:
     def holds(*values: Hashable) -> bool:
         return proving.holds_in_state(name, dict(zip(variables, values, strict=True)))
 
-    return Law(name, invariant_spec_rule(name), in_words(name), variables, holds)
+    return Law(name, invariant_rule_id(name), in_words(name), variables, holds)
 
 
 def _step_invariant(name: str) -> StepLaw:
     """Wrap the prover's named step invariant as a `StepLaw` of plans, seals and failovers."""
     rules = {"plan", "open", "record", "record unheard", "fail over"}
     holds = partial(_holds_in_step, name)
-    return StepLaw(name, invariant_spec_rule(name), in_words(name), frozenset(rules), holds)
+    return StepLaw(name, invariant_rule_id(name), in_words(name), frozenset(rules), holds)
 
 
 def _holds_in_step(invariant: str, step: Step, before: Parts, after: Parts) -> bool:

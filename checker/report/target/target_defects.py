@@ -50,7 +50,7 @@ class TargetResult:
             "name": defect.name,
             "title": defect.title,
             "role": defect.role,
-            "clause": defect.clause,
+            "clause": defect.rule_id,
             "change": defect.change,
             "caught_by": self.caught_by,
             "problem": self.problem,
@@ -67,7 +67,7 @@ class TargetResult:
             yield from counterexample_lines(self.run)
         else:
             yield f"The run: {defect.shown_in.arrange.__doc__}"
-        yield f"{defect.clause}: {sentence_of(defect.clause)}"
+        yield f"{defect.rule_id}: {sentence_of(defect.rule_id)}"
         yield f"See it again: malachi-model defects {defect.name}"
 
     def simplified(self) -> "TargetResult":

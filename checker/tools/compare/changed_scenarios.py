@@ -27,7 +27,7 @@ from malachi_model.checker.tools.compare.results import (
     VersionEnding,
 )
 from malachi_model.checker.tools.compare.structural import ValueComparer
-from malachi_model.checker.tools.compare.versions import Pair, SpecVersion
+from malachi_model.checker.tools.compare.versions import Pair, SpecVersion, field_of
 
 WALKS = 3
 """The number of random scenarios for each conformance profile, the same as in `conform run`."""
@@ -104,21 +104,22 @@ class Suite:
         bench = self._bench(lambda: self._channel(adapter), self._limits, keep_lines=True)
         # L3 is the strictest level: it compares replies, requests and state.
         played = bench.play(scenario, steps, "L3")
-        return Conversation(played.finding, steps, [message for _, message in played.lines])
+        messages = [message for _, message in played.lines]
+        return Conversation(field_of(played, "mismatch"), steps, messages)
 
 
 @dataclass(frozen=True, slots=True)
 class Conversation:
     """The messages exchanged with a frontend in a scenario, and the mismatch found, if any."""
 
-    finding: Any
+    mismatch: Any
     steps: Steps
     messages: list[Message]
 
     @property
     def verdict(self) -> str:
         """The verdict as a string, such as `pass` or `fail/reply`."""
-        return "pass" if self.finding is None else str(self.finding.outcome)
+        return "pass" if self.mismatch is None else str(self.mismatch.outcome)
 
 
 def first_divergence(old: Conversation, new: Conversation) -> tuple[int, Message, Message] | None:
@@ -174,7 +175,7 @@ class Suites:
             self._cross_play(name, scenarios, result)
             if is_shared and not result.differences:
                 result.add(self._environment_difference(name, scenarios, own))
-        elif own[1].finding is not None:
+        elif own[1].mismatch is not None:
             result.gaps.append(Gap("scenario", name, "the brokers of both versions fail it"))
         if suites[0].texts.get(name) != suites[1].texts.get(name):
             had, has = (name in each.texts for each in suites)
@@ -245,7 +246,8 @@ class Suites:
         suite, brokers = self.suites[side], [WatchedBroker(each) for each in self.suites]
         old, new = (suite.play(scenario, steps, each) for each in brokers)
         last = calls_to_divergence(old, new)[-1]
-        rule_ids = tuple(x.finding.clause for x in (old, new) if x.finding and x.finding.clause)
+        cited = (field_of(side.mismatch, "rule_id") for side in (old, new) if side.mismatch)
+        rule_ids = tuple(filter(None, cited))
         before, after = (each.calls.get(last["id"], []) for each in brokers)
         # If no function can be blamed, name the last call, with no place in the source.
         otherwise = Origin(last.get("op", "state"), "", rule_ids[:1])
@@ -326,7 +328,7 @@ def difference_entry(
         values = tuple(message_diffs(old, new)) or tuple(message_diffs(*found[1:]))
     else:
         sides = zip((old, new), both, strict=True)
-        said = (in_brief(x) if x or not it.finding else it.finding.text for x, it in sides)
+        said = (in_brief(x) if x or not it.mismatch else it.mismatch.text for x, it in sides)
         values = (ValueDiff("next message", *said),)
     before, after = (VersionEnding(last, (), each) for each in cases)
     return VersionDifference(kind, cause, tuple(run), before, after, values, scenarios=(name,))

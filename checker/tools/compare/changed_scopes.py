@@ -16,7 +16,7 @@ from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.tools.compare import results, structural
 from malachi_model.checker.tools.compare.culprits import (
-    fallback_spec_rules,
+    fallback_rule_ids,
     find_cause,
     record_calls,
 )
@@ -162,7 +162,7 @@ class ScopeComparison:
             with record_calls(version) as made:
                 again()
             calls.append(made)
-        otherwise = Origin(f"the rule {parting.rule}", "", fallback_spec_rules(*calls))
+        otherwise = Origin(f"the rule {parting.rule}", "", fallback_rule_ids(*calls))
         return find_cause(self.pair, calls[0], calls[1], otherwise)
 
     def _repeats_of(self, parting: Divergence) -> Sequence[Callable[[], object]]:

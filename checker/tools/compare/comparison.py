@@ -328,7 +328,7 @@ def spec_rule_sentences(version: SpecVersion) -> dict[str, str]:
         raise CommandError(said) from None
 
 
-def invariant_spec_rules(pair: Pair, result: Comparison) -> dict[str, str]:
+def invariant_rule_ids(pair: Pair, result: Comparison) -> dict[str, str]:
     """Return the first rule that each broken invariant cites, by the invariant's name."""
     names = {name for each in result.differences for name in each.broken}
     if not names:

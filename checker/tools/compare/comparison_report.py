@@ -60,7 +60,7 @@ class ComparisonReport:
     """The sentence of each rule, by rule id."""
     is_identical: bool = False
     is_verbose: bool = False
-    invariant_spec_rules: Mapping[str, str] = field(default_factory=dict)
+    invariant_rule_ids: Mapping[str, str] = field(default_factory=dict)
     """The rule of each broken invariant, by the invariant's name."""
 
     def as_json(self) -> dict[str, object]:
@@ -117,7 +117,7 @@ class ComparisonReport:
             group = list(members)
             invariants = (invariant for _, each in group for invariant in each.broken)
             broken = (
-                self.invariant_spec_rules[x] for x in invariants if x in self.invariant_spec_rules
+                self.invariant_rule_ids[x] for x in invariants if x in self.invariant_rule_ids
             )
             rule_ids = dict.fromkeys((*cited, *broken))
             yield "heading", [", ".join(rule_ids) or "Without a rule"]
@@ -201,8 +201,8 @@ class ComparisonReport:
     def _with_spec_rule(self, invariant: str) -> str:
         """Return the name of an invariant, followed by its rule if that is known."""
         return (
-            f"{invariant} [{self.invariant_spec_rules[invariant]}]"
-            if invariant in self.invariant_spec_rules
+            f"{invariant} [{self.invariant_rule_ids[invariant]}]"
+            if invariant in self.invariant_rule_ids
             else invariant
         )
 

@@ -35,7 +35,7 @@ class FunctionCall:
 
     path: str
     code: CodeType
-    clauses: tuple[str, ...]
+    rule_ids: tuple[str, ...]
     """The rule ids that the function's docstring begins with.
 
     If it has none, these are the ids of the nearest caller that has some.
@@ -51,7 +51,7 @@ class FunctionCall:
     def as_cause(self, fields: tuple[str, ...] = ()) -> Origin:
         """Return an `Origin` that names the called function as the cause of a difference."""
         place = f"{self.path}:{self.code.co_firstlineno}"
-        return Origin(self.code.co_qualname, place, self.clauses, fields)
+        return Origin(self.code.co_qualname, place, self.rule_ids, fields)
 
 
 class CallValues(ValueComparer):
@@ -62,7 +62,7 @@ class CallValues(ValueComparer):
         return callable(value) or (value is not None and type(value).__eq__ is object.__eq__)
 
 
-def spec_rules_of(code: CodeType) -> tuple[str, ...]:
+def rule_ids_of(code: CodeType) -> tuple[str, ...]:
     """Return the rule ids, such as `ROL-6`, with which a function's docstring begins."""
     found = CITED.match(str(next(iter(code.co_consts), "")))
     return tuple(found[1].split(", ")) if found else ()
@@ -81,7 +81,7 @@ def record_calls(version: SpecVersion) -> Iterator[list[FunctionCall]]:
         if not is_recorded or code.co_flags & CO_GENERATOR or "<" in code.co_qualname:
             return
         if event == "call":
-            rule_ids = spec_rules_of(code) or (stack[-1].clauses if stack else ())
+            rule_ids = rule_ids_of(code) or (stack[-1].rule_ids if stack else ())
             stack.append(FunctionCall(path, code, rule_ids, dict(frame.f_locals)))
         elif event == "return":
             stack[-1].answer = answer
@@ -116,9 +116,7 @@ def find_cause(
     return suspect or otherwise
 
 
-def fallback_spec_rules(
-    old: Sequence[FunctionCall], new: Sequence[FunctionCall]
-) -> tuple[str, ...]:
+def fallback_rule_ids(old: Sequence[FunctionCall], new: Sequence[FunctionCall]) -> tuple[str, ...]:
     """Return the rules to cite for a difference when its causing function is unknown.
 
     `old` and `new` are the function calls of each version. If some repair functions ran in only one
@@ -127,13 +125,15 @@ def fallback_spec_rules(
     """
     before, after = (
         dict.fromkeys(
-            one for each in made if each.path == REPAIRS for one in spec_rules_of(each.code)
+            one for each in made if each.path == REPAIRS for one in rule_ids_of(each.code)
         )
         for made in (old, new)
     )
     differing = (each for each in before | after if (each in before) != (each in after))
     repairs = tuple(each for each in differing if each.startswith("REP-"))
-    return repairs or next((x.clauses for made in (old, new) for x in made[::-1] if x.clauses), ())
+    return repairs or next(
+        (x.rule_ids for made in (old, new) for x in made[::-1] if x.rule_ids), ()
+    )
 
 
 def is_same_call(values: ValueComparer, old: FunctionCall, new: FunctionCall) -> bool:
@@ -153,5 +153,5 @@ def cause_of_overlay(version: SpecVersion) -> Origin:
         return Origin(version.name, FINDINGS, version.finding.remedy.amends)
     code = unwrap(version.defect.function).__code__
     return FunctionCall(
-        version.path_of(code.co_filename) or "", code, spec_rules_of(code), {}
+        version.path_of(code.co_filename) or "", code, rule_ids_of(code), {}
     ).as_cause()

@@ -62,11 +62,14 @@ Their former names, which `moved.txt` lists, are tried too.
 """
 FORMER_NAMES = {
     "case_to_toml": "written",
+    "invariant": "law",
+    "mismatch": "finding",
     "model_with": "world_with",
     "new_call_run": "begun",
     "remedied_model": "closing",
+    "rule_id": "clause",
 }
-"""What older versions call the functions of `MODULES` that were renamed."""
+"""What older versions call the names in `MODULES`, and the fields, that were renamed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -196,10 +199,14 @@ class SpecVersion:
         return Setup(scope, **{key: pinned.name}) if pinned.scope == scope else None
 
 
-def invariant_of(finding: Any) -> str:  # noqa: ANN401 - of either version
-    """Return the invariant that a finding violates. Older versions call this field `law`."""
-    name: str = finding.invariant if hasattr(finding, "invariant") else finding.law
-    return name
+def field_of(value: object, name: str) -> Any:  # noqa: ANN401 - of either version
+    """Return a field of either version's value, which an older version has by its former name."""
+    return getattr(value, name if hasattr(value, name) else FORMER_NAMES[name])
+
+
+def invariant_of(finding: object) -> str:
+    """Return the invariant that a finding violates."""
+    return str(field_of(finding, "invariant"))
 
 
 def importer_for(sources: Sources, side: int) -> CheckoutImporter:

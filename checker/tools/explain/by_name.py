@@ -54,7 +54,7 @@ def invariants_of_spec_rule(name: str) -> tuple[str, ...]:
     if not ids:
         return ()
     judged = tuple(
-        invariant.name for invariant in searched_invariants().values() if invariant.clause in ids
+        invariant.name for invariant in searched_invariants().values() if invariant.rule_id in ids
     )
     # `HARMS` are the guarantees to clients. They are the last resort.
     own = tuple(each for each in judged if each not in HARMS)  # a harm is about many rules
@@ -63,7 +63,7 @@ def invariants_of_spec_rule(name: str) -> tuple[str, ...]:
         or tuple(
             invariant.name
             for invariant in proved_only_invariants().values()
-            if invariant.clause in ids
+            if invariant.rule_id in ids
         )
         or judged
     )
@@ -141,9 +141,9 @@ def proved_only_invariants() -> Mapping[str, KnownInvariant]:
     """Return the invariants that the prover checks but no search does, by name."""
     from malachi_model.checker.prove.documented.obligations import (  # noqa: PLC0415 - slow to import
         invariant_names,
-        invariant_spec_rule,
+        invariant_rule_id,
     )
 
     known = (name for name in spec_invariant_names() if name in invariant_names())
     names = (name for name in known if name not in searched_invariants())
-    return {name: KnownInvariant(name, invariant_spec_rule(name), in_words(name)) for name in names}
+    return {name: KnownInvariant(name, invariant_rule_id(name), in_words(name)) for name in names}

@@ -122,7 +122,7 @@ def spec_rule_titles(found: Iterable[Clause]) -> Facts:
 
 def describe_spec_rule(name: str) -> Facts:
     """Describe a rule of the specification."""
-    (spec_rule,) = find(name).clauses
+    (spec_rule,) = find(name).spec_rules
     yield "rule", f"{spec_rule.title}: {spec_rule.sentence}"
     yield "why", spec_rule.why
     yield from (("property", f"{each}: {properties()[each]}") for each in spec_rule.properties)
@@ -149,7 +149,7 @@ def describe_target_defect(name: str) -> Facts:
     defect = result.defect
     yield "defect", f"{defect.name} {defect.title}, of the {defect.role}"
     yield "the change", defect.change
-    yield from spec_rule_sentences([defect.clause])
+    yield from spec_rule_sentences([defect.rule_id])
     yield "the run", defect.shown_in.arrange.__doc__ or ""
     yield "changed", result.problem or ""
     if result.run.broken:
@@ -182,7 +182,7 @@ def facts_and_story(entry: IdEntry) -> tuple[tuple[tuple[str, str], ...], list[s
 def describe_property(name: str) -> Facts:
     """Describe a high-level property, which several rules guarantee together."""
     yield "property", properties()[name]
-    yield from spec_rule_titles(find(name).clauses)
+    yield from spec_rule_titles(find(name).spec_rules)
     yield "invariants", ", ".join(invariants_of_spec_rule(name))
     yield "more", f"malachi-model spec {name}"
 
@@ -191,7 +191,7 @@ def describe_chapter(name: str) -> Facts:
     """Describe a chapter by its first paragraph and its rules."""
     paragraphs = (each for each in page(name).split("\n\n") if not each.startswith(("#", "|")))
     yield "about", next(paragraphs, "")
-    yield from spec_rule_titles(find(name).clauses)
+    yield from spec_rule_titles(find(name).spec_rules)
     yield "read it", f"malachi-model spec {name}"
 
 
@@ -208,8 +208,8 @@ def describe_protocol_bug(name: str) -> Facts:
 
 def describe_repair(name: str) -> Facts:
     """Describe a repair, with the bugs that it helps to close."""
-    yield from spec_rule_sentences([REPAIRS[name].clause])
-    yield "why", find(REPAIRS[name].clause).clauses[0].why
+    yield from spec_rule_sentences([REPAIRS[name].rule_id])
+    yield "why", find(REPAIRS[name].rule_id).spec_rules[0].why
     yield "needs", ", ".join(repairs_needed_by(name))
     if name in STEPS:
         yield "the plan", f"step {STEPS[name]} of {len(STEPS)}: malachi-model findings --plan"
@@ -236,7 +236,7 @@ def describe_assumption(name: str) -> Facts:
     """Describe an assumption, given its id or its title."""
     found = next(each for each in ASSUMPTIONS if name in {each.name, each.title})
     yield "assumption", f"{found.name} {found.title}: {found.sentence}"
-    yield from spec_rule_sentences([found.clause])
+    yield from spec_rule_sentences([found.rule_id])
     yield "without it", found.without
     yield "clients see", found.clients_see
     if found.in_malachi:
@@ -280,7 +280,7 @@ def describe_scenario(name: str) -> Facts:
         yield "about", scenario.about
         yield "profiles", ", ".join(scenario.reported_profiles)
         yield "calls", ", ".join(sorted(scenario.ops))
-        yield from spec_rule_sentences(scenario.clauses)
+        yield from spec_rule_sentences(scenario.rule_ids)
     yield "run it", f"malachi-model conform run {options}"
 
 
@@ -451,7 +451,7 @@ def describe_target_message(name: str) -> Facts:
     """Describe a message of the target protocol, with the rules that name it."""
     yield from docstring_facts(TARGET_MESSAGES[name])
     yield "fields", ", ".join(each.name for each in fields(TARGET_MESSAGES[name]))
-    rules = find(TARGET).clauses
+    rules = find(TARGET).spec_rules
     yield from spec_rule_titles(it for it in rules if f"`{name}`" in f"{it.sentence} {it.why}")
 
 

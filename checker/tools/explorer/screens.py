@@ -337,9 +337,9 @@ def shown_violations(stage: Stepper, path: Path, rule: str, first: str) -> Itera
         said = (
             harm.text
             if harm
-            else f"The cluster does not behave as the rule {each.clause} requires."
+            else f"The cluster does not behave as the rule {each.rule_id} requires."
         )
-        plain = spec_rule_violation(each.step, said, each.clause)
+        plain = spec_rule_violation(each.step, said, each.rule_id)
         # A harm that names its records is plainer than any guess at what the violation can cost.
         cost = (
             ""

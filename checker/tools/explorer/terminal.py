@@ -122,10 +122,10 @@ def violation_lines(violation: ShownViolation, *, has_cause: bool) -> Iterator[s
         yield f"Violated property: “{violation.invariant}”"
     cause = violation.cause
     if cause is None:
-        yield f"{violation.clause}: {violation.rule}"
+        yield f"{violation.rule_id}: {violation.rule}"
     elif has_cause:
         yield f"Cause: {cause.text}"
-        yield from (f"{cause.heading}: {each.id} {each.title}" for each in cause.clauses)
+        yield from (f"{cause.heading}: {each.id} {each.title}" for each in cause.spec_rules)
     yield from (f"It contradicts step {at}: {label}" for at, label in violation.contradicts)
 
 
@@ -181,7 +181,7 @@ def choice_lines(screen: Screen, most: int | None = None) -> Iterator[str]:
 def reason_lines(film: Film) -> Iterator[str]:
     """Yield why the last node of the target acted as it did."""
     for reason in film.reasons:
-        cited = ", ".join(spec_rule.id for spec_rule in reason.clauses) or reason.place
+        cited = ", ".join(spec_rule.id for spec_rule in reason.spec_rules) or reason.place
         said = " ".join(filter(None, (reason.sentence, *reason.guards)))
         yield f"    {'defect' if reason.is_defect else 'why'} ({cited}): {said}"
     if film.is_at_rest:

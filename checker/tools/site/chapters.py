@@ -29,7 +29,7 @@ def annotate_spec_rules(
             body[-1] = elements.paragraph(*names, style="names")
         del section[1:]
         section["anchor"] = row.spec_rule.id
-        section["classes"].append("clause")
+        section["classes"].append("spec-rule")
         section.append(nodes.container("", *body, classes=["statement"]))
         section.append(elements.definition_list(_spec_rule_links(row, told), "evidence no-search"))
 
@@ -67,7 +67,7 @@ def _spec_rule_links(
     yield "Code", [source_link(code(each.function), each) for each in row.code]
     yield "Invariants", [source_link(_name_in_words(each), each) for each in row.invariants]
     findings = [
-        name for name, story in told.items() if story.found.invariant.clause == spec_rule.id
+        name for name, story in told.items() if story.found.invariant.rule_id == spec_rule.id
     ]
     names = dict.fromkeys([*row.defects, *findings])
     links: list[Inline] = [

@@ -39,7 +39,7 @@ EXPLORER = "explorer/index.html"
 KINDS = {
     "page": "Pages",
     "property": "Properties",
-    "clause": "Clauses",
+    "clause": "Rules",
     "function": "Functions",
     "command": "Commands",
     "reply": "Replies",
@@ -67,7 +67,7 @@ def counterexample_page(story: stories.Story) -> nodes.section:
     variables = (*story.tables.states[0], *story.tables.still)
     start = (row([[each.place], [each.now]]) for each in variables)
     verdict = paragraph(
-        "This violates ", code(invariant.name), f" [{invariant.clause}]: {invariant.sentence}"
+        "This violates ", code(invariant.name), f" [{invariant.rule_id}]: {invariant.sentence}"
     )
     return section(
         f"{name} {story.record.title}",
@@ -255,7 +255,7 @@ def names_page() -> nodes.section:
     intro = "Every name in the specification, with the rules that mention it."
     rows = table_rows.name_rows()
     tables = _table_sections(
-        ("name", "clauses"), rows, lambda each: KINDS.get(find(each.id).kind, "Other words")
+        ("name", "rules"), rows, lambda each: KINDS.get(find(each.id).kind, "Other words")
     )
     return section("All names", paragraph(intro), *tables)
 

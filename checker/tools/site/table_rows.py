@@ -68,9 +68,9 @@ def name_rows() -> Iterator[TableRow]:
             page = "protocol" if name == "index" else name
             yield TableRow(name, (("a page",),), name, f"{page}.html")
             continue
-        first = found.clauses[0] if found.clauses else None
+        first = found.spec_rules[0] if found.spec_rules else None
         link = "" if first is None else f"{first.page}.html#{first.id}"
-        said = tuple(f"{spec_rule.id} {spec_rule.title}" for spec_rule in found.clauses)
+        said = tuple(f"{spec_rule.id} {spec_rule.title}" for spec_rule in found.spec_rules)
         said = (found.text.replace("*", ""), *said) if found.kind == "noun" else said
         yield TableRow(name, (said,), name, link)
 
@@ -93,7 +93,7 @@ def result_rows(runs: Sequence[event_stream.RunEvents]) -> Iterator[TableRow]:
     """Yield a table row for each tested rule, with a cell for each implementation in `runs`."""
     about: dict[str, set[str]] = {}
     for scenario in shipped_scenarios():
-        for name in scenario.clauses:
+        for name in scenario.rule_ids:
             about.setdefault(name, set()).add(scenario.id)
     for spec_rule in clauses():
         told = [

@@ -99,7 +99,7 @@ def required_invariants() -> tuple[KnownInvariant, ...]:
     """
 
     def spec_rule_sort_key(invariant: KnownInvariant) -> tuple[str, int, str]:
-        chapter, _, number = invariant.clause.partition("-")
+        chapter, _, number = invariant.rule_id.partition("-")
         return chapter, int(number), invariant.name
 
     ours = (

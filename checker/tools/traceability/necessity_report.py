@@ -121,7 +121,7 @@ class NecessityRow:
         entry = self.entry or necessity.Necessity(self.invariant.name)
         return {
             "law": self.invariant.name,
-            "clause": self.invariant.clause,
+            "clause": self.invariant.rule_id,
             "change": entry.change or None,
             "scope": entry.scope or None,
             "states": entry.states or None,
@@ -191,7 +191,7 @@ def necessity_lines(
 ) -> Iterator[str]:
     """Yield the text report of `defects --only`: each invariant, problems, exemptions, totals."""
     for row in rows:
-        yield f"[{row.invariant.clause}] {row.invariant.name}"
+        yield f"[{row.invariant.rule_id}] {row.invariant.name}"
         yield f"  {row.description}"
     yield from (f"  {each}" for each in wrong)
     for why in dict.fromkeys(each.why for each in standing):

@@ -203,8 +203,8 @@ def defects_by_spec_rule() -> Mapping[str, tuple[str, ...]]:
     """
     found: defaultdict[str, list[str]] = defaultdict(list)
     for defect in DEFECTS:
-        cited = [searched_invariants()[defect.caught_by].clause]
-        cited += [each for place in replacement_places(defect) for each in cited_spec_rules(place)]
+        cited = [searched_invariants()[defect.caught_by].rule_id]
+        cited += [each for place in replacement_places(defect) for each in cited_rule_ids(place)]
         for each in dict.fromkeys(cited):
             found[each].append(defect.name)
     for seeded in TARGET_DEFECTS:
@@ -213,7 +213,7 @@ def defects_by_spec_rule() -> Mapping[str, tuple[str, ...]]:
     return {each: tuple(names) for each, names in found.items()}
 
 
-def cited_spec_rules(changed: SourcePlace) -> list[str]:
+def cited_rule_ids(changed: SourcePlace) -> list[str]:
     """Return the rule ids that the docstring of one of a defect's functions cites."""
     found = ID.findall(changed.said)
     page = ROOT / changed.file
@@ -433,10 +433,10 @@ def rows_for(wanted: Sequence[str]) -> tuple[SpecRuleRow, ...]:
     """Return the traceability rows of the named chapters, rules or functions; by default all."""
     table = spec_rule_rows()
     for name in wanted:
-        if not find(name).clauses:
+        if not find(name).spec_rules:
             said = f"{name} leads to no rule: name a chapter, a rule or a function"
             raise CommandError(said, Exit.NOTHING)
-    ids = {each.id for name in wanted for each in find(name).clauses}
+    ids = {each.id for name in wanted for each in find(name).spec_rules}
     return tuple(row for row in table if not wanted or row.spec_rule.id in ids)
 
 

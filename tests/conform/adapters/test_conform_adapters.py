@@ -94,8 +94,8 @@ def test_a_sample_broker_that_does_not_roll_exactly_at_the_threshold_fails(
     result = played(sample, f"roll-a-{produce}-that-reaches-the-threshold", tmp_path)
 
     assert result.outcome == "fail/state"
-    assert result.finding is not None
-    assert result.finding.clause == "ROL-11"
+    assert result.mismatch is not None
+    assert result.mismatch.rule_id == "ROL-11"
 
 
 def test_a_sample_broker_may_refuse_invalid_options_with_an_error_reply(tmp_path: Path) -> None:

@@ -92,8 +92,8 @@ def bench_of(adapter: PythonAdapter) -> Bench:
 
 def failing(bench: Bench, cases: Exhaustive) -> list[str]:
     """The signatures of the cases that fail."""
-    played = (bench.play(one, one.steps, "L3").finding for one in cases.scenarios)
-    return sorted({finding.signature for finding in played if finding is not None})
+    played = (bench.play(one, one.steps, "L3").mismatch for one in cases.scenarios)
+    return sorted({mismatch.signature for mismatch in played if mismatch is not None})
 
 
 @pytest.mark.slow

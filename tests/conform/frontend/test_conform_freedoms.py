@@ -63,7 +63,7 @@ def judged(run: Scenario, level: str = "L3", **runs: Run) -> CallMismatch | None
     """Run a scenario on the reference with some calls replaced. Return the mismatch, or None."""
     calls = {op: replace(OPERATIONS[op], run=one, grouped=None) for op, one in runs.items()}
     adapter = reference_adapter({**OPERATIONS, **calls})
-    return Bench(lambda: InProcess(adapter), Limits()).play(run, run.steps, level).finding
+    return Bench(lambda: InProcess(adapter), Limits()).play(run, run.steps, level).mismatch
 
 
 def named(name: str) -> Scenario:
@@ -183,10 +183,10 @@ def test_reading_from_a_broker_without_a_replica_fails() -> None:
     def read(front: Frontend, args: Arguments, effects: Effects) -> Answered:
         return OPERATIONS["read"].run(front, args, Elsewhere(effects))
 
-    finding = judged(named("core-a-read-asks-the-first-replica"), read=read)
+    mismatch = judged(named("core-a-read-asks-the-first-replica"), read=read)
 
-    assert finding is not None
-    assert (finding.outcome, finding.clause) == ("fail/effect", "RDG-7")
+    assert mismatch is not None
+    assert (mismatch.outcome, mismatch.rule_id) == ("fail/effect", "RDG-7")
 
 
 @pytest.mark.parametrize("level", ["L1", "L2", "L3"])

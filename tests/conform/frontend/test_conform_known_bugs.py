@@ -1,6 +1,6 @@
 """A known bug of Malachi is one cause with its name, however many walks show it.
 
-A walk is a stored random scenario, chosen here by its number. A result's `finding` is its first
+A walk is a stored random scenario, chosen here by its number. A result's `mismatch` is its first
 mismatch with the reference, in replies, requests or state (the level "L3").
 """
 
@@ -114,9 +114,9 @@ def test_the_report_has_one_cause_for_a_bug_and_names_it(gap):
     (cause,) = causes_of(gap)
 
     # Taken alone (`own_key`), the walks' mismatches would be causes of their own.
-    assert len({each.finding.own_key for each in gap}) > len(GAP)
+    assert len({each.mismatch.own_key for each in gap}) > len(GAP)
     assert [len(each.failures) for each in gap] == [1, 1, 1, 1]
-    assert (cause.mistake.name, cause.clause, len(cause.shown)) == ("gap-before-empty", "RDG-5", 4)
+    assert (cause.mistake.name, cause.rule_id, len(cause.shown)) == ("gap-before-empty", "RDG-5", 4)
     assert "gap-before-empty" in cause.title
 
 
@@ -132,11 +132,11 @@ def test_a_list_that_was_written_without_the_walks_covers_the_bug_in_them(gap, t
 @pytest.mark.slow
 def test_an_entry_with_the_own_cause_of_a_walk_still_covers_it(gap):
     # `key` is the cause after a mismatch is traced to a known bug, and `own_key` that before.
-    finding = next(each.finding for each in gap if each.finding.key != each.finding.own_key)
-    rule_id, signature, rule = finding.own_key
+    mismatch = next(each.mismatch for each in gap if each.mismatch.key != each.mismatch.own_key)
+    rule_id, signature, rule = mismatch.own_key
     entry = KnownFailure("walk-history-1", signature, "a reason", "an issue", TODAY, rule_id, rule)
 
-    assert matching_entry(finding, index_entries([entry])) is entry
+    assert matching_entry(mismatch, index_entries([entry])) is entry
 
 
 @pytest.mark.slow
@@ -151,8 +151,8 @@ def test_a_walk_that_is_played_alone_is_traced_to_its_bug(bug, adapter, walk):
     """Each adapter has the named bug, and fails the numbered walk because of it."""
     (result,) = results_of(adapter(), walks=[walk], shrink=True)
 
-    assert result.finding.bug == bug
-    assert result.steps == result.scenario.steps[: result.finding.step + 1], "it is not shrunk"
+    assert result.mismatch.bug == bug
+    assert result.steps == result.scenario.steps[: result.mismatch.step + 1], "it is not shrunk"
 
 
 @pytest.mark.slow
@@ -160,8 +160,8 @@ def test_another_defect_in_the_state_of_a_bug_keeps_its_own_cause():
     (result,) = results_of(paging(drop_the_fourth_skip), walks=[12])
 
     # The mismatch looks like the bug, but this adapter passes the bug's own scenarios.
-    assert result.finding.suspects == ("gap-before-empty",)
-    assert (result.finding.bug, result.finding.key) == ("", result.finding.own_key)
+    assert result.mismatch.suspects == ("gap-before-empty",)
+    assert (result.mismatch.bug, result.mismatch.key) == ("", result.mismatch.own_key)
 
 
 @pytest.mark.slow

@@ -67,12 +67,12 @@ def test_a_cause_says_what_was_expected_and_what_came(allowed, observed, golden)
     place = PathChange("state.heads[t.0]", allowed, observed)
 
     # Step 0, a read of the frontend "a", with no description and no rule.
-    finding = CallMismatch("fail/state", 0, "a", "read", "", "", observed, (allowed,), (place,))
+    mismatch = CallMismatch("fail/state", 0, "a", "read", "", "", observed, (allowed,), (place,))
 
-    golden("conform run", finding.cause.rule)
-    said = finding.cause.rule.replace(",", " in state.heads,")
-    assert summarise(finding) == f"read: {said}"
-    assert "<State" not in "".join(finding.lines())
+    golden("conform run", mismatch.cause.rule)
+    said = mismatch.cause.rule.replace(",", " in state.heads,")
+    assert summarise(mismatch) == f"read: {said}"
+    assert "<State" not in "".join(mismatch.lines())
 
 
 @pytest.mark.slow
@@ -84,7 +84,7 @@ def test_a_random_run_continues_after_its_first_failure() -> None:
     result = run_scenario(bench, walk("roll", 0), "L3")
 
     # The defect is in both calls. A run that stopped at once would show only one.
-    assert {each.finding.op for each in result.failures} == {"record_seal", "record_fence"}
+    assert {each.mismatch.op for each in result.failures} == {"record_seal", "record_fence"}
 
 
 @pytest.mark.parametrize(

@@ -106,7 +106,7 @@ def test_each_run_queries_the_hash_oracles_again_and_gives_the_same_transcript()
 def test_an_adapter_may_change_its_hash_between_runs() -> None:
     found = runs(Hashing(count()), STEPS, 6)
 
-    assert [finding for finding, _ in found] == [None] * 6
+    assert [mismatch for mismatch, _ in found] == [None] * 6
     assert len({str(lines) for _, lines in found}) > 1
 
 
@@ -119,10 +119,10 @@ def test_a_hash_that_changes_within_a_run_is_a_wrong_effect() -> None:
                 self.salt += 1
             return super().handle(message, effect)
 
-    ((finding, _),) = runs(Fickle(repeat(7)), STEPS, 1)
+    ((mismatch, _),) = runs(Fickle(repeat(7)), STEPS, 1)
 
-    assert finding is not None
-    assert finding.outcome == "fail/effect"
+    assert mismatch is not None
+    assert mismatch.outcome == "fail/effect"
 
 
 @pytest.mark.parametrize("at", [0, 1])
@@ -148,9 +148,9 @@ def test_ranges_in_another_order_are_judged_where_a_call_ends_early(at: int) -> 
     keys = tuple(bytes([number]) for number in range(12))
     steps = (opened(), created(), SPLIT, replace(produced(*keys), faults=faults))
 
-    ((finding, lines),) = runs(adapter, steps, 1)
+    ((mismatch, lines),) = runs(adapter, steps, 1)
 
-    assert finding is None
+    assert mismatch is None
     assert sum(message.get("op") == "rank" for _, message in lines) == 2
 
 

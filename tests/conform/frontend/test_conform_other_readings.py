@@ -213,9 +213,9 @@ def test_a_frontend_drops_every_expired_head_or_none(level):
         for each in (keep_unlisted_heads, keep_unlisted_heads_of_other_topics)
     )
 
-    finding = judged(case, level, **partly)
+    mismatch = judged(case, level, **partly)
 
     assert judged(case, level) is None
     assert judged(case, level, **always) is None
-    assert finding is not None
-    assert finding.clause == "RFR-36" or (level, finding.op) == ("L2", "produce")
+    assert mismatch is not None
+    assert mismatch.rule_id == "RFR-36" or (level, mismatch.op) == ("L2", "produce")

@@ -76,7 +76,7 @@ def played() -> dict[str, PlayResult]:
 @pytest.mark.slow
 def test_the_production_like_broker_fails_exactly_the_expected_scenarios(played) -> None:
     failed = {
-        name: each.finding.clause for name, each in played.items() if each.finding is not None
+        name: each.mismatch.rule_id for name, each in played.items() if each.mismatch is not None
     }
 
     assert failed == FAULTS
@@ -86,7 +86,11 @@ def test_the_production_like_broker_fails_exactly_the_expected_scenarios(played)
 def test_each_defect_of_the_production_like_broker_is_reported_once(played, golden) -> None:
     results = [
         ScenarioResult(
-            scenario, "pass" if one.finding is None else one.finding.outcome, "L3", 0, one.finding
+            scenario,
+            "pass" if one.mismatch is None else one.mismatch.outcome,
+            "L3",
+            0,
+            one.mismatch,
         )
         for scenario in shipped_scenarios()
         if (one := played[scenario.id])
@@ -102,10 +106,10 @@ def test_each_defect_of_the_production_like_broker_is_reported_once(played, gold
 
 def test_no_failure_names_only_how_much_a_store_was_asked_for(played) -> None:
     """The number of records in a request to a store (`effect.max`) is never a failure's cause."""
-    findings = [each.finding for each in played.values() if each.finding is not None]
+    mismatches = [each.mismatch for each in played.values() if each.mismatch is not None]
 
-    assert findings
-    assert not [each for each in findings if each.cause.path == "effect.max"]
+    assert mismatches
+    assert not [each for each in mismatches if each.cause.path == "effect.max"]
 
 
 def test_only_the_bug_that_the_production_like_broker_fixed_is_reported_as_closed(played) -> None:
@@ -141,9 +145,9 @@ def test_a_finding_is_accepted_as_documented_and_with_its_remedy(
     before = bench_of(reference_adapter()).play(played_run, played_run.steps, level)
     after = bench_of(mended).play(played_run, played_run.steps, level)
 
-    # Neither run has a mismatch (`finding`). `bugs` says whether the frontend showed the fix.
-    assert (before.finding, before.bugs[name]) == (None, False)
-    assert (after.finding, after.bugs[name]) == (None, True)
+    # Neither run has a mismatch. `bugs` says whether the frontend showed the fix.
+    assert (before.mismatch, before.bugs[name]) == (None, False)
+    assert (after.mismatch, after.bugs[name]) == (None, True)
 
 
 def test_each_finding_that_a_frontend_can_close_has_a_fix() -> None:
@@ -183,7 +187,7 @@ def test_a_list_without_the_selected_walks_covers_its_causes_there_and_says_what
     weighed = tuple(compare_with_known(each, index_entries(known), today) for each in results)
     summary = Summary("production", "L3", Rerun(), weighed, listed=known)
 
-    failing = {failure.finding.op for each in results for failure in each.failures}
+    failing = {failure.mismatch.op for each in results for failure in each.failures}
     assert failing <= {*READS, "record_fence"}, "only where its faults are"
     assert summary.known_count > 0
     assert sum("--write-known" in each for each in overview_lines(summary, is_verbose=False)) == 1

@@ -115,7 +115,7 @@ def test_repairs_do_not_excuse_a_defect(name, repairs):
     bench.detect_repairs("L3")
     telling = (each for each in shipped_scenarios() if each.ops & broker.calls.keys())
 
-    assert any(bench.play(each, each.steps, "L3").finding for each in telling)
+    assert any(bench.play(each, each.steps, "L3").mismatch for each in telling)
 
 
 def test_a_broker_that_replays_nothing_has_no_repair_unless_it_fetches():

@@ -52,9 +52,9 @@ VOID = {"meta", "br"}
 def result(at: int, outcome: Outcome, rule_id: str = "ROL-6", note: str = "") -> ScenarioResult:
     """A made-up result with this outcome, for the shipped scenario at index `at`."""
     is_finding = outcome.startswith(("fail/", "error/"))
-    finding = CallMismatch(outcome, 0, "f1", "read", HOSTILE, rule_id) if is_finding else None
+    mismatch = CallMismatch(outcome, 0, "f1", "read", HOSTILE, rule_id) if is_finding else None
     return ScenarioResult(
-        shipped_scenarios()[at], outcome, "L3", 2, finding, note=note, lines=LINES
+        shipped_scenarios()[at], outcome, "L3", 2, mismatch, note=note, lines=LINES
     )
 
 
@@ -259,7 +259,7 @@ def test_a_failure_also_cites_the_rule_of_its_scenario_if_it_breaks_another_rule
         for number, each in enumerate(shipped_scenarios())
         if each.id == "roll-a-late-answer-is-dropped"
     )
-    assert shipped_scenarios()[at].clauses == ("ROL-26",)
+    assert shipped_scenarios()[at].rule_ids == ("ROL-26",)
 
     told = [*terminal.failure_lines(compare_with_known(result(at, "fail/reply", found), {}, DAY))]
 
@@ -293,10 +293,10 @@ def test_a_page_of_markdown_is_no_larger_than_github_takes_and_counts_what_it_le
 ) -> None:
     """A summary of more than 1,024 KiB is not shown at all."""
     failed = result(1, "fail/reply")
-    assert failed.finding is not None
+    assert failed.mismatch is not None
     several = [
         compare_with_known(
-            replace(failed, finding=replace(failed.finding, op=f"é|{at}" * 100)), {}, DAY
+            replace(failed, mismatch=replace(failed.mismatch, op=f"é|{at}" * 100)), {}, DAY
         )
         for at in range(3_001)
     ]

@@ -44,7 +44,7 @@ def said() -> tuple[Line, ...]:
     adapter = reference_adapter()
     bench = Bench(lambda: InProcess(adapter), Limits(), keep_lines=True)
     played = [bench.play(each, each.steps, "L3") for each in shipped_scenarios()]
-    assert [each.finding for each in played if each.finding is not None] == []
+    assert [each.mismatch for each in played if each.mismatch is not None] == []
     return tuple(line for each in played for line in each.lines)
 
 
@@ -72,7 +72,7 @@ def answers() -> Counter[str]:
 
 
 def test_each_rule_has_a_scenario_or_a_reason_to_have_none() -> None:
-    cited = {spec_rule for scenario in shipped_scenarios() for spec_rule in scenario.clauses}
+    cited = {spec_rule for scenario in shipped_scenarios() for spec_rule in scenario.rule_ids}
     listed = set(unobserved_spec_rules())
 
     assert cited | listed == {

@@ -76,7 +76,7 @@ def test_a_wrong_reply_is_named_with_the_allowed_one_and_its_rule() -> None:
 
     assert found is not None
     assert (found.outcome, found.op, found.step) == ("fail/reply", "active_range_ids", 2)
-    assert found.clause == "RNG-38"
+    assert found.rule_id == "RNG-38"
     assert found.allowed == ((ROOT,),)
     assert [place.path for place in found.places] == ["reply[0]"]
 
@@ -92,7 +92,7 @@ def test_a_wrong_effect_is_named_before_the_reply() -> None:
     found = judged(opened(), created(), produced(b"a"), adapter=with_call("produce", run=late))
 
     assert found is not None
-    assert (found.outcome, found.clause) == ("fail/effect", "PRD-10")
+    assert (found.outcome, found.rule_id) == ("fail/effect", "PRD-10")
     assert isinstance(found.observed, CommandEffect)
     assert found.places[0].path == "effect.command.segment_id.seq"
 
@@ -119,7 +119,7 @@ def test_a_wrong_state_is_named_by_its_part() -> None:
     found = judged(opened(), created(), produced(b"a"), adapter=adapter)
 
     assert found is not None
-    assert (found.outcome, found.clause) == ("fail/state", "PRD-19")
+    assert (found.outcome, found.rule_id) == ("fail/state", "PRD-19")
     assert found.places[0].path.startswith("state.offsets")
 
 

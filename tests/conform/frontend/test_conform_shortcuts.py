@@ -53,6 +53,6 @@ def test_a_command_that_is_answered_from_an_old_view_fails(op, is_skipped):
     """In the mode "raft", a frontend's cached metadata can be stale, which exposes the shortcut."""
     stale = (each for each in shipped_scenarios() if each.backend.mode == "raft" and op in each.ops)
 
-    findings = (judged(each, **{op: with_shortcut(op, is_skipped)}) for each in stale)
+    mismatches = (judged(each, **{op: with_shortcut(op, is_skipped)}) for each in stale)
 
-    assert any(each is not None and each.op == op for each in findings)
+    assert any(each is not None and each.op == op for each in mismatches)

@@ -218,4 +218,4 @@ def test_no_run_in_which_a_consumer_misses_a_record_passes():
     reports = [judged(event_log_lines(each)) for each in missed]
 
     assert {each.exit() for each in reports} == {HARM, UNDECIDED}
-    assert any(harm.clause == "RDG-18" for each in reports for harm in each.harm)
+    assert any(harm.rule_id == "RDG-18" for each in reports for harm in each.harm)

@@ -534,7 +534,7 @@ def test_a_plan_with_wrong_offsets_cites_the_rule_on_reserving_offsets():
 
     (found,) = judged(lines).impossible
 
-    assert (found.clause, found.text.partition("[")[0]) == ("PRD-16", "reply.placements")
+    assert (found.rule_id, found.text.partition("[")[0]) == ("PRD-16", "reply.placements")
 
 
 def test_a_wrong_dispatch_cites_the_rule_on_dispatches():
@@ -544,7 +544,7 @@ def test_a_wrong_dispatch_cites_the_rule_on_dispatches():
 
     (found,) = judged(lines).impossible
 
-    assert (found.clause, found.text.partition("[")[0]) == ("PRD-15", "reply.dispatches")
+    assert (found.rule_id, found.text.partition("[")[0]) == ("PRD-15", "reply.dispatches")
 
 
 def test_a_reordering_without_another_cause_is_traced_to_where_the_record_was_stored(

@@ -78,9 +78,9 @@ def adopted(last):
     return {"event": "adopt_offsets", "node": "f", "args": args}
 
 
-def spec_rules(report):
+def broken_rule_ids(report):
     """Return the rule that each impossible event violates."""
-    return [each.clause for each in report.impossible]
+    return [each.rule_id for each in report.impossible]
 
 
 OPENED = (
@@ -137,7 +137,7 @@ def test_the_recommended_kinds_of_events_suffice_to_find_the_wrong_call(name):
 def test_a_page_with_too_many_records_cites_the_rule_on_page_size():
     run = departing(faulty_broker_named("P1"), actions=30)
 
-    assert judged(event_log_lines(run, RECOMMENDED)).impossible[0].clause == "RDG-9"
+    assert judged(event_log_lines(run, RECOMMENDED)).impossible[0].rule_id == "RDG-9"
 
 
 def with_a_free_reader(*faults):
@@ -268,7 +268,7 @@ def test_an_incomplete_stamp_is_undecided():
     ],
 )
 def test_stores_and_the_control_plane_are_judged_as_far_as_the_log_tells(events, broken):
-    assert spec_rules(log(*events)) == broken
+    assert broken_rule_ids(log(*events)) == broken
 
 
 def test_a_sealed_length_that_only_a_non_replica_confirms_is_undecided(golden):
@@ -279,8 +279,8 @@ def test_a_sealed_length_that_only_a_non_replica_confirms_is_undecided(golden):
 
 
 def test_a_missing_answer_counts_only_once_the_store_is_logged_beyond_the_skew():
-    assert spec_rules(log(*OPENED, SEALED, fence(3, time=320), is_whole=False)) == []
-    assert spec_rules(log(*OPENED, SEALED, fence(3, time=321), is_whole=False)) == ["ROL-3"]
+    assert broken_rule_ids(log(*OPENED, SEALED, fence(3, time=320), is_whole=False)) == []
+    assert broken_rule_ids(log(*OPENED, SEALED, fence(3, time=321), is_whole=False)) == ["ROL-3"]
 
 
 def test_an_undecidable_acknowledgement_does_not_delay_a_later_violation():
@@ -294,19 +294,19 @@ def test_an_undecidable_acknowledgement_does_not_delay_a_later_violation():
     for event in events_from_lines(lines, checker.report):
         checker.add_event(event)
 
-    assert spec_rules(checker.report) == ["ROL-3"]
+    assert broken_rule_ids(checker.report) == ["ROL-3"]
 
 
 def test_a_snapshot_lets_a_log_begin_in_the_middle():
     snapshot = {"event": "snapshot", "node": "log", "index": 2, "state": {}}
 
-    assert spec_rules(log(snapshot, SEALED)) == ["RNG-19"]
+    assert broken_rule_ids(log(snapshot, SEALED)) == ["RNG-19"]
 
 
 def test_an_acknowledged_record_above_the_sealed_end_fails_unless_harm_is_allowed():
     report = log(*OPENED, append(3, {"ok": 2}), adopted(2), fence(2, node="follower"), SEALED)
 
-    assert ([each.clause for each in report.harm], report.impossible) == (["ROL-35"], [])
+    assert ([each.rule_id for each in report.harm], report.impossible) == (["ROL-35"], [])
     assert (report.exit([]), report.exit([], allows_harm=True)) == (Exit.BROKEN, Exit.OK)
 
 

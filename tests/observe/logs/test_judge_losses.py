@@ -41,10 +41,10 @@ from tests.observe.logs.test_judge_logs import (
     SEALED,
     adopted,
     append,
+    broken_rule_ids,
     entry,
     fence,
     log,
-    spec_rules,
 )
 from tests.support.clusters.more_brokers import FAULTY_BROKERS
 
@@ -143,7 +143,7 @@ def test_acknowledged_records_are_followed_through_the_log(events, code, golden)
     ],
 )
 def test_a_failed_request_or_a_snapshot_hides_nothing(events, broken):
-    assert spec_rules(log(*events, kinds=KINDS)) == broken
+    assert broken_rule_ids(log(*events, kinds=KINDS)) == broken
 
 
 def test_a_store_that_forgets_its_fence_in_a_restart_is_no_pass(golden):
@@ -254,7 +254,7 @@ def test_a_segment_may_have_had_another_start_before_the_log_began(golden):
 def test_a_wrong_length_is_a_violation_in_a_range_created_after_the_missing_commands():
     late = [each | {"index": each["index"] + 7} for each in (*OPENED, SEALED)]
 
-    assert spec_rules(log(*late, fence(8))) == ["ROL-3"]
+    assert broken_rule_ids(log(*late, fence(8))) == ["ROL-3"]
 
 
 @pytest.mark.parametrize(("time", "broken"), [(1000, []), (700_000, ["ROL-3"])])
@@ -267,7 +267,7 @@ def test_a_wrong_length_is_a_violation_only_long_after_the_missing_commands(time
 
     report = log(OPENED[1], fence(2), SEALED, *(each | {"time": time} for each in later))
 
-    assert spec_rules(report) == broken
+    assert broken_rule_ids(report) == broken
 
 
 @pytest.mark.slow

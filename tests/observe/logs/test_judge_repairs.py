@@ -71,7 +71,7 @@ def test_a_fenced_copy_may_grow_only_with_write_back(repairs, rule_ids):
 
     report = judged([header, store | fence, store | copy, *[store | fence] * bool(repairs)])
 
-    assert [each.clause for each in report.impossible] == rule_ids
+    assert [each.rule_id for each in report.impossible] == rule_ids
 
 
 @pytest.mark.slow
@@ -95,7 +95,7 @@ def test_a_frontend_that_lacks_a_named_repair_is_impossible_unless_calls_are_mis
     claimed = ([header | {"repairs": ["read-horizon"]}, *rest] for header, *rest in logs)
     lines = next(each for each in claimed if judged(each).impossible)
 
-    assert judged(lines).impossible[0].clause == REPAIRS["read-horizon"].clause
+    assert judged(lines).impossible[0].rule_id == REPAIRS["read-horizon"].rule_id
     partial = judged(thinned(lines, RECOMMENDED))
     assert partial.impossible == []
     assert any("a repair may remember" in reason for _, reason in partial.tally)
@@ -183,7 +183,7 @@ def test_a_store_with_keep_latch_takes_no_batch_for_a_dropped_copy(before):
     forgets = judged(log_of(kinds, ["keep-latch"], *before, append(STORED)))
     keeps = judged(log_of(kinds, ["keep-latch"], *before, append(REFUSED)))
 
-    assert [each.clause for each in forgets.impossible] == ["REP-18"]
+    assert [each.rule_id for each in forgets.impossible] == ["REP-18"]
     assert (keeps.exit(["stores"]), keeps.repair_coverage().checked) == (Exit.OK, ["keep-latch"])
     assert judged(log_of(kinds, [], *before, append(STORED))).impossible == []
 
@@ -258,21 +258,21 @@ EDGE = [[0, 1, 0, ["b1"]]]
 def test_a_later_snapshot_has_what_a_repair_keeps(repair, commands, forgets, keeps):
     """`forgets` is a snapshot that violates the repair, and `keeps` one that does not."""
 
-    def spec_rules(repairs, last):
+    def broken_rule_ids(repairs, last):
         report = judged(log_of(["command"], repairs, *entries(*commands), last))
         assert not report.flaws
-        return [each.clause for each in report.impossible]
+        return [each.rule_id for each in report.impossible]
 
-    assert spec_rules(list(ALL), forgets) == [REPAIRS[repair].clause]
-    assert spec_rules([], forgets) == []
-    assert keeps is None or spec_rules(list(ALL), keeps) == []
+    assert broken_rule_ids(list(ALL), forgets) == [REPAIRS[repair].rule_id]
+    assert broken_rule_ids([], forgets) == []
+    assert keeps is None or broken_rule_ids(list(ALL), keeps) == []
 
 
 @pytest.mark.parametrize(("commands", "rule_id"), [(EXPIRED, "REP-10"), (SEALED, "RNG-43")])
 def test_a_snapshot_of_the_same_index_is_blamed_on_keep_edge_only_for_an_edge(commands, rule_id):
     log = log_of(["command"], list(ALL), *entries(*commands), snapshot(len(commands), []))
 
-    assert [each.clause for each in judged(log).impossible] == [rule_id]
+    assert [each.rule_id for each in judged(log).impossible] == [rule_id]
 
 
 @pytest.mark.parametrize(
@@ -318,7 +318,7 @@ def test_a_snapshot_without_positions_does_not_excuse_a_commit_that_goes_back():
 def test_a_reply_that_lacks_a_repair_is_reported_with_the_rule_of_the_repair():
     report = judged(log_of(["command"], list(ALL), *entries(CREATED, commit(5), commit(2))))
 
-    assert [each.clause for each in report.impossible] == ["REP-12"]
+    assert [each.rule_id for each in report.impossible] == ["REP-12"]
 
 
 def test_the_report_names_every_repair_as_checked_or_not(tmp_path, capsys):

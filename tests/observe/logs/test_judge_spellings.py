@@ -117,7 +117,7 @@ def simulated(seed, faulty):
 def verdict(lines):
     """Return what must not depend on names: the exit code, the violations and the coverage."""
     report = judged(lines)
-    found = [(each.place.line, each.clause) for each in (*report.impossible, *report.harm)]
+    found = [(each.place.line, each.rule_id) for each in (*report.impossible, *report.harm)]
     return report.exit(), found, list(report.coverage())
 
 

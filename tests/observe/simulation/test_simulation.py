@@ -579,8 +579,8 @@ def test_steering_mutates_seeds_reproducibly_and_lists_the_rules_never_reached()
     assert list(event_log_lines(last)) == list(
         event_log_lines(run_of(last.schedule.seed, actions=15))
     )
-    assert "ROL-3" in campaign.coverage.clauses
-    assert "RNG-41" in campaign.coverage.missed_spec_rules
+    assert "ROL-3" in campaign.coverage.rule_ids
+    assert "RNG-41" in campaign.coverage.missed_rule_ids
     assert rolling.record_seal.__code__ is code
 
 

@@ -100,5 +100,5 @@ def test_the_recorder_turns_telemetry_into_events_by_its_table(played):
     report = judged(lines_of(played[0] / "stores.jsonl"))
 
     (found,) = report.impossible
-    assert (found.clause, found.place.line, found.contradicts[0].name) == ("ROL-3", 6, "fence")
+    assert (found.rule_id, found.place.line, found.contradicts[0].name) == ("ROL-3", 6, "fence")
     assert not report.flaws

@@ -39,4 +39,4 @@ def test_a_read_that_was_left_out_counts_as_the_reply_without_its_records(
 def test_an_error_that_is_not_allowed_is_reported_with_the_rule_that_names_it():
     seen = LoggedCall("record_fence", {}, (), {"error": "no_such_segment"}, "raft")
 
-    assert reply_mismatch(Ok(), seen).clause == "ROL-28"
+    assert reply_mismatch(Ok(), seen).rule_id == "ROL-28"

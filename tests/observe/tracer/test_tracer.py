@@ -227,7 +227,7 @@ def test_a_seal_below_the_fence_is_found_in_the_log(node, environment):
     assert tracer.returncode == Exit.OK, said
     assert "private" in text
     report = judged(lines_in(text))
-    assert "ROL-3" in {each.clause for each in report.impossible}, "\n".join(report.report_lines())
+    assert "ROL-3" in {each.rule_id for each in report.impossible}, "\n".join(report.report_lines())
 
 
 @pytest.mark.slow

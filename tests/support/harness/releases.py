@@ -40,7 +40,7 @@ def row_of_link(link):
         "at": screen.at,
         "state": parse_link(screen.link).state,
         "breaking": " ".join(map(str, screen.breaking)),
-        "violations": [" ".join(each.clause for each in side.violations) for side in screen.sides],
+        "violations": [" ".join(each.rule_id for each in side.violations) for side in screen.sides],
     }
 
 

@@ -140,7 +140,7 @@ def test_a_rule_with_several_invariants_or_none_is_explained_itself():
     (_, (several,)), (_, (none,)) = look_up("plc-15"), look_up("[HEA-27]")
 
     invariants = dict(several.facts)["invariants"].split(", ")
-    assert [look_up(each)[0].invariant.clause for each in invariants] == ["PLC-15"] * 2
+    assert [look_up(each)[0].invariant.rule_id for each in invariants] == ["PLC-15"] * 2
     assert (none.kind, none.name) == ("clause", "HEA-27")
 
 

@@ -88,7 +88,7 @@ def test_a_stored_case_plays_as_run_plays_it(path):
     screen = look(link_to(str(path)), at=END)
 
     walk = Walk(parse_link(screen.link))
-    states = [each.variables for each in run.moves] if is_of_scope else run.states[1:]
+    states = [each.parts for each in run.moves] if is_of_scope else run.states[1:]
     assert [each.variables for each in walk.past[1:]] == states
     assert set(result.broken) <= set(violations_of_run(walk.past).values())
     assert verdict_when_saved(screen) == "as expected"

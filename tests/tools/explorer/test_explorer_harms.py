@@ -36,7 +36,7 @@ def drawn(panel):
 
 def cited(violation):
     """The ids of the rules that a violation cites as its cause."""
-    return [each.id for each in violation.cause.clauses]
+    return [each.id for each in violation.cause.spec_rules]
 
 
 def test_the_headline_bug_tells_of_its_lost_record_before_the_property():
@@ -147,7 +147,7 @@ def assert_looks_like_a_failure(name):
 @pytest.mark.long_except(every=25)
 @pytest.mark.parametrize("defect", TARGET_DEFECTS, ids=lambda each: each.name)
 def test_a_defect_of_the_target_cites_the_rule_that_it_breaks(defect):
-    assert cited(assert_looks_like_a_failure(defect.name)[0]) == [defect.clause]
+    assert cited(assert_looks_like_a_failure(defect.name)[0]) == [defect.rule_id]
 
 
 @pytest.mark.slow

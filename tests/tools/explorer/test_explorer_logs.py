@@ -68,7 +68,7 @@ def test_a_refused_log_opens_with_rule_allowed_value_and_what_it_contradicts(gol
     screen = opened(night())
 
     (found,) = screen.sides[0].violations
-    assert (screen.at, found.step, found.clause) == (3, 3, "ROL-3")
+    assert (screen.at, found.step, found.rule_id) == (3, 3, "ROL-3")
     golden("explore", found.sentence)
     assert found.contradicts == ((4, "b1 closes t.0.0 at 3 (log:5)"),)
     assert "[t.0.0 sealed 0 → 2 on b1]*" in picture(screen)
@@ -156,7 +156,7 @@ def test_the_files_of_a_log_are_merged_and_mapped(tmp_path):
 
     (found,) = look(link_to_log([a, b], str(mapping))).sides[0].violations
 
-    assert (found.clause, found.contradicts) == ("ROL-2", ((1, "b1 closes t.0.0 at 3 (b:1)"),))
+    assert (found.rule_id, found.contradicts) == ("ROL-2", ((1, "b1 closes t.0.0 at 3 (b:1)"),))
 
 
 def test_a_link_to_a_log_says_when_it_is_old_or_damaged():
@@ -199,7 +199,7 @@ def test_a_case_that_cluster_saved_opens_at_the_call_that_is_not_allowed(tmp_pat
 
     (found,) = screen.sides[0].violations
     assert "calls fences_to_send" in screen.labels[screen.at]
-    assert found.clause == "ROL-3"
+    assert found.rule_id == "ROL-3"
     golden("cluster", found.verb)
     assert "allowed: nothing" in found.sentence
     assert look(screen.link, at=screen.at - 1, take=("f1-refreshes",)).flags == {}

@@ -140,7 +140,7 @@ def test_a_defect_opens_at_its_violation_and_can_be_compared_with_the_true_roles
 
     assert screen.breaking == [screen.at]
     assert screen.choices == []
-    assert screen.sides[0].violations[0].clause == "TGT-8"
+    assert screen.sides[0].violations[0].rule_id == "TGT-8"
     assert screen.sides[1].notes[0].startswith(f"Under these rules, step {screen.at} cannot")
     assert screen.sides[1].violations == []
     assert "Append p1.1" in "".join(fromstring(screen.diagram).itertext())  # noqa: S314 - our own picture

@@ -92,7 +92,7 @@ def test_a_lesson_leads_to_its_question_and_each_role_cites_a_rule(name):
             assert film.due not in [flight.id for flight in film.flights if flight.is_routine]
         screen = ask(screen.link, go_on=True)
         if screen.film.actor and "crashes" not in screen.labels[screen.at]:
-            assert any(reason.clauses for reason in screen.film.reasons)
+            assert any(reason.spec_rules for reason in screen.film.reasons)
 
     assert tasks == [task.text for task in lesson.tasks]
     assert sum(each.is_right for each in screen.guide.answers) == 1
@@ -150,7 +150,7 @@ def test_the_same_message_gets_the_reason_of_the_code_that_ran():
     (blank,) = after("target-lesson-3", "c1 -> b4: Fence").film.reasons
     (wrong,) = after("target-lesson-4", "c1 -> b4: Fence").film.reasons
 
-    assert [each.clauses[0].id for each in (sound, blank, wrong)] == ["TGT-9"] * 3
+    assert [each.spec_rules[0].id for each in (sound, blank, wrong)] == ["TGT-9"] * 3
     assert [each.is_defect for each in (sound, blank, wrong)] == [False, False, True]
     assert sound.guards == []
     assert f"# {blank.guards[0]}" in [line.strip() for line, _ in blank.code]
@@ -168,7 +168,7 @@ def test_the_same_message_gets_the_reason_of_the_code_that_ran():
 def test_a_reason_begins_with_the_rule_that_explains_its_step(lesson, step, rule_id):
     reasons = after(f"target-lesson-{lesson}", step).film.reasons
 
-    assert rule_id in [reason.clauses[0].id for reason in reasons if reason.clauses]
+    assert rule_id in [reason.spec_rules[0].id for reason in reasons if reason.spec_rules]
 
 
 def test_a_message_that_the_explorer_has_never_seen_is_drawn():
@@ -271,7 +271,9 @@ def test_a_head_is_shown_as_proposed_until_a_majority_is_present():
 
     assert "on b3 b4 b1, proposed: 1 present" in picture(one)
     assert "proposed" not in picture(two)
-    assert "TGT-55" in [spec_rule.id for reason in two.film.reasons for spec_rule in reason.clauses]
+    assert "TGT-55" in [
+        spec_rule.id for reason in two.film.reasons for spec_rule in reason.spec_rules
+    ]
 
 
 @pytest.mark.slow

@@ -37,13 +37,13 @@ def _start_offsets(frontend: Frontend, args: Arguments) -> dict[RangeId, Offset]
 
 
 def _passes_unrecovered_ancestor(
-    finding: CallMismatch, frontend: Frontend, args: Arguments
+    mismatch: CallMismatch, frontend: Frontend, args: Arguments
 ) -> bool:
     """Return whether a page lacks the refusal or the skip that an unrecovered ancestor needs."""
-    page = finding.observed
+    page = mismatch.observed
     if not isinstance(page, Page) or args["range"] in frontend.unrecovered:
         return False
-    expected = finding.allowed[0]
+    expected = mismatch.allowed[0]
     unreported_ranges = {
         skip.source_range_id
         for skip in (expected.skips if isinstance(expected, Page) else ())
@@ -54,9 +54,9 @@ def _passes_unrecovered_ancestor(
     )
 
 
-def _meets_gap_before_empty(finding: CallMismatch, frontend: Frontend, args: Arguments) -> bool:
+def _meets_gap_before_empty(mismatch: CallMismatch, frontend: Frontend, args: Arguments) -> bool:
     """Return whether a read has missing offsets ahead of it, and then a segment of length 0."""
-    if finding.op not in READS or isinstance(finding.observed, Refusal):
+    if mismatch.op not in READS or isinstance(mismatch.observed, Refusal):
         return False
     for range_id, offset in _start_offsets(frontend, args).items():
         listed = segments_of(metadata_of(frontend.view, range_id.topic), range_id)
@@ -69,9 +69,9 @@ def _meets_gap_before_empty(finding: CallMismatch, frontend: Frontend, args: Arg
     return False
 
 
-def _fails_for_expired_fence(finding: CallMismatch, frontend: Frontend, args: Arguments) -> bool:
+def _fails_for_expired_fence(mismatch: CallMismatch, frontend: Frontend, args: Arguments) -> bool:
     """Return whether `record_fence` fails for a segment that is gone, but active in the view."""
-    if finding.op != "record_fence" or not isinstance(finding.observed, NoSuchSegment):
+    if mismatch.op != "record_fence" or not isinstance(mismatch.observed, NoSuchSegment):
         return False
     segment = entry_of(frontend, args["roll"].segment_id)
     return segment is not None and segment.state is State.ACTIVE
@@ -80,7 +80,7 @@ def _fails_for_expired_fence(finding: CallMismatch, frontend: Frontend, args: Ar
 class Symptom(NamedTuple):
     """How a bug shows in one call."""
 
-    clause: str
+    rule_id: str
     """The rule that the bug breaks, whichever field of the reply differs first."""
     is_shown: Callable[[CallMismatch, Frontend, Arguments], bool]
 
@@ -93,8 +93,8 @@ SYMPTOMS: Mapping[str, Symptom] = {
 """The symptom of each bug that has scenarios, by the bug's name."""
 
 
-def suspected_bugs(finding: CallMismatch, before: Frontend, args: Arguments) -> tuple[str, ...]:
+def suspected_bugs(mismatch: CallMismatch, before: Frontend, args: Arguments) -> tuple[str, ...]:
     """Return the names of the bugs that would explain a wrong reply of a frontend in this state."""
-    if finding.outcome != "fail/reply":
+    if mismatch.outcome != "fail/reply":
         return ()
-    return tuple(name for name, each in SYMPTOMS.items() if each.is_shown(finding, before, args))
+    return tuple(name for name, each in SYMPTOMS.items() if each.is_shown(mismatch, before, args))

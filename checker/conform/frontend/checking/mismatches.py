@@ -60,7 +60,7 @@ REPLY_PARTS: Mapping[str, Mapping[str, str]] = {
 class FailureCause(NamedTuple):
     """The description by which similar failures are grouped; it has no ids and no numbers."""
 
-    clause: str
+    rule_id: str
     call: str
     path: str
     """The path of the field that differs from the allowed value, such as `reply.skips`."""
@@ -74,7 +74,7 @@ class CauseKey(NamedTuple):
     `signature` holds the outcome, the call and the field that differs; `rule` says how it differs.
     """
 
-    clause: str
+    rule_id: str
     signature: str
     rule: str
 
@@ -90,7 +90,7 @@ class CallMismatch:
     op: str
     text: str
     """A one-line description of the mismatch."""
-    clause: str = ""
+    rule_id: str = ""
     observed: object = None
     allowed: tuple[object, ...] = ()
     places: tuple[PathChange, ...] = ()
@@ -100,7 +100,7 @@ class CallMismatch:
     rule_id_of_place: str = ""
     """The rule that was first chosen from the call and the wrong field alone.
 
-    It is set only if `clause` was then replaced by a more specific rule.
+    It is set only if `rule_id` was then replaced by a more specific rule.
     """
     replies: Mapping[int, object] = field(default_factory=dict, compare=False)
     """The replies of the run's calls up to the mismatch, by the index of their steps."""
@@ -121,7 +121,7 @@ class CallMismatch:
     @property
     def own_key(self) -> CauseKey:
         """The key that this mismatch has if no known bug explains it."""
-        return CauseKey(self.clause, self.signature, self.cause.rule)
+        return CauseKey(self.rule_id, self.signature, self.cause.rule)
 
     @property
     def general_key(self) -> CauseKey:
@@ -129,7 +129,7 @@ class CallMismatch:
 
         Known failures that list no `scenarios` may use this key.
         """
-        return self.own_key._replace(clause=self.rule_id_of_place or self.clause)
+        return self.own_key._replace(rule_id=self.rule_id_of_place or self.rule_id)
 
     @property
     def crash_kind(self) -> str:
@@ -159,15 +159,15 @@ class CallMismatch:
         if got == expected:
             got = f"another {got}"
         rule = f"expected {expected}, got {got}" if self.allowed else self.outcome
-        return FailureCause(self.clause, self.op, first_diff_path(self.places), rule)
+        return FailureCause(self.rule_id, self.op, first_diff_path(self.places), rule)
 
     def lines(self) -> Iterator[str]:
         """Yield the lines that describe the mismatch, listing at most `PLACES` differences."""
         where = self.op or "the conversation"
         yield f"{self.outcome} at step {self.step + 1}, {where}: {self.text}"
-        if self.clause:
-            yield f"  {self.clause}: {sentence_of(self.clause)}"
-            yield f"  {harm_sentence(self.clause)}"
+        if self.rule_id:
+            yield f"  {self.rule_id}: {sentence_of(self.rule_id)}"
+            yield f"  {harm_sentence(self.rule_id)}"
         if self.outcome == "fail/state":
             many = len(self.allowed)
             which = f"closest of the {many:,} allowed states" if many > 1 else "allowed state"
@@ -244,16 +244,16 @@ def closest_differences(
     return min(found, key=len, default=())
 
 
-def summarise(finding: CallMismatch) -> str:
+def summarise(mismatch: CallMismatch) -> str:
     """Summarise a mismatch in one line, such as `record_seal: expected Ok, got a crash`."""
-    cause = finding.cause
+    cause = mismatch.cause
     call = cause.call or "the conversation"
     expected, is_compared, got = cause.rule.partition(", got ")
     # After an error such as a timeout, there are no two values to compare.
     if not is_compared:
-        return f"{call}: {cause.rule}, {finding.text}"
-    if finding.outcome == "fail/effect" and cause.path == "effect" and finding.places:
-        allowed_value, observed_value = finding.places[0].before, finding.places[0].after
+        return f"{call}: {cause.rule}, {mismatch.text}"
+    if mismatch.outcome == "fail/effect" and cause.path == "effect" and mismatch.places:
+        allowed_value, observed_value = mismatch.places[0].before, mismatch.places[0].after
         should, did = phrases.as_verb_phrase(allowed_value), phrases.as_verb_phrase(observed_value)
         return f"{call}: it should {should}, and not {did}"
     where = "" if cause.path in {"", "reply", "effect"} else f" in {cause.path}"
@@ -278,14 +278,14 @@ PARTS = {"heads": "segments", "sequences": "segment_seq", "view": "metadata"}
 """Maps fields of a frontend's state to their names in recordings, where those differ."""
 
 
-def spec_rule_of_call(op: str) -> str:
+def rule_id_of_call(op: str) -> str:
     """Return the id of the rule that governs a call as a whole."""
     if op == "domain_violations_over":
         return CALLS["domain_violations"]
     return CALLS.get(op, OPENED)
 
 
-def spec_rule_of_reply(op: str, path: str) -> str:
+def rule_id_of_reply(op: str, path: str) -> str:
     """Return the id of the rule that a wrong field of a reply violates.
 
     In the replies of reads and of `produce_plan`, the fields have rules of their own.
@@ -293,41 +293,41 @@ def spec_rule_of_reply(op: str, path: str) -> str:
     for part, rule_id in REPLY_PARTS.get(op, {}).items():
         if path.startswith(f"reply.{part}"):
             return rule_id
-    return spec_rule_of_call(op)
+    return rule_id_of_call(op)
 
 
 @cache
-def spec_rule_naming_error(op: str, name: str) -> str:
+def rule_id_naming_error(op: str, name: str) -> str:
     """Return the id of the first rule that mentions this call and this error; empty if none."""
     rule_ids = (each.id for each in clauses() if op in each.functions and name in each.replies)
     return next(rule_ids, "")
 
 
-def spec_rule_of_refusal(op: str, replies: Iterable[object]) -> str:
+def rule_id_of_refusal(op: str, replies: Iterable[object]) -> str:
     """Return the id of the rule for an error among a call's replies, or "" if there is none."""
     names = (each.name for each in replies if isinstance(each, Refusal))
-    return next((found for name in names if (found := spec_rule_naming_error(op, name))), "")
+    return next((found for name in names if (found := rule_id_naming_error(op, name))), "")
 
 
-def spec_rule_of_effect(op: str, allowed: object, path: str) -> str:
+def rule_id_of_effect(op: str, allowed: object, path: str) -> str:
     """Return the id of the rule that requires the request `allowed` in the call `op`."""
     match allowed:
         case environment.CommandEffect(command):
-            return broken_rules.SENT.get(command.tag, spec_rule_of_call(op))
+            return broken_rules.SENT.get(command.tag, rule_id_of_call(op))
         case environment.ReplicateEffect():
             return "PRD-15"
         case environment.ReadEffect():
             return READS.get(path.rpartition(".")[2], "RDG-3")
         case _:
-            return spec_rule_of_call(op)
+            return rule_id_of_call(op)
 
 
-def spec_rule_of_state(op: str, path: str, mode: Mode) -> str:
+def rule_id_of_state(op: str, path: str, mode: Mode) -> str:
     """Return the id of the rule that is broken if the state's field at `path` is wrong."""
     # The top-level field: `heads` in `state.heads[t.0].bytes`.
     part = path.removeprefix("state.").partition(".")[0].partition("[")[0]
     part = PARTS.get(part, part)
-    of_part = VIEWS[mode] if part == "metadata" else STATE.get(part, spec_rule_of_call(op))
+    of_part = VIEWS[mode] if part == "metadata" else STATE.get(part, rule_id_of_call(op))
     # A rule about this field in this call takes precedence over the field's general rule.
     return OF_CALL.get((op, part), of_part)
 

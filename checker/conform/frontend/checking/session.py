@@ -233,11 +233,11 @@ class AdapterSession:
         self._environment.backend = ended.backend
         if checker.replies:
             self._replies[self._step_index] = checker.replies[0]
-        if checker.finding is not None:
-            finding = replace(checker.finding, broker=step.broker)
-            finding = with_specific_spec_rule(finding, states[0].front, reference_args)
+        if checker.mismatch is not None:
+            mismatch = replace(checker.mismatch, broker=step.broker)
+            mismatch = with_specific_spec_rule(mismatch, states[0].front, reference_args)
             return replace(
-                finding, suspects=suspected_bugs(finding, states[0].front, reference_args)
+                mismatch, suspects=suspected_bugs(mismatch, states[0].front, reference_args)
             )
         if not ended.branches:
             # The call had invalid arguments, after which the frontend's state is unspecified.
@@ -440,7 +440,7 @@ class AdapterSession:
             return None
         allowed = tuple(self._comparison.visible_state(frontend) for frontend in frontends)
         places = mismatches.closest_differences(allowed, observed, "state")
-        rule_id = mismatches.spec_rule_of_state(op, places[0].path, self._environment.backend.mode)
+        rule_id = mismatches.rule_id_of_state(op, places[0].path, self._environment.backend.mode)
         return CallMismatch("fail/state", 0, broker, op, TEXT, rule_id, observed, allowed, places)
 
     def _narrow_states(self, broker: str, frontends: tuple[Frontend, ...]) -> None:

@@ -31,7 +31,7 @@ from malachi_model.checker.conform.frontend.checking.logged_views import command
 from malachi_model.checker.conform.frontend.checking.mismatches import (
     CallMismatch,
     Outcome,
-    spec_rule_of_call,
+    rule_id_of_call,
 )
 from malachi_model.checker.conform.frontend.checking.variants import Repairs
 from malachi_model.checker.conform.transport import messages
@@ -125,7 +125,7 @@ class CallChecker:
         """The replies that stores gave to this call's reads."""
         self._has_valid_arguments = is_documented(asked.operation.name, asked.args)
         """Whether the arguments have their documented types; if not, any reply is allowed."""
-        self.finding: CallMismatch | None = None
+        self.mismatch: CallMismatch | None = None
         self.replies: tuple[object, ...] = ()
         """A tuple of the frontend's decoded reply; empty after a crash or an earlier mismatch."""
 
@@ -134,7 +134,7 @@ class CallChecker:
 
         It is taken from the first allowed behaviour that matches the messages so far.
         """
-        if self.finding is not None:
+        if self.mismatch is not None:
             return None
         behaviour, index = self._candidates[0], len(self._requests)
         if index < len(behaviour.exchanges) and not self._accepts_any_request:
@@ -186,7 +186,7 @@ class CallChecker:
         if isinstance(effect, environment.PolicyEffect):
             # A lookup changes nothing, so it is allowed at any time.
             return self._backend.policies.get(effect.name)
-        if self.finding is not None:
+        if self.mismatch is not None:
             # The call has failed already. Errors lead the adapter to its end.
             return CommandAnswer(OVER, "keep") if kind == "command" else OVER
         if self._accepts_any_request or not self._accept_request(effect):
@@ -276,7 +276,7 @@ class CallChecker:
     def finish_call(self, message: messages.Message) -> CallEnd:
         """Check the message that ends the call, and return the frontend's possible states.
 
-        If the message is not allowed, the mismatch is recorded in `finding`.
+        If the message is not allowed, the mismatch is recorded in `mismatch`.
         """
         is_predicted = self._prediction is not None and message is self._prediction.message
         if is_predicted and self._prediction is not None:
@@ -309,7 +309,7 @@ class CallChecker:
         is_shown = self._is_shown and kind == "reply" and "state" in message
         messages.check_fields(message, "id", *names, *(("state",) if is_shown else ()))
         check_message_id(message, self._call_id)
-        if self.finding is None:
+        if self.mismatch is None:
             if kind == "crash":
                 self._check_crash(message)
             else:
@@ -409,12 +409,12 @@ class CallChecker:
         op = self._call.operation.name
         first = places[0].path if places else ""
         if is_effect:
-            rule_id = mismatches.spec_rule_of_effect(op, allowed[0], first)
+            rule_id = mismatches.rule_id_of_effect(op, allowed[0], first)
         else:
-            of_refusal = mismatches.spec_rule_of_refusal(op, (*allowed[:1], observed))
-            rule_id = of_refusal or mismatches.spec_rule_of_reply(op, first)
-        self.finding = CallMismatch(
-            outcome, 0, "", op, reason, rule_id or spec_rule_of_call(op), observed, allowed, places
+            of_refusal = mismatches.rule_id_of_refusal(op, (*allowed[:1], observed))
+            rule_id = of_refusal or mismatches.rule_id_of_reply(op, first)
+        self.mismatch = CallMismatch(
+            outcome, 0, "", op, reason, rule_id or rule_id_of_call(op), observed, allowed, places
         )
 
     def _with_logged_view(self, value: Answer) -> Answer:

@@ -29,7 +29,7 @@ from malachi_model.spec.vocabulary import DONE, Cursor, Head, RangeId, Record, S
 class MismatchContext(NamedTuple):
     """A mismatch, with the arguments of its call and the frontend's state before the call."""
 
-    finding: CallMismatch
+    mismatch: CallMismatch
     before: Frontend
     args: Arguments
     reply: object
@@ -48,7 +48,7 @@ class MismatchContext(NamedTuple):
 
     def differs_in(self, place: str) -> bool:
         """Return whether the path of some differing field begins with `place`."""
-        return any(each.path.startswith(place) for each in self.finding.places)
+        return any(each.path.startswith(place) for each in self.mismatch.places)
 
 
 RuleIds = Iterator[str]
@@ -56,31 +56,35 @@ RuleIds = Iterator[str]
 
 
 def with_specific_spec_rule(
-    finding: CallMismatch, before: Frontend, args: Arguments, reply: object = None
+    mismatch: CallMismatch, before: Frontend, args: Arguments, reply: object = None
 ) -> CallMismatch:
     """Return the mismatch with a more specific rule, if the call and its prior state give one."""
-    if finding.outcome not in {"fail/reply", "fail/effect", "fail/state"}:
-        return finding
-    if finding.places:
-        expected, actual = finding.places[0].before, finding.places[0].after
+    if mismatch.outcome not in {"fail/reply", "fail/effect", "fail/state"}:
+        return mismatch
+    if mismatch.places:
+        expected, actual = mismatch.places[0].before, mismatch.places[0].after
     else:
-        expected, actual = next(iter(finding.allowed), ABSENT), finding.observed
+        expected, actual = next(iter(mismatch.allowed), ABSENT), mismatch.observed
     context = MismatchContext(
-        finding, before, args, reply, first_diff_path(finding.places), expected, actual
+        mismatch, before, args, reply, first_diff_path(mismatch.places), expected, actual
     )
     rules = (
-        *_general_spec_rules(context),
-        *(BY_CALL[finding.op](context) if finding.op in BY_CALL else ()),
+        *_general_rule_ids(context),
+        *(BY_CALL[mismatch.op](context) if mismatch.op in BY_CALL else ()),
     )
-    return replace(finding, clause=rules[0], rule_id_of_place=finding.clause) if rules else finding
+    return (
+        replace(mismatch, rule_id=rules[0], rule_id_of_place=mismatch.rule_id)
+        if rules
+        else mismatch
+    )
 
 
-def _general_spec_rules(context: MismatchContext) -> RuleIds:
+def _general_rule_ids(context: MismatchContext) -> RuleIds:
     """Yield the rules that a mismatch may break whichever call it occurs in."""
     sealing = {"record_fence", "record_seal", "apply_heal", "apply_heal_reply"}
     sent = context.actual
     is_seal = isinstance(sent, CommandEffect) and isinstance(sent.command, SealSegment)
-    if is_seal and context.finding.op not in sealing:
+    if is_seal and context.mismatch.op not in sealing:
         # Only a fence's answer gives the length for a seal, and this call has none.
         yield "ROL-3"
     if context.place.startswith("state.view.ranges.parents"):
@@ -88,13 +92,13 @@ def _general_spec_rules(context: MismatchContext) -> RuleIds:
         yield "RNG-12"
 
 
-def _produce_spec_rules(context: MismatchContext) -> RuleIds:
+def _produce_rule_ids(context: MismatchContext) -> RuleIds:
     """Yield the ids of the rules that a mismatch in a produce may break, the best first."""
     options = context.before.options
     if context.place == "effect.command.replica_set" and isinstance(
-        context.finding.observed, CommandEffect
+        context.mismatch.observed, CommandEffect
     ):
-        chosen = getattr(context.finding.observed.command, "replica_set", ())
+        chosen = getattr(context.mismatch.observed.command, "replica_set", ())
         if not {*chosen} <= {*options.brokers}:
             # It chose a broker that is not among the current ones.
             yield "PLC-15"
@@ -112,20 +116,20 @@ def _produce_spec_rules(context: MismatchContext) -> RuleIds:
     if context.place == "state.offsets" and isinstance(context.reply, Refusal):
         # The next offset is wrong after a `sealed` refusal, another error, or a failed plan.
         refused = "PRD-22" if context.reply.name == "sealed" else "PRD-28"
-        yield refused if context.finding.op == "produce" else "PRD-17"
+        yield refused if context.mismatch.op == "produce" else "PRD-17"
     if context.place == "reply" and isinstance(context.expected, Produced):
         # The produce should have succeeded, with the primary's offsets.
         yield "PRD-19"
 
 
-def _adopt_spec_rules(context: MismatchContext) -> RuleIds:
+def _adopt_rule_ids(context: MismatchContext) -> RuleIds:
     """Yield PRD-24 if `adopt_offsets` names a segment that the frontend does not append to."""
     head = context.before.heads.get(context.args["range"])
     if head is None or head.id != context.args["segment"]:
         yield "PRD-24"
 
 
-def _seal_spec_rules(context: MismatchContext) -> RuleIds:
+def _seal_rule_ids(context: MismatchContext) -> RuleIds:
     """Yield the ids of the rules that a wrong `record_seal` or `record_fence` may break."""
     roll = context.args["roll"]
     segment = context.metadata.segments.get(roll.segment_id)
@@ -137,7 +141,7 @@ def _seal_spec_rules(context: MismatchContext) -> RuleIds:
         # It did not send the seal, for a segment that its view lacks or lists.
         yield "ROL-27" if segment is None else "ROL-25"
     is_sealed = segment is not None and segment.state is State.SEALED
-    if context.finding.op == "record_fence" and is_sealed:
+    if context.mismatch.op == "record_fence" and is_sealed:
         # The view already has the seal, so the call should only have cleaned up.
         yield "ROL-26"
     if context.place.startswith(("state.heads", "state.rolling")):
@@ -147,7 +151,7 @@ def _seal_spec_rules(context: MismatchContext) -> RuleIds:
         yield "ROL-6"
 
 
-def _spec_rules_for_forget_sealed(context: MismatchContext) -> RuleIds:
+def _rule_ids_for_forget_sealed(context: MismatchContext) -> RuleIds:
     """Yield ROL-7 if `forget_sealed` names a segment that is neither the head nor being rolled."""
     range_id, segment_id = context.args["range"], context.args["segment"]
     head, roll = context.before.heads.get(range_id), context.before.rolling.get(range_id)
@@ -155,26 +159,26 @@ def _spec_rules_for_forget_sealed(context: MismatchContext) -> RuleIds:
         yield "ROL-7"
 
 
-def _active_roll_spec_rules(context: MismatchContext) -> RuleIds:
+def _active_roll_rule_ids(context: MismatchContext) -> RuleIds:
     """Yield ROL-23 if the range given to `active_roll` has an active segment in the view."""
     if active_segment(context.metadata, context.args["range"]) is not None:
         yield "ROL-23"
 
 
-def _request_rolls_spec_rules(context: MismatchContext) -> RuleIds:
+def _request_rolls_rule_ids(context: MismatchContext) -> RuleIds:
     """Yield the rule that explains wrong pending rolls after `request_rolls`."""
     if context.differs_in("state.rolling"):
         is_owed = any(
             each.range_id in context.before.rolling for _, each in context.args["segments"]
         )
-        is_missing = any(each.after is ABSENT for each in context.finding.places)
+        is_missing = any(each.after is ABSENT for each in context.mismatch.places)
         # It replaced a pending roll, or else did not note a requested one.
         yield "ROL-13" if is_owed and not is_missing else "ROL-15"
 
 
-def _stale_head_spec_rules(context: MismatchContext) -> RuleIds:
+def _stale_head_rule_ids(context: MismatchContext) -> RuleIds:
     """Yield the ids of the rules that a wrong `drop_stale_active_segments` may break."""
-    kept = (each.after for each in context.finding.places if each.before is ABSENT)
+    kept = (each.after for each in context.mismatch.places if each.before is ABSENT)
     if any(isinstance(each, Head) and _has_expired(context.metadata, each) for each in kept):
         yield "RFR-36"
     if context.place.startswith(("state.heads", "state.offsets")):
@@ -195,7 +199,7 @@ def _has_expired(metadata: Metadata, head: Head) -> bool:
     return head.id not in listed and any(each > head.id for each in listed)
 
 
-def _spec_rules_for_replay_journal(context: MismatchContext) -> RuleIds:
+def _rule_ids_for_replay_journal(context: MismatchContext) -> RuleIds:
     """Yield RFR-9 if the frontend stopped replaying its journal at the first refused command.
 
     We assume that it stopped if its view lists exactly the segments that existed before that
@@ -207,7 +211,7 @@ def _spec_rules_for_replay_journal(context: MismatchContext) -> RuleIds:
     for command in context.args["commands"]:
         after, reply = vnodes.command(view, command)
         if isinstance(reply, Refusal):
-            reported_view = getattr(context.finding.observed, "view", None)
+            reported_view = getattr(context.mismatch.observed, "view", None)
             has_stopped_here = reported_view is not None and {*reported_view.segments} == {
                 *vnodes.merged(view).segments
             }
@@ -217,15 +221,15 @@ def _spec_rules_for_replay_journal(context: MismatchContext) -> RuleIds:
         view = after
 
 
-def _unrecovered_spec_rules(context: MismatchContext) -> RuleIds:
+def _unrecovered_rule_ids(context: MismatchContext) -> RuleIds:
     """Yield RFR-22 if a range is wrongly not marked as unrecovered, RFR-23 if wrongly marked."""
     if context.place == "state.unrecovered":
         yield "RFR-22" if context.actual is ABSENT else "RFR-23"
 
 
-def _read_spec_rules(context: MismatchContext) -> RuleIds:
+def _read_rule_ids(context: MismatchContext) -> RuleIds:
     """Yield the ids of the rules that a mismatch in a read may break, the best first."""
-    page, max_records = context.finding.observed, context.args.get("max")
+    page, max_records = context.mismatch.observed, context.args.get("max")
     records = getattr(page, "records", ())
     if max_records is not None and len(records) > max_records:
         yield "RDG-9"
@@ -233,16 +237,16 @@ def _read_spec_rules(context: MismatchContext) -> RuleIds:
     # A read goes through the range's ancestors, and then the range itself.
     sources = (*(listed_range.parents if listed_range else ()), context.args["range"])
     if isinstance(context.actual, Record) and context.expected is ABSENT:
-        yield from _past_edge_spec_rules(context, sources, context.actual.offset or 0)
+        yield from _past_edge_rule_ids(context, sources, context.actual.offset or 0)
     if isinstance(context.expected, Skip) and context.expected.offsets is None:
         # The page should have reported a loss of unknown size.
         yield "RDG-23"
     cursor = getattr(page, "cursor", None)
-    if context.finding.op == "stream_history" and not records and cursor not in {None, DONE}:
+    if context.mismatch.op == "stream_history" and not records and cursor not in {None, DONE}:
         is_stuck = _cursor_or_start(cursor) <= _cursor_or_start(context.args["cursor"])
         if is_stuck:
             yield "RDG-27"  # An empty page of a history still advances the cursor.
-    if context.finding.op == "read_consume" and _cursor_or_start(cursor).source >= len(sources):
+    if context.mismatch.op == "read_consume" and _cursor_or_start(cursor).source >= len(sources):
         began_in_a_source = _cursor_or_start(context.args["cursor"]).source < len(sources)
         if began_in_a_source:
             yield "RDG-18"  # A consumer that has caught up stays in the last source.
@@ -253,7 +257,7 @@ def _read_spec_rules(context: MismatchContext) -> RuleIds:
         else next(iter(getattr(context.expected, "records", ())), 0)
     )
     if isinstance(missed, Record) and not isinstance(page, Refusal):
-        yield from _missed_record_spec_rules(context, sources, records, missed.offset or 0)
+        yield from _missed_record_rule_ids(context, sources, records, missed.offset or 0)
 
 
 def _cursor_or_start(cursor: object) -> Cursor:
@@ -266,7 +270,7 @@ def _listed_segments(context: MismatchContext, sources: tuple[RangeId, ...]) -> 
     return [segment for each in sources for _, segment in segments_of(context.metadata, each)]
 
 
-def _past_edge_spec_rules(
+def _past_edge_rule_ids(
     context: MismatchContext, sources: tuple[RangeId, ...], offset: int
 ) -> RuleIds:
     """Yield RDG-6 if `offset` is where a sealed segment of the ranges `sources` ends."""
@@ -274,7 +278,7 @@ def _past_edge_spec_rules(
         yield "RDG-6"
 
 
-def _missed_record_spec_rules(
+def _missed_record_rule_ids(
     context: MismatchContext, sources: tuple[RangeId, ...], got: tuple[Record, ...], missed: int
 ) -> RuleIds:
     """Yield the rules that explain why a read missed the record at the offset `missed`.
@@ -297,15 +301,15 @@ def _missed_record_spec_rules(
 
 
 BY_CALL: Mapping[str, Callable[[MismatchContext], RuleIds]] = {
-    **dict.fromkeys(("produce", "produce_plan"), _produce_spec_rules),
-    **dict.fromkeys(("record_fence", "record_seal"), _seal_spec_rules),
-    **dict.fromkeys(("read", "read_consume", "stream_history", "read_history"), _read_spec_rules),
-    "adopt_offsets": _adopt_spec_rules,
-    "forget_sealed": _spec_rules_for_forget_sealed,
+    **dict.fromkeys(("produce", "produce_plan"), _produce_rule_ids),
+    **dict.fromkeys(("record_fence", "record_seal"), _seal_rule_ids),
+    **dict.fromkeys(("read", "read_consume", "stream_history", "read_history"), _read_rule_ids),
+    "adopt_offsets": _adopt_rule_ids,
+    "forget_sealed": _rule_ids_for_forget_sealed,
     "forget_fence": lambda _: iter(["ROL-22"]),
-    "active_roll": _active_roll_spec_rules,
-    "request_rolls": _request_rolls_spec_rules,
-    "drop_stale_active_segments": _stale_head_spec_rules,
-    "replay_journal": _spec_rules_for_replay_journal,
-    "seed_unrecovered_range": _unrecovered_spec_rules,
+    "active_roll": _active_roll_rule_ids,
+    "request_rolls": _request_rolls_rule_ids,
+    "drop_stale_active_segments": _stale_head_rule_ids,
+    "replay_journal": _rule_ids_for_replay_journal,
+    "seed_unrecovered_range": _unrecovered_rule_ids,
 }

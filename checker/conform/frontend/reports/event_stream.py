@@ -133,7 +133,7 @@ def footer_event(summary: Summary) -> dict[str, object]:
 def result_event(checked: CheckedResult) -> dict[str, object]:
     """Return the JSON object that reports one scenario's result in the event stream."""
     result = checked.result
-    finding = result.finding
+    mismatch = result.mismatch
     return {
         "event": "result",
         "id": result.scenario.id,
@@ -144,9 +144,9 @@ def result_event(checked: CheckedResult) -> dict[str, object]:
         "expected": checked.is_expected,
         "known": checked.known is not None,
         "note": result.note,
-        "signature": "" if finding is None else finding.signature,
-        "clause": "" if finding is None else finding.clause,
-        "text": "" if finding is None else finding.text,
+        "signature": "" if mismatch is None else mismatch.signature,
+        "clause": "" if mismatch is None else mismatch.rule_id,
+        "text": "" if mismatch is None else mismatch.text,
         "steps": len(result.steps),
     }
 

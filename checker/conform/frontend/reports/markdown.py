@@ -66,7 +66,7 @@ def cause_row(group: FailureGroup, rerun: Rerun) -> str:
     """Return a Markdown table row for a failure cause: title, rule, count and rerun command."""
     command = f"<code>{escape(rerun.command_for(group.first.id))}</code>"
     wrong = "<br>".join(map(escape, (group.title, *group.crash_messages)))
-    return f"| {wrong} | {group.clause} | {len(group.shown):,} | {command} |"
+    return f"| {wrong} | {group.rule_id} | {len(group.shown):,} | {command} |"
 
 
 def github_annotations(summary: Summary) -> Iterator[str]:

@@ -105,9 +105,9 @@ def sarif_invocation(summary: Summary) -> dict[str, object]:
 
 def rule_id_of(group: FailureGroup) -> str:
     """Return the id of the SARIF rule for a group of failures, which is usually its spec rule."""
-    if group.finding is None and group.first.weighed.complaint == PASSES:
+    if group.mismatch is None and group.first.weighed.complaint == PASSES:
         return UNEXPECTED
-    return group.clause or group.first.weighed.result.outcome
+    return group.rule_id or group.first.weighed.result.outcome
 
 
 def sarif_rule(name: str) -> dict[str, object]:

@@ -218,16 +218,16 @@ class FailureGroup:
         return self.shown[0]
 
     @property
-    def finding(self) -> CallMismatch | None:
+    def mismatch(self) -> CallMismatch | None:
         """The mismatch in the failing scenario with the fewest steps, or None."""
-        return None if self.first.failure is None else self.first.failure.finding
+        return None if self.first.failure is None else self.first.failure.mismatch
 
     @property
-    def clause(self) -> str:
+    def rule_id(self) -> str:
         """The rule of the known mistake, else the one that most failures break, else empty."""
-        if self.mistake is not None and self.mistake.clause:
-            return self.mistake.clause
-        named = Counter(each.failure.finding.clause for each in self.shown if each.failure)
+        if self.mistake is not None and self.mistake.rule_id:
+            return self.mistake.rule_id
+        named = Counter(each.failure.mismatch.rule_id for each in self.shown if each.failure)
         return max(named, key=named.__getitem__, default="")
 
     @property
@@ -243,28 +243,30 @@ class FailureGroup:
     @property
     def crash_messages(self) -> tuple[str, ...]:
         """The frontend's first few distinct exception texts, then a count of the rest."""
-        findings = (each.failure.finding for each in self.shown if each.failure is not None)
-        texts = dict.fromkeys(each.text for each in findings if each.outcome == "fail/crash")
+        mismatches = (each.failure.mismatch for each in self.shown if each.failure is not None)
+        texts = dict.fromkeys(each.text for each in mismatches if each.outcome == "fail/crash")
         more = len(texts) - CRASHES
         rest = [f"and {counted(more, 'other exception')}"] if more > 0 else []
         return (*list(texts)[:CRASHES], *rest)
 
     def lines(self, rerun: Rerun) -> Iterator[str]:
         """Yield lines with the rule, the observed behaviour and the command to reproduce it."""
-        finding = self.finding
+        mismatch = self.mismatch
         known = self.first.weighed.known
-        if finding is None and known is not None:
+        if mismatch is None and known is not None:
             yield f"It was known as `{known.signature}`. {MENDED}"
-        if self.clause:
-            yield f"{self.clause}: {sentence_of(self.clause)}"
-            yield self.advice or mismatches.harm_sentence(self.clause)
+        if self.rule_id:
+            yield f"{self.rule_id}: {sentence_of(self.rule_id)}"
+            yield self.advice or mismatches.harm_sentence(self.rule_id)
         if self.first.weighed.result.note:
             yield self.first.weighed.result.note
-        if finding is not None and not self.title.startswith(text := mismatches.summarise(finding)):
+        if mismatch is not None and not self.title.startswith(
+            text := mismatches.summarise(mismatch)
+        ):
             yield f"here: {text}"
         yield from self.crash_messages
-        if finding is not None:
-            yield from map(mismatches.difference_in_words, finding.places[:PLACES])
+        if mismatch is not None:
+            yield from map(mismatches.difference_in_words, mismatch.places[:PLACES])
         yield f"See it again: {rerun.command_for(self.first.id)}"
 
 
@@ -279,7 +281,7 @@ def group_by_cause(checked: Iterable[CheckedResult], defects: Mistakes) -> tuple
                 entry = None if result.known is None else result.known.key
                 key: object = entry
                 if failure is not None:
-                    cause = failure.finding.key
+                    cause = failure.mismatch.key
                     key = defects.get(cause, cause)
                 complaint = "" if is_ordinary_failure(result) else result.complaint
                 by_key.setdefault((key, complaint), []).append(FailingScenario(result, failure))
@@ -308,7 +310,7 @@ def result_title(checked: CheckedResult, failure: ShrunkFailure | None) -> str:
         return (
             f"{checked.result.scenario.id} {checked.complaint}" if is_known else checked.complaint
         )
-    text = mismatches.summarise(failure.finding)
+    text = mismatches.summarise(failure.mismatch)
     return text if is_ordinary_failure(checked) else f"{text} ({checked.complaint})"
 
 
@@ -357,11 +359,11 @@ class Summary:
     def shared_defects(self) -> Mistakes:
         """A map from failure causes to defects that explain them, found by replaying the runs."""
         level = next(each for each in LEVELS if each == self.level)
-        findings = [failure.finding for each in self.weighed for failure in each.result.failures]
+        mismatches = [failure.mismatch for each in self.weighed for failure in each.result.failures]
         hashed = {
             mismatch.key: defect
             for defect in self.hashes
-            for mismatch in findings
+            for mismatch in mismatches
             if could_explain(defect, mismatch)
         }
         return {**find_shared_defects((each.result for each in self.weighed), level), **hashed}

@@ -196,15 +196,15 @@ def failure_lines(checked: CheckedResult) -> Iterator[str]:
     yield f"{result.scenario.id}: {checked.complaint}"
     if result.note:
         yield f"  {result.note}"
-    if result.finding is not None:
-        yield from (f"  {line}" for line in result.finding.lines())
-        spec_rule_lines = tested_spec_rule_lines(result.scenario.clauses, result.finding.clause)
+    if result.mismatch is not None:
+        yield from (f"  {line}" for line in result.mismatch.lines())
+        spec_rule_lines = tested_spec_rule_lines(result.scenario.rule_ids, result.mismatch.rule_id)
         yield from (f"  {line}" for line in spec_rule_lines)
-        yield from (f"  {line}" for line in failing_run_lines(result.finding, result.steps))
+        yield from (f"  {line}" for line in failing_run_lines(result.mismatch, result.steps))
     for each in result.behind:
         yield "  and without the steps that failed:"
-        run_lines = failing_run_lines(each.finding, each.steps)
-        yield from (f"  {line}" for line in (*each.finding.lines(), *run_lines))
+        run_lines = failing_run_lines(each.mismatch, each.steps)
+        yield from (f"  {line}" for line in (*each.mismatch.lines(), *run_lines))
     if result.complaints:
         yield "  it last wrote on standard error:"
         yield from (f"    {line}" for line in last_lines(result.complaints))
@@ -236,6 +236,6 @@ def tested_spec_rule_lines(rule_ids: Sequence[str], found: str) -> Iterator[str]
         yield from (f"the scenario tests {each}: {sentence_of(each)}" for each in rule_ids)
 
 
-def failing_run_lines(finding: CallMismatch, steps: Sequence[Step]) -> Iterator[str]:
+def failing_run_lines(mismatch: CallMismatch, steps: Sequence[Step]) -> Iterator[str]:
     """Yield a line for each step of a failing run, with the failing step marked."""
-    return step_lines(steps, finding.replies, finding.step)
+    return step_lines(steps, mismatch.replies, mismatch.step)

@@ -45,7 +45,7 @@ class SuiteCoverage:
 def measure_coverage(scenarios: Iterable[Scenario]) -> tuple[SuiteCoverage, ...]:
     """Play scenarios on the reference; return the rules, calls, errors and answers covered."""
     played = tuple(scenarios)
-    cited = frozenset(rule_id for scenario in played for rule_id in scenario.clauses)
+    cited = frozenset(rule_id for scenario in played for rule_id in scenario.rule_ids)
     ops = frozenset(op for scenario in played for op in scenario.ops)
     seen = frozenset(
         name for scenario in played for name in answer_names(exchanged_messages(scenario))

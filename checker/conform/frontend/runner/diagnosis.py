@@ -52,13 +52,13 @@ def find_known_bugs(results: Iterable[suite_run.ScenarioResult]) -> Mistakes:
     names: dict[CauseKey, set[str]] = {}
     for result in results:
         for failure in result.failures:
-            names.setdefault(failure.finding.key, set()).add(failure.finding.bug)
+            names.setdefault(failure.mismatch.key, set()).add(failure.mismatch.bug)
     found = {}
     for key, (name, *others) in names.items():
         # An empty name stands for a failure that no known bug explains.
         if name and not others:
             text = f"{BUGS[name].title}, as in Malachi's bug {name}"
-            found[key] = SharedDefect(name, text, SYMPTOMS[name].clause)
+            found[key] = SharedDefect(name, text, SYMPTOMS[name].rule_id)
     return found
 
 
@@ -83,8 +83,8 @@ def shortest_runs(results: Iterable[suite_run.ScenarioResult]) -> Runs:
     runs: dict[CauseKey, tuple[Scenario, tuple[Step, ...]]] = {}
     for result in results:
         for failure in result.failures:
-            key, steps = failure.finding.key, failure.steps or result.scenario.steps
-            if key != failure.finding.own_key:
+            key, steps = failure.mismatch.key, failure.steps or result.scenario.steps
+            if key != failure.mismatch.own_key:
                 continue  # a replay of this run would show its own cause
             if key not in runs or len(steps) < len(runs[key][1]):
                 runs[key] = result.scenario, steps
@@ -98,8 +98,8 @@ def recurring_causes(broker: FaultyBroker, runs: Runs, level: Level) -> set[Caus
     found = set()
     for key, (scenario, steps) in runs.items():
         if any(isinstance(step, BrokerCall) and step.op in broker.calls for step in steps):
-            finding = bench.play(scenario, steps, level).finding
-            if finding is not None and finding.key == key:
+            mismatch = bench.play(scenario, steps, level).mismatch
+            if mismatch is not None and mismatch.key == key:
                 found.add(key)
     return found
 
@@ -141,7 +141,7 @@ def is_caught(broker: FaultyBroker, played: suite_run.PlayResult) -> bool:
     """
     if broker.protocol_bug:
         return played.bugs.get(broker.protocol_bug) is False
-    return played.finding is not None
+    return played.mismatch is not None
 
 
 def shrunk_call_count(broker: FaultyBroker, bench: Bench, scenario: Scenario, level: Level) -> int:
@@ -151,9 +151,9 @@ def shrunk_call_count(broker: FaultyBroker, bench: Bench, scenario: Scenario, le
             lambda some: is_caught(broker, bench.play(scenario, some, level))
         ).shrink(scenario.steps)
     else:
-        finding = bench.play(scenario, scenario.steps, level).finding
-        assert finding is not None
-        steps = suite_run.shrink_scenario(bench, scenario, finding, level)
+        mismatch = bench.play(scenario, scenario.steps, level).mismatch
+        assert mismatch is not None
+        steps = suite_run.shrink_scenario(bench, scenario, mismatch, level)
     return sum(isinstance(step, BrokerCall) for step in steps)
 
 

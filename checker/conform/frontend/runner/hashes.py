@@ -44,10 +44,10 @@ A broker uses the hash to place replicas and to find the range of a key.
 """
 
 
-def could_explain(defect: SharedDefect, finding: CallMismatch) -> bool:
+def could_explain(defect: SharedDefect, mismatch: CallMismatch) -> bool:
     """Return whether a mismatch is in a field that this wrong hash would affect."""
-    is_produced = defect is PLACEMENT or finding.op.startswith("produce")
-    return is_produced and any(PLACES[defect].search(each.path) for each in finding.places)
+    is_produced = defect is PLACEMENT or mismatch.op.startswith("produce")
+    return is_produced and any(PLACES[defect].search(each.path) for each in mismatch.places)
 
 
 def detect_wrong_hashes(
@@ -58,16 +58,16 @@ def detect_wrong_hashes(
     Each of the two is reported only if it explains a failure in `results`, and the frontend also
     fails a short run that tests nothing else.
     """
-    findings = [failure.finding for each in results for failure in each.failures]
+    mismatches = [failure.mismatch for each in results for failure in each.failures]
     for defect, steps in ((PLACEMENT, _placement_steps()), (POSITION, _key_hash_steps())):
-        if not any(could_explain(defect, each) for each in findings):
+        if not any(could_explain(defect, each) for each in mismatches):
             continue
         scenario, welcome = Scenario(defect.name, new_backend("raft"), steps), bench.welcome()
         if getattr(welcome.capabilities, defect.name) == "phash2":
             supported_steps = tuple(
                 step for step in steps if not isinstance(step, BrokerCall) or step.op in welcome.ops
             )
-            mismatch = bench.play(scenario, supported_steps, level).finding
+            mismatch = bench.play(scenario, supported_steps, level).mismatch
             if (
                 mismatch is not None
                 and could_explain(defect, mismatch)

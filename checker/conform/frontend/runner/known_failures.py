@@ -174,16 +174,16 @@ def unscoped_warning(entries: Iterable[KnownFailure]) -> Iterator[str]:
         )
 
 
-def matching_entry(finding: CallMismatch, known: KnownFailures) -> KnownFailure | None:
+def matching_entry(mismatch: CallMismatch, known: KnownFailures) -> KnownFailure | None:
     """Return the known failure that covers a mismatch, or None.
 
     An entry without `scenarios` also matches if it names the general rule for the wrong field
     instead of the specific rule.
     """
-    for key in (finding.own_key, finding.key):
+    for key in (mismatch.own_key, mismatch.key):
         if key in known:
             return known[key]
-    older = (known.get(each) for each in (finding.general_key, *sorted(finding.near)))
+    older = (known.get(each) for each in (mismatch.general_key, *sorted(mismatch.near)))
     return next((each for each in older if each is not None and each.scenarios is None), None)
 
 
@@ -200,7 +200,7 @@ def compare_with_known(result: ScenarioResult, known: KnownFailures, today: date
     entry = known.get(result.scenario.id)
     if entry is None:
         return compare_causes(result, known, today)
-    seen = "" if result.finding is None else result.finding.signature
+    seen = "" if result.mismatch is None else result.mismatch.signature
     if result.outcome == "pass":
         if result.scenario.is_tamed:
             return CheckedResult(result)
@@ -227,13 +227,13 @@ def compare_causes(result: ScenarioResult, known: KnownFailures, today: date) ->
 
     Also complain if a cause that is listed for this scenario no longer occurs.
     """
-    entries = [(failure, matching_entry(failure.finding, known)) for failure in result.failures]
+    entries = [(failure, matching_entry(failure.mismatch, known)) for failure in result.failures]
     matched = [entry for _, entry in entries if entry is not None]
     first = next(iter(matched), None)
     unknown = tuple(failure for failure, entry in entries if entry is None)
     # A result can lack both a pass and a failure, for example if the scenario is unsupported.
     if unknown or (result.outcome != "pass" and not entries):
-        outcome = unknown[0].finding.outcome if unknown and result.behind else result.outcome
+        outcome = unknown[0].mismatch.outcome if unknown and result.behind else result.outcome
         return CheckedResult(result, first, outcome, unknown)
     for failure, entry in entries:
         if entry is not None and not entry.is_tolerated_in(result.scenario.id):
@@ -255,7 +255,7 @@ class SharedDefect:
     """The name of the defective frontend that has the same defect, such as `D09`."""
     text: str
     """A one-sentence description of the defect."""
-    clause: str = ""
+    rule_id: str = ""
     """The rule to report for this defect; if empty, the rule of its failures is used."""
     cure: str = ""
 
@@ -296,7 +296,7 @@ def known_failures_toml(
             new_entries.append(build_entry(each, old, shared, played, today))
         first, *others = new_entries
         defect = defects.get(group[0].key)
-        text = summarise(group[0].failure.finding) if defect is None else defect.text
+        text = summarise(group[0].failure.mismatch) if defect is None else defect.text
         count = counted(len(frozenset().union(*(each.shown_by for each in group))), "scenario")
         lines.append(f"\n# {printable(f'{text} ({count})')}\n{entry_toml(first, others)}")
     still_listed = filter(
@@ -368,7 +368,7 @@ def distinct_causes(results: Iterable[CheckedResult]) -> Iterator[FoundCause]:
     shown: dict[CauseKey, list[tuple[str, ShrunkFailure]]] = {}
     for each in results:
         for failure in each.result.failures:
-            cause = failure.finding.key
+            cause = failure.mismatch.key
             shown.setdefault(cause, []).append((each.result.scenario.id, failure))
     for key, group in shown.items():
         best = min(group, key=lambda one: (one[0].startswith(WALK), len(one[1].steps)))
@@ -382,7 +382,7 @@ def earlier_entry(found: FoundCause, earlier: KnownFailures) -> KnownFailure | N
     """
     by_scenario = earlier.get(found.name)
     has_same_signature = by_scenario is not None and by_scenario.signature == found.key.signature
-    return matching_entry(found.failure.finding, earlier) or (
+    return matching_entry(found.failure.mismatch, earlier) or (
         by_scenario if has_same_signature else None
     )
 

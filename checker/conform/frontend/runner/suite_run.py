@@ -73,7 +73,7 @@ REASON_BYTES = 500
 class ShrunkFailure:
     """A mismatch, and the shrunk run that reproduces it."""
 
-    finding: CallMismatch
+    mismatch: CallMismatch
     steps: tuple[Step, ...]
 
 
@@ -86,7 +86,7 @@ class ScenarioResult:
     level: Level | None
     """The highest level at which the scenario passes; None if it passes at no level."""
     calls: int
-    finding: CallMismatch | None = None
+    mismatch: CallMismatch | None = None
     steps: tuple[Step, ...] = ()
     """The failing run, after shrinking."""
     lacks: tuple[Profile, ...] = ()
@@ -107,7 +107,7 @@ class ScenarioResult:
     @property
     def failures(self) -> tuple[ShrunkFailure, ...]:
         """All failures of the scenario, each with a different cause."""
-        first = () if self.finding is None else (ShrunkFailure(self.finding, self.steps),)
+        first = () if self.mismatch is None else (ShrunkFailure(self.mismatch, self.steps),)
         return (*first, *self.behind)
 
 
@@ -115,7 +115,7 @@ class ScenarioResult:
 class PlayResult:
     """The result of playing a list of steps once."""
 
-    finding: CallMismatch | None
+    mismatch: CallMismatch | None
     calls: int
     complaints: bytes = b""
     lines: tuple[Line, ...] = ()
@@ -167,7 +167,7 @@ class Bench:
 
         def play(scenario: Scenario, repairs: Repairs) -> CallMismatch | None:
             """Play a probe at level L1 or higher, and return its mismatch or None."""
-            return self.play(scenario, scenario.steps, max(level, "L1"), repairs).finding
+            return self.play(scenario, scenario.steps, max(level, "L1"), repairs).mismatch
 
         if self.found is None:
             self.found = run_probes(partial(why_unplayable, self.welcome()), play)
@@ -188,8 +188,8 @@ class Bench:
         scenario = shipped_scenario(scenario_id)
         if missing_features(self.welcome(), scenario):
             return None
-        finding = self.play(scenario, scenario.steps, level).finding
-        return finding.key if finding is not None and bug in finding.suspects else None
+        mismatch = self.play(scenario, scenario.steps, level).mismatch
+        return mismatch.key if mismatch is not None and bug in mismatch.suspects else None
 
     def repairs(self, demanded: frozenset[str]) -> Repairs:
         """Return a `Repairs` that allows the repairs detected so far, and requires `demanded`."""
@@ -207,20 +207,20 @@ class Bench:
         try:
             channel, welcome = self._ensure_started()
         except ChannelError as error:
-            mismatch = CallMismatch(error.outcome, 0, "", "", str(error))
-            return PlayResult(mismatch, 0, self.stderr_tail())
+            not_started = CallMismatch(error.outcome, 0, "", "", str(error))
+            return PlayResult(not_started, 0, self.stderr_tail())
         recorder = RecordingChannel(channel) if self.keep_lines else None
         session = AdapterSession(
             recorder or channel, welcome, scenario.backend, level, self._oracle_answers, repairs
         )
-        finding = session.run(steps)
+        mismatch = session.run(steps)
         stderr = b""
-        if finding is not None and finding.outcome.startswith("error/"):
+        if mismatch is not None and mismatch.outcome.startswith("error/"):
             stderr = self._stop_adapter()
-        elif finding is not None:
+        elif mismatch is not None:
             stderr = self.stderr_tail()
         lines = tuple(recorder.lines if recorder else ())
-        return PlayResult(finding, session.calls, stderr, lines, session.bugs)
+        return PlayResult(mismatch, session.calls, stderr, lines, session.bugs)
 
     def stderr_tail(self) -> bytes:
         """Return the end of the adapter's standard error, even if the adapter has exited."""
@@ -343,20 +343,20 @@ class Trial:
                 scenario, "unsupported", None, 0, lacks=lacks, missing=missing, note=lack
             )
         first = self._play_allowing_repairs()
-        if first.finding is None and not first.calls:
+        if first.mismatch is None and not first.calls:
             return self._make_result(
                 first, "inconclusive", note="it makes no call of an open broker"
             )
-        if first.finding is None:
+        if first.mismatch is None:
             return self._make_result(first, "pass", self.level)
-        if first.finding.signature in bench.fatal:
-            return self._stopped_result(first, first.finding)
+        if first.mismatch.signature in bench.fatal:
+            return self._stopped_result(first, first.mismatch)
         try:
-            return self._confirm_failure(first, first.finding)
+            return self._confirm_failure(first, first.mismatch)
         except StartError as error:
             # It did start before, so this scenario's failure is still worth reporting.
             note = f"the adapter could not be started again: {error}"
-            return self._stopped_result(first, first.finding, note)
+            return self._stopped_result(first, first.mismatch, note)
 
     def _play_allowing_repairs(self) -> PlayResult:
         """Play the scenario, and play it again if its failure may be due to a repair.
@@ -365,35 +365,35 @@ class Trial:
         has any, the second run accepts their behaviour.
         """
         first = self._play(self.scenario.steps)
-        is_wrong = first.finding is not None and first.finding.outcome in LOWER
+        is_wrong = first.mismatch is not None and first.mismatch.outcome in LOWER
         if is_wrong and self.bench.found is None and self.bench.detect_repairs(self.level).repairs:
             return self._play(self.scenario.steps)
         return first
 
     def _with_repair_spec_rule(
-        self, finding: CallMismatch, steps: tuple[Step, ...]
+        self, mismatch: CallMismatch, steps: tuple[Step, ...]
     ) -> CallMismatch:
         """Return the mismatch, with the rule of a repair if the lack of that explains it."""
 
         def passes(repairs: Repairs) -> bool:
             """Return whether the steps up to the mismatch pass with these repairs."""
-            until = steps[: finding.step + 1]
-            return self.bench.play(self.scenario, until, self.level, repairs).finding is None
+            until = steps[: mismatch.step + 1]
+            return self.bench.play(self.scenario, until, self.level, repairs).mismatch is None
 
         repairs = self.bench.repairs(self.scenario.demanded)
-        repair = missing_repair(repairs, finding.op, passes) if finding.op in OPERATIONS else None
+        repair = missing_repair(repairs, mismatch.op, passes) if mismatch.op in OPERATIONS else None
         # A built-in probe tests one repair, so any failure in it counts against that repair.
         if probe := next((each for each in probes() if each.scenario.id == self.scenario.id), None):
             repair = REPAIRS[probe.repair] if self.scenario.path is None else repair
-        return finding if repair is None else replace(finding, clause=repair.clause)
+        return mismatch if repair is None else replace(mismatch, rule_id=repair.rule_id)
 
-    def _with_known_bug(self, finding: CallMismatch) -> CallMismatch:
+    def _with_known_bug(self, mismatch: CallMismatch) -> CallMismatch:
         """Return the mismatch, with the known bug of Malachi that explains it, if there is one."""
-        for name in finding.suspects:
+        for name in mismatch.suspects:
             if cause := self.bench.cause_of_bug(name, self.level):
                 is_walk = self.scenario.id.startswith(WALK)
-                return replace(finding, bug=name, same_as=cause if is_walk else None)
-        return finding
+                return replace(mismatch, bug=name, same_as=cause if is_walk else None)
+        return mismatch
 
     def _without_repeated_bugs(
         self, further: tuple[ShrunkFailure, ...], first: CallMismatch
@@ -402,10 +402,10 @@ class Trial:
         kept: list[ShrunkFailure] = []
         seen = {first.bug}
         for each in further:
-            finding = self._with_known_bug(each.finding)
-            if not finding.bug or finding.bug not in seen:
-                kept.append(replace(each, finding=finding))
-            seen.add(finding.bug)
+            mismatch = self._with_known_bug(each.mismatch)
+            if not mismatch.bug or mismatch.bug not in seen:
+                kept.append(replace(each, mismatch=mismatch))
+            seen.add(mismatch.bug)
         return tuple(kept)
 
     def _play(self, steps: tuple[Step, ...]) -> PlayResult:
@@ -424,11 +424,13 @@ class Trial:
         return ScenarioResult(self.scenario, outcome, level, first.calls, **given)
 
     def _stopped_result(
-        self, played: PlayResult, finding: CallMismatch, note: str = ""
+        self, played: PlayResult, mismatch: CallMismatch, note: str = ""
     ) -> ScenarioResult:
         """Return the result of a run that stopped the adapter, with its steps up to there."""
-        steps = self.scenario.steps[: finding.step + 1]
-        return self._make_result(played, finding.outcome, finding=finding, steps=steps, note=note)
+        steps = self.scenario.steps[: mismatch.step + 1]
+        return self._make_result(
+            played, mismatch.outcome, mismatch=mismatch, steps=steps, note=note
+        )
 
     def _confirm_failure(self, first: PlayResult, mismatch: CallMismatch) -> ScenarioResult:
         """Replay a failed scenario; return it as flaky, or else as a (usually shrunk) failure."""
@@ -443,22 +445,22 @@ class Trial:
         shrunk, near = self._shrink(self.scenario.steps, mismatch)
         replayed = self._play(shrunk)
         further = tuple(self._further_failures(mismatch))
-        finding = replace(
-            self._with_repair_spec_rule(replayed.finding or mismatch, shrunk), near=near
+        mismatch = replace(
+            self._with_repair_spec_rule(replayed.mismatch or mismatch, shrunk), near=near
         )
-        finding = self._with_known_bug(finding)
-        behind = self._without_repeated_bugs(further, finding)
-        level = self._retry_at_lower_levels(finding.outcome)
+        mismatch = self._with_known_bug(mismatch)
+        behind = self._without_repeated_bugs(further, mismatch)
+        level = self._retry_at_lower_levels(mismatch.outcome)
         more = {
             "steps": shrunk,
             "lines": replayed.lines,
             "complaints": replayed.complaints,
             "behind": behind,
         }
-        return self._make_result(first, finding.outcome, level, finding=finding, **more)
+        return self._make_result(first, mismatch.outcome, level, mismatch=mismatch, **more)
 
     def _shrink(
-        self, steps: tuple[Step, ...], finding: CallMismatch
+        self, steps: tuple[Step, ...], mismatch: CallMismatch
     ) -> tuple[tuple[Step, ...], frozenset[CauseKey]]:
         """Shrink a failing run, if shrinking is on; return it with the failure causes seen.
 
@@ -466,11 +468,11 @@ class Trial:
         """
         if not self.is_shrunk:
             return steps, frozenset()
-        if self._with_known_bug(finding).same_as:
-            return steps[: finding.step + 1], frozenset()
+        if self._with_known_bug(mismatch).same_as:
+            return steps[: mismatch.step + 1], frozenset()
         near: set[CauseKey] = set()
         scenario = replace(self.scenario, steps=steps)
-        shrunk = shrink_scenario(self.bench, scenario, finding, self.level, near)
+        shrunk = shrink_scenario(self.bench, scenario, mismatch, self.level, near)
         return shrunk, frozenset(near)
 
     def _further_failures(self, first: CallMismatch) -> Iterator[ShrunkFailure]:
@@ -483,7 +485,7 @@ class Trial:
         causes = {(first.cause, first.suspects)}
         steps = without_failing_step(self.scenario.steps, first)
         for _ in range(BEHIND):
-            mismatch = self._play(steps).finding
+            mismatch = self._play(steps).mismatch
             if mismatch is None:
                 return
             shrunk = steps[: mismatch.step + 1]
@@ -498,7 +500,7 @@ class Trial:
                 continue
             causes.add((mismatch.cause, mismatch.suspects))
             shrunk, near = self._shrink(shrunk, mismatch)
-            replayed = self._play(shrunk).finding
+            replayed = self._play(shrunk).mismatch
             if replayed is None or replayed.signature != mismatch.signature:
                 return
             yield ShrunkFailure(replace(replayed, near=near), shrunk)
@@ -511,12 +513,12 @@ class Trial:
             if level == "L0":
                 # The wrong reply was well-formed, which is all that L0 asks.
                 return "L0"
-            finding = self.bench.play(self.scenario, self.scenario.steps, level).finding
-            if finding is None:
+            mismatch = self.bench.play(self.scenario, self.scenario.steps, level).mismatch
+            if mismatch is None:
                 return level
-            if finding.outcome == outcome:
+            if mismatch.outcome == outcome:
                 return None
-            outcome = finding.outcome
+            outcome = mismatch.outcome
         return None
 
 
@@ -534,13 +536,13 @@ def without_failing_step(
 
 def failure_signature(played: PlayResult) -> str:
     """Return the outcome, call and wrong field of a run's mismatch; empty if it passed."""
-    return "" if played.finding is None else played.finding.signature
+    return "" if played.mismatch is None else played.mismatch.signature
 
 
 def shrink_scenario(
     bench: Bench,
     scenario: Scenario,
-    finding: CallMismatch,
+    mismatch: CallMismatch,
     level: Level,
     near: set[CauseKey] | None = None,
 ) -> tuple[Step, ...]:
@@ -551,14 +553,14 @@ def shrink_scenario(
 
     def fails(steps: tuple[Step, ...]) -> bool:
         """Return whether the steps fail as the original did; add like failures to `near`."""
-        other = bench.play(scenario, steps, level).finding
-        if other is None or other.signature != finding.signature:
+        other = bench.play(scenario, steps, level).mismatch
+        if other is None or other.signature != mismatch.signature:
             return False
         if near is not None:
             near.add(other.general_key)
-        return other.key == finding.key and other.crash_kind == finding.crash_kind
+        return other.key == mismatch.key and other.crash_kind == mismatch.crash_kind
 
-    return StepShrinker(fails).shrink(scenario.steps[: finding.step + 1])
+    return StepShrinker(fails).shrink(scenario.steps[: mismatch.step + 1])
 
 
 def missing_features(welcome: Welcome, scenario: Scenario) -> str:

@@ -108,7 +108,7 @@ def _new_vnode_step() -> BrokerCall:
 
 def _make_probe(repair: str, *steps: Step, mode: Mode = "raft", bug: str = "") -> RepairProbe:
     """Return the probe for a repair: a scenario that creates the topic, then takes `steps`."""
-    rule_id, name = REPAIRS[repair].clause, "-".join(filter(None, ("repair", repair, bug)))
+    rule_id, name = REPAIRS[repair].rule_id, "-".join(filter(None, ("repair", repair, bug)))
     scenario = Scenario(
         name, new_backend(mode), (CREATED, *steps), (rule_id,), sentence_of(rule_id)
     )
@@ -233,10 +233,10 @@ def run_probes(
         # Allow any other repair of a frontend, but only those of the control plane that were found,
         # because they also change the control plane that the harness simulates.
         others = (OF_FRONTENDS - OF_PLANE | ProbeResults(seen).repairs) - own
-        finding = play(probe.scenario, Repairs(others, own))
-        if finding is None:
+        mismatch = play(probe.scenario, Repairs(others, own))
+        if mismatch is None:
             seen[name] = "repaired"
-        elif finding.outcome.startswith("error/"):
+        elif mismatch.outcome.startswith("error/"):
             break
         else:
             is_documented = play(probe.scenario, Repairs(others)) is None

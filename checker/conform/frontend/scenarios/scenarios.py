@@ -55,7 +55,7 @@ class Scenario:
     id: str
     backend: Backend
     steps: tuple[Step, ...]
-    clauses: tuple[str, ...] = ()
+    rule_ids: tuple[str, ...] = ()
     about: str = ""
     profiles: tuple[Profile, ...] = ()
     """The profiles (groups of calls) that it tests; if empty, they are derived from its calls."""
@@ -110,7 +110,7 @@ def scenario_of_case(name: str, case: CallCase) -> Scenario:
     backend, called = run.caller.machine.backend, run.calls()
     heading = case.heading
     about = heading.about or heading.name
-    return Scenario(name, backend, tuple(steps_of_calls(called)), heading.clauses, about)
+    return Scenario(name, backend, tuple(steps_of_calls(called)), heading.rule_ids, about)
 
 
 def scenario_of_recording(path: Path) -> Scenario:
@@ -262,7 +262,7 @@ def case_of(scenario: Scenario, steps: tuple[Step, ...], about: str = "") -> Cal
     ring = scenario.backend.authority.ring
     vnodes = None if len(ring) == 1 else tuple((vnode, token) for token, vnode in ring)
     plane = Plane(scenario.backend.mode, vnodes, dict(scenario.backend.policies))
-    heading = Heading(scenario.id, about or scenario.about, scenario.clauses)
+    heading = Heading(scenario.id, about or scenario.about, scenario.rule_ids)
     return CallCase(heading, plane, tuple(each for step in steps for each in to_case_steps(step)))
 
 

@@ -47,7 +47,7 @@ TABLE = "the table of messages"
 class Flaw(NamedTuple):
     """Why a message may not be sent."""
 
-    clauses: str
+    rule_ids: str
     reason: str
 
 
@@ -101,7 +101,7 @@ class Evidence:
         """Raise the RuleViolationError for a message that may not be sent."""
         harm = f"at {event_text(event)}, {self.name} sends a message that {flaw.reason}"
         shown = f"forbidden: {envelope_text(self.name, *send)}"
-        raise RuleViolationError(flaw.clauses, harm, [shown, *details])
+        raise RuleViolationError(flaw.rule_ids, harm, [shown, *details])
 
     def _note_received(self, message: m.Message) -> None:
         """Keep a received message as evidence, if it can justify a later one."""

@@ -257,7 +257,7 @@ class JobShadows(Evidence):
             )
             details += self._hash_hints(settings, progress.operation, missing, sends)
             harm = f"at {event_text(event)}, {self.name} gives a wrong answer"
-            rule_ids = _spec_rules(cause_of(event), progress.operation)
+            rule_ids = _rule_ids(cause_of(event), progress.operation)
             if not self.is_first_revision and type(progress.operation) in LATER_SPEC_RULES:
                 rule_ids += f", {LATER_SPEC_RULES[type(progress.operation)]}"
             raise RuleViolationError(rule_ids, harm, details)
@@ -511,7 +511,7 @@ def _unjustified(new: list[m.Send], outcome: Outcome) -> list[m.Send]:
     ]
 
 
-def _spec_rules(cause: object, operation: m.Operation) -> str:
+def _rule_ids(cause: object, operation: m.Operation) -> str:
     """Name the rules that decide a job's step."""
     by_event: dict[type, str] = {
         Tick: "TGT-45",

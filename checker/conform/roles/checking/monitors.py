@@ -29,7 +29,7 @@ class RuleViolationError(Exception):
 
     def __init__(self, rule_ids: str, harm: str, details: Sequence[str] = ()) -> None:
         super().__init__(harm)
-        self.clauses = rule_ids
+        self.rule_ids = rule_ids
         self.details = tuple(details)
 
 

@@ -124,7 +124,7 @@ class Shadow(ABC, Generic[State]):
         """
         sends = self.exchange(event)
         after, due = self.follow(node, event, sends)
-        rule_ids = self.clauses(node, event, due)
+        rule_ids = self.rule_ids(node, event, due)
         if details := self._mismatch_lines(after, due, sends):
             details += self.hashes(after, event, due + sends)
             raise self._wrong_answer(rule_ids, f"at {event_text(event)}", details)
@@ -146,7 +146,7 @@ class Shadow(ABC, Generic[State]):
         try:
             after, due = self.follow(node, event, sends)
         except RuleViolationError as error:
-            return node, [f"{error} ({error.clauses})"]
+            return node, [f"{error} ({error.rule_ids})"]
         details = self._mismatch_lines(after, due, sends)
         self.sent.update(sends)
         return after, details
@@ -180,7 +180,7 @@ class Shadow(ABC, Generic[State]):
         """Return the shadow after an event, and the messages that are due."""
 
     @abstractmethod
-    def clauses(self, node: State, event: Event, due: m.Sends) -> str:
+    def rule_ids(self, node: State, event: Event, due: m.Sends) -> str:
         """Name the rules that decide a step."""
 
     @abstractmethod
@@ -280,7 +280,7 @@ class StoreShadow(Shadow[Store]):
                     after = _with_records_under_way(after, send)
         return after, due
 
-    def clauses(self, node: Store, event: Event, due: m.Sends) -> str:  # noqa: ARG002 - the event decides
+    def rule_ids(self, node: Store, event: Event, due: m.Sends) -> str:  # noqa: ARG002 - the event decides
         """Name the rules that decide a step."""
         match cause_of(event):
             case Start():

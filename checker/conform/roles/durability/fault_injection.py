@@ -498,7 +498,7 @@ def _wrong_answer(history: History, error: RuleViolationError | ProgramError) ->
     story = [_step_line(history, len(history.steps) - 1)] if history.steps else []
     programs = history.programs
     if isinstance(error, RuleViolationError):
-        rule, harm = error.clauses, Harm(str(error), error.details)
+        rule, harm = error.rule_ids, Harm(str(error), error.details)
     else:
         rule, harm = LINES, Harm(str(error))
     return Problem(story, rule, harm, transcript=list(programs.lines), log=_log_of(programs))

@@ -41,7 +41,7 @@ def repair_in_words(name: str) -> str:
     repair = REPAIRS[name]
     needs = " and ".join(repairs_needed_by(name))
     step = f", step {STEPS[name]} of the plan" if name in STEPS else ""
-    said = f"{name} ({repair.clause}{step}): {sentence_of(repair.clause)}"
+    said = f"{name} ({repair.rule_id}{step}): {sentence_of(repair.rule_id)}"
     return f"{said} Adopt it only with {needs}." if needs else said
 
 

@@ -80,7 +80,7 @@ def monitor_for(
     """
 
     def register(function: Showing) -> Showing:
-        (own,) = (each.name for each in REPAIRS.values() if each.clause == clause_cited(invariant))
+        (own,) = (each.name for each in REPAIRS.values() if each.rule_id == clause_cited(invariant))
         kind, needed = get_type_hints(function)["it"], frozenset(with_dependencies((own, *beside)))
         MONITORS.append(Monitor(invariant, kind, function, needed, is_for_today))
         return function

@@ -44,7 +44,7 @@ class Assumption:
     """The assumption's title, such as `LATCH-IS-DURABLE`."""
     sentence: str
     """The assumption, in one sentence."""
-    clause: str
+    rule_id: str
     """The rule that states the assumption, or depends on it."""
     without: str
     """A description of what happens when the assumption does not hold."""

@@ -96,7 +96,7 @@ class Remedy:
 class StepGrounds:
     """The rules and assumptions that permit one step of a finding's trace."""
 
-    clauses: tuple[str, ...]
+    rule_ids: tuple[str, ...]
     """The ids of the rules that permit the step."""
     assumed: tuple[str, ...]
     """The step's assumptions that no rule states, in words."""

@@ -96,9 +96,9 @@ class TargetDefect:
         return self.mistake.__name__.upper().replace("_", "-")
 
     @property
-    def clause(self) -> str:
+    def rule_id(self) -> str:
         """The rule that the role breaks."""
-        return statement_in(self.mistake).clause
+        return statement_in(self.mistake).rule_id
 
     @property
     def change(self) -> str:

@@ -29,7 +29,7 @@ CITING = re.compile(r"\[(TGT-\d+)[^]]*\] (.*)", re.DOTALL)
 class Statement(NamedTuple):
     """What a docstring says in its first paragraph."""
 
-    clause: str
+    rule_id: str
     """The id of the first rule that it cites."""
     sentence: str
 

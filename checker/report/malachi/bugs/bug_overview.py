@@ -302,7 +302,7 @@ def plan_lines() -> Iterator[str]:
         yield from ("", bug.name, *fact_lines(facts))
     yield from ("", "Then the repairs of the protocol:")
     for step in PLAN.values():
-        yield from ("", f"{step.heading} ({REPAIRS[step.name].clause})")
+        yield from ("", f"{step.heading} ({REPAIRS[step.name].rule_id})")
         yield from fact_lines(facts_of_step(step))
     left = ", ".join(each.name for each in BUGS.values() if each.unrepaired)
     yield from (

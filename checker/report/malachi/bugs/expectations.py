@@ -120,7 +120,7 @@ def expectation_of(each: Defect | Finding | Assumption) -> ExpectedSearch:
             )
         case Assumption():
             words = (
-                f"Assumed: {each.sentence} ({each.clause})\nWithout it: {each.without}\n"
+                f"Assumed: {each.sentence} ({each.rule_id})\nWithout it: {each.without}\n"
                 f"A user sees: {each.clients_see}"
             )
             words += each.in_malachi and f"\nIn Malachi: {each.in_malachi}"

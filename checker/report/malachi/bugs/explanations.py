@@ -29,7 +29,7 @@ class KnownInvariant:
     """The name, rule and description of an invariant that can be explained."""
 
     name: str
-    clause: str
+    rule_id: str
     sentence: str
     at: SourcePlace | None = None
     """The source location, if the invariant is defined with its scopes and not in `spec.laws`."""
@@ -63,21 +63,21 @@ class Explanation:
     """The defect or finding whose counterexample is shown; None if none breaks the invariant."""
 
     @property
-    def clause(self) -> Clause | None:
+    def spec_rule(self) -> Clause | None:
         """The rule that the invariant checks."""
-        return next((each for each in clauses() if each.id == self.invariant.clause), None)
+        return next((each for each in clauses() if each.id == self.invariant.rule_id), None)
 
     @property
     def properties(self) -> tuple[tuple[str, str], ...]:
         """The properties in `spec/properties.md` that the rule supports, as (id, sentence)."""
-        known, rule_id = properties(), self.clause
-        named = () if rule_id is None else rule_id.properties
+        known, spec_rule = properties(), self.spec_rule
+        named = () if spec_rule is None else spec_rule.properties
         return tuple((each, known[each]) for each in named if each in known)
 
     @property
     def code(self) -> tuple[SourcePlace, ...]:
         """The functions that implement the rule: in the reference, or else in its callers."""
-        return citations.implementers(self.invariant.clause)
+        return citations.implementers(self.invariant.rule_id)
 
     @property
     def invariant_at(self) -> SourcePlace | None:
@@ -144,7 +144,7 @@ def finding_facts(finding: Finding) -> Iterator[tuple[str, str]]:
 def step_justifications(finding: Finding) -> Iterator[tuple[str, str]]:
     """Yield (`step N`, text) for each step of a finding: the rules and assumptions it needs."""
     for number, ground in enumerate(finding.grounds(), 1):
-        said = [f"{each}: {sentence_of(each)}" for each in ground.clauses]
+        said = [f"{each}: {sentence_of(each)}" for each in ground.rule_ids]
         said += [f"Assumed: {each.removesuffix('.')}." for each in ground.assumed]
         yield f"step {number}", " ".join(said)
 

@@ -103,7 +103,7 @@ def facts_after_run(found: Explanation) -> Iterator[tuple[str, str]]:
                 yield what, mode_in_words(said) if what == "mode" else said
         yield (
             "it violates",
-            f"{found.invariant.name} [{found.invariant.clause}]{_location_suffix(found)}",
+            f"{found.invariant.name} [{found.invariant.rule_id}]{_location_suffix(found)}",
         )
         yield from _spec_rule_fact(found)
     for name, sentence in found.properties:
@@ -130,7 +130,7 @@ def _location_suffix(found: Explanation) -> str:
 
 def _spec_rule_fact(found: Explanation) -> Iterator[tuple[str, str]]:
     """Yield the (label, text) pair for the invariant's rule, if it has one."""
-    if (spec_rule := found.clause) is not None:
+    if (spec_rule := found.spec_rule) is not None:
         yield "the rule", f"{spec_rule.id} {spec_rule.title}: {spec_rule.sentence}"
 
 
@@ -167,7 +167,7 @@ def _plain_run_lines(found: Explanation, told: DisplayedRun) -> Iterator[str]:
     if told.remark:
         yield told.remark
     yield (
-        f"This violates {found.invariant.name} [{found.invariant.clause}]:"
+        f"This violates {found.invariant.name} [{found.invariant.rule_id}]:"
         f" {found.invariant.sentence}"
     )
     yield f"See it again: {told.again}"
@@ -246,7 +246,7 @@ def _markdown_run_lines(found: Explanation, told: DisplayedRun) -> Iterator[str]
         yield told.remark
         yield ""
     yield (
-        f"This violates `{found.invariant.name}` [{found.invariant.clause}]:"
+        f"This violates `{found.invariant.name}` [{found.invariant.rule_id}]:"
         f" {escape_cell(found.invariant.sentence)}"
     )
     yield ""
@@ -295,7 +295,7 @@ def displayed_run(found: Explanation, record: ExpectedSearch, trace: Trace) -> D
 
 def as_json(found: Explanation, told: DisplayedRun) -> dict[str, object]:
     """Return an explanation and its counterexample as one JSON object."""
-    spec_rule, invariant_at = found.clause, found.invariant_at
+    spec_rule, invariant_at = found.spec_rule, found.invariant_at
     return {
         "kind": found.kind,
         "name": found.name,
@@ -303,7 +303,7 @@ def as_json(found: Explanation, told: DisplayedRun) -> dict[str, object]:
         "words": found.words,
         "law": {
             "name": found.invariant.name,
-            "clause": found.invariant.clause,
+            "clause": found.invariant.rule_id,
             "sentence": found.invariant.sentence,
             "at": None if invariant_at is None else f"{invariant_at.file}:{invariant_at.line}",
             "scopes": list(found.invariant.scopes),
@@ -385,7 +385,7 @@ def _rich_run(found: Explanation, told: DisplayedRun) -> Iterator["RenderableTyp
     if told.remark:
         yield Text(told.remark)
     broken = (
-        f"This violates {found.invariant.name} [{found.invariant.clause}]:"
+        f"This violates {found.invariant.name} [{found.invariant.rule_id}]:"
         f" {found.invariant.sentence}"
     )
     yield Text(broken, style="bold red")

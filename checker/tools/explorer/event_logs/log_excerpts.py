@@ -77,7 +77,7 @@ def excerpt_of(name: str, read: Reading) -> Excerpt:
         drawn.numbers[event.place],
         word,
         found.text if found else "",
-        found.clause if found else "",
+        found.rule_id if found else "",
         sorted({drawn.numbers[each] for each in others}),
         list(report.report_lines(1)),
     )

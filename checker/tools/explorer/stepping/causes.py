@@ -34,7 +34,7 @@ def cause_of(violation: Violated, rule: str, path: Path) -> Cause | None:
     known = finding_named(violation.finding.partition(" ")[0]) if violation.finding else None
     match known or evidence_named(rule):
         case Defect() as defect:
-            broken = _rules_changed_by(defect) or [violation.clause]
+            broken = _rules_changed_by(defect) or [violation.rule_id]
             return defect_cause(defect.name, defect.change, broken)
         case Assumption() as assumption:
             return _assumption_cause(assumption)
@@ -54,10 +54,10 @@ def _rules_changed_by(defect: Defect) -> list[str]:
 
 def _assumption_cause(assumption: Assumption) -> Cause:
     said = f"The assumption {assumption.name} does not hold in this run: {assumption.without}."
-    return cause_citing(said, "The rule that relies on it", [assumption.clause])
+    return cause_citing(said, "The rule that relies on it", [assumption.rule_id])
 
 
 def _bug_cause(bug: ProtocolBug) -> Cause:
     said = f"The known bug {bug.name}. {bug.title}, and the documented protocol allows that."
-    repairs = [REPAIRS[name].clause for name in bug.repairs]
+    repairs = [REPAIRS[name].rule_id for name in bug.repairs]
     return cause_citing(said, "Missing rule, which our repair adds", repairs)

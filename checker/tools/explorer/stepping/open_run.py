@@ -250,7 +250,7 @@ class Walk:
         for each in violations_of_run(self.path).values():
             if each.step > self.at:
                 way = self.path[: each.step + 1]
-                failure = self._failure(way, each.invariant, each.sentence, each.clause)
+                failure = self._failure(way, each.invariant, each.sentence, each.rule_id)
                 return ViolationSearch(
                     f"Yes, at step {each.step} of this run. {failure}",
                     self.tokens[self.at : each.step],

@@ -44,7 +44,7 @@ class Cause:
     text: str
     heading: str
     """What the rules have to do with it, such as `Broken rule`."""
-    clauses: list[Clause]
+    spec_rules: list[Clause]
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +54,7 @@ class ShownViolation:
     step: int
     sentence: str
     """What has gone wrong. It is never the name of an invariant, which would read as good news."""
-    clause: str
+    rule_id: str
     rule: str
     """The sentence of the rule that is violated."""
     page: str
@@ -102,7 +102,7 @@ class Reason:
     """A function that decided a step of the target, in the words of its source."""
 
     sentence: str
-    clauses: list[Clause]
+    spec_rules: list[Clause]
     guards: list[str] = field(default_factory=list)
     """The comments of the branches that it took."""
     place: str = ""

@@ -90,7 +90,7 @@ class SavedFailure(NamedTuple):
 
     step: int
     text: str
-    clause: str
+    rule_id: str
     verb: str
 
 
@@ -348,7 +348,7 @@ def scenario_subject(bug: Bug) -> ExplorerSubject:
     assert bug.wrong_step is not None, "bugs.toml names it beside the scenarios"
     file = files("malachi_model.checker").joinpath(SCENARIOS, f"{bug.scenarios[0]}.toml")
     case = parse(file.read_text("utf-8"))
-    rule_id = case.heading.clauses[0]
+    rule_id = case.heading.rule_ids[0]
     return replace(
         case_subject(case),
         title=f"{bug.name}: {bug.title}",
@@ -407,10 +407,10 @@ def failure_in(case: CallCase) -> SavedFailure | None:
     if said := re.fullmatch(r"The broker failed in (\w+) \((.*?)\): (.*)", heading.about):
         # The groups are the call, the id of the violated rule, and what was wrong.
         return SavedFailure(last, f"{said[1]}: {said[3]}", said[2], verb)
-    if not (heading.name.startswith("cluster seed ") and heading.clauses):
+    if not (heading.name.startswith("cluster seed ") and heading.rule_ids):
         return None
     verb = verb if re.match(r"\w+: ", heading.about) else "ends a run that harmed clients"
-    return SavedFailure(last, heading.about, heading.clauses[0], verb)
+    return SavedFailure(last, heading.about, heading.rule_ids[0], verb)
 
 
 def refuse_long_run(steps: int, most: int = MOST_STEPS, unit: str = "steps") -> None:

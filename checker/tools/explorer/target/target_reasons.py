@@ -107,7 +107,7 @@ def _reason(visit: Visit, played: Played) -> Reason:
     cited = [spec_rule for spec_rule in clauses() if spec_rule.id in source.cited]
     return Reason(
         sentence=source.sentence,
-        clauses=sorted(cited, key=lambda spec_rule: -_mentions(spec_rule, played)),
+        spec_rules=sorted(cited, key=lambda spec_rule: -_mentions(spec_rule, played)),
         guards=visit.guards,
         place=f"{source.name} in {source.path}",
         code=[(text, number in visit.ran) for number, text in source.lines.items()],

@@ -278,13 +278,13 @@ def _panel(walk: TargetWalk, picture: list[Box], notes: list[str]) -> Panel:
 def _violation(walk: TargetWalk, violation: Violation) -> ShownViolation:
     """Return a violation with its cause. Its harm is known, so no possible cost is named."""
     harm = harm_sentence(walk.player, violation)
-    shown = spec_rule_violation(len(walk.steps), harm, statement_of(violation.invariant).clause)
+    shown = spec_rule_violation(len(walk.steps), harm, statement_of(violation.invariant).rule_id)
     defect = target_defect_named(walk.rule)
     return replace(
         shown,
         cost="",
         invariant=in_words(violation.invariant).removesuffix("."),
-        cause=defect_cause(defect.name, defect.change, [defect.clause]) if defect else None,
+        cause=defect_cause(defect.name, defect.change, [defect.rule_id]) if defect else None,
     )
 
 

@@ -88,7 +88,7 @@ def invariant_lines(player: Player) -> Iterator[str]:
     """Yield each invariant with its rule, and with its limit if it does not always apply."""
     has_lost_too_much = bool(_short_of_copies(player).keys() & player.losses.forfeited)
     for name, invariant in INVARIANTS.items():
-        line = f"{in_words(name)} {statement_of(name).clause}"
+        line = f"{in_words(name)} {statement_of(name).rule_id}"
         if invariant in LIVENESS_INVARIANTS:
             line += " (only when the faults end and liveness is required)"
         elif invariant in OF_COPIES and has_lost_too_much:

@@ -244,17 +244,17 @@ function allValues({ values }) {
 }
 
 // The harm comes first. The name of a property reads as good news, so it is always labelled as violated.
-function violation({ step, sentence, clause, rule, page, cost, verb, contradicts, invariant, cause }, isCauseTold) {
+function violation({ step, sentence, rule_id, rule, page, cost, verb, contradicts, invariant, cause }, isCauseTold) {
   const [, headline, detail] = sentence.match(/^(.*?(?:\. |$))(.*)$/s);
-  const id = engine.site && page ? link(clause, `${engine.site}${page}.html#${clause}`) : clause;
+  const id = engine.site && page ? link(rule_id, `${engine.site}${page}.html#${rule_id}`) : rule_id;
   return make("div violation",
     make("p harm", make("b", `✗ Step ${step} ${verb}: ${headline}`), make("span", detail)),
     contradicts.map(([at, label]) => make("p", button(`It contradicts step ${at}: ${label}`, () => go({ at })))),
     cost && make("p", make("b", "What it can cost: "), cost),
     invariant && make("p", make("b", "Violated property: "), `“${invariant}”`),
-    !cause && make("p clause", id, ": ", prose(rule)),
+    !cause && make("p spec-rule", id, ": ", prose(rule)),
     cause && !isCauseTold && [make("p cause", make("b", "Cause: "), prose(cause.text)),
-      cause.clauses.map((each) => wholeRule(cause.heading, each))]);
+      cause.spec_rules.map((each) => wholeRule(cause.heading, each))]);
 }
 
 // A defect may break any of a rule's cases, so the rule's first sentence is never quoted alone.

@@ -103,18 +103,18 @@ function showReasons({ frame, arrived, reasons, effect, is_at_rest, is_midway })
     (frame === shown.film.stops[0] || !(reasons.length || is_midway || shown.guide)) && make("p meaning", "Click a node or a message to choose what happens. Play lets the cluster go on."));
 }
 
-function reason({ sentence, clauses, guards, place, code, is_defect }, index) {
-  const clause = ({ id, title, sentence, why, page }) => button([make("b", id), ` ${title}`], () =>
+function reason({ sentence, spec_rules, guards, place, code, is_defect }, index) {
+  const ruleButton = ({ id, title, sentence, why, page }) => button([make("b", id), ` ${title}`], () =>
     openText(`${id} ${title}`, make("p", make("b", prose(sentence))), why.split("\n").map((each) => make("p", prose(each))),
       engine.site && link("Read it in the chapter", `${engine.site}${page}.html#${id}`)), "cite");
   const source = () => openText(place, make("p", "The marked lines ran in this step."),
     make("pre", code.map(([line, hasRun]) => make(hasRun ? "mark" : "span", `${line}\n`))));
   // The chief reason gets the whole sentence of its rule, if it has only one.
-  const rule = index === 0 && place && clauses.length === 1 && make("p clause", prose(clauses[0].sentence));
+  const rule = index === 0 && place && spec_rules.length === 1 && make("p spec-rule", prose(spec_rules[0].sentence));
   return make(`div reason ${is_defect ? "defect" : ""}`,
     make("p", is_defect && make("b bad", "The defect: "), prose(sentence)),
     guards.map((each) => make("p guard", make("b", "Here: "), prose(each))),
-    clauses.map(clause), rule, place && button("The code that ran", source, "cite"));
+    spec_rules.map(ruleButton), rule, place && button("The code that ran", source, "cite"));
 }
 
 function showTimeline() {

@@ -41,7 +41,7 @@ from malachi_model.spec.laws import repairs as invariants
 from malachi_model.spec.premises import clause_cited
 from malachi_model.spec.replies import Eof, Records, Refusal
 
-OWNERS = {each.clause: each.name for each in REPAIRS.values()}
+OWNERS = {each.rule_id: each.name for each in REPAIRS.values()}
 WRITTEN = ("f1 produces p0", "f2 refreshes")
 THREE = {"brokers": 3, "replicas": 3}
 LAGGING = (*WRITTEN, "f1 produces q0, but it misses every follower")
@@ -394,7 +394,7 @@ def test_no_bug_excuses_the_invariant_of_a_repair():
     assert not {name for each in PROTOCOL_BUGS for name in each.breaks} & OF_REPAIRS.keys()
 
 
-def spec_rules_in(scope):
+def rule_ids_in(scope):
     """The repairs whose invariants are checked in the named scope."""
     names = invariant_names_of(scope_named(scope).build()) & OF_REPAIRS.keys()
     return {OWNERS[clause_cited(OF_REPAIRS[each])] for each in names}
@@ -408,8 +408,8 @@ def test_an_invariant_is_in_force_with_its_repair_and_what_that_needs(repair):
     """
     names = with_dependencies([repair])
 
-    assert spec_rules_in(f"open-single:repairs={'+'.join(names)}") == {*names}
-    assert spec_rules_in(f"open-single-repaired:without={repair}") == {
+    assert rule_ids_in(f"open-single:repairs={'+'.join(names)}") == {*names}
+    assert rule_ids_in(f"open-single-repaired:without={repair}") == {
         each for each in REPAIRS if repair not in with_dependencies([each])
     }
 
@@ -418,8 +418,8 @@ def test_the_documented_protocol_has_none_and_today_has_those_of_its_own_fixes()
     """Today's Malachi is checked for the repairs that it has adopted, including
     most of `read-horizon`.
     """
-    assert spec_rules_in("open-single") == set()
-    assert spec_rules_in("open-single:callers=today") == {*ADOPTED, "read-horizon"}
+    assert rule_ids_in("open-single") == set()
+    assert rule_ids_in("open-single:callers=today") == {*ADOPTED, "read-horizon"}
 
 
 def test_an_invariant_of_a_repair_can_be_left_out_by_name():

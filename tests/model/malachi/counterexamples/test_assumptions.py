@@ -68,7 +68,7 @@ def test_dropping_an_unneeded_assumption_violates_nothing_at_the_recorded_size(
 
 @pytest.mark.parametrize("assumption", ASSUMPTIONS, ids=lambda each: each.name)
 def test_an_assumption_rests_on_a_rule_and_names_a_scope(assumption: Assumption) -> None:
-    assert clause_of(assumption.clause).sentence
+    assert clause_of(assumption.rule_id).sentence
     assert scope_named(assumption.scope) is not None
     assert (assumption.invariant is None) == (assumption.states is not None)
     assert (assumption.invariant is None) == (assumption.steps is None)

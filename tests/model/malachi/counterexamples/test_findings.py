@@ -73,8 +73,8 @@ def test_each_step_of_a_finding_cites_a_rule_or_an_assumption(finding: Finding) 
     grounds = finding.grounds()
 
     assert len(grounds) == finding.steps
-    assert all(ground.clauses or ground.assumed for ground in grounds)
-    assert all(clause_of(each).sentence for ground in grounds for each in ground.clauses)
+    assert all(ground.rule_ids or ground.assumed for ground in grounds)
+    assert all(clause_of(each).sentence for ground in grounds for each in ground.rule_ids)
     assert {each for ground in grounds for each in ground.assumed} == set(finding.assumes)
     assert finding.seen_as
 

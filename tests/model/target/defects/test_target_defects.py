@@ -55,7 +55,7 @@ def test_each_defect_has_names_of_its_own_and_cites_a_rule():
         for name in (defect.name, defect.title.lower()):
             assert target_defect_named(name) is defect
             assert defect_named(name) is None
-        assert sentence_of(defect.clause)
+        assert sentence_of(defect.rule_id)
 
 
 def test_each_blind_defect_of_the_benchmark_fits_the_roles():

@@ -68,7 +68,7 @@ def test_a_false_message_is_no_harm_and_a_case_about_it_plays_again():
     assert not run.broken
     (violation,) = short.player.violations
     assert "Inventory" in violation.harm
-    assert statement_of(violation.invariant).clause
+    assert statement_of(violation.invariant).rule_id
     assert again.broken
     assert again.breaks_as_expected
 
