@@ -1,6 +1,6 @@
 """The checklist of a comparison, from which the verdict of `compare` follows."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from malachi_model.checker.report.malachi.runs.protocol_titles import protocol_with
 from malachi_model.checker.support.exits import Exit
@@ -13,7 +13,7 @@ from malachi_model.checker.support.verdicts import (
     protocol_title,
 )
 from malachi_model.checker.support.wording import listed
-from malachi_model.checker.tools.compare.changed_code import files_of
+from malachi_model.checker.tools.compare.changed_code import files_of, role_of
 from malachi_model.checker.tools.compare.comparison import MOST_TARGET_STATES, CompareSelection
 from malachi_model.checker.tools.compare.comparison_report import KINDS, cut_at_word
 from malachi_model.checker.tools.compare.results import Comparison
@@ -22,6 +22,8 @@ from malachi_model.checker.tools.compare.versions import Pair
 
 OPTIONAL_PARTS = {"findings": "the known counterexamples", "scenarios": "the scenarios"}
 """What `--skip` may leave out of a pass. Edited code that only they run still prevents one."""
+BEYOND_ANY_RUN = ("declaration", "law", "clause", "suite")
+"""The subjects of the gaps that remain however many scopes are compared."""
 
 
 def comparison_checklist(pair: Pair, selection: CompareSelection, result: Comparison) -> Checklist:
@@ -102,6 +104,9 @@ def _limits(pair: Pair, selection: CompareSelection, result: Comparison) -> Iter
 
 
 def _next_step(pair: Pair, result: Comparison) -> str:
+    is_undecided = result.verdict == "undetermined" and not result.stopped
+    if is_undecided and any(gap.subject in BEYOND_ANY_RUN for gap in result.gaps):
+        return " ".join(_advice_if_no_scope_helps(pair.sources.paths))
     if has_edited_role(pair.sources.paths):
         return CHECK_THE_EDIT
     if result.verdict != "undetermined":
@@ -109,3 +114,19 @@ def _next_step(pair: Pair, result: Comparison) -> str:
     if result.stopped:
         return "Run it again, if need be with a larger --max-states or --max-seconds."
     return 'Review what is listed under "Not compared", or name a --scope that covers it.'
+
+
+def _advice_if_no_scope_helps(changed: Sequence[str]) -> Iterator[str]:
+    yield (
+        'Review what is listed under "Not compared". No --scope can make this comparison pass,'
+        " because some of those changes cannot be tested by running both versions."
+    )
+    if any(
+        path.startswith("checker/") and path.endswith(".py") and role_of(path) for path in changed
+    ):
+        yield (
+            "The checker's own code differs too, as it does after an upgrade. To compare only your"
+            " edit, name a commit that has the same checker."
+        )
+    if has_edited_role(changed):
+        yield CHECK_THE_EDIT

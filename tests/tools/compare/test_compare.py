@@ -16,11 +16,13 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.malachi.counterexamples.findings import finding_named
-from malachi_model.checker.tools.compare import comparison
+from malachi_model.checker.tools.compare import comparison, versions
 from malachi_model.checker.tools.compare.changed_code import Sources
-from malachi_model.checker.tools.compare.comparison import target_scopes_for
-from malachi_model.checker.tools.compare.results import Comparison
+from malachi_model.checker.tools.compare.checklist import comparison_checklist
+from malachi_model.checker.tools.compare.comparison import CompareSelection, target_scopes_for
+from malachi_model.checker.tools.compare.results import Comparison, Gap
 from malachi_model.checker.tools.compare.target_edits import is_only_of_the_target
+from malachi_model.checker.tools.compare.versions import Pair, SpecVersion
 from tests.support.outputs.schemas import validator
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -130,6 +132,43 @@ def test_malachi_is_left_out_only_if_none_of_its_files_has_changed(path, text, i
             file.write_text(written)
 
     assert is_only_of_the_target(Sources(tmp_path / "old", tmp_path / "new")) == is_alone
+
+
+@pytest.mark.parametrize(
+    ("path", "subject", "advice"),
+    [
+        ("reference/rolling.py", "code", {"name a --scope"}),
+        ("spec/laws/rolling.py", "law", {"No --scope"}),
+        ("reference/target/store.py", "declaration", {"No --scope", "check -x"}),
+        ("checker/model/malachi/cluster/state.py", "declaration", {"No --scope", "same checker"}),
+    ],
+)
+def test_an_undecided_comparison_advises_only_what_can_help(path, subject, advice, tmp_path):
+    """The versions differ in the file `path`, which leaves a gap of the kind `subject`."""
+    old, new = (SpecVersion(side, tmp_path / side, side) for side in ("old", "new"))
+    (new.root / path).parent.mkdir(parents=True)
+    (new.root / path).write_text("LIMIT = 1")
+    pair = Pair(old, new, Sources(old.root, new.root))
+    result = Comparison(gaps=[Gap(subject, path, "changed")])
+
+    said = comparison_checklist(pair, CompareSelection(), result).next_step
+
+    possible = ("name a --scope", "No --scope", "check -x", "same checker")
+    assert {words for words in possible if words in said} == advice
+
+
+@pytest.mark.long
+def test_an_edit_is_found_against_a_release_with_other_folders_and_names(copy, compared):
+    release = "8c3ac871"
+    if versions.git("cat-file", "-e", release).returncode:
+        pytest.skip("this clone lacks the history")
+    edit(copy / "reference/rolling.py", "record_seal", "end_offset -= end_offset > 0")
+    parts = (SMALL, "--scenario=roll-somebody-elses-seal", "--skip=findings")
+
+    code, report = compared(release, copy, *parts)
+
+    assert code == 1
+    assert {each["cause"]["function"] for each in report["differences"]} == {"record_seal"}
 
 
 def test_markdown_begins_with_the_verdict_that_ends_the_text(capsys):
