@@ -7,7 +7,6 @@ one order. A goal's `owed` is its trigger, and a *lasso* is a run that ends in a
 
 import random
 import time
-from array import array
 from dataclasses import replace
 from itertools import chain, combinations
 
@@ -25,6 +24,7 @@ from malachi_model.checker.search.state_graph import build_graph, components, gr
 from malachi_model.checker.search.traces import confirm_dead_end, confirm_lasso, confirm_unreachable
 from malachi_model.checker.support.errors import InternalError, ModelError
 from malachi_model.checker.support.processes import REQUEST
+from tests.support.harness.work_counts import lines_run
 from tests.support.searches.search_models import below, counters
 from tests.support.searches.toy_models import diners, locked_box, relay
 
@@ -385,18 +385,24 @@ def test_the_recorded_graph_has_the_counts_of_the_search() -> None:
     assert graph.is_whole
 
 
-@pytest.mark.slow
-def test_a_graph_of_a_million_edges_is_cut_into_components_within_seconds() -> None:
-    # The edges of node n are `targets[starts[n]:starts[n + 1]]`: six each, mostly a little forward.
-    nodes, edges = 200_000, 1_200_000
-    draw = random.Random(1)
-    starts = array("q", range(0, edges + 1, edges // nodes))
-    targets = array(
-        "q", (min(nodes - 1, max(0, n // 6 + draw.randrange(-3, 300))) for n in range(edges))
-    )
-    started = time.process_time()
+class CountedNode(int):
+    """A node that is compared in Python, so that `lines_run` also counts a search of a list."""
 
-    component = components(starts, targets, bytearray(b"\1" * nodes))
+    __hash__ = int.__hash__
 
-    assert time.process_time() - started < 10
-    assert min(component) == 0
+    def __eq__(self, other: object) -> bool:
+        return int(self) == other
+
+
+@pytest.mark.parametrize("is_ring", [False, True], ids=["chain", "ring"])
+def test_the_work_of_finding_components_is_linear_in_the_graph(is_ring: bool) -> None:
+    """Each node leads to the next three. The larger graph is too deep for a recursive search."""
+
+    def work(nodes: int) -> int:
+        ahead = [node + distance for node in range(nodes) for distance in (1, 2, 3)]
+        targets = [CountedNode(n % nodes if is_ring else min(n, nodes - 1)) for n in ahead]
+        graph = range(0, len(targets) + 1, 3), targets, bytearray(b"\1" * nodes)
+        assert len(set(components(*graph))) == (1 if is_ring else nodes)
+        return lines_run(components, *graph)
+
+    assert work(2_000) < 1.1 * 4 * work(500)

@@ -5,8 +5,9 @@ with one flag for each state.
 """
 
 import random
-import time
 from array import array
+from collections.abc import Callable
+from functools import partial
 
 import networkx as nx
 import pytest
@@ -14,6 +15,7 @@ import pytest
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search.progress import EdgeArrays
 from malachi_model.checker.search.state_graph import build_graph
+from tests.support.harness.work_counts import bytes_allocated, lines_run
 
 Graph = tuple["array[int]", "array[int]", bytearray, bytearray]
 
@@ -91,22 +93,30 @@ def test_paths_within_a_subgraph_are_shortest() -> None:
     assert all(ways.distance[each] == far for each, far in expected.items() if each != "begin")
 
 
-@pytest.mark.slow
-def test_a_graph_of_many_edges_is_looked_at_within_seconds() -> None:
-    # No edge leads back, so every state reaches the last one, and a fair run can stay only there.
-    states, edges = 100_000, 600_000
-    draw = random.Random(1)
-    starts = array("q", range(0, edges + 1, edges // states))
-    targets = array("q", (min(states - 1, n // 6 + draw.randrange(300)) for n in range(edges)))
-    steps = array("l", (n % 6 for n in range(edges)))
-    started = time.process_time()
-
+def analyses_of_a_chain(states: int) -> dict[str, Callable[[], object]]:
+    """Return each analysis of a graph in which every state leads to the next two, ready to call."""
+    starts = array("q", range(0, 2 * states + 1, 2))
+    targets = array("q", (min(states - 1, n + far) for n in range(states) for far in (1, 2)))
     arrays = EdgeArrays(starts, targets)
-    component = arrays.components(bytearray(b"\1" * states))
-    fair = arrays.fair_flags(component, steps, frozenset(range(6)))
-    reach = arrays.reach_flags(bytearray(states - 1) + b"\1")
+    components = partial(arrays.components, bytearray(b"\1" * states))
+    steps = array("l", [0, 1] * states)
+    fair = partial(arrays.fair_flags, components(), steps, frozenset(steps))
+    reach = partial(arrays.reach_flags, bytearray(states - 1) + b"\1")
 
-    assert time.process_time() - started < 10
-    assert len(fair) == states
-    assert fair.sum() == 1
-    assert sum(reach) == states
+    # No edge leads back, so every state reaches the last one, and a fair run can stay only there.
+    assert (len(fair()), fair().sum(), sum(reach())) == (states, 1, states)
+    build = partial(EdgeArrays, starts, targets)
+    return {"arrays": build, "components": components, "fairness": fair, "reach": reach}
+
+
+@pytest.mark.slow
+def test_the_work_of_each_analysis_is_linear_in_the_graph() -> None:
+    """Four times the states may cost six times the work, where a quadratic analysis needs 16.
+
+    The margin is for the fixed number of states that `components` trims off the chain's ends.
+    """
+    small, large = analyses_of_a_chain(1_000), analyses_of_a_chain(4_000)
+
+    for name in small:
+        for work in (lines_run, bytes_allocated):
+            assert work(large[name]) < 6 * work(small[name]), (name, work.__name__)

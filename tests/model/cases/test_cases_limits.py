@@ -5,7 +5,6 @@ one step in TOML each, and `rolled()` the three that find, fence and seal the ac
 """
 
 import json
-import sys
 
 import pytest
 
@@ -23,6 +22,7 @@ from tests.model.cases.test_cases_invariants import (
     rolled,
     told,
 )
+from tests.support.harness.work_counts import lines_run
 from tests.support.outputs.schemas import validator
 
 ROUNDS = {
@@ -35,22 +35,8 @@ ROUNDS = {
 }
 
 
-def lines_run(steps):
-    """Return how many lines of the checker it takes to run a case."""
-    count = 0
-
-    def trace(frame, _event, _argument):
-        nonlocal count
-        count += 1
-        return trace if "checker" in frame.f_code.co_filename else None
-
-    before = sys.gettrace()
-    sys.settrace(trace)
-    try:
-        assert told(*steps).verdict == "as expected"
-    finally:
-        sys.settrace(before)
-    return count
+def run_as_expected(steps):
+    assert told(*steps).verdict == "as expected"
 
 
 @pytest.mark.slow
@@ -60,7 +46,7 @@ def test_the_work_for_a_step_does_not_grow_with_the_records_before_it(kind):
     """Work is counted in executed lines. Rounds 46 to 85 may cost only 1% more than 6 to 45."""
 
     def work(rounds):
-        return lines_run([step for n in range(rounds) for step in ROUNDS[kind](n)])
+        return lines_run(run_as_expected, [step for n in range(rounds) for step in ROUNDS[kind](n)])
 
     work(1)  # fills the caches
     short, middle, long = map(work, (5, 45, 85))

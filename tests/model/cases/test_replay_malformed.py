@@ -6,16 +6,17 @@ which is line n + 2 of the file, or the header for n = -1.
 
 import json
 import os
-import time
 import tracemalloc
 from collections.abc import Callable
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from malachi_model.checker.model.cases.replaying import ReplayResult, replay_paths
+from malachi_model.checker.support import inputs
 from malachi_model.checker.support.inputs import DEPTH, LINE_BYTES, UnreadableError, parse_line
 from tests.support.cases.recordings import (
     Line,
@@ -26,6 +27,7 @@ from tests.support.cases.recordings import (
     put,
     written,
 )
+from tests.support.harness.work_counts import lines_run
 
 NUMBER = "189"
 """A valid recording. Calls 0 and 2 open frontends, 3 produces, and 8 to 10 fence and seal."""
@@ -208,13 +210,31 @@ def test_brackets_in_strings_do_not_count_towards_the_nesting_limit() -> None:
     assert parse_line(json.dumps(term).encode()) == term
 
 
-def test_a_long_row_of_escapes_takes_no_long_time() -> None:
-    began = time.process_time()
+def test_the_work_for_an_unclosed_string_is_linear_in_its_escaped_quotes(monkeypatch) -> None:
+    """A pattern for strings could begin at each quote, and fail only at the end of the line.
 
-    with pytest.raises(UnreadableError):
-        parse_line(b"[1]," * DEPTH + b'["' + b'\\"' * 1_000_000)
+    `re` does not count its steps, so this counts the bytes that such failed attempts can read.
+    """
+    pattern = inputs.STRING
+    bytes_read = []
 
-    assert time.process_time() - began < 5
+    def counted_sub(replacement: bytes, text: bytes) -> bytes:
+        unmatched = pattern.sub(lambda match: b" " * len(match[0]), text)
+        failed_starts = [at for at, byte in enumerate(unmatched) if byte == ord('"')]
+        bytes_read.append(len(text) + sum(len(text) - at for at in failed_starts))
+        return pattern.sub(replacement, text)
+
+    def refuse(escapes: int) -> None:
+        with pytest.raises(UnreadableError, match="Unterminated string"):
+            parse_line(b"[" + b"[1]," * DEPTH + b'"' + b'\\"' * escapes)
+
+    monkeypatch.setattr(inputs, "STRING", SimpleNamespace(sub=counted_sub))
+
+    few_lines, many_lines = lines_run(refuse, 500), lines_run(refuse, 2_000)
+
+    few_bytes, many_bytes = bytes_read
+    assert many_bytes <= 4 * few_bytes
+    assert many_lines <= 4 * few_lines
 
 
 @pytest.mark.slow
