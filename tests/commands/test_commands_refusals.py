@@ -73,16 +73,29 @@ def test_a_setting_is_given_once(
 
 
 @pytest.mark.slow
-def test_only_repeatable_options_and_program_arguments_may_be_given_twice() -> None:
-    """`--only` may be repeated.
-
-    The second command repeats `--tcp` and names a missing program, and is refused.
-    """
-    only = ("--only", "core-a-keyspace-*", "--only", "core-a-topic-needs-*")
-    program = ("--", "/no/such/program", "--seed", "1", "--seed", "2")
+def test_both_values_of_a_repeatable_option_count(capsys: pytest.CaptureFixture[str]) -> None:
+    names = ["core-a-keyspace-has-1-to-32-bits", "core-a-topic-needs-a-name"]
+    only = [f"--only={name}" for name in names]
 
     assert run(["conform", "run", *only, "--reference"]) == Exit.OK
-    assert run(["conform", "run", "--tcp", "--tcp", *program]) == Exit.USAGE
+    assert "2 pass" in capsys.readouterr().out
+
+
+def test_flags_and_program_arguments_may_be_given_twice_but_a_setting_may_not(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """The program only writes down its arguments, which shows whether it was started."""
+    noted = tmp_path / "arguments"
+    program = ["sh", "-c", 'echo "$@" >"$0"', str(noted)]
+    seeds = ["--seed", "1", "--seed", "2"]
+    command = ["conform", "run", "--only", CASE.stem, "--verbose", "--verbose"]
+
+    assert run([*command, *seeds, "--", *program]) == Exit.USAGE
+    assert "--seed is given 2 times" in capsys.readouterr().err
+    assert not noted.exists()
+
+    run([*command, "--", *program, *seeds])
+    assert noted.read_text().split() == seeds
 
 
 def test_the_error_names_a_missing_program_and_ignores_its_repeated_options(

@@ -22,12 +22,14 @@ import pytest
 from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
 from malachi_model.checker.search.compiled import checkpoints as fingerprints
 from malachi_model.checker.search.compiled.checkpoints import STATE, read_checkpoint, rules_hash
+from malachi_model.checker.search.compiled.search import Compiled
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.errors import CheckpointError
 from tests.support.harness.sampling import sample_and_sweep
 from tests.support.searches.search_models import below, counters
+from tests.support.searches.spilling import BUDGET, fill_memory
 
 SIZE = (2, 3, 1)
 FULL_COUNTS = (79_149, 411_228, 31)
@@ -199,28 +201,27 @@ def test_where_there_is_no_checkpoint_the_search_begins_anew_and_says_so(
 
 
 @pytest.mark.slow
-def test_rows_that_do_not_fit_into_memory_go_to_the_disk(tmp_path: Path) -> None:
-    """With a budget of one byte, even the disk cannot help. With a large one, the search ends."""
-    tight = options(None, memory=1, spill=tmp_path)
-    wide = options(None, memory=1 << 40, spill=tmp_path)
-
-    stopped = search(fencecore(*SIZE), options=tight)
-    whole = search(fencecore(*SIZE), options=wide)
+def test_a_search_stops_if_even_the_disk_cannot_meet_its_budget(tmp_path: Path) -> None:
+    stopped = search(fencecore(*SIZE), options=options(None, memory=1, spill=tmp_path))
 
     assert (stopped.verdict, stopped.stopped_by) == ("unfinished", "memory")
-    assert counts(whole) == FULL_COUNTS
 
 
 @pytest.mark.slow
-def test_a_search_on_disk_counts_the_same(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    # The process seems to fill its budget already, so the rows go to files.
-    monkeypatch.setattr(
-        "malachi_model.checker.search.compiled.budget.resident_bytes", lambda: 1 << 30
-    )
+@pytest.mark.parametrize(
+    ("fitting", "on_disk"),
+    [(0, FULL_COUNTS[0]), (40_000, FULL_COUNTS[0]), (100_000, 0)],
+    ids=["none fit", "half fit", "all fit"],
+)
+def test_rows_go_to_the_disk_exactly_if_they_do_not_fit_into_memory(
+    fitting: int, on_disk: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    states_in_files = fill_memory(monkeypatch, after_states=fitting)
 
-    report = search(fencecore(*SIZE), options=options(None, memory=1 << 30, spill=tmp_path))
+    report = search(fencecore(*SIZE), options=options(None, memory=BUDGET, spill=tmp_path))
 
     assert counts(report) == FULL_COUNTS
+    assert states_in_files() == on_disk
     assert list(tmp_path.iterdir()) == []
 
 
@@ -286,39 +287,26 @@ def test_an_interrupted_search_keeps_what_it_found(
 ) -> None:
     """Ctrl-C arrives in the sixth round, before any periodic checkpoint.
 
-    The search is then resumed.
+    A search that began again would end with the same counts, so the rounds are watched too.
     """
-    calls = iter(range(5))
+    finish_round = Compiled._finish_round  # noqa: SLF001 - where an interrupt hurts most
+    states_by_round: list[int] = []
 
-    def interrupted() -> int:
-        if next(calls, None) is None:
+    def finish_unless_sixth(self: Compiled) -> None:
+        states_by_round.append(self.states)
+        if len(states_by_round) == 6:
             raise KeyboardInterrupt
-        return 0
+        finish_round(self)
 
-    monkeypatch.setattr(
-        "malachi_model.checker.search.compiled.search.Compiled._finish_round",
-        interrupting(interrupted),
-    )
+    monkeypatch.setattr(Compiled, "_finish_round", finish_unless_sixth)
     with pytest.raises(KeyboardInterrupt):
         search(fencecore(*SIZE), options=options(tmp_path, checkpoint_seconds=1e9))
-    monkeypatch.undo()
 
     last = search(fencecore(*SIZE), options=options(tmp_path, resume=True))
 
+    first, *_, interrupted, resumed = states_by_round[:7]
+    assert first < interrupted <= resumed
     assert counts(last) == FULL_COUNTS
-
-
-def interrupting(check: object) -> object:
-    """A replacement for `_finish_round` that first calls `check`, which may raise an interrupt."""
-    from malachi_model.checker.search.compiled.search import Compiled  # noqa: PLC0415 - the method as it is now
-
-    finish = Compiled._finish_round  # noqa: SLF001 - where an interrupt hurts most
-
-    def method(self: Compiled) -> None:
-        check()
-        finish(self)
-
-    return method
 
 
 def add(step: int, value: int) -> int:

@@ -23,6 +23,7 @@ from malachi_model.checker.search.report import Limits, Report
 from malachi_model.checker.search.symmetry import SymmetricSearch
 from malachi_model.checker.support.errors import CheckpointError, ModelError
 from tests.support.searches.search_models import line
+from tests.support.searches.spilling import BUDGET, fill_memory
 
 PLAIN = Options(engine="plain", symmetry=True)
 
@@ -149,17 +150,26 @@ def test_a_guard_that_breaks_the_symmetry_is_refused(options: Options, golden) -
 
 
 @pytest.mark.slow
-def test_rows_that_spill_to_the_disk_are_searched_up_to_symmetry(tmp_path: Path) -> None:
-    """A budget of one byte stops the search with a warning. A large budget changes no result."""
-    options = compiled(memory=1, spill=tmp_path)
+def test_a_search_up_to_symmetry_stops_with_a_warning_at_its_memory_budget(tmp_path: Path) -> None:
     said: list[str] = []
 
-    report = search(line(3), options=replace(options, warn=said.append))
+    report = search(line(3), options=compiled(memory=1, spill=tmp_path, warn=said.append))
 
     assert (report.verdict, report.stopped_by) == ("unfinished", "memory")
     assert len(said) == 1
-    roomy = search(line(3), options=compiled(memory=1 << 34, spill=tmp_path))
-    assert same(roomy, search(line(3), options=PLAIN))
+
+
+@pytest.mark.slow
+def test_rows_that_spill_to_the_disk_are_searched_up_to_symmetry(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    plain = search(line(3), options=PLAIN)
+    states_in_files = fill_memory(monkeypatch, after_states=plain.states // 2)
+
+    spilled = search(line(3), options=compiled(memory=BUDGET, spill=tmp_path))
+
+    assert same(spilled, plain)
+    assert states_in_files() == plain.states
 
 
 @pytest.mark.slow
