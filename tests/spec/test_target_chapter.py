@@ -7,7 +7,12 @@ from typing import get_args
 import pytest
 
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS, RANKED_PROTOCOL_BUGS
-from malachi_model.checker.model.target.playing import liveness
+from malachi_model.checker.model.target.playing import (
+    liveness,
+    liveness_driver,
+    liveness_load,
+    rounds,
+)
 from malachi_model.checker.report.lookup.spec_lookup import find
 from malachi_model.reference.hashing import phash2
 from malachi_model.reference.target import messages, values
@@ -123,18 +128,19 @@ def test_the_printed_hash_is_the_portable_hash():
 
 
 def test_the_deadlines_of_liveness_are_those_that_the_checker_enforces():
-    assert f"After {liveness.RECOVERY_ROUNDS} rounds" in TEXT
-    assert f"After `grace` and {liveness.BACKLOG_ROUNDS} more rounds" in TEXT
-    assert f"healing gets {liveness.ROUNDS_PER_CHUNK} more rounds" in TEXT
-    assert f"up to {liveness.TRIES_AFTER_EXPIRY} attempts" in TEXT
+    assert f"After {liveness_driver.RECOVERY_ROUNDS} rounds" in TEXT
+    assert f"After `grace` and {liveness_driver.BACKLOG_ROUNDS} more rounds" in TEXT
+    assert f"healing gets {liveness_driver.ROUNDS_PER_CHUNK} more rounds" in TEXT
+    assert f"up to {liveness_driver.TRIES_AFTER_EXPIRY} attempts" in TEXT
     assert f"within {liveness.HEALTH_CHECKS} requests" in TEXT
-    assert f"up to {max(liveness.CROWDS)} producers" in TEXT
-    assert f"that {liveness.HOPS} messages can follow one another" in TEXT
-    assert f"{liveness.QUIET_ROUNDS} quiet rounds in a row" in TEXT
-    assert f"`grace` is at least {liveness.LEAST_GRACE}" in TEXT
-    assert f"carries {liveness.LEAST_CAPACITY} messages in a tick" in TEXT
+    assert f"up to {max(liveness_load.CROWDS)} producers" in TEXT
+    assert f"that {rounds.HOPS} messages can follow one another" in TEXT
+    assert f"{liveness_load.QUIET_ROUNDS} quiet rounds in a row" in TEXT
+    assert f"`grace` is at least {liveness_load.LEAST_GRACE}" in TEXT
+    assert f"carries {rounds.LEAST_CAPACITY} messages in a tick" in TEXT
     assert (
-        f"least {liveness.LEAST_PATIENCE} and `timeout` at least {liveness.LEAST_TIMEOUT}" in TEXT
+        f"least {liveness_driver.LEAST_PATIENCE}"
+        f" and `timeout` at least {liveness_driver.LEAST_TIMEOUT}" in TEXT
     )
 
 

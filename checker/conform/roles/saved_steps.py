@@ -10,7 +10,8 @@ from malachi_model.checker.model.cases.case_files import StepError
 from malachi_model.checker.model.cases.target_cases import Script
 from malachi_model.checker.model.target.formats.codecs import Step, alternatives, message_id_text
 from malachi_model.checker.model.target.formats.envelopes import RECEIVED
-from malachi_model.checker.model.target.playing.liveness import CLIENTS, READER, WRITER, Serve
+from malachi_model.checker.model.target.playing.liveness import CLIENTS, Serve
+from malachi_model.checker.model.target.playing.liveness_driver import READER, WRITER
 from malachi_model.checker.model.target.playing.player import Player
 from malachi_model.checker.model.target.simulator.actions import (
     Ask,

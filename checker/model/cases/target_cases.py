@@ -27,13 +27,8 @@ from malachi_model.checker.model.target.invariants.retired_invariants import RET
 from malachi_model.checker.model.target.invariants.statements import statement_of
 from malachi_model.checker.model.target.invariants.truth import request_name, segment_name
 from malachi_model.checker.model.target.playing import wording
-from malachi_model.checker.model.target.playing.liveness import (
-    CLIENTS,
-    READER,
-    WRITER,
-    LivenessPhase,
-    Serve,
-)
+from malachi_model.checker.model.target.playing.liveness import CLIENTS, LivenessPhase, Serve
+from malachi_model.checker.model.target.playing.liveness_driver import READER, WRITER
 from malachi_model.checker.model.target.playing.liveness_options import demand_beyond
 from malachi_model.checker.model.target.playing.player import Player
 from malachi_model.checker.model.target.playing.role_errors import playing

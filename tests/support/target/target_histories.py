@@ -1,6 +1,6 @@
 """Checks a simulated run of the target protocol as if it were the history of a real cluster."""
 
-from malachi_model.checker.model.target.playing.liveness import READER
+from malachi_model.checker.model.target.playing.liveness_driver import READER
 from malachi_model.checker.model.target.simulator.actions import Ask
 from malachi_model.checker.observe.histories.history_checker import judge_history
 from malachi_model.checker.observe.histories.native import parse_events

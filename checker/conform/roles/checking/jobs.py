@@ -25,7 +25,7 @@ from malachi_model.checker.conform.roles.checking.monitors import ProgramNode, R
 from malachi_model.checker.conform.roles.checking.positions import key_position, name_positions
 from malachi_model.checker.conform.roles.checking.shadows import cause_of, comparison
 from malachi_model.checker.conform.roles.under_test.programs import event_text
-from malachi_model.checker.model.target.playing.liveness import RECOVERY_ROUNDS
+from malachi_model.checker.model.target.playing.liveness_driver import RECOVERY_ROUNDS
 from malachi_model.checker.model.target.simulator.nodes import Event, Node
 from malachi_model.reference.target import frontend
 from malachi_model.reference.target import messages as m

@@ -26,7 +26,7 @@ from malachi_model.checker.model.target.defects.arrangements import (
     first_replicas,
 )
 from malachi_model.checker.model.target.defects.seeding import Arrangement, arranged
-from malachi_model.checker.model.target.playing.liveness import RECOVERY_ROUNDS
+from malachi_model.checker.model.target.playing.liveness_driver import RECOVERY_ROUNDS
 from malachi_model.checker.model.target.playing.stage import (
     ROOT,
     TOKENS,

@@ -16,12 +16,9 @@ from random import Random
 from typing import TypeVar
 
 from malachi_model.checker.model.target.invariants.truth import Truth
-from malachi_model.checker.model.target.playing.liveness import (
-    LEAST_GRACE,
-    LEAST_PATIENCE,
-    LEAST_TIMEOUT,
-    Serve,
-)
+from malachi_model.checker.model.target.playing.liveness import Serve
+from malachi_model.checker.model.target.playing.liveness_driver import LEAST_PATIENCE, LEAST_TIMEOUT
+from malachi_model.checker.model.target.playing.liveness_load import LEAST_GRACE
 from malachi_model.checker.model.target.playing.workload import (
     FIRST_KINDS,
     KINDS,

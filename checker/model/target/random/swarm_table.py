@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from itertools import cycle
 from typing import Any, NamedTuple
 
-from malachi_model.checker.model.target.playing.liveness import LEAST_PATIENCE, LEAST_TIMEOUT
+from malachi_model.checker.model.target.playing.liveness_driver import LEAST_PATIENCE, LEAST_TIMEOUT
 from malachi_model.checker.model.target.random.mixes import (
     LONG_SEGMENT,
     NAMES,

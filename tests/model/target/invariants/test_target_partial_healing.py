@@ -6,11 +6,11 @@ Healing then has `BACKLOG_ROUNDS` rounds, and `ROUNDS_PER_CHUNK` more for each n
 
 import pytest
 
-from malachi_model.checker.model.target.playing.liveness import (
+from malachi_model.checker.model.target.playing.liveness import Serve
+from malachi_model.checker.model.target.playing.liveness_driver import (
     BACKLOG_ROUNDS,
     RECOVERY_ROUNDS,
     ROUNDS_PER_CHUNK,
-    Serve,
 )
 from malachi_model.checker.model.target.playing.player import ViolationError
 from malachi_model.checker.model.target.playing.stage import TOPIC, Stage, kind, small_layout

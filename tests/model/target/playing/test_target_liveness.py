@@ -9,7 +9,8 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.model.target.playing.liveness import BACKLOG_ROUNDS, LivenessPhase, Serve
+from malachi_model.checker.model.target.playing.liveness import Serve
+from malachi_model.checker.model.target.playing.liveness_driver import BACKLOG_ROUNDS, Driver
 from malachi_model.checker.model.target.random.random_runs import (
     play_script,
     play_seed,
@@ -285,7 +286,7 @@ def test_the_reference_answers_each_request_within_its_round(count, monkeypatch)
 
     `noting` asserts that each time the check is about to demand a result.
     """
-    demand = LivenessPhase._demand_success  # noqa: SLF001 - the test wraps it
+    demand = Driver.demand_success
 
     def noting(liveness, request, *others, **named):
         # A request may still be open only if a majority is missing, in the cluster or for some
@@ -298,7 +299,7 @@ def test_the_reference_answers_each_request_within_its_round(count, monkeypatch)
             assert too_few or not all(losses.has_majority(it, liveness.dead) for it in segments)
         return demand(liveness, request, *others, **named)
 
-    monkeypatch.setattr(LivenessPhase, "_demand_success", noting)
+    monkeypatch.setattr(Driver, "demand_success", noting)
 
     assert sum(play_seed(seed).was_due for seed in range(count)) > 0.9 * count
 
