@@ -5,13 +5,13 @@ from pathlib import Path
 
 import click
 
-from malachi_model.checker.commands.conform.run import (
+from malachi_model.checker.commands.conform.adapter_start import (
     WelcomeError,
-    limit_option,
     read_welcome,
     start_error,
-    today,
 )
+from malachi_model.checker.commands.conform.run import limit_option
+from malachi_model.checker.commands.conform.run_reports import today
 from malachi_model.checker.commands.options import role_option
 from malachi_model.checker.conform.frontend.checking.mismatches import summarise
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall

@@ -11,12 +11,9 @@ from typing import Any
 import click
 
 from malachi_model.checker.commands import options
-from malachi_model.checker.commands.conform.run import (
-    adapter_error,
-    repair_arguments,
-    start_error,
-    today,
-)
+from malachi_model.checker.commands.conform.adapter_start import adapter_error, start_error
+from malachi_model.checker.commands.conform.run_options import repair_arguments
+from malachi_model.checker.commands.conform.run_reports import today
 from malachi_model.checker.commands.observe.cluster_report import report_lines
 from malachi_model.checker.commands.observe.cluster_verdict import cluster_checklist
 from malachi_model.checker.commands.options import FILE, FOLDER

@@ -1,0 +1,69 @@
+"""Starts an adapter, reads its first line (the welcome), and explains any failure."""
+
+from malachi_model.checker.conform.frontend.reports.checklists import conclusion_of
+from malachi_model.checker.conform.frontend.reports.summary import Summary
+from malachi_model.checker.conform.frontend.reports.terminal import last_lines
+from malachi_model.checker.conform.frontend.runner.configuration import (
+    AdapterSpec,
+)
+from malachi_model.checker.conform.frontend.runner.suite_run import (
+    Bench,
+)
+from malachi_model.checker.conform.transport.channel import (
+    ChannelError,
+    StrayOutputError,
+)
+from malachi_model.checker.conform.transport.messages import Limits, Welcome
+from malachi_model.checker.conform.transport.pipes_and_sockets import StartError
+from malachi_model.checker.support.exits import CommandError, Exit
+from malachi_model.checker.support.verdicts import (
+    Failed,
+)
+
+
+class WelcomeError(CommandError):
+    """Raised when an adapter has started, and its first line is no valid welcome."""
+
+    @property
+    def item(self) -> Failed:
+        """The failure, for the verdict."""
+        return Failed("the welcome", str(self))
+
+
+def read_welcome(adapter: AdapterSpec, bench: Bench) -> Welcome:
+    """Start the adapter if needed, and return its `Welcome`. Raises StartError or WelcomeError."""
+    try:
+        return bench.welcome()
+    except StartError:
+        refuse_role_program(adapter, bench.limits)
+        raise
+    except ChannelError as error:
+        refuse_role_program(adapter, bench.limits)
+        wrong = adapter_error(error, adapter, bench)
+        raise WelcomeError(str(wrong), wrong.code, wrong.details) from None
+
+
+def refuse_role_program(adapter: AdapterSpec, limits: Limits) -> None:
+    """Raise StartError if a program that gave no welcome turns out to need `--role`."""
+    if adapter.argv and adapter.is_installed:
+        from malachi_model.checker.conform.roles.under_test.detection import role_hint  # noqa: PLC0415 - slow to import
+
+        if hint := role_hint(adapter, limits):
+            raise StartError(hint) from None
+
+
+def adapter_error(error: ChannelError, adapter: AdapterSpec, bench: Bench) -> CommandError:
+    """Return the command error for an adapter that exited, timed out or sent a bad message."""
+    said = f"{error.outcome}: the adapter {error}"
+    if isinstance(error, StrayOutputError) and adapter.argv and not adapter.tcp:
+        said += "; standard output is for messages alone: write logs to standard error"
+    return CommandError(said, Exit.BROKEN, last_lines(bench.stderr_tail()))
+
+
+def start_error(error: StartError, summary: Summary | None = None) -> CommandError:
+    """Return the command error (not a test failure) for an adapter that cannot be started."""
+    if summary is None:
+        said, code = f"{error}; no broker was tested", Exit.USAGE
+    else:
+        said, code = f"{summary.interruption}: {error}", conclusion_of(summary).exit_code
+    return CommandError(said, code, last_lines(error.complaints))
