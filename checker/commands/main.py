@@ -44,7 +44,7 @@ PLACES = {
     **{name: f"core.{name}:{name}" for name in ("check", "defects", "findings", "scopes")},
     **{name: f"observe.{name}:{name}" for name in ("cluster", "judge")},
     **{name: f"tools.{name}:{name}" for name in ("compare", "explain", "explore", "mutants")},
-    "assumptions": "core.findings:assumptions",
+    "assumptions": "core.assumptions:assumptions",
     "simulate": "core.simulate_and_graph:simulate_command",
     "graph": "core.simulate_and_graph:graph_command",
     "run": "core.run_and_replay:run_command",

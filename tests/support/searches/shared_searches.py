@@ -4,6 +4,7 @@ from contextlib import contextmanager
 from dataclasses import replace
 from unittest.mock import patch
 
+from malachi_model.checker.commands.core.known_bugs import findings_searches
 from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS
 from malachi_model.checker.model.parallel.parallel_searches import Searches
@@ -36,6 +37,6 @@ def shared_with_commands():
 
     with (
         patch.object(Searches, "cached_report", cached),
-        patch("malachi_model.checker.commands.core.findings.find_harmful_run", shortest_run),
+        patch.object(findings_searches, "find_harmful_run", shortest_run),
     ):
         yield

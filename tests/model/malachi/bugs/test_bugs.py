@@ -17,6 +17,7 @@ import pytest
 from docutils import nodes
 
 from malachi_model.checker.commands.core import findings as command
+from malachi_model.checker.commands.core.known_bugs import findings_selection
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.frontend.scenarios.scenarios import shipped_scenarios
 from malachi_model.checker.model.cases.deviations import known_deviations
@@ -263,7 +264,7 @@ def test_a_bug_with_its_own_run_does_not_point_at_the_command_that_prints_it(cap
 @pytest.mark.slow
 def test_the_last_line_says_how_findings_relate_to_bugs(capsys, monkeypatch, golden):
     """Only one finding is searched, to save time."""
-    monkeypatch.setattr(command, "FINDINGS", [command.finding_named("F14")])
+    monkeypatch.setattr(findings_selection, "FINDINGS", [command.finding_named("F14")])
 
     assert run(["findings"]) == 0
 

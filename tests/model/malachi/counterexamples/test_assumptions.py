@@ -11,8 +11,8 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.commands.core import findings as command
-from malachi_model.checker.commands.core.findings import scope_of
+from malachi_model.checker.commands.core import assumptions as command
+from malachi_model.checker.commands.core.known_bugs.findings_areas import scope_of
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.malachi.counterexamples.assumptions import (
     ASSUMPTIONS,

@@ -12,7 +12,7 @@ from functools import partial
 
 import pytest
 
-from malachi_model.checker.commands.core import findings as findings_command
+from malachi_model.checker.commands.core.known_bugs import findings_remedies
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import protocol_bug_of
 from malachi_model.checker.model.malachi.bugs.suspicions import PLACES, SuspectedArea
@@ -318,7 +318,9 @@ def test_a_counterexample_without_a_fix_does_not_pass_beside_one_with_a_fix(caps
 
     Adding a finding without one gives exit code 5.
     """
-    monkeypatch.setattr(findings_command, "try_remedy", lambda _, scope: RemedyResult(scope, 1, ()))
+    monkeypatch.setattr(
+        findings_remedies, "try_remedy", lambda _, scope: RemedyResult(scope, 1, ())
+    )
     bare = next(each.name for each in FINDINGS if each.remedy is None)
 
     assert run(["findings", "--remedies", "F26"]) == 0

@@ -15,7 +15,7 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.commands.core import findings_fixes
+from malachi_model.checker.commands.core.known_bugs import findings_fixes
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS, FIRST
 from malachi_model.checker.model.malachi.cluster.model import scripted_model

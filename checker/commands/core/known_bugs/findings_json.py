@@ -1,0 +1,77 @@
+"""The bugs and the plan of repairs, as `malachi-model findings --format json` prints them."""
+
+from collections.abc import Sequence
+from dataclasses import asdict
+
+from malachi_model.checker.model.malachi.bugs.bugs import (
+    BUGS,
+    RANKED_PROTOCOL_BUGS,
+    Bug,
+    bug_shown_by,
+)
+from malachi_model.checker.model.malachi.bugs.plan import PLAN, planned_repairs
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
+    ASSUMED,
+    ProtocolBug,
+)
+from malachi_model.checker.model.malachi.bugs.today import STATUSES, VERSION, Status, status_of
+from malachi_model.checker.model.malachi.counterexamples.findings import (
+    Finding,
+)
+from malachi_model.checker.model.malachi.fixes.fix_results import recorded
+from malachi_model.checker.report.malachi.bugs.fix_reports import fixes_json
+
+
+def plan_json() -> dict[str, object]:
+    """Return the local fixes, the repairs in their order, and the bugs that are left, as JSON."""
+    fixes = [
+        {"bug": it.name, "places": [*it.places], "change": it.fix, "scenarios": [*it.scenarios]}
+        for it in BUGS.values()
+        if it.fix
+    ]
+    return {
+        "fixes": fixes,
+        "plan": [asdict(each) for each in PLAN.values()],
+        "unrepaired": [each.name for each in BUGS.values() if each.unrepaired],
+    }
+
+
+def protocol_bugs_json(chosen: Sequence[Finding]) -> dict[str, object]:
+    """Return the JSON fields for the bugs and the violated assumptions of some findings."""
+    names = {each.name for each in chosen}
+    bugs = [each for each in RANKED_PROTOCOL_BUGS if names.intersection(each.variants)]
+    return {
+        "causes": [asdict(bug) for bug in bugs],
+        "today": {
+            "version": VERSION,
+            "holes": {each.name: status_json(status_of(each)) for each in bugs},
+            "findings": {
+                name: status_json(each) for name, each in STATUSES.items() if name in names
+            },
+        },
+        "assumed": {name: each for name, each in ASSUMED.items() if name in names},
+    }
+
+
+def bugs_json(chosen: Sequence[Finding], named: Sequence[Bug | ProtocolBug]) -> dict[str, object]:
+    """Return the JSON fields for the bugs, named or shown by a finding, and for their repairs."""
+    names = {it.name for each in chosen if (it := bug_shown_by(each.name))}
+    names |= {it.name for it in named}
+    bugs = [each for each in BUGS.values() if each.name in names]
+    needed = {step.name for each in bugs for step in planned_repairs(each)}
+    return {
+        "bugs": [bug_json(each) for each in bugs],
+        "fixes": fixes_json(bugs, recorded().results),
+        "plan": [asdict(each) for each in PLAN.values() if each.name in needed],
+    }
+
+
+def bug_json(bug: Bug) -> dict[str, object]:
+    """Return a bug as a JSON object, without the fields that the released schema does not allow."""
+    newer = {"lines", "fix_in", "needs_first", "harm_of_fix", "not_checked", "deviating_run"}
+    return {name: value for name, value in asdict(bug).items() if name not in newer}
+
+
+def status_json(status: Status) -> dict[str, object]:
+    """Return a JSON object that says whether a finding is real in today's Malachi, and why."""
+    return {name: getattr(status, name) for name in ("verdict", "evidence", "note", "scope")}
