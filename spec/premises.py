@@ -119,7 +119,7 @@ def after(*events: Event) -> Callable[[Callable[P, bool]], Callable[P, bool]]:
 
 
 def tempting(law: Callable[P, bool]) -> Callable[P, bool]:
-    """Mark an invariant as plausible but false, so that it is checked only to show findings."""
+    """Mark an invariant as plausible but false, so that it is checked only to show known bugs."""
     _TEMPTING.add(law)
     return law
 

@@ -17,7 +17,7 @@ from malachi_model.checker.commands import manual
 from malachi_model.checker.library import api_page
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.malachi.counterexamples.assumptions import ASSUMPTIONS
-from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS
+from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
 from malachi_model.checker.model.malachi.defects.seeding import build_without_invariants
 from malachi_model.checker.model.parallel.parallel_searches import Job, Searches
@@ -34,12 +34,12 @@ from tests.support.target.target_chapter import derived_files
 
 ROOT = Path(__file__).resolve().parents[1]
 SCOPES_FILE = "checker/model/scopes/scopes.toml"
-FINDINGS_FILE = "checker/model/malachi/counterexamples/findings.toml"
+COUNTEREXAMPLES_FILE = "checker/model/malachi/counterexamples/catalogue.toml"
 ASSUMPTIONS_FILE = "checker/model/malachi/counterexamples/assumptions.toml"
 NECESSITY_FILE = "checker/tools/traceability/necessity.toml"
 RECORDS = (
     *(SCOPES_FILE, "checker/generated/layers.txt", "checker/generated/counts.txt"),
-    *(FINDINGS_FILE, ASSUMPTIONS_FILE, NECESSITY_FILE),
+    *(COUNTEREXAMPLES_FILE, ASSUMPTIONS_FILE, NECESSITY_FILE),
 )
 FEW_STATES = 3_000
 """Tests repeat the searches of `beyond` and of `necessity.toml` only below this size."""
@@ -70,11 +70,11 @@ def figures() -> Iterator[Figure]:
     def states_of(key, name):
         return rf'\n{key} = "{name}"$.*?^states = '
 
-    for it in (each for each in FINDINGS if each.remedy):
+    for it in (each for each in COUNTEREXAMPLES if each.remedy):
         failing = sorted(it.remedy.failing_in(it.scope, it.scope))
         build = partial(build_without_invariants, partial(it.remedy.build, it.scope), failing)
         before = states_of("name", it.name)
-        yield Figure(it.name, FINDINGS_FILE, before, it.remedy.states, SMALL_STATES, build)
+        yield Figure(it.name, COUNTEREXAMPLES_FILE, before, it.remedy.states, SMALL_STATES, build)
     for it in (each for each in ASSUMPTIONS if each.invariant is None):
         before = states_of("name", it.name)
         yield Figure(it.name, ASSUMPTIONS_FILE, before, it.states, SMALL_STATES, it.build)
@@ -168,7 +168,7 @@ def record_sizes(limit: int | None) -> int:
     every = list(figures())
     chosen = [each for each in every if each.states < (limit or each.limit)]
     run_command("check", "--record")
-    run_command("check")  # this adds the defects and findings
+    run_command("check")  # this adds the defects and known counterexamples
     if small:
         run_command("check", "--record", *small)
     record_figures(chosen)

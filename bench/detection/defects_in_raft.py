@@ -2,7 +2,7 @@
 
 Faults are recorded in the scopes in which they were first shown, most of them in the mode
 `authoritative`. This shows that the mode `raft` shows them too, and that the signature of no
-finding hides one. Run it as `python -m bench.detection.defects_in_raft`.
+known counterexample hides one. Run it as `python -m bench.detection.defects_in_raft`.
 """
 
 import sys

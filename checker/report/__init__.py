@@ -1,1 +1,1 @@
-"""Counterexamples, defects and findings as text and pictures."""
+"""Counterexamples, defects and known counterexamples as text and pictures."""

@@ -11,7 +11,7 @@ SCOPED = (
     "checker/model/scopes",
     "checker/model/target/defects",
 )
-"""The folders of the scopes, with their steps, defects and findings."""
+"""The folders of the scopes, with their steps, defects and known counterexamples."""
 MODELLED = ("spec", "reference", *SCOPED)
 """The source folders that define the models."""
 CHECKED = ("spec", "reference", "checker/model", "checker/generated")

@@ -20,7 +20,7 @@ from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS, RANKED_PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.counterexamples.assumptions import ASSUMPTIONS
-from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS
+from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.scopes import counts
 from malachi_model.checker.model.target.invariants import copy_invariants
 from malachi_model.checker.report.malachi.bugs.checklist import PARTS
@@ -149,7 +149,7 @@ def test_the_manual_counts_the_bugs_that_lose_records() -> None:
     violations = {
         (invariant, name) for invariant, rows in recorded for name in re.findall(r"[\w-]+", rows)
     }
-    violations |= {(each.invariant, each.name) for each in FINDINGS}
+    violations |= {(each.invariant, each.name) for each in COUNTEREXAMPLES}
     losing = bugs_causing({it for it in violations if it[0] in LOSSES})
 
     assert len(losing) > len(RANKED_PROTOCOL_BUGS) / 2

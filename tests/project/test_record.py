@@ -34,7 +34,9 @@ def test_each_figure_is_written_to_a_line_of_its_own():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("file", [record.FINDINGS_FILE, record.NECESSITY_FILE, record.SCOPES_FILE])
+@pytest.mark.parametrize(
+    "file", [record.COUNTEREXAMPLES_FILE, record.NECESSITY_FILE, record.SCOPES_FILE]
+)
 def test_a_wrong_figure_is_recorded_again(file, smallest, tmp_path):
     right, figure = (ROOT / file).read_text("utf-8"), smallest[file]
     (tmp_path / file).parent.mkdir(parents=True)
@@ -50,7 +52,7 @@ def test_a_figure_whose_search_now_breaks_an_invariant_is_refused(smallest, tmp_
     """The figure's model is replaced by one with the seeded defect D02, whose search finds a
     violation.
     """
-    figure = smallest[record.FINDINGS_FILE]._replace(build=DEFECTS_BY_NAME["D02"].build)
+    figure = smallest[record.COUNTEREXAMPLES_FILE]._replace(build=DEFECTS_BY_NAME["D02"].build)
 
     with pytest.raises(RefusedError, match=figure.name):
         record_figures([figure], tmp_path)

@@ -9,20 +9,43 @@ ROOT = Path(__file__).resolve().parents[2]
 FOLDERS = ("bench", "checker", "reference", "spec", "testbed", "tests")
 MANUAL_WORDS = {
     "breach": "violation",
+    "clause": "rule",
     "departure": "mismatch",
+    "finding": "counterexample",
+    "ghost": "history",
     "law": "invariant",
     "uncut": "lossy",
     "world": "scope",
 }
-"""The replacement of each word that has no ordinary meaning here, as a hole in a log has."""
-RELEASED = {"Law", "StepLaw", "laws_read"}
-RELEASED_IN_FILE = {
-    "model.py": {"laws", "step_laws"},
+"""The replacement of each word that hardly has an ordinary meaning here, unlike "hole"."""
+RELEASED = {
+    *("Law", "StepLaw", "laws_read"),
+    *("Clause", "clause_cited", "clause_of", "clauses_of"),
+}
+OF_THE_COMMAND = re.compile(
+    r"findings_(command|fixes|remedies|searches|selection)|test\w*_findings_\w+"
+)
+"""The names that refer to the command `findings`."""
+KEPT_IN_FILE = {
+    "bugs.py": {"finding"},
+    "case_types.py": {"clause", "finding"},
+    "clauses.py": {"clause_id", "clauses"},
+    "conditions.py": {"clause"},  # the recorded proof hashes this file
+    "deviations.py": {"clause"},
+    "findings.py": {"findings"},
+    "freedoms.py": {"clauses"},
+    "known_failures.py": {"clause"},
+    "model.py": {"clause", "laws", "step_laws"},
+    "paths.py": {"clauses"},  # of a formula
     "premises.py": {"law"},
-    "report.py": {"law", "laws"},
+    "replaying.py": {"clause"},
+    "report.py": {"clause", "law", "laws"},
+    "results.py": {"clauses"},
+    "run_types.py": {"clause"},
+    "scope_types.py": {"findings"},
     "scopes.py": {"world"},
 }
-"""The released fields and parameters, by the name of the file that declares them."""
+"""The names that stay, by the name of their file. Those without a comment are released."""
 
 # Parsing every file would take many times as long as these patterns do.
 TEXT = re.compile(r'""".*?"""|"(?:\\.|[^"\\\n])*"|\'(?:\\.|[^\'\\\n])*\'|#[^\n]*', re.DOTALL)
@@ -30,7 +53,8 @@ USE = re.compile(
     r"""
     ^[ ]*from[ ]\S+[ ]import[ ](?:\([^)]*\)|.*)  # an import
     | (?<!self)\.\w+                             # an attribute of another object
-    | \b(?:step_)?laws=                          # an argument of `Model` or `Report`
+    | \b(?:(?:step_)?laws|clauses?|findings?)=   # a keyword argument
+    | (?<!def[ ])\bclauses\(                     # a call of `spec.clauses.clauses`
     | \blaws(?=\.__)                             # the package `spec.laws`
     """,
     re.MULTILINE | re.VERBOSE,
@@ -62,7 +86,7 @@ def test_no_identifier_has_a_word_that_the_manual_replaces():
         for path in paths
         if not path.is_relative_to(ROOT / "tests/data")
         for name, new in replacements_for(path.read_text("utf-8")).items()
-        if name not in RELEASED_IN_FILE.get(path.name, ())
+        if name not in KEPT_IN_FILE.get(path.name, ()) and not OF_THE_COMMAND.fullmatch(name)
     ]
 
     assert paths
@@ -75,6 +99,8 @@ def test_no_identifier_has_a_word_that_the_manual_replaces():
         ("for law in model.laws: pass", {"law": "invariant"}),
         ("class BreachError: pass", {"BreachError": "violation"}),
         ("self.is_uncut = MOST_WORLDS", {"is_uncut": "lossy", "MOST_WORLDS": "scope"}),
+        ("def f(ghosts, finding): pass", {"ghosts": "history", "finding": "counterexample"}),
+        ("clause = Law(clause=clauses()[0].id)", {"clause": "rule"}),
         ('flaw = Model(laws=(Law("law"),))  # a law', {}),
     ],
 )

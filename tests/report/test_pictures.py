@@ -40,7 +40,7 @@ def committed(name: str) -> str:
 
 
 def story_named(name: str) -> Story:
-    """The story of a defect or a finding."""
+    """The story of a defect or a known counterexample."""
     (story,) = stories([explanation_of(name)])
     return story
 
@@ -77,8 +77,8 @@ def test_the_picture_of_a_counterexample_is_not_stale() -> None:
 
 
 def test_the_readme_shows_the_current_picture_of_the_second_worst_bug() -> None:
-    """Run `malachi-model draw`, and commit what it writes of this finding."""
-    name = status_of(RANKED_PROTOCOL_BUGS[1]).finding
+    """Run `malachi-model draw`, and commit what it writes of this counterexample."""
+    name = status_of(RANKED_PROTOCOL_BUGS[1]).counterexample
 
     assert f"(diagrams/{name}.svg)" in (FOLDER.parent / "README.md").read_text("utf-8")
     assert committed(f"{name}.svg") == story_named(name).svg
@@ -111,7 +111,7 @@ def test_no_text_of_a_diagram_leaves_its_box_or_lies_on_another_text_or_an_arrow
     step = ShownStep(
         wide, (*sent, *(Message("does", it, it, wide) for it in lanes)), RANKED_PROTOCOL_BUGS[:1]
     )
-    drawn = [story_named(status_of(each).finding).svg for each in RANKED_PROTOCOL_BUGS[:5]]
+    drawn = [story_named(status_of(each).counterexample).svg for each in RANKED_PROTOCOL_BUGS[:5]]
     drawn.append(sequence_svg(SequenceDiagram(lanes, (step,)), "Long", [wide]))
 
     with sync_playwright() as driver:

@@ -368,11 +368,11 @@ def test_liveness_verdicts_on_random_graphs_match_a_brute_force_check(seed: int)
 
     found = check_progress(model)
 
-    assert [finding.invariant.verdict == "broken" for finding in found] == [
+    assert [counterexample.invariant.verdict == "broken" for counterexample in found] == [
         is_broken(model, goal) for goal in model.progress
     ]
-    assert [finding.trace is not None for finding in found] == [
-        finding.invariant.verdict == "broken" for finding in found
+    assert [counterexample.trace is not None for counterexample in found] == [
+        counterexample.invariant.verdict == "broken" for counterexample in found
     ]
 
 
@@ -395,7 +395,7 @@ class CountedNode(int):
 
 
 @pytest.mark.parametrize("is_ring", [False, True], ids=["chain", "ring"])
-def test_the_work_of_finding_components_is_linear_in_the_graph(is_ring: bool) -> None:
+def test_the_work_to_find_components_is_linear_in_the_graph(is_ring: bool) -> None:
     """Each node leads to the next three. The larger graph is too deep for a recursive search."""
 
     def work(nodes: int) -> int:

@@ -1,8 +1,8 @@
 """Every invariant can fail: some seeded defect violates it.
 
 A *defect* is a bug that we put into the rules on purpose. The unnumbered ones, also called mutants,
-exist only to test one invariant. A *finding* is a known counterexample of the unchanged rules. A
-scope is *counted* if the project records how often each invariant applies in it.
+exist only to test one invariant. A *known counterexample* is a known counterexample of the
+unchanged rules. A scope is *counted* if the project records how often each invariant applies in it.
 """
 
 import re
@@ -10,10 +10,10 @@ import re
 import pytest
 
 from malachi_model.checker.model.cases.case_types import Setup
-from malachi_model.checker.model.malachi.counterexamples.findings import (
-    FINDINGS,
-    Finding,
-    finding_named,
+from malachi_model.checker.model.malachi.counterexamples.catalogue import (
+    COUNTEREXAMPLES,
+    KnownCounterexample,
+    counterexample_named,
 )
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS, UNNUMBERED
 from malachi_model.checker.model.malachi.defects.seeding import Defect, judged_by
@@ -91,27 +91,35 @@ def test_every_invariant_of_the_counted_scopes_has_a_defect_or_a_mutant() -> Non
 
 @pytest.mark.slow_except(every=35)
 @pytest.mark.long_except(every=7)
-@pytest.mark.parametrize("finding", FINDINGS, ids=lambda finding: finding.name)
-def test_a_finding_shows_at_its_known_length(finding: Finding) -> None:
+@pytest.mark.parametrize(
+    "counterexample", COUNTEREXAMPLES, ids=lambda counterexample: counterexample.name
+)
+def test_a_counterexample_shows_at_its_known_length(counterexample: KnownCounterexample) -> None:
     """The search violates the recorded invariant in the recorded number of steps, and its run
     replays as a case.
     """
-    report = report_of(finding.name)
+    report = report_of(counterexample.name)
 
     assert report.trace is not None
-    assert (report.trace.law.name, len(report.trace.moves)) == (finding.invariant, finding.steps)
-    assert verdict_of(report.trace, Setup(finding.scope, finding=finding.name)) == "as expected"
+    assert (report.trace.law.name, len(report.trace.moves)) == (
+        counterexample.invariant,
+        counterexample.steps,
+    )
+    assert (
+        verdict_of(report.trace, Setup(counterexample.scope, finding=counterexample.name))
+        == "as expected"
+    )
 
 
-def test_every_plausible_but_false_invariant_has_a_finding() -> None:
+def test_every_plausible_but_false_invariant_has_a_counterexample() -> None:
     tempting = {name for name, invariant in all_invariants().items() if is_tempting(invariant)}
 
     assert len(tempting) > 10
-    assert tempting <= {finding.invariant for finding in FINDINGS}
+    assert tempting <= {counterexample.invariant for counterexample in COUNTEREXAMPLES}
 
 
-def test_a_finding_is_found_by_its_name_and_by_its_title() -> None:
-    found = [finding_named(name) for name in ("f2", "REFUSAL-ABOVE-THE-EDGE", "F99")]
+def test_a_counterexample_is_found_by_its_name_and_by_its_title() -> None:
+    found = [counterexample_named(name) for name in ("f2", "REFUSAL-ABOVE-THE-EDGE", "F99")]
 
     assert [each and each.name for each in found] == ["F2", "F2", None]
 

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from malachi_model.checker.model.cases.deviations import known_deviations
-from malachi_model.checker.model.malachi.counterexamples.findings import finding_named
+from malachi_model.checker.model.malachi.counterexamples.catalogue import counterexample_named
 from malachi_model.checker.model.malachi.defects.defects import defect_named
 from malachi_model.checker.support.inputs import shipped_toml
 from malachi_model.spec.clauses import clause_of
@@ -37,7 +37,7 @@ def all_tests():
 
 EXISTS = {
     "rules": clause_of,
-    "findings": finding_named,
+    "counterexamples": counterexample_named,
     "defects": defect_named,
     "deviations": lambda name: name in {each.name for each in known_deviations().kinds},
     "freedoms": lambda name: name in {each.name for each in FREEDOMS},
@@ -48,7 +48,7 @@ NEEDS = {
     "rule": "rules",
     "reference": "rules",
     "deviation": "deviations",
-    "finding": "findings",
+    "bug": "counterexamples",
 }
 WORDS = {"number", "function", "says", "audit", "decision", "why"}
 

@@ -28,7 +28,7 @@ from malachi_model.checker.commands.core.known_bugs.findings_searches import (
 )
 from malachi_model.checker.commands.core.known_bugs.findings_selection import (
     bug_named,
-    select_findings,
+    select_counterexamples,
     statuses_of,
 )
 from malachi_model.checker.commands.options import FOLDER, Format, format_option, out_option
@@ -40,9 +40,9 @@ from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
     ProtocolBug,
 )
 from malachi_model.checker.model.malachi.bugs.today import status_of
-from malachi_model.checker.model.malachi.counterexamples.findings import (
-    Finding,
-    finding_named,
+from malachi_model.checker.model.malachi.counterexamples.catalogue import (
+    KnownCounterexample,
+    counterexample_named,
 )
 from malachi_model.checker.model.malachi.fixes.fix_options import (
     change_sets_of,
@@ -75,7 +75,7 @@ from malachi_model.checker.support.output import say, write_json
 from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.wording import counted
 
-FINDINGS_AND_BUGS = "Each shows a bug or flaw, and a bug can have several."
+COUNTEREXAMPLES_AND_BUGS = "Each shows a bug or flaw, and a bug can have several."
 
 
 @click.command()
@@ -167,7 +167,7 @@ def findings(
             said = "--places lists all areas, and takes no NAME, --remedies or --out"
             raise CommandError(said)
         return show_searched_areas(form)
-    chosen = select_findings(names)
+    chosen = select_counterexamples(names)
     if are_closed:
         if folder is not None:
             raise CommandError("--remedies keeps no counterexamples: leave out --out")
@@ -179,13 +179,13 @@ def findings(
 
 def reproduce_and_show(
     names: Sequence[str],
-    chosen: Sequence[Finding],
+    chosen: Sequence[KnownCounterexample],
     folder: Path | None,
     form: Format,
     *,
     is_whole: bool,
 ) -> Exit:
-    """Search for the chosen findings again, and describe what `names` asks for."""
+    """Search for the chosen counterexamples again, and describe what `names` asks for."""
     subjects = [SUBJECTS[each] for each in dict.fromkeys(map(str.lower, names)) if each in SUBJECTS]
     statuses = statuses_of(chosen)
     if form == "text" and not names:
@@ -211,7 +211,7 @@ def reproduce_and_show(
         return Exit.OK
     for subject in subjects:
         show_any_bug(subject, runs, played, is_whole=is_whole)
-    show_findings(names, searched, is_whole=is_whole)
+    show_counterexamples(names, searched, is_whole=is_whole)
     # A bug without a run in the model is only described, so there is nothing to conclude.
     return end_listing(recorded_checklist(items)) if items else Exit.OK
 
@@ -235,8 +235,12 @@ def save_pictures(
 ) -> None:
     """Write an SVG picture of each named bug's run into `folder`, if a folder is given."""
     for bug in (each for each in named if isinstance(each, Bug)):
-        if folder and bug.protocol_bug and (status := status_of(bug.protocol_bug)).finding in runs:
-            picture = run_picture(status, runs[status.finding], bug.title)
+        if (
+            folder
+            and bug.protocol_bug
+            and (status := status_of(bug.protocol_bug)).counterexample in runs
+        ):
+            picture = run_picture(status, runs[status.counterexample], bug.title)
             output.replace_file(output.make_folder(folder) / f"{bug.name}.svg", picture)
 
 
@@ -249,13 +253,25 @@ def show_any_bug(
 ) -> None:
     """Describe a bug of Malachi or of the protocol.
 
-    For a bug, add its main finding's run or its own, if it has one.
+    For a bug, add its main counterexample's run or its own, if it has one.
     """
-    has_findings, is_played = is_whole or isinstance(subject, ProtocolBug), subject.name in played
-    say("\n".join(description_lines(subject, has_findings=has_findings, is_run_below=is_played)))
+    has_counterexamples, is_played = (
+        is_whole or isinstance(subject, ProtocolBug),
+        subject.name in played,
+    )
+    say(
+        "\n".join(
+            description_lines(
+                subject, has_counterexamples=has_counterexamples, is_run_below=is_played
+            )
+        )
+    )
     if isinstance(subject, Bug):
-        if subject.protocol_bug and (status := status_of(subject.protocol_bug)).finding in runs:
-            say("\n".join(("", *run_lines(status, runs[status.finding]), "")))
+        if (
+            subject.protocol_bug
+            and (status := status_of(subject.protocol_bug)).counterexample in runs
+        ):
+            say("\n".join(("", *run_lines(status, runs[status.counterexample]), "")))
         if is_played:
             say("\n".join(("", *model_run_lines(subject, played[subject.name]), "")))
         for line in scenario_lines(subject):
@@ -275,12 +291,12 @@ def scenario_lines(bug: Bug) -> Iterator[str]:
         yield f"Without a cluster: {command} --demo"
 
 
-def show_findings(names: Sequence[str], searched: RecordResults, *, is_whole: bool) -> None:
-    """Print the runs of the named findings, any results that changed, and the total.
+def show_counterexamples(names: Sequence[str], searched: RecordResults, *, is_whole: bool) -> None:
+    """Print the runs of the named counterexamples, any results that changed, and the total.
 
-    With `is_whole`, the name of a bug also prints the runs of all its findings.
+    With `is_whole`, the name of a bug also prints the runs of all its counterexamples.
     """
-    named = {it.name for each in names if (it := finding_named(each))}
+    named = {it.name for each in names if (it := counterexample_named(each))}
     named |= {BUGS[each].finding for each in map(str.lower, names) if each in BUGS}
     shown = [
         each
@@ -291,7 +307,7 @@ def show_findings(names: Sequence[str], searched: RecordResults, *, is_whole: bo
     gone = f", {len(searched.missed)} no longer found" if searched.missed else ""
     if searched.caught or searched.unsearched:
         total = f"{counted(len(searched.caught), 'counterexample')} reproduced in the model{gone}"
-        say(total if names else f"{total}. {FINDINGS_AND_BUGS}")
+        say(total if names else f"{total}. {COUNTEREXAMPLES_AND_BUGS}")
 
 
 def show_plan(names: Sequence[str], form: Format = "text") -> Exit:

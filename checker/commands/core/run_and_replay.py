@@ -33,7 +33,7 @@ from malachi_model.checker.model.cases.replaying import ROWS, ReplayResult, repl
 from malachi_model.checker.model.cases.scope_cases import new_scope_run
 from malachi_model.checker.model.common.terms import MalformedError
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import protocol_bug_of
-from malachi_model.checker.model.malachi.counterexamples.findings import finding_named
+from malachi_model.checker.model.malachi.counterexamples.catalogue import counterexample_named
 from malachi_model.checker.model.malachi.defects.defects import defect_named
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report.malachi.bugs.expectations import expectation_of
@@ -238,7 +238,9 @@ def scope_case_lines(case: ScopeCase) -> list[str]:
         change = edit_in(scope, edited_definitions())
     story = story_of(scope, run.model, trace, change, protocol_bug_of(case.setup.finding or ""))
     if (trace.law.name, len(trace.moves)) in broken:
-        known = defect_named(case.setup.defect or "") or finding_named(case.setup.finding or "")
+        known = defect_named(case.setup.defect or "") or counterexample_named(
+            case.setup.finding or ""
+        )
         return story.lines(expectation_of(known).harm_beyond(trace) if known else "")
     steps = story.step_lines()
     return [*wrapped(story.legend(steps)), *steps]

@@ -31,7 +31,7 @@ from malachi_model.checker.commands.core.shared.protocols import (
 )
 from malachi_model.checker.commands.options import FILE, FOLDER, int_option, seconds
 from malachi_model.checker.model.cases.scope_cases import NO_INVARIANT
-from malachi_model.checker.model.malachi.scopes.naming import tolerated_findings
+from malachi_model.checker.model.malachi.scopes.naming import tolerated_counterexamples
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.malachi.runs import counterexamples
 from malachi_model.checker.search.breadth_first import search
@@ -199,7 +199,7 @@ def simulate_command(
 def walk_conclusion(scope: Scope, report: WalkReport, repairs: tuple[str, ...]) -> Conclusion:
     """Return the verdict on the random runs through a scope."""
     name, protocol = short_name(scope.name), protocol_of(scope)
-    known = tolerated_findings(scope.name)
+    known = tolerated_counterexamples(scope.name)
     limits, next_step = "", ""
     item: Item
     if report.trace is not None:

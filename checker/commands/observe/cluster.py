@@ -673,13 +673,13 @@ def save_case(asked: ClusterOptions, campaign: Campaign, failure: SeedFailure) -
     if run.mismatch is None:
         assert harm is not None, "a failure without a mismatch has harm"
         name, (case, broken) = f"holes/{harm.kind}", case_of_bug(run, harm)
-        finding = broken and broken.finding
+        counterexample = broken and broken.counterexample
         of_bugs = {
             name for each in PROTOCOL_BUGS if each.name in harm.holes for name in each.variants
         }
-        if finding and of_bugs and finding.partition(" ")[0] not in of_bugs:
-            finding = None  # it explains an earlier violation of the case, and not this harm
-        content = {"finding": finding, "remedies": remedies_for(run, harm)}
+        if counterexample and of_bugs and counterexample.partition(" ")[0] not in of_bugs:
+            counterexample = None  # it explains an earlier violation of the case, and not this harm
+        content = {"finding": counterexample, "remedies": remedies_for(run, harm)}
         content["law"] = broken and broken.invariant
     if asked.out is None:
         return content

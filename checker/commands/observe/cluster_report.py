@@ -66,8 +66,9 @@ def failure_lines(failure: dict[str, Any], command: str) -> Iterator[str]:
         yield f"  {word}, {harm['kind']}{citation}: {harm['text']}"
     else:
         yield "  No harm to clients was seen; other seeds may show some."
-    if finding := failure.get("finding"):
-        yield f"  This is {finding}: see `{PROGRAM} findings {finding.partition(' ')[0]}`"
+    if counterexample := failure.get("finding"):
+        its_id = counterexample.partition(" ")[0]
+        yield f"  This is {counterexample}: see `{PROGRAM} findings {its_id}`"
     if bugs := failure.get("holes"):
         named = ", or ".join(f"{name} (repair: {', '.join(its)})" for name, its in bugs.items())
         yield (

@@ -105,9 +105,12 @@ def print_failures(refuted: Refuted, repairs: Sequence[str], *, shows_all: bool)
     bugs = explaining_bugs(refuted, repairs)
     for each in bugs:
         closed = " and ".join(each["repairs"])
-        finding = next(next(iter(it.variants)) for it in PROTOCOL_BUGS if it.name == each["hole"])
+        counterexample = next(
+            next(iter(it.variants)) for it in PROTOCOL_BUGS if it.name == each["hole"]
+        )
         _print_wrapped(
-            f"KNOWN BUG {each['hole']} ({finding}), repaired by {closed}; the proof fails where"
+            f"KNOWN BUG {each['hole']} ({counterexample}), repaired by {closed};"
+            " the proof fails where"
             f" {_join_with_or(each['steps'])}"
         )
     if bugs:

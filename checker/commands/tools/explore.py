@@ -18,7 +18,7 @@ from malachi_model.checker.commands.options import int_option, protocol_options
 from malachi_model.checker.model.cases.case_files import CaseError, case_to_toml, load_case
 from malachi_model.checker.model.cases.recordings import case_of_recording
 from malachi_model.checker.model.common.terms import MalformedError
-from malachi_model.checker.model.malachi.counterexamples.findings import finding_named
+from malachi_model.checker.model.malachi.counterexamples.catalogue import counterexample_named
 from malachi_model.checker.model.malachi.scopes.naming import is_scripted
 from malachi_model.checker.model.scopes.scopes import repaired_scope
 from malachi_model.checker.support.errors import RuleError
@@ -165,10 +165,10 @@ def with_repairs(link: links.Link, repairs: tuple[str, ...]) -> links.Link:
     """
     subject = None if link.log else subjects.open_subject(link.open or link.scope, link.case)
     if subject is None or not is_scripted(subject.scope):
-        finding = finding_named(subject.rule) if subject else None
+        counterexample = counterexample_named(subject.rule) if subject else None
         way = f"{OPEN} --repaired"
-        if finding is not None and finding.remedy is not None:
-            way = f"{finding.name} --beside {finding.name}{subjects.REMEDY}"
+        if counterexample is not None and counterexample.remedy is not None:
+            way = f"{counterexample.name} --beside {counterexample.name}{subjects.REMEDY}"
         raise CommandError(
             "only a scope that begins with open- or client-, or a run of one, can have repairs:"
             f" try `{PROGRAM} explore {way}`"

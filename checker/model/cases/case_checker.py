@@ -10,7 +10,7 @@ from malachi_model.checker.model.malachi.calls.environment import start_of
 from malachi_model.checker.model.malachi.calls.event_recorder import AnyEvent, OuterEvent
 from malachi_model.checker.model.malachi.calls.events import Event
 from malachi_model.checker.model.malachi.calls.wire_values import without_vnodes
-from malachi_model.checker.model.malachi.counterexamples.findings import finding_named
+from malachi_model.checker.model.malachi.counterexamples.catalogue import counterexample_named
 from malachi_model.checker.model.malachi.invariants.bindings import all_invariants, bindings_of
 from malachi_model.checker.model.malachi.invariants.run_checker import RunChecker, why_not_judged
 from malachi_model.checker.model.malachi.invariants.run_history import APPENDS, Instant
@@ -29,7 +29,7 @@ TEMPTING = (
     "a_sealed_segment_is_led_by_a_copy_that_holds_it",
     "a_page_lists_every_loss_that_it_passed",
 )
-"""Invariants that are checked on cases, although known findings already break them.
+"""Invariants that are checked on cases, although known counterexamples already break them.
 
 They are checked because clients notice when they break.
 """
@@ -125,10 +125,13 @@ class CaseChecker:
         after, checker = take_snapshot(self.machine, self._caller), self.checker_for(self._caller)
         found = []
         failovers = self._failover_events(event)
-        for invariant, findings in checker.check_event(
+        for invariant, counterexamples in checker.check_event(
             event, self._before, after, failovers, made_up
         ):
-            name, known = invariant.__name__, finding_named(findings[0]) if findings else None
+            name, known = (
+                invariant.__name__,
+                counterexample_named(counterexamples[0]) if counterexamples else None,
+            )
             if name not in self._reported:
                 self._reported.add(name)
                 title = None if known is None else f"{known.name} {known.title}"

@@ -184,7 +184,7 @@ def parse_heading(term: dict[str, terms.Term]) -> case_types.Heading:
 
 
 def parse_scope_table(term: dict[str, terms.Term]) -> case_types.Setup:
-    """Parse a case's `[world]` table: a scope, and at most one defect, finding or remedy."""
+    """Parse a case's `[world]`: a scope, and at most one of `defect`, `finding` and `remedy`."""
     reject_unknown_keys(term, SETUP_KEYS, "world")
     named = {key: text(value, f"world.{key}") for key, value in term.items()}
     if "scope" not in named:

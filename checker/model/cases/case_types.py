@@ -26,15 +26,17 @@ class Heading:
 
 @dataclass(frozen=True, slots=True)
 class Setup:
-    """The scope in which a case's steps are taken, with an optional defect, finding or remedy."""
+    """The scope in which a case's steps are taken, with an optional defect,
+    known counterexample or remedy.
+    """
 
     scope: str
     defect: str | None = None
     """The name of the defect that is seeded into the scope."""
     finding: str | None = None
-    """The name of the finding that the case reproduces; that finding's invariant is checked."""
+    """The known counterexample that the case reproduces, and whose invariant is checked."""
     remedy: str | None = None
-    """The name of the finding whose remedy is applied to the scope."""
+    """The name of the known counterexample whose remedy is applied to the scope."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -203,19 +205,20 @@ class Violated:
     invariant: str
     rule_id: str
     sentence: str
-    finding: str | None = None
-    """The known finding of the documented protocol that this violation shows, if any."""
+    counterexample: str | None = None
+    """The known counterexample of the documented protocol that this violation shows, if any."""
 
     def text(self) -> str:
-        """Return the message for this violation, with its rule and any known finding."""
+        """Return the message for this violation, with its rule and any known counterexample."""
         where = f"step {self.step} breaks" if self.step else "the initial state breaks"
         said = f"{where} {self.invariant} [{self.rule_id}]: {self.sentence}"
         with suppress(KeyError):  # A user's own invariant need not have a rule.
             said += f"\n  {quote_spec_rule(self.rule_id)}"
-        if self.finding is None:
+        if self.counterexample is None:
             return said
-        name = self.finding.partition(" ")[0]
-        return f"{said}\n  known counterexample {self.finding}: see `malachi-model findings {name}`"
+        name = self.counterexample.partition(" ")[0]
+        command = f"malachi-model findings {name}"
+        return f"{said}\n  known counterexample {self.counterexample}: see `{command}`"
 
     def as_json(self) -> dict[str, object]:
         """Return this as an object of the JSON report."""
@@ -224,7 +227,7 @@ class Violated:
             "law": self.invariant,
             "clause": self.rule_id,
             "sentence": self.sentence,
-            "finding": self.finding,
+            "finding": self.counterexample,
         }
 
 

@@ -11,10 +11,10 @@ from malachi_model.checker.model.cases.case_types import CaseMismatch, CaseResul
 from malachi_model.checker.model.cases.old_labels import accepted_wordings, is_same_value
 from malachi_model.checker.model.cases.value_paths import text_at
 from malachi_model.checker.model.common.terms import MalformedError, Term
-from malachi_model.checker.model.malachi.counterexamples.findings import (
-    FINDINGS,
-    Finding,
-    finding_named,
+from malachi_model.checker.model.malachi.counterexamples.catalogue import (
+    COUNTEREXAMPLES,
+    KnownCounterexample,
+    counterexample_named,
 )
 from malachi_model.checker.model.malachi.defects.defects import CORRECTED, DEFECTS, defect_named
 from malachi_model.checker.model.malachi.defects.seeding import all_checks, judged_by
@@ -22,7 +22,7 @@ from malachi_model.checker.model.malachi.scopes.naming import (
     is_one_run,
     is_scripted,
     model_named,
-    tolerated_findings,
+    tolerated_counterexamples,
 )
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import no_such_scope, scope_named
@@ -70,16 +70,22 @@ def case_model(setup: Setup, invariant: str = "") -> CaseModel:
     """Build the model that a case names. Raises MalformedError for an unknown name.
 
     `invariant` is the invariant that the case expects to break. If the case names a defect or a
-    finding, the model checks only `invariant` and the invariant of that defect or finding. A
-    violation of `invariant` is reported even if it is a known finding, except in a script with
-    `steps`.
+    known counterexample, the model checks only `invariant` and the invariant of that defect or
+    counterexample. A violation of `invariant` is reported even if it is a known counterexample,
+    except in a script with `steps`.
     """
     scope = scope_named(setup.scope)
     if scope is None:
         raise MalformedError(no_such_scope(setup.scope))
     model, own = model_and_target(setup, scope)
-    # The scope's own version of the invariant excuses known findings, so swap in the strict one.
-    if invariant and not own and tolerated_findings(scope.name) and not is_one_run(scope.name):
+    # The scope's own version of the invariant excuses known counterexamples, so swap in the strict
+    # one.
+    if (
+        invariant
+        and not own
+        and tolerated_counterexamples(scope.name)
+        and not is_one_run(scope.name)
+    ):
         checks = all_checks(model_named(scope.name))
         strict = {each.name: each for each in checks if each.name == invariant}
         kinds: dict[str, Any] = {
@@ -93,10 +99,11 @@ def case_model(setup: Setup, invariant: str = "") -> CaseModel:
 def model_and_target(setup: Setup, scope: Scope) -> tuple[Model, str]:
     """Return a case's model with all invariants, and the name of the one that should break.
 
-    That is the invariant of the case's defect or finding. The name is empty if the case has
-    neither.
+    That is the invariant of the case's defect or known counterexample. The name is empty if the
+    case has neither.
     """
-    # Saved cases may name a former finding that is now a defect, and whose fix is in the reference.
+    # Saved cases may name a former known counterexample that is now a defect, and whose fix is in
+    # the reference.
     if setup.finding in CORRECTED:
         setup = replace(setup, defect=setup.finding, finding=None)
     if setup.remedy in CORRECTED:
@@ -111,28 +118,30 @@ def model_and_target(setup: Setup, scope: Scope) -> tuple[Model, str]:
     name = setup.remedy if setup.finding is None else setup.finding
     if name is None:
         return scope.build(), ""
-    finding = require_finding(name)
-    require_fit(finding.name, finding.scope, scope.name)
-    if finding.remedy is not None:
-        build = finding.remedy.without if setup.remedy is None else finding.remedy.build
-        return build(scope.name), finding.invariant
+    counterexample = require_counterexample(name)
+    require_fit(counterexample.name, counterexample.scope, scope.name)
+    if counterexample.remedy is not None:
+        build = (
+            counterexample.remedy.without if setup.remedy is None else counterexample.remedy.build
+        )
+        return build(scope.name), counterexample.invariant
     if setup.remedy is not None:
-        raise MalformedError(f"there is no experimental fix for {finding.name}")
-    return finding.build(), finding.invariant
+        raise MalformedError(f"there is no experimental fix for {counterexample.name}")
+    return counterexample.build(), counterexample.invariant
 
 
-def require_finding(name: str) -> Finding:
-    """Return the finding with this name, or raise MalformedError."""
-    finding = finding_named(name)
-    if finding is None:
-        names = [each.name for each in FINDINGS]
+def require_counterexample(name: str) -> KnownCounterexample:
+    """Return the known counterexample with this name, or raise MalformedError."""
+    counterexample = counterexample_named(name)
+    if counterexample is None:
+        names = [each.name for each in COUNTEREXAMPLES]
         raise MalformedError(unknown("finding", name, names, "malachi-model findings"))
-    return finding
+    return counterexample
 
 
-@lru_cache(4096)  # the explorer asks it of every defect and finding, for each screen
+@lru_cache(4096)  # the explorer asks it of every defect and counterexample, for each screen
 def fits_scope(one: str, other: str) -> bool:
-    """Return whether a defect or finding of the scope `one` can be used in the scope `other`.
+    """Return whether a defect or counterexample of the scope `one` can be used in `other`.
 
     It can if the states of both scopes have the same structure, or if `other` is a scope of
     scripted clients.
@@ -145,7 +154,9 @@ def fits_scope(one: str, other: str) -> bool:
 
 
 def require_fit(name: str, own: str, scope: str) -> None:
-    """Raise MalformedError if a defect or finding of the scope `own` cannot be used in `scope`."""
+    """Raise MalformedError if a defect or known counterexample
+    of the scope `own` cannot be used in `scope`.
+    """
     if not fits_scope(own, scope):
         raise MalformedError(f"{name} is searched in the scope {own!r}, and does not fit {scope!r}")
 

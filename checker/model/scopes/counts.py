@@ -20,7 +20,7 @@ from malachi_model.checker.support.wording import counted
 PATH = GENERATED / "counts.txt"
 HEADING = """\
 # Written by `malachi-model check --record`. Under each invariant, a line for each counted scope:
-# the cases judged, those that meet the precondition, and the known findings that occur.
+# the cases judged, those that meet the precondition, and the known counterexamples that occur.
 # `512+` is where the search stops counting; `-` is not counted. Under each bug, how many steps
 # break an invariant and are let pass as that bug's.
 """
@@ -32,16 +32,16 @@ MOST_SHOWN = 3
 class Counts(NamedTuple):
     """How often a search evaluated one invariant, and how often its precondition was met.
 
-    The counts are strings, as in `counts.txt`. `findings` names the known findings that explain the
-    invariant's violations.
+    The counts are strings, as in `counts.txt`. `counterexamples` names the known ones that
+    explain the invariant's violations.
     """
 
     judged: str
     met: str
-    findings: tuple[str, ...]
+    counterexamples: tuple[str, ...]
 
     def __str__(self) -> str:
-        but_for = f", except for {' '.join(self.findings)}" if self.findings else ""
+        but_for = f", except for {' '.join(self.counterexamples)}" if self.counterexamples else ""
         if not self.met:
             return f"{self.judged} violations"
         return f"{self.judged} cases, {self.met} with the precondition{but_for}"
@@ -93,8 +93,8 @@ def recorded_counts() -> Mapping[str, Mapping[str, Counts]]:
                 invariant = f"{BUG}{name}"
             case [scope, times] if invariant.startswith(BUG):
                 found.setdefault(scope, {})[invariant] = Counts(times, "", ())
-            case [scope, judged, met, *findings] if invariant:
-                found.setdefault(scope, {})[invariant] = Counts(judged, met, tuple(findings))
+            case [scope, judged, met, *counterexamples] if invariant:
+                found.setdefault(scope, {})[invariant] = Counts(judged, met, tuple(counterexamples))
             case _:
                 raise CommandError(
                     f"{PATH}:{number}: this line is neither an invariant nor a scope with its"
@@ -161,7 +161,9 @@ def may_harm_more(scope: Scope, report: Report) -> bool:
 
 
 def added_harm(scope: Scope, report: Report) -> Iterator[str]:
-    """Yield each known bug or finding that excuses more violations in a scope than on record."""
+    """Yield each known bug or known counterexample that excuses more violations
+    in a scope than on record.
+    """
     if scope.without or not is_comparable(scope, report):
         return
     old = recorded_counts().get(scope.name)
@@ -174,11 +176,11 @@ def added_harm(scope: Scope, report: Report) -> Iterator[str]:
             f" {before:,})"
         )
     for invariant in report.laws:
-        known = old[invariant.name].findings if invariant.name in old else invariant.but_for
-        for finding in (
+        known = old[invariant.name].counterexamples if invariant.name in old else invariant.but_for
+        for counterexample in (
             each for each in invariant.but_for if each not in known and each not in bugs
         ):
-            yield f"{finding} now excuses violations of {invariant.name}"
+            yield f"{counterexample} now excuses violations of {invariant.name}"
 
 
 def _lost_coverage(
@@ -224,9 +226,9 @@ def _rewrite_counts(scope: Scope, report: Report) -> None:
     record[scope.name] = kept | report_counts(scope, report)
     rows: dict[str, list[str]] = {}
     for name in (each.name for each in ALL_SCOPES if each.is_counted):
-        for invariant, (judged, met, findings) in record.get(name, {}).items():
+        for invariant, (judged, met, counterexamples) in record.get(name, {}).items():
             rows.setdefault(invariant, []).append(
-                " ".join((f"  {name}", judged, met, *findings)).rstrip()
+                " ".join((f"  {name}", judged, met, *counterexamples)).rstrip()
             )
     lines = (line for invariant in sorted(rows) for line in ("", invariant, *rows[invariant]))
     write_file(PATH, HEADING + "".join(f"{line}\n" for line in lines))

@@ -114,11 +114,13 @@ def _mistakes(name: str, entry: object) -> Iterator[tuple[str, str]]:
     if "world" not in entry and "network" not in entry:
         yield "", "a table `world` or `network` is missing"
     if "findings" in entry:
-        from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS  # noqa: PLC0415 - slow to import
+        from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES  # noqa: PLC0415 - slow to import
 
         if "network" in entry:
             yield "findings", "the target protocol has no known bugs: take out `findings`"
-        known = [each.name for each in (PROTOCOL_BUGS if "script" in entry["world"] else FINDINGS)]
+        known = [
+            each.name for each in (PROTOCOL_BUGS if "script" in entry["world"] else COUNTEREXAMPLES)
+        ]
         for each in entry["findings"]:
             if each not in known:
                 yield each, unknown("finding", each, known, "malachi-model findings")
@@ -144,7 +146,8 @@ def _of_settings(file: str, name: str, entry: Table, settings: ScopeSettings) ->
     rules = rules_for(name, settings)
     tolerated = tuple(entry.get("findings", ()))
     if naming.tolerates_open_bugs(name, settings):
-        # A list of findings allows no other bug, and none that the repairs should have fixed.
+        # A list of known counterexamples allows no other bug, and none that the repairs should have
+        # fixed.
         still_open = [protocol_bug.name for protocol_bug in open_bugs(rules.repairs)]
         tolerated = tuple(
             protocol_bug
@@ -152,7 +155,7 @@ def _of_settings(file: str, name: str, entry: Table, settings: ScopeSettings) ->
             if protocol_bug in entry.get("findings", still_open)
         )
     elif settings.script is None and "findings" not in entry:
-        tolerated = naming.findings_of_kind(name, settings)
+        tolerated = naming.counterexamples_of_kind(name, settings)
     scope = Scope(
         name,
         entry.get("sentence", SENTENCE),

@@ -38,15 +38,15 @@ def why_never_met(invariant: str) -> str:
 def coverage_problems(scope: Scope, report: Report) -> Iterator[str]:
     """Yield a message for each surprise in the coverage of a full search that passed.
 
-    There are three kinds. A finding that the scope lists did not occur. A precondition was never
-    met, and `idle.toml` gives no reason. A precondition was met, although `idle.toml` says that it
-    never is.
+    There are three kinds. A known counterexample that the scope lists did not occur. A precondition
+    was never met, and `idle.toml` gives no reason. A precondition was met, although `idle.toml`
+    says that it never is.
     """
     if report.is_reduced or report.verdict != "holds":
         return
-    for finding in () if scope.without else scope.findings:
-        if finding not in report.but_for:
-            yield f"{finding} is listed for {scope.name}, and does not occur there"
+    for counterexample in () if scope.without else scope.findings:
+        if counterexample not in report.but_for:
+            yield f"{counterexample} is listed for {scope.name}, and does not occur there"
     if is_scripted(scope.name):
         # a script is about few things; a test sees that each invariant applies in one of them
         return

@@ -2,7 +2,7 @@
 
 The documented behaviour is tried first. If the call differs from it, every alternative that the
 conformance tests allow is tried: the choices that the specification leaves open
-(`spec/freedoms.py`), and the remedies of findings.
+(`spec/freedoms.py`), and the remedies of known counterexamples.
 
 For example, the log says that a produce sent one batch and got `sealed` back. The reference runs
 the same produce, and `Replay` gives it that answer. Three things must then agree with the log, in
@@ -257,8 +257,10 @@ def judge_call(
 def allowed_variations(op: str) -> str:
     """Return a phrase naming the freedoms and remedies that let a call vary from the reference."""
     freedoms = [f"`{each.name}`" for each in FREEDOMS if op in each.calls]
-    findings = sorted({name for each in remedied_calls().get(op, ()) for name in each.findings})
-    named = ("the freedom", freedoms), ("the experimental fix for", findings)
+    counterexamples = sorted(
+        {name for each in remedied_calls().get(op, ()) for name in each.counterexamples}
+    )
+    named = ("the freedom", freedoms), ("the experimental fix for", counterexamples)
     return ", or ".join(f"{what} {' or '.join(some)}" for what, some in named if some)
 
 

@@ -157,11 +157,13 @@ def is_worse(one: RequestOutcome, other: RequestOutcome) -> bool:
 
 
 def remedies_for(run: SeedRun, harm: ClientHarm) -> list[str]:
-    """Return the findings whose remedy removes this harm when the reference replays the run."""
+    """Return the known counterexamples whose remedy removes this harm when the reference
+    replays the run.
+    """
     fixed_calls: dict[tuple[str, ...], dict[str, Any]] = {}
     for op, fixes in remedied_calls().items():
         for fix in fixes:
-            fixed_calls.setdefault(fix.findings, {})[op] = fix.operation.run
+            fixed_calls.setdefault(fix.counterexamples, {})[op] = fix.operation.run
 
     def is_harmed(member: LocalMember) -> bool:
         """Replay with `member` as all frontends; True on harm (the same kind, if isolated)."""

@@ -27,8 +27,8 @@ def check_invariants(run: SeedRun, members: Sequence[Member]) -> None:
 def violations_in(run: SeedRun, references: Collection[str]) -> Iterator[ClientHarm]:
     """Yield each invariant that a run breaks, in the order of its events.
 
-    A violation belongs to the bugs of the findings that explain it. If none does, it belongs to the
-    bugs that the same step has triggered.
+    A violation belongs to the bugs of the known counterexamples that explain it. If none does, it
+    belongs to the bugs that the same step has triggered.
 
     Only the calls of the frontends in `references` are judged. Another implementation may keep
     another state, and use the freedoms of the specification: `frontend_calls.py` judges its calls.
@@ -38,19 +38,19 @@ def violations_in(run: SeedRun, references: Collection[str]) -> Iterator[ClientH
     for number, (event, after, also) in enumerate(run.events, 1):
         is_opaque = isinstance(event, Event) and event.frontend not in references
         if event.reply is not ABORTED:
-            for invariant, findings in checker.check_event(
+            for invariant, counterexamples in checker.check_event(
                 event, before, after, also, is_opaque=is_opaque
             ):
                 name, who = invariant.__name__, event.frontend or "somebody"
-                known = f" This is {' and '.join(findings)}." if findings else ""
+                known = f" This is {' and '.join(counterexamples)}." if counterexamples else ""
                 text = (
                     f"event {number}, {event.call} of {who}, violates this: {in_words(invariant)}"
                 )
-                triggered_now = () if findings else run.triggered.get(number - 1, ())
+                triggered_now = () if counterexamples else run.triggered.get(number - 1, ())
                 protocol_bugs = tuple(
                     bug.name
                     for bug in PROTOCOL_BUGS
-                    if bug.name in triggered_now or bug.variants.keys() & findings
+                    if bug.name in triggered_now or bug.variants.keys() & counterexamples
                 )
                 yield ClientHarm(name, clause_cited(invariant), text + known, name, protocol_bugs)
             before = after

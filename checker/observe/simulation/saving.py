@@ -119,5 +119,5 @@ def case_of_bug(run: SeedRun, harm: ClientHarm) -> tuple[CallCase, Violated | No
         broken = run_call_case(case).broken
     except MalformedError:
         return case, None
-    first = next((each for each in broken if each.finding), next(iter(broken), None))
+    first = next((each for each in broken if each.counterexample), next(iter(broken), None))
     return (replace(case, steps=case.steps[: first.step]) if first else case), first

@@ -50,7 +50,7 @@ from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS, brok
 from malachi_model.checker.model.malachi.guarantees.internal_events import Applied
 from malachi_model.checker.model.malachi.guarantees.notes import History  # noqa: TC001 - a plain import
 from malachi_model.checker.model.malachi.guarantees.observer import Observer, editable_copies
-from malachi_model.checker.model.malachi.invariants.known_findings import Tolerance
+from malachi_model.checker.model.malachi.invariants.known_counterexamples import Tolerance
 from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS, repair_verdicts
 from malachi_model.checker.model.malachi.random.dice import Dice
 from malachi_model.checker.observe.simulation.coverage import ReferenceCoverage

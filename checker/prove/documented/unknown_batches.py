@@ -340,7 +340,9 @@ def _call_uncached(remembering: IdentityCached[..., object], *values: object) ->
 
 
 def symbolic_scope(scope: Scope) -> Scope:
-    """Return a copy of a scope that displays logs by batch, and expects no size or findings."""
+    """Return a copy of a scope that displays logs by batch,
+    and expects no size or known counterexamples.
+    """
 
     def show(variables: Parts) -> Parts:
         return scope.show({name: collapse_batches(value) for name, value in variables.items()})

@@ -27,7 +27,9 @@ APART = frozenset(
 )
 """Modules in `SCOPED` that never count as implementing a rule, even if they cite one."""
 OVERLAY = "An overlay: "
-"""The docstring prefix that marks a function as a change of the protocol that fixes a finding."""
+"""The docstring prefix that marks a function as a change of the protocol
+that fixes a known counterexample.
+"""
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,8 +7,9 @@ the code that differs, and puts probes there that report whether it ran.
 to each point where they diverge. `structural` compares their states, and `culprits` names the
 function.
 
-3. `changed_scenarios` plays the conformance suite of each version; `changed_findings` checks which
-findings occur.
+3. `changed_scenarios` plays the conformance suite of each version; `changed_counterexamples` checks
+   which
+counterexamples occur.
 
 4. `comparison` combines that into `results`, with all that was not compared; `comparison_report`
 prints.

@@ -45,7 +45,7 @@ def broker_factory(version: SpecVersion) -> Callable[[], Any] | None:
         faulty = version["faulty_broker_named"](version.defect.name)
         return None if faulty is None else faulty.adapter
     if version.is_remedied:
-        calls = [call for _, call in version["calls_of"](version.finding)]
+        calls = [call for _, call in version["calls_of"](version.counterexample)]
         if not calls or any(each.bring for each in calls):
             return None
         own = {**version["OPERATIONS"], **{each.operation.name: each.operation for each in calls}}

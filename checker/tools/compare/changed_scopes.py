@@ -53,7 +53,7 @@ def compare_scope(pair: Pair, name: str, max_states: int) -> Comparison:
         *pair.sources.invariants,
         *(each.defect.caught_by for each in pair if each.defect),
     }
-    invariants |= {invariant_of(each.finding) for each in pair if each.finding}
+    invariants |= {invariant_of(each.counterexample) for each in pair if each.counterexample}
     scope = ScopeComparison(pair, name, (old, new))
     answers = [each.answer_extractor() for each in pair if scope.has_clients]
     product = Product(old, new, values, pair.sources.ran, invariants, answers)
@@ -254,9 +254,11 @@ def run_case(version: SpecVersion, stage: CaseModel, case: ScopeCase) -> results
     setup = version.case_setup(case.setup.scope)
     if setup is None or not case.steps:
         return results.VersionEnding(None, invariants)
-    if version.finding is not None:  # such a case is judged by the finding's invariant alone
+    if version.counterexample is not None:  # such a case is judged by its invariant alone
         alone = (
-            version["remedied_model"](version.finding) if setup.remedy else version.finding.build()
+            version["remedied_model"](version.counterexample)
+            if setup.remedy
+            else version.counterexample.build()
         )
         broken = ScopeRun(case, CaseModel(alone, stage.show)).result().broken
     breaks = Breaks(broken[0].invariant, broken[0].step) if broken and broken[0].step else None

@@ -49,8 +49,12 @@ def comparison_checklist(pair: Pair, selection: CompareSelection, result: Compar
 def _changes(result: Comparison) -> Iterator[Failed]:
     for difference in result.differences:
         yield Failed(difference.cause.function, KINDS[difference.kind], "changed")
-    for finding in result.changed_findings:
-        yield Failed(finding.name, f"it was {finding.old}, and is now {finding.new}", "changed")
+    for counterexample in result.changed_counterexamples:
+        yield Failed(
+            counterexample.name,
+            f"it was {counterexample.old}, and is now {counterexample.new}",
+            "changed",
+        )
     for scenario in result.verdicts:
         reason = f"its verdict was {scenario.old}, and is now {scenario.new}"
         yield Failed(scenario.name, reason, "changed")
@@ -70,23 +74,22 @@ def _gaps(result: Comparison) -> Iterator[Untested]:
 def _unchanged(result: Comparison) -> Iterator[Passed]:
     """Yield the parts that were compared to their end, and have shown no difference."""
     others = {gap.name for gap in result.gaps} | {scenario.name for scenario in result.verdicts}
-    others |= {finding.name for finding in result.changed_findings}
-    others |= {
-        title.partition(" ")[0] for title in others
-    }  # a finding's title begins with its name
+    others |= {counterexample.name for counterexample in result.changed_counterexamples}
+    # A counterexample's title begins with its name.
+    others |= {title.partition(" ")[0] for title in others}
     for difference in result.differences:
         others.update(difference.scopes, difference.scenarios)
     for scope in result.scopes:
         if scope.name not in others:
             yield Passed(scope.name, scope.states, "state")
-    for unit, names in (("scenario", result.scenarios), ("counterexample", result.findings)):
+    for unit, names in (("scenario", result.scenarios), ("counterexample", result.counterexamples)):
         yield from (Passed(name, 1, unit) for name in names if name not in others)
 
 
 def _protocols(pair: Pair, selection: CompareSelection, result: Comparison) -> str:
     """Name the protocols of which a part was compared, or was to be."""
     names = [*(scope.name for scope in result.scopes), *selection.scopes, *result.stopped]
-    names += [*result.scenarios, *result.findings]
+    names += [*result.scenarios, *result.counterexamples]
     of_target = [name for name in names if name.startswith("target-")]
     titles = []
     if of_target or selection.is_only_of_the_target(pair):

@@ -1,4 +1,4 @@
-"""Compares scopes, findings and scenarios on all cores, and reports each difference once."""
+"""Compares scopes, counterexamples and scenarios on all cores, and reports each difference once."""
 
 import gc
 import os
@@ -24,8 +24,8 @@ from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
 from malachi_model.checker.support.output import track_progress
 from malachi_model.checker.support.processes import REQUEST, cores, map_in_workers
 from malachi_model.checker.support.watchdog import INTERVAL, WATCHDOG
-from malachi_model.checker.tools.compare import changed_findings, results, target_edits
-from malachi_model.checker.tools.compare.changed_findings import compare_finding
+from malachi_model.checker.tools.compare import changed_counterexamples, results, target_edits
+from malachi_model.checker.tools.compare.changed_counterexamples import compare_counterexample
 from malachi_model.checker.tools.compare.changed_scenarios import Suite, Suites, broker_factory
 from malachi_model.checker.tools.compare.changed_scopes import compare_scope
 from malachi_model.checker.tools.compare.results import SIDES, Comparison, Gap, VersionDifference
@@ -59,7 +59,7 @@ class CompareSelection:
 
 
 class CompareTask(NamedTuple):
-    """The comparison of one scope, finding or scenario."""
+    """The comparison of one scope, counterexample or scenario."""
 
     subject: results.Subject
     name: str
@@ -87,8 +87,10 @@ def compare(pair: Pair, selection: CompareSelection) -> Comparison:
         )
     if "findings" not in selection.skipped:
         tasks += (
-            CompareTask("finding", name, partial(compare_finding, pair, name, selection.max_states))
-            for name in changed_findings.findings_to_compare(pair, scopes)
+            CompareTask(
+                "finding", name, partial(compare_counterexample, pair, name, selection.max_states)
+            )
+            for name in changed_counterexamples.counterexamples_to_compare(pair, scopes)
         )
     suites = None if "scenarios" in selection.skipped else load_suites(pair, selection, result)
     if suites is not None:
@@ -129,15 +131,15 @@ def compare(pair: Pair, selection: CompareSelection) -> Comparison:
 def adjust_selection(selection: CompareSelection, pair: Pair) -> CompareSelection:
     """Return the selection of what to compare, fitted to the repairs, defects or remedies in use.
 
-    If no scope is named, the scope of a defect or remedy is used. With repairs, findings and
-    scenarios are skipped, because they describe the unrepaired protocol. After an edit of the
-    target alone, only its scopes are the default.
+    If no scope is named, the scope of a defect or remedy is used. With repairs, known
+    counterexamples and scenarios are skipped, because they describe the unrepaired protocol. After
+    an edit of the target alone, only its scopes are the default.
     """
-    if pair.new.repairs:  # findings and scenarios describe the documented protocol
+    if pair.new.repairs:  # counterexamples and scenarios describe the documented protocol
         return replace(selection, skipped={*selection.skipped, "findings", "scenarios"})
     if selection.is_only_of_the_target(pair):
         skipped = {*selection.skipped} if selection.scenarios else {*selection.skipped, "scenarios"}
-        # The findings follow from the scopes, and those of the target have none.
+        # The counterexamples follow from the scopes, and those of the target have none.
         scopes = selection.scopes or target_scopes_for(pair.sources.paths)
         return replace(selection, scopes=scopes, skipped=skipped)
     return replace(selection, scopes=selection.scopes or [each.scope for each in pair.overlays])

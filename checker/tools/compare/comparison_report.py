@@ -37,7 +37,7 @@ SUBJECTS: Mapping[results.Subject, str] = {
     "declaration": "Signatures, fields and constants, beyond what the runs used of them:",
     "label": "Steps with the same effect and other labels (saved cases may quote them):",
     "scope": "Scopes:",
-    "finding": "Findings:",
+    "finding": "Known counterexamples:",
     "scenario": "Scenarios:",
     "law": "What the invariants require, and where (use `check` and `defects` to test these"
     " changes):",
@@ -75,9 +75,12 @@ class ComparisonReport:
             "identical": self.is_identical,
             "differences": found["differences"],
             "scenarios": found["verdicts"],
-            "findings": found["changed_findings"],
+            "findings": found["changed_counterexamples"],
             "compared": {
-                key: found[key] for key in ("scopes", "scenarios", "findings", "functions")
+                "scopes": found["scopes"],
+                "scenarios": found["scenarios"],
+                "findings": found["counterexamples"],
+                "functions": found["functions"],
             },
             "not_compared": found["gaps"],
         }
@@ -132,9 +135,9 @@ class ComparisonReport:
             yield "heading", ["Scenarios whose verdict changes (old broker -> new broker)"]
             rows = [f"{x.name}, {x.suite} suite: {x.old} -> {x.new}" for x in result.verdicts]
             yield "list", self._abridged(rows)
-        if result.changed_findings:
+        if result.changed_counterexamples:
             yield "heading", ["Known counterexamples that appear or disappear"]
-            yield "list", [f"{x.name}: {x.old} -> {x.new}" for x in result.changed_findings]
+            yield "list", [f"{x.name}: {x.old} -> {x.new}" for x in result.changed_counterexamples]
         if result.gaps:
             yield "heading", ["Not compared"]
         for subject, title in SUBJECTS.items():
@@ -147,7 +150,7 @@ class ComparisonReport:
         result = self.result
         counts = (
             (result.differences, "difference"),
-            (result.changed_findings, "changed counterexample"),
+            (result.changed_counterexamples, "changed counterexample"),
             ({each.name for each in result.verdicts}, "changed scenario"),
         )
         found = ", ".join(counted(len(some), noun) for some, noun in counts if some)
@@ -169,7 +172,7 @@ class ComparisonReport:
         yield (
             f"Compared: {counted(len(names), 'scope')} ({listed}{states}),"
             f" {counted(len(result.scenarios), 'scenario')},"
-            f" {counted(len(result.findings), 'counterexample')}."
+            f" {counted(len(result.counterexamples), 'counterexample')}."
         )
         if result.functions:
             many = len(result.functions) > FUNCTIONS

@@ -20,7 +20,7 @@ from malachi_model.checker.tools.compare.versions import Pair, SpecVersion
 
 CITED = re.compile(r"\[([A-Z]+-\d+(?:, [A-Z]+-\d+)*)\]")
 RECORDED = (*MODELLED, "checker/world")
-FINDINGS = "checker/model/malachi/counterexamples/findings.toml"
+COUNTEREXAMPLES = "checker/model/malachi/counterexamples/catalogue.toml"
 REPAIRS = "reference/repairs.py"
 STEPS = "checker/world/clients/steps.py"
 """The file whose functions are never named as the cause of a difference between versions.
@@ -150,7 +150,7 @@ def is_same_call(values: ValueComparer, old: FunctionCall, new: FunctionCall) ->
 def cause_of_overlay(version: SpecVersion) -> Origin:
     """Return an `Origin` that names a version's defect or remedy as the cause of a difference."""
     if version.defect is None:
-        return Origin(version.name, FINDINGS, version.finding.remedy.amends)
+        return Origin(version.name, COUNTEREXAMPLES, version.counterexample.remedy.amends)
     code = unwrap(version.defect.function).__code__
     return FunctionCall(
         version.path_of(code.co_filename) or "", code, rule_ids_of(code), {}

@@ -117,11 +117,11 @@ class Comparison:
 
     differences: list[VersionDifference] = field(default_factory=list)
     verdicts: list[ScenarioVerdicts] = field(default_factory=list)
-    changed_findings: list[ValueDiff] = field(default_factory=list)
+    changed_counterexamples: list[ValueDiff] = field(default_factory=list)
     gaps: list[Gap] = field(default_factory=list)
     scopes: list[ComparedScope] = field(default_factory=list)
     scenarios: list[str] = field(default_factory=list)
-    findings: list[str] = field(default_factory=list)
+    counterexamples: list[str] = field(default_factory=list)
     functions: list[str] = field(default_factory=list)
     """The names of the edited functions that ran, but caused no reported difference."""
     probes: list[int] = field(default_factory=list)
@@ -130,7 +130,9 @@ class Comparison:
     Each piece is marked by a probe, an inserted call that reports when it runs.
     """
     stopped: list[str] = field(default_factory=list)
-    """The names of the scopes, findings and scenarios that a limit or an interrupt stopped."""
+    """The names of the scopes, counterexamples and scenarios that a limit
+    or an interrupt stopped.
+    """
 
     def add(self, other: "Comparison") -> None:
         """Merge another partial result into this one."""
@@ -138,14 +140,14 @@ class Comparison:
             getattr(self, each.name).extend(getattr(other, each.name))
 
     def record_stop(self, subject: Subject, name: str, reason: str) -> None:
-        """Record that the comparison of a scope, finding or scenario was stopped early."""
+        """Record that the comparison of a scope, counterexample or scenario was stopped early."""
         self.stopped.append(name)
         self.gaps.append(Gap(subject, name, reason))
 
     @property
     def verdict(self) -> Literal["different", "undetermined", "same"]:
         """The overall verdict: `same` only if nothing differs and every change was compared."""
-        if self.differences or self.verdicts or self.changed_findings:
+        if self.differences or self.verdicts or self.changed_counterexamples:
             return "different"
         return "undetermined" if self.gaps else "same"
 

@@ -39,7 +39,9 @@ NUMBERED = re.compile(r"[DF][0-9]{1,3}[a-z]?", re.IGNORECASE)
 MODULES = {
     "SCOPES scope_named repaired_scope is_scripted": "model.scopes.scopes",
     "defect_named": "model.malachi.defects.defects",
-    "FINDINGS finding_named remedied_model": "model.malachi.counterexamples.findings",
+    "COUNTEREXAMPLES counterexample_named remedied_model": (
+        "model.malachi.counterexamples.catalogue"
+    ),
     "judged_by model_with": "model.malachi.defects.seeding",
     "owner_of": "model.malachi.mechanisms.stepping",
     "_play forget_steps": "model.malachi.cluster.stepping world.clients.steps",
@@ -61,7 +63,9 @@ MODULES = {
 Their former names, which `moved.txt` lists, are tried too.
 """
 FORMER_NAMES = {
+    "COUNTEREXAMPLES": "FINDINGS",
     "case_to_toml": "written",
+    "counterexample_named": "finding_named",
     "invariant": "law",
     "mismatch": "finding",
     "model_with": "world_with",
@@ -83,10 +87,10 @@ class SpecVersion:
     root: Path
     package: str
     defect: Any = None
-    finding: Any = None
-    """The finding whose remedy is being compared, or None.
+    counterexample: Any = None
+    """The counterexample whose remedy is being compared, or None.
 
-    If it is set, each scope's model is built by this finding, with or without the remedy.
+    If it is set, each scope's model is built by this counterexample, with or without the remedy.
     """
     is_remedied: bool = False
     repairs: tuple[str, ...] = ()
@@ -145,8 +149,10 @@ class SpecVersion:
 
     @property
     def overlay(self) -> Any:  # noqa: ANN401 - of that version
-        """The defect applied to this version, or the finding whose remedy is applied, or None."""
-        return self.finding if self.is_remedied else self.defect
+        """The defect applied to this version, or the known counterexample whose remedy is
+        applied, or None.
+        """
+        return self.counterexample if self.is_remedied else self.defect
 
     def repaired_scope_name(self, scope: str) -> str:
         """Return the name of the variant of a scope that has this version's repairs."""
@@ -162,8 +168,8 @@ class SpecVersion:
         scope = self.repaired_scope_name(scope)
         if self.defect is not None:
             built = self.defect.put_into(scope)
-        elif self.finding is not None:
-            remedy = self.finding.remedy
+        elif self.counterexample is not None:
+            remedy = self.counterexample.remedy
             built = remedy.build(scope) if self.is_remedied else remedy.without(scope)
         else:
             built = self["scope_named"](scope).build()
@@ -192,7 +198,7 @@ class SpecVersion:
         Returns None for a defect or a remedy outside its own scope, because a case file cannot
         express that.
         """
-        pinned, scope = self.defect or self.finding, self.repaired_scope_name(scope)
+        pinned, scope = self.defect or self.counterexample, self.repaired_scope_name(scope)
         if pinned is None:
             return Setup(scope)
         key = "defect" if self.defect else "remedy" if self.is_remedied else "finding"
@@ -204,9 +210,9 @@ def field_of(value: object, name: str) -> Any:  # noqa: ANN401 - of either versi
     return getattr(value, name if hasattr(value, name) else FORMER_NAMES[name])
 
 
-def invariant_of(finding: object) -> str:
-    """Return the invariant that a finding violates."""
-    return str(field_of(finding, "invariant"))
+def invariant_of(counterexample: object) -> str:
+    """Return the invariant that a counterexample violates."""
+    return str(field_of(counterexample, "invariant"))
 
 
 def importer_for(sources: Sources, side: int) -> CheckoutImporter:
@@ -258,32 +264,39 @@ def locate_or_extract(name: str | None, stack: ExitStack) -> Path | None:
 
 
 def with_overlay(version: SpecVersion, name: str) -> SpecVersion:
-    """Return the version with a defect, or a finding's remedy, applied; or raise CommandError."""
+    """Return the version with a defect, or a known counterexample's remedy, applied;
+    or raise CommandError.
+    """
     if (defect := version["defect_named"](name)) is not None:
         return replace(version, name=f"the defect {defect.name}", defect=defect)
-    finding = version["finding_named"](name)
-    if finding is None:
+    counterexample = version["counterexample_named"](name)
+    if counterexample is None:
         raise CommandError(
             f"there is no version {name!r}: name a commit (a shallow clone may need `git fetch`),"
             " a folder that holds spec, reference and checker, a defect (D02) or a counterexample"
             " (F1)"
         )
-    if finding.remedy is None:
-        raise CommandError(f"no rule is known that closes {finding.name}")
+    if counterexample.remedy is None:
+        raise CommandError(f"no rule is known that closes {counterexample.name}")
     return replace(
-        version, name=f"the experimental fix for {finding.name}", finding=finding, is_remedied=True
+        version,
+        name=f"the experimental fix for {counterexample.name}",
+        counterexample=counterexample,
+        is_remedied=True,
     )
 
 
 def as_baseline(version: SpecVersion, other: SpecVersion) -> SpecVersion:
     """Return `version` set up as the baseline for the remedy that `other` has, if it has one.
 
-    Both then build their models as the remedy's finding does, which may select another mode. A
-    version with a defect or remedy of its own is returned unchanged.
+    Both then build their models as the remedy's known counterexample does, which may select another
+    mode. A version with a defect or remedy of its own is returned unchanged.
     """
     if not other.is_remedied or version.overlay is not None:
         return version
-    return replace(version, finding=version["finding_named"](other.finding.name))
+    return replace(
+        version, counterexample=version["counterexample_named"](other.counterexample.name)
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -299,7 +312,9 @@ class Pair:
 
     @property
     def overlays(self) -> list[Any]:
-        """The defects, and the findings with remedies, that are applied to either version."""
+        """The defects, and the known counterexamples with remedies,
+        that are applied to either version.
+        """
         return [each.overlay for each in self if each.overlay is not None]
 
     @property

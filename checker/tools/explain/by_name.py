@@ -1,9 +1,14 @@
-"""Explains an invariant, a defect or a finding by its name, with what the prover says of it."""
+"""Explains an invariant, a defect or a known counterexample by its name,
+with what the prover says of it.
+"""
 
 from collections.abc import Iterator, Mapping
 from functools import cache
 
-from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS, finding_named
+from malachi_model.checker.model.malachi.counterexamples.catalogue import (
+    COUNTEREXAMPLES,
+    counterexample_named,
+)
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS, defect_named
 from malachi_model.checker.model.scopes.defect_harms import HARMS, witness_defects
 from malachi_model.checker.model.scopes.vacuity import why_vacuous
@@ -21,12 +26,12 @@ FIRST = 5
 
 
 def explanation_of(name: str) -> explanations.Explanation | None:
-    """Return the explanation of the named invariant, defect or finding; None if unknown."""
-    defect, finding = defect_named(name), finding_named(name)
+    """Return the explanation of the named invariant, defect or counterexample; None if unknown."""
+    defect, counterexample = defect_named(name), counterexample_named(name)
     if defect is not None:
         return explanations.explain_defect(defect)
-    if finding is not None:
-        return explanations.explain_finding(finding)
+    if counterexample is not None:
+        return explanations.explain_counterexample(counterexample)
     if name in searched_invariants():
         return explain_invariant(searched_invariants()[name])
     if name in proved_only_invariants():
@@ -35,8 +40,10 @@ def explanation_of(name: str) -> explanations.Explanation | None:
 
 
 def known_names() -> Iterator[str]:
-    """Yield the names and titles of all defects and findings, then the names of invariants."""
-    for each in DEFECTS + FINDINGS:
+    """Yield the names and titles of all defects and known counterexamples,
+    then the names of invariants.
+    """
+    for each in DEFECTS + COUNTEREXAMPLES:
         yield each.name
         yield each.title
     yield from searched_invariants()
@@ -72,12 +79,12 @@ def invariants_of_spec_rule(name: str) -> tuple[str, ...]:
 def explain_invariant(invariant: KnownInvariant) -> explanations.Explanation:
     """Return the explanation of an invariant, with an example that breaks it if one is known.
 
-    The example is the defect with the shortest run, or else a finding.
+    The example is the defect with the shortest run, or else a known counterexample.
     """
     defects = sorted((d for d in DEFECTS if d.caught_by == invariant.name), key=lambda d: d.steps)
     if invariant.name in HARMS and not defects:
         defects = list(witness_defects(invariant.name))
-    breakers = defects + [each for each in FINDINGS if each.invariant == invariant.name]
+    breakers = defects + [each for each in COUNTEREXAMPLES if each.invariant == invariant.name]
     searched = format_scopes(invariant.scopes) or "counterexamples only"
     facts = [*precondition_facts(invariant), ("searched in", searched)]
     facts += [proof_fact(invariant.name)]

@@ -29,7 +29,7 @@ from malachi_model.checker.model.malachi.calls.calls import CALLS, PROFILES
 from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.counterexamples.assumptions import ASSUMPTIONS
-from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS
+from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.defects.defects import defect_named
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES, scope_named
 from malachi_model.checker.model.target.defects.catalogue import TARGET_DEFECTS, target_defect_named
@@ -45,7 +45,11 @@ from malachi_model.checker.report.lookup import glossary
 from malachi_model.checker.report.lookup.citations import CITED, ID, first_paragraph, implementers
 from malachi_model.checker.report.lookup.manual_search import search_manual, subject_of
 from malachi_model.checker.report.lookup.spec_lookup import PAGES, find, properties
-from malachi_model.checker.report.malachi.bugs.bug_overview import SUBJECTS, facts_of, finding_lines
+from malachi_model.checker.report.malachi.bugs.bug_overview import (
+    SUBJECTS,
+    counterexample_statuses,
+    facts_of,
+)
 from malachi_model.checker.report.malachi.bugs.explanations import remedy_facts
 from malachi_model.checker.report.malachi.runs.modes import mode_in_words
 from malachi_model.checker.report.target.target_defects import TargetResult, play_defect
@@ -196,10 +200,10 @@ def describe_chapter(name: str) -> Facts:
 
 
 def describe_protocol_bug(name: str) -> Facts:
-    """Describe a bug of the protocol with its findings, or another bug of Malachi."""
+    """Describe a bug of the protocol with its known counterexamples, or another bug of Malachi."""
     subject = SUBJECTS[name]
     # One line for each of its counterexamples, by name.
-    lines = finding_lines(subject)
+    lines = counterexample_statuses(subject)
     yield "the bug", subject.title
     yield from ((what[0].lower() + what[1:], said) for what, said in facts_of(subject).items())
     yield from lines.items()
@@ -220,16 +224,19 @@ def describe_repair(name: str) -> Facts:
 
 
 def describe_remedy(name: str) -> Facts:
-    """Describe the remedy of a finding."""
-    finding = next(each for each in FINDINGS if each.name + REMEDY == name)
-    assert finding.remedy is not None
-    yield "counterexample", f"{finding.name} {finding.title}: {finding.meaning}"
-    yield from remedy_facts(finding.remedy)
+    """Describe the remedy of a known counterexample."""
+    counterexample = next(each for each in COUNTEREXAMPLES if each.name + REMEDY == name)
+    assert counterexample.remedy is not None
+    yield (
+        "counterexample",
+        f"{counterexample.name} {counterexample.title}: {counterexample.meaning}",
+    )
+    yield from remedy_facts(counterexample.remedy)
     yield (
         "caution",
         "This fix is only an experiment, and may conflict with others. Adopt the repairs instead.",
     )
-    yield "try it", f"malachi-model findings --remedies {finding.name}"
+    yield "try it", f"malachi-model findings --remedies {counterexample.name}"
 
 
 def describe_assumption(name: str) -> Facts:
@@ -472,7 +479,7 @@ OTHERS = (
     ),
     Catalogue("repair", REPAIRS.keys, describe_repair),
     Catalogue(
-        "remedy", lambda: (it.name + REMEDY for it in FINDINGS if it.remedy), describe_remedy
+        "remedy", lambda: (it.name + REMEDY for it in COUNTEREXAMPLES if it.remedy), describe_remedy
     ),
     Catalogue(
         "assumption",

@@ -12,7 +12,7 @@ from malachi_model.checker.model.cases.scope_cases import NO_INVARIANT
 from malachi_model.checker.model.common.terms import MalformedError
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import protocol_bug_of
 from malachi_model.checker.model.malachi.counterexamples.assumptions import Assumption
-from malachi_model.checker.model.malachi.counterexamples.findings import Finding
+from malachi_model.checker.model.malachi.counterexamples.catalogue import KnownCounterexample
 from malachi_model.checker.model.malachi.defects.seeding import Defect
 from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS as GUARANTEES
 from malachi_model.checker.report.common.story_parts import DEFECT
@@ -197,7 +197,7 @@ def screen_of_log(link: links.Link, request: ScreenRequest) -> Screen:
     frame, other = log.frames[at], open_run.version_warning(link)
     verb = "shows harm" if log.word == "harm" else "is impossible"
     others = tuple((each, labels[each]) for each in log.contradicts)
-    found = [replace(spec_rule_violation(log.at, log.text, log.clause, verb), contradicts=others)]
+    found = [replace(spec_rule_violation(log.at, log.text, log.rule_id, verb), contradicts=others)]
     flags = dict.fromkeys(log.contradicts, f"≠ contradicts step {log.at}") | {log.at: f"✗ {verb}"}
     if not log.word:
         verdict, found, flags = "".join(log.report[-1:]), [], {}
@@ -347,18 +347,20 @@ def shown_violations(stage: Stepper, path: Path, rule: str, first: str) -> Itera
             else cost_of(each, rule) or plain.cost
         )
         cause = cause_of(each, rule, path)
-        if cause is not None and each.finding:
-            known = f"{cause.text} This is the known counterexample {each.finding}."
+        if cause is not None and each.counterexample:
+            known = f"{cause.text} This is the known counterexample {each.counterexample}."
             cause = replace(cause, text=known)
         yield replace(plain, cost=cost, invariant=each.sentence.removesuffix("."), cause=cause)
 
 
 def cost_of(violation: Violated, rule: str) -> str:
-    """Return what users see of the finding or assumption behind a violation; "" if it has none."""
+    """Return what users see of the known counterexample or assumption behind a violation;
+    "" if it has none.
+    """
     # Reduce a heading such as `F6 title`, or the rules `F6-remedy`, to the id `F6`.
-    match evidence_named((violation.finding or rule).partition(" ")[0].removesuffix(REMEDY)):
+    match evidence_named((violation.counterexample or rule).partition(" ")[0].removesuffix(REMEDY)):
         case (
-            Finding(invariant=invariant, seen_as=cost)
+            KnownCounterexample(invariant=invariant, seen_as=cost)
             | Assumption(invariant=invariant, clients_see=cost)
         ) if cost and invariant == violation.invariant:
             return as_sentence(cost)

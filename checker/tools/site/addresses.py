@@ -20,7 +20,7 @@ from malachi_model.checker.tools.site.source_pages import source_page_name
 MENTION = re.compile(
     r"(?<![\w/-])(?:(?P<id>[A-Z]{3}-\d+|[DF]\d+)|(?P<file>\w+/[\w/]+\.py):(?P<line>\d+))\b"
 )
-"""Matches the id of a rule, a defect or a finding, or a line of a source file."""
+"""Matches the id of a rule, a defect or a known counterexample, or a line of a source file."""
 UNLINKED = (nodes.reference, nodes.title, nodes.literal, nodes.literal_block)
 """A mention inside one of these nodes does not become a link."""
 LINE = re.compile(r"L(\d+)(?:-L\d+)?")

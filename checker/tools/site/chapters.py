@@ -66,10 +66,10 @@ def _spec_rule_links(
     spec_rule = row.spec_rule
     yield "Code", [source_link(code(each.function), each) for each in row.code]
     yield "Invariants", [source_link(_name_in_words(each), each) for each in row.invariants]
-    findings = [
+    counterexamples = [
         name for name, story in told.items() if story.found.invariant.rule_id == spec_rule.id
     ]
-    names = dict.fromkeys([*row.defects, *findings])
+    names = dict.fromkeys([*row.defects, *counterexamples])
     links: list[Inline] = [
         link(f"{name} {told[name].record.title}", f"{name}.html") if name in told else name
         for name in names

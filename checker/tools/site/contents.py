@@ -48,7 +48,7 @@ def assemble_book(told: Mapping[str, Story], runs: Mapping[str, RunEvents]) -> B
     generated: dict[str, Callable[[], nodes.section]] = {
         "lessons": evidence.explorer_page,
         "names": evidence.names_page,
-        "findings": evidence.findings_page,
+        "findings": evidence.known_bugs_page,
         "defects": partial(evidence.defects_page, rows),
         "scopes": evidence.scopes_page,
         "trace": partial(evidence.traceability_page, rows, has_tests=is_checkout()),

@@ -10,7 +10,7 @@ from malachi_model.checker.conform.frontend.reports.event_stream import RunEvent
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS, FIRST
 from malachi_model.checker.model.malachi.bugs.plan import PLAN
-from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS
+from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES
 from malachi_model.checker.report.diagrams import GraphDrawing, render_svg
@@ -56,7 +56,7 @@ LEVELS = {
 
 
 def counterexample_page(story: stories.Story) -> nodes.section:
-    """Return the page of one defect or finding, with its shortest run."""
+    """Return the page of one defect or known counterexample, with its shortest run."""
     found = story.found
     name, invariant, told = story.record.name, found.invariant, story.told
     known: defaultdict[str, list[Inline]] = defaultdict(list)
@@ -101,11 +101,11 @@ def _step_items(told: stories.DisplayedRun) -> Iterator[nodes.list_item]:
         yield nodes.list_item("", paragraph(again, nodes.strong("", label)), changed)
 
 
-def findings_page() -> nodes.section:
+def known_bugs_page() -> nodes.section:
     """Return the page of Malachi's bugs and the other protocol bugs,
     which begins with their table.
     """
-    known = {each.name: each for each in FINDINGS}
+    known = {each.name: each for each in COUNTEREXAMPLES}
     cells = map(bug_overview.bug_row, BUGS.values())
     rows = (
         row([[link(name, f"findings.html#{name}")], *([it] for it in rest)])
@@ -119,14 +119,14 @@ def findings_page() -> nodes.section:
         plan_section(),
     )
     for each in bug_overview.SUBJECTS.values():
-        lines = bug_overview.finding_lines(each).items()
+        lines = bug_overview.counterexample_statuses(each).items()
         variants = {name: [f"{name}: {text} ({known[name].steps} steps)"] for name, text in lines}
         said = definition_list((label, [text]) for label, text in facts_of(each).items())
         listed = [bullets(variants)] if variants else []
         page += section(f"{each.name}: {each.title}", said, *listed, anchor=each.name)
     broken = {
         name: [f"{name} breaks `{each.name}`: {each.sentence}. Without it, {known[name].seen_as}."]
-        for name, each in bug_overview.assumed_findings().items()
+        for name, each in bug_overview.assumed_counterexamples().items()
     }
     words = "Each of these runs needs an assumption to fail. `malachi-model assumptions` lists all."
     page += section("Assumptions, not bugs", paragraph(words), bullets(broken), anchor="assumed")

@@ -95,7 +95,7 @@ def required_invariants() -> tuple[KnownInvariant, ...]:
 
     Some scope of the protocol checks each of them. Left out are the invariants of FenceCore,
     which is a benchmark, those of the repairs, and those marked `@tempting`: plausible but false
-    ones, which exist only to show a finding.
+    ones, which exist only to show a known counterexample.
     """
 
     def spec_rule_sort_key(invariant: KnownInvariant) -> tuple[str, int, str]:

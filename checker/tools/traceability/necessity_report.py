@@ -3,7 +3,7 @@
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 
-from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS
+from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
 from malachi_model.checker.model.malachi.defects.seeding import Defect
 from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS
@@ -60,7 +60,10 @@ class Exempt:
 def exemptions(names: Sequence[str] = ()) -> Iterator[Exempt]:
     """Yield each invariant that is exempt from `necessity.toml`, or only the named ones."""
     listed = {invariant.name for invariant in required_invariants()}
-    broken = {finding.invariant: finding.name for finding in reversed(FINDINGS)}
+    broken = {
+        counterexample.invariant: counterexample.name
+        for counterexample in reversed(COUNTEREXAMPLES)
+    }
     for name in sorted((searched_invariants().keys() | set(spec_invariant_names())) - listed):
         known = searched_invariants().get(name)
         if names and name not in names:

@@ -82,15 +82,17 @@ def edited(copy, name, old, new):
     [(FIXED_SCRIPT, ["--repairs", "fetch-topic"]), (ONE_RUN, [])],
     ids=["with a repair", "a single run"],
 )
-def test_a_scope_that_lists_findings_tolerates_no_other_bug(script, options, tmp_path, capsys):
+def test_a_scope_that_lists_counterexamples_tolerates_no_other_bug(
+    script, options, tmp_path, capsys
+):
     """In both scripts, all records expire and the frontend restarts, which triggers one known bug.
 
     The JSON names it under `holes`. The scope passes if it lists that bug, or has no list at all.
     """
 
-    def check(findings):
-        path = tmp_path / f"{len(findings)}.toml"
-        path.write_text(f"[mine]\n{findings}\n[mine.world.script]{script}")
+    def check(counterexamples):
+        path = tmp_path / f"{len(counterexamples)}.toml"
+        path.write_text(f"[mine]\n{counterexamples}\n[mine.world.script]{script}")
         return run(["check", str(path), *options, "--format", "json"])
 
     assert check("") == Exit.OK
@@ -101,7 +103,7 @@ def test_a_scope_that_lists_findings_tolerates_no_other_bug(script, options, tmp
 
 
 @pytest.mark.parametrize(
-    ("findings", "code"),
+    ("counterexamples", "code"),
     [
         ("", Exit.OK),
         ('findings = ["late-removal"]', Exit.OK),
@@ -109,9 +111,9 @@ def test_a_scope_that_lists_findings_tolerates_no_other_bug(script, options, tmp
         ("findings = []", Exit.BROKEN),
     ],
 )
-def test_only_a_listed_bug_excuses_the_invariant_of_a_rule(findings, code, tmp_path, capsys):
+def test_only_a_listed_bug_excuses_the_invariant_of_a_rule(counterexamples, code, tmp_path, capsys):
     path = tmp_path / "mine.toml"
-    path.write_text(f"[mine]\n{findings}\n[mine.world.script]{HARMLESS_RUN}")
+    path.write_text(f"[mine]\n{counterexamples}\n[mine.world.script]{HARMLESS_RUN}")
 
     assert run(["check", str(path)]) == code
 

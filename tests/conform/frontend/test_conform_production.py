@@ -1,7 +1,7 @@
 """A broker like the one in production passes where it is right, and fails where it does harm.
 
 The level "L1" compares replies, "L2" also outgoing requests, and "L3" also the state. Ids such as
-F23 name findings: counterexamples of known bugs. A walk is a random scenario.
+F23 name known counterexamples: counterexamples of known bugs. A walk is a random scenario.
 """
 
 from datetime import date
@@ -42,7 +42,7 @@ from malachi_model.checker.conform.transport.channel import InProcess
 from malachi_model.checker.conform.transport.messages import Limits
 from malachi_model.checker.model.malachi.calls.calls import PROFILES
 from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
-from malachi_model.checker.model.malachi.counterexamples.findings import finding_named
+from malachi_model.checker.model.malachi.counterexamples.catalogue import counterexample_named
 from malachi_model.checker.support.exits import Exit
 from tests.support.adapters.production_broker import READS, newest
 
@@ -130,14 +130,14 @@ def test_only_the_bug_that_the_production_like_broker_fixed_is_reported_as_close
         ("F50", "cross-a-refused-frontend-tries-again"),
     ],
 )
-def test_a_finding_is_accepted_as_documented_and_with_its_remedy(
+def test_a_counterexample_is_accepted_as_documented_and_with_its_remedy(
     name: str, scenario: str, level: str
 ) -> None:
     calls = {
         op: each.operation
         for op, several in remedied_calls().items()
         for each in several
-        if name in each.findings
+        if name in each.counterexamples
     }
     mended = reference_adapter({**OPERATIONS, **calls})
     played_run = next(each for each in shipped_scenarios() if each.id == scenario)
@@ -150,13 +150,16 @@ def test_a_finding_is_accepted_as_documented_and_with_its_remedy(
     assert (after.mismatch, after.bugs[name]) == (None, True)
 
 
-def test_each_finding_that_a_frontend_can_close_has_a_fix() -> None:
+def test_each_counterexample_that_a_frontend_can_close_has_a_fix() -> None:
     closable = {
-        name for several in remedied_calls().values() for each in several for name in each.findings
+        name
+        for several in remedied_calls().values()
+        for each in several
+        for name in each.counterexamples
     }
     assert closable >= {"F1", "F2", "F6", "F12", "F22", "F23", "F28", "F49"}
     for name in closable:
-        found = finding_named(name)
+        found = counterexample_named(name)
         assert found is not None
         assert found.remedy is not None
 

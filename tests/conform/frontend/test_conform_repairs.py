@@ -70,7 +70,7 @@ def test_a_bug_is_closed_by_its_repairs_alone():
     assert {after[bug] for bug in closed} == {"closed"}
 
 
-def test_a_closed_bug_names_its_finding_that_needs_another_repair():
+def test_a_closed_bug_names_its_counterexample_that_needs_another_repair():
     """`read-horizon` closes the bug, but one of its counterexamples, F31, needs a second repair."""
 
     def reason(*repairs):

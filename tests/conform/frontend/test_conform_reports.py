@@ -51,8 +51,10 @@ VOID = {"meta", "br"}
 
 def result(at: int, outcome: Outcome, rule_id: str = "ROL-6", note: str = "") -> ScenarioResult:
     """A made-up result with this outcome, for the shipped scenario at index `at`."""
-    is_finding = outcome.startswith(("fail/", "error/"))
-    mismatch = CallMismatch(outcome, 0, "f1", "read", HOSTILE, rule_id) if is_finding else None
+    is_counterexample = outcome.startswith(("fail/", "error/"))
+    mismatch = (
+        CallMismatch(outcome, 0, "f1", "read", HOSTILE, rule_id) if is_counterexample else None
+    )
     return ScenarioResult(
         shipped_scenarios()[at], outcome, "L3", 2, mismatch, note=note, lines=LINES
     )

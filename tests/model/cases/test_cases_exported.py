@@ -1,8 +1,9 @@
 """Runs in other formats: every state in the Informal Trace Format, every call as a recording.
 
-A *case* is a run stored as TOML. Cases such as F6 are known counterexamples (*findings*), and those
-such as D09 show a seeded defect. In a step, `f1.1` is a batch of the frontend f1, and `f1/s0` its
-fence of the segment s0. `mismatch_at` is the step at which the exported calls depart from the case.
+A *case* is a run stored as TOML. Cases such as F6 are known counterexamples (*known
+counterexamples*), and those such as D09 show a seeded defect. In a step, `f1.1` is a batch of the
+frontend f1, and `f1/s0` its fence of the segment s0. `mismatch_at` is the step at which the
+exported calls depart from the case.
 """
 
 import json
@@ -26,7 +27,7 @@ from malachi_model.checker.model.cases.exporting import (
 )
 from malachi_model.checker.model.cases.replaying import replay_paths
 from malachi_model.checker.model.cases.scope_cases import CaseModel, run_scope_case
-from malachi_model.checker.model.malachi.counterexamples.findings import finding_named
+from malachi_model.checker.model.malachi.counterexamples.catalogue import counterexample_named
 from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
 from malachi_model.checker.model.malachi.mechanisms.variables import CommandResult
 from malachi_model.checker.model.scopes.scope_types import Scope
@@ -96,7 +97,7 @@ def test_exported_calls_diverge_from_their_case_only_at_a_seeded_defect(path: Pa
     assert mismatch_at == (case.breaks.step if changes_a_call and case.breaks else None)
 
 
-def test_the_exported_calls_of_a_finding_reproduce_its_refused_registration() -> None:
+def test_the_exported_calls_of_a_counterexample_reproduce_its_refused_registration() -> None:
     """[RNG-43] In F6, the control plane refuses a segment, but the frontend goes on to use it.
 
     So exactly one request is refused without its call failing in the same way.
@@ -268,8 +269,8 @@ def test_a_run_of_a_script_is_kept_as_a_recording_and_as_a_case_of_calls(tmp_pat
 
 
 @pytest.mark.slow
-def test_the_calls_of_a_scripted_finding_are_a_scenario_for_a_broker(tmp_path: Path) -> None:
-    model = finding_named("F66").build()
+def test_the_calls_of_a_scripted_counterexample_are_a_scenario_for_a_broker(tmp_path: Path) -> None:
+    model = counterexample_named("F66").build()
     case = transcript_of(model, search(model).trace, "F66").as_case(Heading("F66"))
     (tmp_path / "F66.toml").write_text(case_to_toml(case), "utf-8")
 

@@ -1,7 +1,8 @@
 """Cases that describe incidents violate the right invariants, and correct runs violate none.
 
-A *case* is a run written in TOML. Steps count from 1, and `HEAD` has the first two. A *finding*,
-such as F46, is a known counterexample. The *edge* is the offset at which a sealed segment ends.
+A *case* is a run written in TOML. Steps count from 1, and `HEAD` has the first two. A *known
+counterexample*, such as F46, is a known counterexample. The *edge* is the offset at which a sealed
+segment ends.
 """
 
 import json
@@ -15,7 +16,7 @@ from malachi_model.checker.model.cases.case_files import case_to_toml, load_case
 from malachi_model.checker.model.cases.case_types import CaseResult
 from malachi_model.checker.model.cases.exporting import export_case, export_trace
 from malachi_model.checker.model.common.terms import MalformedError
-from malachi_model.checker.model.malachi.counterexamples.findings import finding_named
+from malachi_model.checker.model.malachi.counterexamples.catalogue import counterexample_named
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.support.exits import Exit
 from tests.support.cases.recorded_cases import case_expecting
@@ -116,7 +117,7 @@ EXPIRED = (
 
 @pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize(
-    ("name", "step", "invariant", "rule_id", "finding"),
+    ("name", "step", "invariant", "rule_id", "counterexample"),
     [
         ("expired-head", 18, "acknowledged_records_lie_below_the_edge", "ROL-35", "F46"),
         ("newest-expired", 22, "an_expired_id_is_not_given_again", "PRD-10", "F16"),
@@ -136,7 +137,7 @@ def test_an_incident_that_harms_clients_exits_1_with_its_invariant_and_step(
     step: int,
     invariant: str,
     rule_id: str,
-    finding: str,
+    counterexample: str,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     code = run(["run", str(INCIDENTS / f"{name}.toml")])
@@ -144,7 +145,7 @@ def test_an_incident_that_harms_clients_exits_1_with_its_invariant_and_step(
     said = capsys.readouterr().out
     assert code == Exit.BROKEN
     assert f"  step {step} breaks {invariant} [{rule_id}]: " in said
-    assert f"known counterexample {finding} " in said
+    assert f"known counterexample {counterexample} " in said
     assert run_case(load_case(INCIDENTS / f"{name}.toml")).broken[0].invariant == invariant
 
 
@@ -266,8 +267,10 @@ STORIES_OF_HARM = {
 
 @pytest.mark.parametrize("name", STORIES_OF_HARM)
 def test_a_story_that_harms_clients_breaks_the_invariant_that_says_so(name: str) -> None:
-    """Each story gives the step and invariant of its first violation, and the matching finding."""
-    steps, brokers, (step, invariant, finding) = STORIES_OF_HARM[name]
+    """Each story gives the step and invariant of its first violation,
+    and the matching known counterexample.
+    """
+    steps, brokers, (step, invariant, counterexample) = STORIES_OF_HARM[name]
 
     result = told(*steps, brokers=brokers)
 
@@ -275,7 +278,7 @@ def test_a_story_that_harms_clients_breaks_the_invariant_that_says_so(name: str)
     assert (first.step, first.invariant) == (step, invariant), [
         each.text() for each in result.broken
     ]
-    assert (first.finding or "").partition(" ")[0] == (finding or "")
+    assert (first.counterexample or "").partition(" ")[0] == (counterexample or "")
     assert result.verdict == "broken"
 
 
@@ -498,11 +501,16 @@ def test_a_case_with_replicas_of_its_own_reads_back_as_itself_and_is_no_recordin
     "name",
     ["F1", "F6", "F11", "F12", "F14", "F15", "F17", "F19", "F40", "F42", "F46", "F47"],
 )
-def test_a_finding_is_recognised_when_its_exported_calls_are_run(name: str, tmp_path: Path) -> None:
-    """Export a finding's run as plain calls, and run those. The report must name that finding."""
-    finding = finding_named(name)
-    assert finding is not None
-    model = finding.build()
+def test_a_counterexample_is_recognised_when_its_exported_calls_are_run(
+    name: str, tmp_path: Path
+) -> None:
+    """Export a known counterexample's run as plain calls, and run those.
+
+    The report must name that counterexample.
+    """
+    counterexample = counterexample_named(name)
+    assert counterexample is not None
+    model = counterexample.build()
     trace = search(model).trace
     assert trace is not None
     file = tmp_path / "calls.jsonl"
@@ -510,7 +518,7 @@ def test_a_finding_is_recognised_when_its_exported_calls_are_run(name: str, tmp_
 
     result = run_case(case_expecting(file))
 
-    named = {(each.finding or "").partition(" ")[0] for each in result.broken}
+    named = {(each.counterexample or "").partition(" ")[0] for each in result.broken}
     # Two scopes tell the same story of a record that was read and then cut.
     assert {"F17": "F31"}.get(name, name) in named, [each.text() for each in result.broken]
     assert result.mismatches == ()

@@ -4,14 +4,14 @@
 `BEYOND` records searches with one bound raised, and `ended` says what such a search found.
 
 A *scope* is a model with bounds that make it finite. A *counted* scope has recorded counts. A
-*finding* is a known counterexample.
+*known counterexample* is a known counterexample.
 """
 
 import re
 
 import pytest
 
-from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS
+from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS
 from malachi_model.checker.model.malachi.scopes.naming import is_scripted
 from malachi_model.checker.model.scopes.scope_types import Scope
@@ -67,7 +67,9 @@ def test_every_bound_of_a_scope_is_monitored_or_is_structural(
 
 
 NAMED = re.compile(r"(?<=`)[a-z ]+(?=`)|\w+")
-KNOWN = {defect.name for defect in DEFECTS} | {finding.name for finding in FINDINGS}
+KNOWN = {defect.name for defect in DEFECTS} | {
+    counterexample.name for counterexample in COUNTEREXAMPLES
+}
 
 
 def judged_by(model) -> set[str]:
@@ -86,7 +88,8 @@ def judged_by(model) -> set[str]:
 def test_each_bound_names_what_requires_its_size(scope: Scope) -> None:
     """`scope.needs` must justify each monitored bound that is not zero.
 
-    The reason has to name a seeded defect, a finding, or an invariant, goal or rule of the scope.
+    The reason has to name a seeded defect, a known counterexample, or an invariant, goal or rule of
+    the scope.
     """
     model = scope.build()
     bounds, known = model.bounds, judged_by(model) | KNOWN
@@ -215,7 +218,7 @@ def test_each_bound_of_a_counted_scope_has_been_tried_one_larger(scope: Scope) -
     assert changed == {bound: {bound} for bound in changed}
 
 
-def test_each_violation_found_by_raising_a_bound_is_a_known_finding() -> None:
+def test_each_violation_found_by_raising_a_bound_is_a_known_counterexample() -> None:
     assert {each.ended for each in BEYOND} <= KNOWN | {OPEN, ""}
 
 

@@ -33,7 +33,7 @@ from malachi_model.checker.conform.transport.messages import Limits
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.cluster import consuming, producing
 from malachi_model.checker.model.malachi.cluster.cluster import ACTS, TIMEOUT
-from malachi_model.checker.model.malachi.invariants.known_findings import Tolerance
+from malachi_model.checker.model.malachi.invariants.known_counterexamples import Tolerance
 from malachi_model.checker.observe.simulation import simulator
 from malachi_model.checker.observe.simulation.campaign import (
     WORSE_SERVICE,
@@ -246,7 +246,7 @@ HELD = "t is held by its vnode; f1 refreshes; t is released by its vnode"
 
 
 @pytest.mark.parametrize(
-    ("lines", "invariant", "finding", "bug"),
+    ("lines", "invariant", "counterexample", "bug"),
     [
         (
             "f2 splits r0; f1 commits r1 at 0.1 for g",
@@ -277,11 +277,11 @@ HELD = "t is held by its vnode; f1 refreshes; t is released by its vnode"
     ],
     ids=["F78", "F79", "F14", "by the bug of its step", "F42"],
 )
-def test_a_violation_is_attributed_to_its_known_bug(lines, invariant, finding, bug):
+def test_a_violation_is_attributed_to_its_known_bug(lines, invariant, counterexample, bug):
     found = next(violations_in(scripted(*lines.split("; ")), ["f1", "f2", "f3"]))
 
     assert (found.invariant, bug in found.holes) == (invariant, True)
-    assert "".join(re.findall(r"F\d+", found.text)) == finding
+    assert "".join(re.findall(r"F\d+", found.text)) == counterexample
 
 
 @pytest.mark.slow

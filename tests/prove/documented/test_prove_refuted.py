@@ -21,7 +21,7 @@ from malachi_model.checker.commands.proofs import obligation_runs
 from malachi_model.checker.commands.proofs.outcome import ProofOutcome
 from malachi_model.checker.commands.proofs.reports import print_authoritative_report
 from malachi_model.checker.model.malachi.calls.rules import REFERENCE, Rules, with_changes
-from malachi_model.checker.model.malachi.counterexamples.findings import as_remedy
+from malachi_model.checker.model.malachi.counterexamples.catalogue import as_remedy
 from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
 from malachi_model.checker.prove.documented.obligations import invariant_names, obligations
 from malachi_model.checker.prove.documented.proving import (

@@ -13,9 +13,9 @@ from functools import partial
 import pytest
 
 from malachi_model.checker.model.malachi.calls.rules import REFERENCE, Rules, with_changes
-from malachi_model.checker.model.malachi.counterexamples.findings import as_remedy
+from malachi_model.checker.model.malachi.counterexamples.catalogue import as_remedy
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS
-from malachi_model.checker.model.malachi.invariants.known_findings import RECOGNISERS
+from malachi_model.checker.model.malachi.invariants.known_counterexamples import RECOGNISERS
 from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.stepping import owner_of
 from malachi_model.checker.model.malachi.scopes.building import build_model
@@ -364,7 +364,7 @@ def test_a_scope_supports_symbolic_search_or_says_why_not() -> None:
         assert why_not_symbolic(scope), name
 
 
-WITH_FINDING = {
+WITH_COUNTEREXAMPLE = {
     "F6": "age-raft:batches=1+1,refreshes=0+0,faults=0",
     "F7": "roll-raft:batches=0+2,segments=2",
     "F8": "roll-raft:batches=0+1,segments=2",
@@ -375,16 +375,18 @@ WITH_FINDING = {
 @pytest.mark.slow
 @pytest.mark.long_except("F6", "F8", "F39")
 @pytest.mark.parametrize(
-    "finding", sorted({name for each in RECOGNISERS.values() for name in each.in_searches})
+    "counterexample", sorted({name for each in RECOGNISERS.values() for name in each.in_searches})
 )
-def test_each_finding_that_a_search_tolerates_is_recognised_on_symbolic_integers(finding):
-    """A finding, such as F6, is a known bug that a search notes in `but_for` instead of failing.
+def test_each_counterexample_that_a_search_tolerates_is_recognised_on_symbolic_integers(
+    counterexample,
+):
+    """A search notes a known counterexample, such as F6, in `but_for` instead of failing.
 
     In a scope that has this bug, the symbolic search must not fail either.
     """
-    scope = scope_named(WITH_FINDING[finding])
+    scope = scope_named(WITH_COUNTEREXAMPLE[counterexample])
 
-    assert finding in search(scope.build()).but_for
+    assert counterexample in search(scope.build()).but_for
     assert search_all_integers(symbolic_scope(scope).build()).report.trace is None
 
 

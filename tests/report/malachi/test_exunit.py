@@ -1,8 +1,8 @@
 """`findings --exunit`: its tests fail on a broker in today's form, and pass with their repair.
 
-The command writes Elixir tests for *findings*, the known counterexamples such as F15. `TESTED` has
-those with a test. The stand-in broker enables repairs by the variable REPAIRS. A *switch* is a fix
-in the tests' helper.
+The command writes Elixir tests for *known counterexamples*, the known counterexamples such as F15.
+`TESTED` has those with a test. The stand-in broker enables repairs by the variable REPAIRS. A
+*switch* is a fix in the tests' helper.
 """
 
 import os
@@ -34,7 +34,9 @@ pytestmark = pytest.mark.slow
 ELIXIR = Path(__file__).parents[2] / "elixir"
 TESTED = [each for each in STATUSES.values() if each.promise]
 FIXES = [
-    (each.finding, fix) for each in TESTED for fix in {",".join(each.repairs), each.switch} - {""}
+    (each.counterexample, fix)
+    for each in TESTED
+    for fix in {",".join(each.repairs), each.switch} - {""}
 ]
 EVERY = ",".join(REPAIRS)
 PROJECT = """defmodule Checkout.MixProject do
@@ -83,15 +85,15 @@ def mix_test(checkout):
 
 @pytest.fixture(scope="module")
 def outcomes(checkout, mix_test):
-    """By the value of REPAIRS and by finding, what came of its test."""
+    """By the value of REPAIRS and by counterexample, what came of its test."""
     assert "tests, " in mix_test.stdout, mix_test.stderr
     values = ("none", EVERY, *sorted({fix for _, fix in FIXES}))
     compiled = "_build/test/lib/malachi/ebin"
     done = in_checkout(checkout, "elixir", "-pa", compiled, ELIXIR / "switches.exs", *values)
     assert done.returncode == 0, done.stderr
     found = defaultdict(dict)
-    for value, finding, outcome in map(str.split, done.stdout.splitlines()):
-        found[value][finding] = outcome
+    for value, counterexample, outcome in map(str.split, done.stdout.splitlines()):
+        found[value][counterexample] = outcome
     return found
 
 
@@ -104,23 +106,23 @@ def test_mix_test_runs_them_all_without_a_warning(mix_test):
 @needs_elixir
 def test_each_fails_by_its_assertion_while_its_bug_is_open(outcomes):
     """The word "refuted" means that the test's assertion failed, and not that it crashed."""
-    assert outcomes["none"] == {each.finding: "refuted" for each in TESTED}
+    assert outcomes["none"] == {each.counterexample: "refuted" for each in TESTED}
 
 
 @needs_elixir
-@pytest.mark.parametrize(("finding", "fix"), sorted(FIXES))
-def test_each_passes_with_its_repair_or_its_switch(outcomes, finding, fix):
-    assert outcomes[fix][finding] == "passed"
+@pytest.mark.parametrize(("counterexample", "fix"), sorted(FIXES))
+def test_each_passes_with_its_repair_or_its_switch(outcomes, counterexample, fix):
+    assert outcomes[fix][counterexample] == "passed"
 
 
 @needs_elixir
 def test_all_pass_with_all_repairs(outcomes):
-    assert outcomes[EVERY] == {each.finding: "passed" for each in TESTED}
+    assert outcomes[EVERY] == {each.counterexample: "passed" for each in TESTED}
 
 
 @needs_elixir
 def test_the_repair_of_one_bug_leaves_the_others_open(outcomes):
-    """Each repair is paired with findings of other bugs, whose tests must still fail."""
+    """Each repair is paired with counterexamples of other bugs, whose tests must still fail."""
     assert {outcomes["fetch-topic"][each] for each in ("F15", "F50", "F29", "F20")} == {"refuted"}
     assert {outcomes["keep-edge"][each] for each in ("F50", "F29")} == {"refuted"}
     assert {outcomes["keep-latch"][each] for each in ("F60", "F42", "F36")} == {"refuted"}
@@ -198,7 +200,7 @@ def test_a_comment_says_what_a_user_suffers_the_repair_and_what_is_imitated(chec
     golden("findings", words, HELPER)
 
 
-def test_named_findings_get_their_tests_alone(tmp_path, capsys, golden):
+def test_named_counterexamples_get_their_tests_alone(tmp_path, capsys, golden):
     """F15 belongs to the bug expired-range. Malachi has fixed F62, so it gets only a notice."""
     assert run(["findings", "F15", "F62", "--exunit", str(tmp_path)]) == 0
 

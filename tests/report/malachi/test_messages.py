@@ -1,8 +1,8 @@
 """The messages of a counterexample come from its events, and the bug's step is marked.
 
-A *finding*, such as F60, is a known counterexample. In F60, the frontend f2 knows only the broker
-b2. f1 produces a0 to b1, and in step 3, f2 produces b0 to b2 although its registration is refused.
-Then things settle, f1 produces c0, and a consumer reads.
+A *known counterexample*, such as F60, is a known counterexample. In F60, the frontend f2 knows only
+the broker b2. f1 produces a0 to b1, and in step 3, f2 produces b0 to b2 although its registration
+is refused. Then things settle, f1 produces c0, and a consumer reads.
 
 In F83, f1 produces twice, b2 stops, f1 restarts (step 4), b2 returns, things settle, and a consumer
 reads. In a *recovery*, a frontend asks where a range ends. Its *horizon* is the offset at which
@@ -17,7 +17,7 @@ from malachi_model.checker.model.malachi.bugs.protocol_bugs import protocol_bug_
 from malachi_model.checker.model.malachi.calls.rules import REFERENCE
 from malachi_model.checker.model.malachi.cluster.model import scripted_model
 from malachi_model.checker.model.malachi.cluster.settings import Script
-from malachi_model.checker.model.malachi.counterexamples.findings import finding_named
+from malachi_model.checker.model.malachi.counterexamples.catalogue import counterexample_named
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS
 from malachi_model.checker.report.malachi.runs.messages import replay_steps
 from malachi_model.checker.report.malachi.runs.notation import script_text
@@ -36,9 +36,9 @@ from tests.support.searches.traces_by_hand import taken
 PLANE = "control plane"
 
 
-def diagram_of_finding(name):
-    """The sequence diagram of a finding's counterexample."""
-    model = finding_named(name).build()
+def diagram_of_counterexample(name):
+    """The sequence diagram of a known counterexample's counterexample."""
+    model = counterexample_named(name).build()
     return diagram_of_trace(model, search(model).trace, protocol_bug_of(name))
 
 
@@ -48,7 +48,7 @@ def arrows(step):
 
 
 def test_the_worst_bug_shows_the_refusal_the_wrong_view_and_the_second_primary():
-    scene = diagram_of_finding("F60")
+    scene = diagram_of_counterexample("F60")
 
     assert scene.participants == ("client", "f1", "f2", PLANE, "b1", "b2")
     assert arrows(scene.steps[2]) == [
@@ -68,7 +68,7 @@ def test_pages_that_continue_one_another_share_a_request_and_an_answer():
 
     The client gets one pair of arrows, and b1 still answers twice.
     """
-    read = arrows(diagram_of_finding("F60").steps[-1])
+    read = arrows(diagram_of_counterexample("F60").steps[-1])
 
     assert [each for each in read if "client" in each] == [
         ("client", "f1", "read_consume t/r0 from start"),
@@ -92,7 +92,7 @@ def test_pages_that_continue_one_another_share_a_request_and_an_answer():
     ],
 )
 def test_one_step_is_marked_and_its_messages_show_the_cause(name, number, cause):
-    steps = diagram_of_finding(name).steps
+    steps = diagram_of_counterexample(name).steps
 
     assert [(at, it.bugs) for at, it in enumerate(steps, 1) if it.bugs] == [
         (number, (protocol_bug_of(name),))
@@ -111,7 +111,7 @@ def test_one_step_is_marked_and_its_messages_show_the_cause(name, number, cause)
 )
 def test_a_note_says_that_a_frontend_keeps_another_end_than_it_has_heard(name, notes):
     """Each note is (step, frontend, text). F15 has no such disagreement."""
-    steps = enumerate(diagram_of_finding(name).steps, 1)
+    steps = enumerate(diagram_of_counterexample(name).steps, 1)
     kept = [(at, it) for at, step in steps for it in step.messages if "keeps" in it.text]
 
     assert [(at, it.sender, it.text.removeprefix("keeps its ")) for at, it in kept] == notes
@@ -122,7 +122,7 @@ def test_a_request_comes_before_its_answer_and_before_the_commands_that_route_it
     """The first produce begins with the client's request, and the restart with
     f1's question to b1.
     """
-    steps = diagram_of_finding("F83").steps
+    steps = diagram_of_counterexample("F83").steps
 
     assert arrows(steps[0])[0] == ("client", "f1", "produce rec-p0")
     assert arrows(steps[3])[:2] == [
@@ -137,7 +137,7 @@ def test_a_recovery_asks_followers_only_for_a_horizon():
 
     Later it asks only the primary.
     """
-    restart, _, settling, _ = diagram_of_finding("F83").steps[3:]
+    restart, _, settling, _ = diagram_of_counterexample("F83").steps[3:]
 
     assert {to for _, to, text in arrows(restart) if "recovery" in text} == {"b1", "b2", "b3"}
     assert {to for _, to, text in arrows(settling) if "recovery" in text} == {"b1"}
@@ -146,14 +146,14 @@ def test_a_recovery_asks_followers_only_for_a_horizon():
 @pytest.mark.slow
 def test_the_coordinator_acts_from_the_lane_of_its_frontend():
     """In step 4 of F71, the coordinator on f1 fails over, so every request is drawn from f1."""
-    failover = diagram_of_finding("F71").steps[3]
+    failover = diagram_of_counterexample("F71").steps[3]
 
     assert {it.sender for it in failover.messages if it.kind == "says"} == {"f1"}
     assert ("f1", "b2", "as coordinator: fence t/r0/s0") in arrows(failover)
 
 
 def test_the_legend_explains_only_the_words_and_arrows_that_occur():
-    scene = diagram_of_finding("F60")
+    scene = diagram_of_counterexample("F60")
     whole, start = legend_of(scene), legend_of(replace(scene, steps=scene.steps[:2]))
 
     assert all(it in start for it in ("t/r0/s0 is segment 0", "rec-a0 is a record", "dashed arrow"))
@@ -167,7 +167,7 @@ def test_a_view_is_not_compared_with_what_a_later_command_of_the_step_does():
 
     The view is right after each, so no note calls it stale.
     """
-    split = diagram_of_finding("F42").steps[1]
+    split = diagram_of_counterexample("F42").steps[1]
 
     assert "split_range t/r0" in [each.text for each in split.messages]
     assert not any("its view has" in each.text for each in split.messages)
@@ -198,7 +198,7 @@ def test_an_answer_is_shown_in_the_step_in_which_the_frontend_hears_it():
 @pytest.mark.parametrize("name", ["F26", "F85"])
 def test_a_late_command_comes_from_the_frontend_that_gave_up_and_gets_no_answer(name):
     """A commit (F26) or a policy binding (F85) times out, and arrives later as a single arrow."""
-    steps = diagram_of_finding(name).steps
+    steps = diagram_of_counterexample(name).steps
 
     (lost,) = (it for step in steps for it in step.messages if it.kind == "loses")
     (landing,) = (step for step in steps if step.bugs)
@@ -266,7 +266,7 @@ def test_the_audit_is_folded_to_what_writes_and_what_fails():
 def test_the_explorer_shows_the_messages_the_mark_and_the_diagram_so_far():
     screen = handle_request(ScreenRequest("F60", at=3, draw=True))
 
-    assert screen.messages == [*diagram_of_finding("F60").steps[2].lines()]
+    assert screen.messages == [*diagram_of_counterexample("F60").steps[2].lines()]
     assert screen.flags == {3: "⚠ triggers the known bug refused-command"}
     assert "segment_exists" in screen.diagram
     assert "things settle" not in screen.diagram

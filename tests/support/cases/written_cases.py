@@ -59,7 +59,10 @@ def assert_explorer_plays(name: str, trace: Trace) -> None:
     violated = trace.law.sentence.removesuffix(".")
     shown = next(each for each in screen.sides[0].violations if each.invariant == violated)
     assert walk.notices == []
-    assert [each.parts for each in walk.past] == [trace.initial, *(e.parts for e in trace.moves)]
+    assert [each.variables for each in walk.past] == [
+        trace.initial,
+        *(e.parts for e in trace.moves),
+    ]
     assert shown.step == len(trace.moves)
     assert shown.rule
     # It names the harm, or else says what such a violation can cost.

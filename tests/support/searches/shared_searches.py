@@ -5,14 +5,14 @@ from dataclasses import replace
 from unittest.mock import patch
 
 from malachi_model.checker.commands.core.known_bugs import findings_searches
-from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS
+from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS
 from malachi_model.checker.model.parallel.parallel_searches import Searches
 from malachi_model.checker.report.malachi.exunit import todays_runs
 from malachi_model.checker.search.breadth_first import search
 from tests.support.harness.sharing import shared
 
-BUILDS = {each.name: each.build for each in (*DEFECTS, *FINDINGS)}
+BUILDS = {each.name: each.build for each in (*DEFECTS, *COUNTEREXAMPLES)}
 
 
 @shared

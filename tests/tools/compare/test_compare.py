@@ -1,9 +1,9 @@
 """`malachi-model compare` on edited copies of the project, and on its defects and remedies.
 
 A scope is a small cluster that is searched exhaustively. D09 is a seeded defect in `record_seal`.
-F26 is a finding (a counterexample of a known bug), and as an argument it means the version with its
-remedy (fix). The exit codes are 0 for no difference, 1 for a difference, 2 for wrong usage, 3 for
-undecided, 4 for unfinished and 5 for nothing selected.
+F26 is a known counterexample (a counterexample of a known bug), and as an argument it means the
+version with its remedy (fix). The exit codes are 0 for no difference, 1 for a difference, 2 for
+wrong usage, 3 for undecided, 4 for unfinished and 5 for nothing selected.
 """
 
 import ast
@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.malachi.counterexamples.findings import finding_named
+from malachi_model.checker.model.malachi.counterexamples.catalogue import counterexample_named
 from malachi_model.checker.tools.compare import comparison, versions
 from malachi_model.checker.tools.compare.changed_code import Sources
 from malachi_model.checker.tools.compare.checklist import comparison_checklist
@@ -227,7 +227,7 @@ def test_each_of_several_changes_is_told_once_with_its_function(copy, compared, 
 @pytest.mark.slow
 def test_what_was_not_compared_is_listed_and_is_no_success(copy, compared):
     # Edits that show in no run: a branch that is never taken, a new field, a weaker invariant, a
-    # step's label, a new rule, and the findings that a scope tolerates.
+    # step's label, a new rule, and the counterexamples that a scope tolerates.
     edit(copy / "reference/rolling.py", "record_seal", "if end_offset > 99: end_offset = 99")
     edit(copy / "reference/frontend.py", "Frontend", "epoch: int = 0")
     edit(copy / "spec/laws/rolling.py", "a_sealed_length_is_what_closing_answered", "return True")
@@ -264,8 +264,8 @@ def test_a_defect_is_saved_as_cases_that_run(compared, tmp_path):
 
 
 @pytest.mark.slow
-def test_a_remedy_closes_its_finding_and_taking_it_away_opens_it(compared):
-    title = f"F26 {finding_named('F26').title}"
+def test_a_remedy_closes_its_counterexample_and_taking_it_away_opens_it(compared):
+    title = f"F26 {counterexample_named('F26').title}"
 
     _, there = compared("F26", "--skip=scenarios")
     _, back = compared("F26", ROOT, "--skip=scenarios")
@@ -276,28 +276,32 @@ def test_a_remedy_closes_its_finding_and_taking_it_away_opens_it(compared):
 
 
 @pytest.mark.slow
-def test_a_finding_that_left_the_list_is_still_searched(copy, compared):
-    """The copy lists no findings, and disables F26's invariant.
+def test_a_counterexample_that_left_the_list_is_still_searched(copy, compared):
+    """The copy lists no counterexamples, and disables F26's invariant.
 
     F26 is still reported, as closed.
     """
-    finding = finding_named("F26")
-    with (copy / "checker/model/malachi/counterexamples/findings.py").open("a") as file:
-        file.write("FINDINGS = ()\n")
+    counterexample = counterexample_named("F26")
+    with (copy / "checker/model/malachi/counterexamples/catalogue.py").open("a") as file:
+        file.write("COUNTEREXAMPLES = ()\n")
     invariants = (copy / "spec/laws").glob("*.py")
     (page,) = (
-        each for each in invariants if f"def {finding.invariant}(" in each.read_text("utf-8")
+        each for each in invariants if f"def {counterexample.invariant}(" in each.read_text("utf-8")
     )
-    edit(page, finding.invariant, "return True")
+    edit(page, counterexample.invariant, "return True")
 
-    _, report = compared(ROOT, copy, "--scope", finding.scope, "--skip=scopes", "--skip=scenarios")
+    _, report = compared(
+        ROOT, copy, "--scope", counterexample.scope, "--skip=scopes", "--skip=scenarios"
+    )
 
-    assert {"name": f"F26 {finding.title}", "old": "open", "new": "closed"} in report["findings"]
+    assert {"name": f"F26 {counterexample.title}", "old": "open", "new": "closed"} in report[
+        "findings"
+    ]
 
 
-def test_a_defect_is_put_into_the_scopes_of_findings(compared, golden):
+def test_a_defect_is_put_into_the_scopes_of_counterexamples(compared, golden):
     """F26 is searched with D09 on, and stays as it was. The skipped parts leave the result open."""
-    scope = finding_named("F26").scope
+    scope = counterexample_named("F26").scope
 
     _, report = compared("D09", "--scope", scope, "--skip=scopes", "--skip=scenarios")
 

@@ -154,7 +154,7 @@ def test_a_search_with_a_missing_or_an_unfinished_part_does_not_hold(capsys, mon
 
 @pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("total", [1, 3, 20])
-def test_each_scope_part_defect_and_finding_is_in_exactly_one_shard(total):
+def test_each_scope_part_defect_and_counterexample_is_in_exactly_one_shard(total):
     """Only `LARGE`, with its four acts, is split into parts. None stands for a whole scope."""
     scopes, dealt = (*check_selection.scopes_named([]), scope_named(LARGE)), Counter()
 

@@ -1,6 +1,6 @@
-"""`explain`: every invariant, defect and finding from its sentence to its story and diagram.
+"""`explain`: the sentence, story and diagram of each invariant, defect and counterexample.
 
-A defect (D41) is a seeded mistake, and a finding (F6) is a counterexample of a known bug.
+A defect (D41) is a seeded mistake, and a counterexample (F6) is a counterexample of a known bug.
 `faults_of` lists the syntax errors in a Mermaid diagram.
 """
 
@@ -13,7 +13,7 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.tools import explain as explain_command
-from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS
+from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS
 from malachi_model.checker.model.malachi.defects.seeding import Defect
 from malachi_model.checker.prove.documented.obligations import invariant_names
@@ -97,7 +97,7 @@ def test_an_invariant_is_explained_by_the_defect_that_violates_it_soonest(
     assert "spec/laws/refreshing.py:" in said
 
 
-def test_the_explanation_of_a_finding_says_what_permits_it(
+def test_the_explanation_of_a_counterexample_says_what_permits_it(
     capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     said = explained("F6", "text", capsys)
@@ -305,12 +305,14 @@ def test_a_lasso_counterexample_marks_where_its_loop_begins(golden) -> None:
     golden("explain", page)
 
 
-def test_all_findings_have_an_invariant_that_is_known() -> None:
-    assert {finding.invariant for finding in FINDINGS} <= set(searched_invariants())
+def test_all_counterexamples_have_an_invariant_that_is_known() -> None:
+    assert {counterexample.invariant for counterexample in COUNTEREXAMPLES} <= set(
+        searched_invariants()
+    )
 
 
 @pytest.mark.parametrize("form", ["text", "markdown"])
-def test_a_finding_begins_with_the_harm_and_the_run_and_ends_with_the_rules(form, capsys):
+def test_a_counterexample_begins_with_the_harm_and_the_run_and_ends_with_the_rules(form, capsys):
     said = explained("F60", form, capsys)
 
     parts = ("what goes wrong", "what users see", "1. f2 hears", "This violates", "REP-1", "PLC-15")
@@ -318,7 +320,7 @@ def test_a_finding_begins_with_the_harm_and_the_run_and_ends_with_the_rules(form
     assert places == sorted(places)
 
 
-def test_the_json_of_a_finding_has_its_bare_mode_and_the_grounds_of_its_steps(capsys):
+def test_the_json_of_a_counterexample_has_its_bare_mode_and_the_grounds_of_its_steps(capsys):
     """The control plane's mode is one word, and each step begins with the rule that allows it."""
     facts = {it["what"]: it["said"] for it in json.loads(explained("F60", "json", capsys))["facts"]}
 

@@ -19,7 +19,7 @@ from malachi_model.checker.model.malachi.calls.calls import PROFILES
 from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.counterexamples.assumptions import ASSUMPTIONS
-from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS
+from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS
 from malachi_model.checker.model.malachi.guarantees.excuses import EXCUSES
 from malachi_model.checker.model.scopes.defect_harms import HARMS
@@ -60,18 +60,18 @@ IDS = {
         *spec_invariant_names(),
         *invariant_names(),
         *HARMS,
-        *(each.invariant for each in (*FINDINGS, *ASSUMPTIONS) if each.invariant),
+        *(each.invariant for each in (*COUNTEREXAMPLES, *ASSUMPTIONS) if each.invariant),
         *(each.caught_by for each in DEFECTS),
     ],
     "invariant of the proof|law": [each.__name__ for each in PARTS],
     "defect": with_titles(DEFECTS),
-    "finding": with_titles(FINDINGS),
+    "finding": with_titles(COUNTEREXAMPLES),
     "hole": names(PROTOCOL_BUGS),
     "bug": names(each for each in BUGS.values() if not each.protocol_bug),
     "repair": REPAIRS,
-    "remedy": [f"{each.name}-remedy" for each in FINDINGS if each.remedy],
+    "remedy": [f"{each.name}-remedy" for each in COUNTEREXAMPLES if each.remedy],
     "assumption": with_titles(ASSUMPTIONS),
-    "scope": [*names(SCOPES), *(each.scope for each in (*FINDINGS, *DEFECTS, *ASSUMPTIONS))],
+    "scope": [*names(SCOPES), *(each.scope for each in (*COUNTEREXAMPLES, *DEFECTS, *ASSUMPTIONS))],
     "chapter": CHAPTERS,
     "lesson": all_lessons(),
     "conformance scenario": [*shipped_names(), "walk-mixed-7", "local-race-3", "local-read-3-1"],
@@ -136,7 +136,8 @@ def test_an_id_with_several_meanings_gets_all_in_every_format(capsys, monkeypatc
 
 
 def test_a_rule_with_several_invariants_or_none_is_explained_itself():
-    # `look_up` returns an invariant, defect or finding (or None), and the id's other meanings.
+    # `look_up` returns an invariant, defect or known counterexample (or None), and the id's other
+    # meanings.
     (_, (several,)), (_, (none,)) = look_up("plc-15"), look_up("[HEA-27]")
 
     invariants = dict(several.facts)["invariants"].split(", ")

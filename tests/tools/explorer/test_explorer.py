@@ -1,10 +1,12 @@
 """The explorer shows the states that the checker searches, and its links and cases lead back.
 
-That every defect and finding opens is tested where they are searched: see `written_cases.py`.
+That every defect and known counterexample opens is tested where they are searched: see
+`written_cases.py`.
 
-A scope ("roll") is a small cluster, a defect (D02) is a seeded mistake, and a finding (F6) is a
-counterexample of a known bug. A screen shows a run after step `at`, in one panel or two (`sides`);
-`breaking` lists the steps that violate an invariant. In a picture, `*` marks what just changed.
+A scope ("roll") is a small cluster, a defect (D02) is a seeded mistake, and a counterexample (F6)
+is a counterexample of a known bug. A screen shows a run after step `at`, in one panel or two
+(`sides`); `breaking` lists the steps that violate an invariant. In a picture, `*` marks what just
+changed.
 """
 
 import io
@@ -253,7 +255,7 @@ def test_the_same_run_is_shown_under_a_defect_and_can_go_on_there():
     assert verdict_when_saved(swapped) == "as expected"
 
 
-def test_a_remedy_beside_its_finding_keeps_the_invariant():
+def test_a_remedy_beside_its_counterexample_keeps_the_invariant():
     """With the fix, the same run no longer violates that invariant, and its panel has a note."""
     without, healed = look("F6", at=END, beside="F6-remedy").sides
 

@@ -32,7 +32,7 @@ def assert_opens_with_its_run(bug):
     assert screen.title == f"{bug.name}: {bug.title}"
     if bug.protocol_bug:
         assert (
-            f"the bug's shortest counterexample, {status_of(bug.protocol_bug).finding}:"
+            f"the bug's shortest counterexample, {status_of(bug.protocol_bug).counterexample}:"
             in screen.about
         )
         assert f"findings {bug.name}" in screen.about
@@ -86,7 +86,7 @@ def test_a_scenario_opens_at_the_step_that_a_frontend_with_the_bug_fails(bug):
     screen = handle_request(ScreenRequest(bug.name))
 
     (shown,) = screen.sides[0].violations
-    assert screen.at == shown.step == played.finding.step + 1
+    assert screen.at == shown.step == played.mismatch.step + 1
     assert bug.wrong_answer in shown.sentence
     assert "in the reference" in screen.sides[0].verdict
 

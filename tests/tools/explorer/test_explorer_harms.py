@@ -8,7 +8,7 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS
+from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS
 from malachi_model.checker.model.target.defects.catalogue import TARGET_DEFECTS
 from malachi_model.checker.model.target.invariants.statements import ALL_INVARIANTS
@@ -152,7 +152,9 @@ def test_a_defect_of_the_target_cites_the_rule_that_it_breaks(defect):
 
 @pytest.mark.slow
 @pytest.mark.long_except(every=40)
-@pytest.mark.parametrize("name", [it.name for it in (*DEFECTS, *FINDINGS) if 0 < it.steps < 10])
+@pytest.mark.parametrize(
+    "name", [it.name for it in (*DEFECTS, *COUNTEREXAMPLES) if 0 < it.steps < 10]
+)
 def test_no_defect_or_counterexample_has_the_name_of_an_invariant_as_its_headline(name):
     first = assert_looks_like_a_failure(name)[0]
 
@@ -160,7 +162,11 @@ def test_no_defect_or_counterexample_has_the_name_of_an_invariant_as_its_headlin
 
 
 def test_harms_are_worded_only_for_invariants_that_exist():
-    known = {*laws_read(), *(it.caught_by for it in DEFECTS), *(it.invariant for it in FINDINGS)}
+    known = {
+        *laws_read(),
+        *(it.caught_by for it in DEFECTS),
+        *(it.invariant for it in COUNTEREXAMPLES),
+    }
 
     assert {*harms.SYMPTOMS} <= known
     assert {*harms.WITNESSES} <= {*harms.SYMPTOMS}

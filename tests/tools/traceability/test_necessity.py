@@ -11,7 +11,7 @@ from dataclasses import replace
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS
+from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
 from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.prove.documented.obligations import invariant_names
@@ -60,7 +60,7 @@ def test_every_invariant_without_a_necessity_entry_has_an_exemption() -> None:
     (`PROVED`), or if it belongs to the benchmark model FenceCore (`MEASURE`) or to a repair.
     """
     exempt = {each.invariant: each.why for each in exemptions()}
-    broken = {finding.invariant for finding in FINDINGS}
+    broken = {counterexample.invariant for counterexample in COUNTEREXAMPLES}
 
     assert not exempt.keys() & read_entries().keys()
     assert (

@@ -26,7 +26,7 @@ from malachi_model.checker.conform.frontend.reports.markdown import (
 )
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.lookup.citations import implementers, place_of_invariant
-from malachi_model.checker.report.malachi.bugs.expectations import DefectsAndFindings
+from malachi_model.checker.report.malachi.bugs.expectations import DefectsAndCounterexamples
 from malachi_model.checker.report.malachi.runs.messages import replay_steps
 from malachi_model.checker.report.run_harm import describe_harm
 from malachi_model.checker.report.target.target_defects import TargetResult
@@ -58,7 +58,7 @@ class Results(NamedTuple):
     """All that a check has found."""
 
     searched: Searched
-    expected: DefectsAndFindings | None
+    expected: DefectsAndCounterexamples | None
     unsearched: Unsearched
     conclusion: Conclusion
     edits: Sequence[Edit] = ()
@@ -131,7 +131,7 @@ def _markdown_report(results: Results) -> str:
 
 
 def junit_report(results: Results) -> str:
-    """Return JUnit XML with a test for each invariant of a scope, each defect and each finding."""
+    """Return JUnit XML with a test for each invariant, defect and known counterexample."""
     expected, edited = results.expected, _edits_text(results.edits)
     suites = ci_formats.junit_error_suite(results.error.text) if results.error else {}
     for scope, report in results.searched:
@@ -144,9 +144,10 @@ def junit_report(results: Results) -> str:
             _invariant_test(scope, report, invariant, results) for invariant in report.laws
         )
         suites[scope.name] = [*invariants, size]
-    for kind in ("defects", "findings") if expected is not None else ():
+    recorded = {} if expected is None else expected.by_key()
+    for kind, searched in recorded.items():
         suites[kind] = []
-        for each in getattr(expected, kind).caught:
+        for each in searched.caught:
             changes = [junit_failure(each.problem, "changed", edited)] if each.problem else []
             suites[kind].append(
                 junit_case(f"{each.record.name} {each.record.title}", kind, *changes)
@@ -250,7 +251,7 @@ def markdown_summary(results: Results) -> Iterator[str]:
         yield from ("", "### Not as recorded", "")
         yield from (f"- {escape(f'{scope.name}: {each}')}" for scope, each in changed)
     if expected is not None:
-        for found in (expected.defects, expected.findings):
+        for found in (expected.defects, expected.counterexamples):
             yield from (f"- {escape(each.problem)}" for each in found.caught if each.problem)
     yield from (f"- {escape(each.problem)}" for each in results.target_defects if each.problem)
 

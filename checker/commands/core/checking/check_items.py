@@ -121,7 +121,9 @@ def _random_run_items(run: CheckState) -> Iterator[Item]:
 
 
 def _self_test_items(run: CheckState) -> Iterator[Item]:
-    searched = [*run.expected.defects.caught, *run.expected.findings.caught] if run.expected else []
+    searched = (
+        [*run.expected.defects.caught, *run.expected.counterexamples.caught] if run.expected else []
+    )
     problems = [result.problem for result in searched]
     problems += [result.problem for result in run.target_defects]
     yield from (Failed(SELF_TEST, problem, "changed") for problem in problems if problem)

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from malachi_model.checker.commands.core.checking.check_edit import EditCheck
     from malachi_model.checker.model.target.role_coverage import RoleCoverage
     from malachi_model.checker.report.malachi.bugs.expectations import (
-        DefectsAndFindings,
+        DefectsAndCounterexamples,
         ExpectedSearch,
     )
     from malachi_model.checker.report.target.target_defects import TargetResult
@@ -71,9 +71,9 @@ class CheckState:
     """Whether the proof is left out after an edit."""
     is_cached: bool = True
     has_records: bool = False
-    """Whether defects and findings are searched too."""
+    """Whether defects and known counterexamples are searched too."""
     is_brief: bool = False
-    """Whether to skip the searches of defects and findings once an invariant is broken."""
+    """Whether to skip the searches of defects and counterexamples once an invariant is broken."""
     is_fail_fast: bool = False
     """Whether to stop at the first broken invariant."""
     campaigns: Campaigns = field(default_factory=Campaigns)
@@ -91,7 +91,7 @@ class CheckState:
     is_named: bool = False
     """Whether the user named the scopes. Each result is then printed as soon as it is ready."""
     seen: dict[str, check_report.ExtraAnalyses] = field(default_factory=dict)
-    expected: "DefectsAndFindings | None" = None
+    expected: "DefectsAndCounterexamples | None" = None
     target_defects: "Sequence[TargetResult]" = ()
     ahead: dict[str, Report] = field(default_factory=dict)
     """The reports of the scopes that were already searched in parallel, by scope name."""
@@ -184,11 +184,13 @@ class CheckState:
         return self.error
 
     def unsearched(self) -> dict[str, list[str]]:
-        """Return, by kind, the scopes, defects, findings and random runs that have no result."""
+        """Return, by kind, the scopes, defects, known counterexamples and random runs
+        that have no result.
+        """
         found = {"scopes": [scope.name for scope in self.skipped]}
         records = self.records()
         for kind in ("defect", "finding"):
-            caught = getattr(self.expected, f"{kind}s").caught if self.expected else ()
+            caught = self.expected.by_key()[f"{kind}s"].caught if self.expected else ()
             names = (each.name for each in records if each.kind == kind)
             done = {each.record.name for each in caught}
             found[f"{kind}s"] = [each for each in names if each not in done]
@@ -196,7 +198,7 @@ class CheckState:
         return {kind: names for kind, names in found.items() if names}
 
     def records(self) -> "list[ExpectedSearch]":
-        """Return the defects and findings whose recorded results this run must confirm."""
+        """Return the defects and counterexamples whose recorded results this run must confirm."""
         if not self.has_records:
             return []
         return [search for each in self.protocols for search in each.expected_searches()]

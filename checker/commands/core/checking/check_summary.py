@@ -19,7 +19,7 @@ from malachi_model.checker.support.wording import counted
 from malachi_model.spec.laws import harm, producing
 
 if TYPE_CHECKING:
-    from malachi_model.checker.report.malachi.bugs.expectations import DefectsAndFindings
+    from malachi_model.checker.report.malachi.bugs.expectations import DefectsAndCounterexamples
 
 LOSSES = frozenset(
     each.__name__
@@ -32,17 +32,21 @@ LOSSES = frozenset(
 """The invariants that break only if an acknowledged record is lost, or hidden from consumers."""
 
 Violations = set[tuple[str, str]]
-"""Known violations, as pairs of an invariant and the bug or finding that breaks it."""
+"""Known violations, as pairs of an invariant and the bug or known counterexample that breaks it."""
 
 
 def known_violations(
-    searched: Searched, expected: "DefectsAndFindings | None" = None
+    searched: Searched, expected: "DefectsAndCounterexamples | None" = None
 ) -> Violations:
-    """Return the known violations that occurred in the scopes, or in the searches for findings."""
+    """Return the known violations that occurred in the scopes,
+    or in the searches for known counterexamples.
+    """
     invariants = (invariant for _, report in searched for invariant in report.laws)
     found = {(invariant.name, name) for invariant in invariants for name in invariant.but_for}
-    findings = () if expected is None else expected.findings.caught
-    return found | {(each.caught_by, each.record.name) for each in findings if each.caught_by}
+    counterexamples = () if expected is None else expected.counterexamples.caught
+    return found | {
+        (each.caught_by, each.record.name) for each in counterexamples if each.caught_by
+    }
 
 
 def bugs_causing(violations: Violations) -> list[ProtocolBug]:
@@ -60,7 +64,7 @@ def pass_claim(*, has_known_bugs: bool) -> str:
 
 def passed_lines(
     searched: Searched,
-    expected: "DefectsAndFindings | None",
+    expected: "DefectsAndCounterexamples | None",
     sampled: Sequence[str] = (),
     *,
     has_target_defects: bool = False,
@@ -80,7 +84,7 @@ def passed_lines(
 
 
 def protocol_lines(
-    searched: Searched, expected: "DefectsAndFindings | None" = None
+    searched: Searched, expected: "DefectsAndCounterexamples | None" = None
 ) -> Iterator[str]:
     """Yield what the searches have shown of each protocol that one of them ran."""
     older = [each for each in searched if each[0].mode is not None and not each[0].is_target]
@@ -120,7 +124,9 @@ def _target_lines(searched: Searched) -> Iterator[str]:
         )
 
 
-def next_command_lines(searched: Searched, expected: "DefectsAndFindings | None") -> Iterator[str]:
+def next_command_lines(
+    searched: Searched, expected: "DefectsAndCounterexamples | None"
+) -> Iterator[str]:
     """Yield the commands that say more about the bugs, if one occurred."""
     violations = known_violations(searched, expected)
     if not (protocol_bugs := bugs_causing(losses(violations)) or bugs_causing(violations)):

@@ -6,7 +6,7 @@ from types import MappingProxyType
 from malachi_model.checker.commands.core.checking.check_run import CheckRun
 from malachi_model.checker.commands.core.checking.check_searches import progress_callback
 from malachi_model.checker.commands.core.shared import check_report
-from malachi_model.checker.model.malachi.scopes.naming import tolerated_findings
+from malachi_model.checker.model.malachi.scopes.naming import tolerated_counterexamples
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.symbolic_scopes import why_not_symbolic
 from malachi_model.checker.search.report import (
@@ -65,7 +65,7 @@ class SymbolicRun(CheckRun):
     @property
     def may_hide_known_bugs(self) -> bool:
         """Whether a scope tolerates known bugs. This search does not say which have occurred."""
-        return any(tolerated_findings(scope.name) for scope in self.scopes)
+        return any(tolerated_counterexamples(scope.name) for scope in self.scopes)
 
     def differs_from_record(self, _scope: Scope, _report: Report, /) -> bool:
         """Return False: nothing is recorded for a symbolic search."""

@@ -111,7 +111,7 @@ def _result_of_other_checks(run: CheckState, protocol: Protocol) -> str | None:
     if protocol == TARGET and any(each.problem for each in run.target_defects):
         return CHANGED
     if protocol == DOCUMENTED and run.expected:
-        searched = (*run.expected.defects.caught, *run.expected.findings.caught)
+        searched = (*run.expected.defects.caught, *run.expected.counterexamples.caught)
         return CHANGED if any(result.problem for result in searched) else None
     return None
 

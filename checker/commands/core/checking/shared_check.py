@@ -104,7 +104,7 @@ class ScopeSearch:
 
 @dataclass(frozen=True, slots=True)
 class RecordSearch:
-    """A request to search for the counterexample of a defect or a finding, given by name."""
+    """A request to search for a defect or a known counterexample, given by name."""
 
     name: str
 
@@ -112,7 +112,9 @@ class RecordSearch:
         return self.name
 
     def report(self, _show: Show | None) -> Report | None:
-        """Search for this defect or finding, and return the report; None if stopped early."""
+        """Search for this defect or known counterexample, and return the report;
+        None if stopped early.
+        """
         from malachi_model.checker.report.malachi.bugs.expectations import expected_records  # noqa: PLC0415 - slow to import
 
         job = next(each.job for each in expected_records() if each.name == self.name)
@@ -164,7 +166,7 @@ class SharedRun(check_run.CheckRun):
     searched_parts: dict[str, tuple[int, ...]] = field(default_factory=dict)
     """For each scope whose search is split, the numbers of the parts that have finished."""
     own_records: "list[ExpectedSearch] | None" = None
-    """The defects and findings that this shard searches; None if the run is not sharded."""
+    """The defects and counterexamples that this shard searches; None if the run is not sharded."""
 
     # Who does what
 
@@ -172,8 +174,8 @@ class SharedRun(check_run.CheckRun):
         """Return the parts into which a scope's search is split; an empty list if it is not split.
 
         A scope with a recorded size is not split, because only a whole search can be compared with
-        that size. A scope with known findings is not split among shards, because no shard could
-        tell from its own parts that a finding no longer occurs.
+        that size. A scope with known counterexamples is not split among shards, because no shard
+        could tell from its own parts that a counterexample no longer occurs.
         """
         acts = max_acts(scope)
         total = self.parts or (machines if acts >= LARGE else 1)
@@ -185,7 +187,8 @@ class SharedRun(check_run.CheckRun):
     def claim_share(self, scopes: Sequence[Scope]) -> tuple[Scope, ...]:
         """Store this shard's share of the work and return its scopes; raise if it gets no work.
 
-        The scopes, or their parts, are dealt out largest first, and then the defects and findings.
+        The scopes, or their parts, are dealt out largest first, and then the defects and known
+        counterexamples.
         """
         self.refuse_conflicting_options(scopes)
         if self.shard is None:
@@ -223,7 +226,7 @@ class SharedRun(check_run.CheckRun):
             )
 
     def records(self) -> "list[ExpectedSearch]":
-        """Return the defects and findings that this run searches."""
+        """Return the defects and known counterexamples that this run searches."""
         return check_run.CheckRun.records(self) if self.own_records is None else self.own_records
 
     def search_all(self, scopes: Sequence[Scope]) -> None:

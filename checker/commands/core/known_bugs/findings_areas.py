@@ -7,8 +7,8 @@ from malachi_model.checker.model.malachi.bugs.suspicions import PLACES, CleanSco
 from malachi_model.checker.model.malachi.counterexamples.assumptions import (
     ASSUMPTIONS,
 )
-from malachi_model.checker.model.malachi.counterexamples.findings import (
-    FINDINGS,
+from malachi_model.checker.model.malachi.counterexamples.catalogue import (
+    COUNTEREXAMPLES,
 )
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import scope_named
@@ -18,9 +18,9 @@ from malachi_model.checker.support.wording import counted
 
 
 def show_searched_areas(form: Format) -> Exit:
-    """Print each area of the protocol that was searched for findings.
+    """Print each area of the protocol that was searched for counterexamples.
 
-    Each comes with its findings, and with the scopes that showed no further ones.
+    Each comes with its counterexamples, and with the scopes that showed no further ones.
     """
     if form == "json":
         write_json("places", {"places": [area_json(place) for place in PLACES]})
@@ -37,10 +37,10 @@ def show_searched_areas(form: Format) -> Exit:
 
 
 def area_lines(place: SuspectedArea) -> Iterator[str]:
-    """Yield the report lines for one area of the protocol that was searched for findings."""
+    """Yield the report lines for one area of the protocol that was searched for counterexamples."""
     yield f"{place.name}: {place.sentence}"
-    for finding in (each for each in FINDINGS if each.name in place.findings):
-        yield f"  found      {finding.name} {finding.title}: {finding.meaning}"
+    for counterexample in (each for each in COUNTEREXAMPLES if each.name in place.counterexamples):
+        yield f"  found      {counterexample.name} {counterexample.title}: {counterexample.meaning}"
     for each in (each for each in ASSUMPTIONS if each.name in place.assumptions):
         yield f"  rests on   {each.name} {each.title}: {each.sentence}"
     for sound in place.sound:
@@ -53,11 +53,11 @@ def area_lines(place: SuspectedArea) -> Iterator[str]:
 
 
 def area_json(place: SuspectedArea) -> dict[str, object]:
-    """Return one area of the protocol that was searched for findings, as a JSON object."""
+    """Return one area of the protocol that was searched for counterexamples, as a JSON object."""
     return {
         "name": place.name,
         "sentence": place.sentence,
-        "findings": list(place.findings),
+        "findings": list(place.counterexamples),
         "assumptions": list(place.assumptions),
         "sound": [
             {
@@ -73,14 +73,16 @@ def area_json(place: SuspectedArea) -> dict[str, object]:
 
 
 def scope_of(sound: CleanScope) -> Scope:
-    """Return the `Scope` for an entry in the list of scopes that showed no new finding."""
+    """Return the `Scope` for an entry in the list of scopes that showed no new counterexample."""
     scope = scope_named(sound.scope)
     assert scope is not None, f"{sound.scope} is a scope"
     return scope
 
 
 def recorded_states(sound: CleanScope) -> int:
-    """Return the recorded number of states of a scope that was searched and has no finding."""
+    """Return the recorded number of states of a scope that was searched
+    and has no counterexample.
+    """
     if sound.states is not None:
         return sound.states
     size = scope_of(sound).size

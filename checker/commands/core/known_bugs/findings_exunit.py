@@ -23,7 +23,7 @@ from malachi_model.checker.support.wording import counted
 
 
 def write_exunit_tests(statuses: Sequence[Status], folder: Path) -> Exit:
-    """Write an ExUnit test to `folder` for each finding that has one, and list the tests.
+    """Write an ExUnit test to `folder` for each counterexample that has one, and list the tests.
 
     Raises CommandError if a search contradicts `today.toml`, or if a file exists and differs.
     """
@@ -48,7 +48,7 @@ def write_exunit_tests(statuses: Sequence[Status], folder: Path) -> Exit:
 def list_exunit_tests(
     statuses: Sequence[Status], runs: Mapping[str, HarmfulRun], folder: Path
 ) -> None:
-    """Print which findings got an ExUnit test, which did not, and how to run the tests."""
+    """Print which counterexamples got an ExUnit test, which did not, and how to run the tests."""
     protocol_bugs = [each for each in RANKED_PROTOCOL_BUGS if runs.keys() & each.variants]
     for protocol_bug in protocol_bugs:
         say(
@@ -56,7 +56,7 @@ def list_exunit_tests(
             f"{', '.join(each for each in protocol_bug.variants if each in runs)}"
         )
     for each in (each for each in statuses if not each.promise and len(statuses) < len(STATUSES)):
-        say(f"{each.finding} has no test. It is {each.in_words}")
+        say(f"{each.counterexample} has no test. It is {each.in_words}")
     for bug in BUGS.values() if len(statuses) == len(STATUSES) else ():
         if bug.protocol_bug not in protocol_bugs:
             where = "its test is in its report" if server_test(bug) else "no ExUnit test"

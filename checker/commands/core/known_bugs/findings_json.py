@@ -15,8 +15,8 @@ from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
     ProtocolBug,
 )
 from malachi_model.checker.model.malachi.bugs.today import STATUSES, VERSION, Status, status_of
-from malachi_model.checker.model.malachi.counterexamples.findings import (
-    Finding,
+from malachi_model.checker.model.malachi.counterexamples.catalogue import (
+    KnownCounterexample,
 )
 from malachi_model.checker.model.malachi.fixes.fix_results import recorded
 from malachi_model.checker.report.malachi.bugs.fix_reports import fixes_json
@@ -36,8 +36,8 @@ def plan_json() -> dict[str, object]:
     }
 
 
-def protocol_bugs_json(chosen: Sequence[Finding]) -> dict[str, object]:
-    """Return the JSON fields for the bugs and the violated assumptions of some findings."""
+def protocol_bugs_json(chosen: Sequence[KnownCounterexample]) -> dict[str, object]:
+    """Return the JSON fields for the bugs and the violated assumptions of some counterexamples."""
     names = {each.name for each in chosen}
     bugs = [each for each in RANKED_PROTOCOL_BUGS if names.intersection(each.variants)]
     return {
@@ -53,8 +53,12 @@ def protocol_bugs_json(chosen: Sequence[Finding]) -> dict[str, object]:
     }
 
 
-def bugs_json(chosen: Sequence[Finding], named: Sequence[Bug | ProtocolBug]) -> dict[str, object]:
-    """Return the JSON fields for the bugs, named or shown by a finding, and for their repairs."""
+def bugs_json(
+    chosen: Sequence[KnownCounterexample], named: Sequence[Bug | ProtocolBug]
+) -> dict[str, object]:
+    """Return the JSON fields for the bugs, named or shown by a counterexample,
+    and for their repairs.
+    """
     names = {it.name for each in chosen if (it := bug_shown_by(each.name))}
     names |= {it.name for it in named}
     bugs = [each for each in BUGS.values() if each.name in names]
@@ -73,5 +77,7 @@ def bug_json(bug: Bug) -> dict[str, object]:
 
 
 def status_json(status: Status) -> dict[str, object]:
-    """Return a JSON object that says whether a finding is real in today's Malachi, and why."""
+    """Return a JSON object that says whether a counterexample is real
+    in today's Malachi, and why.
+    """
     return {name: getattr(status, name) for name in ("verdict", "evidence", "note", "scope")}

@@ -29,15 +29,16 @@ from malachi_model.checker.support.verdicts import (
 def search_with_todays_callers(
     statuses: Sequence[Status],
 ) -> tuple[dict[str, HarmfulRun], list[Item]]:
-    """Search whether each finding can happen with the callers that today's Malachi has.
+    """Search whether each counterexample can happen with the callers that today's Malachi has.
 
-    Return the runs that harm clients by finding, and whether each result agrees with `today.toml`.
+    Return the runs that harm clients by counterexample, and whether each result agrees with
+    `today.toml`.
     """
     runs = {}
     items: list[Item] = []
     for status in (each for each in statuses if each.scope):
         run = find_harmful_run(status.scope, is_for_test=bool(status.promise))
-        name = f"{status.finding} with today's callers"
+        name = f"{status.counterexample} with today's callers"
         if status.is_in_code != bool(run):
             found = "an invariant breaks" if run else "no invariant breaks"
             reason = f"it is listed as {status.verdict} in today.toml, but {found}"
@@ -45,7 +46,7 @@ def search_with_todays_callers(
             continue
         items.append(Passed(name, 1, "scope"))
         if run:
-            runs[status.finding] = run
+            runs[status.counterexample] = run
     return runs, items
 
 

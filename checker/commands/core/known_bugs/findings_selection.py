@@ -1,4 +1,4 @@
-"""Finds the bugs and the counterexamples (findings) that the user has named."""
+"""Finds the bugs and the counterexamples (known counterexamples) that the user has named."""
 
 from collections.abc import Sequence
 
@@ -12,10 +12,10 @@ from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
     protocol_bug_of,
 )
 from malachi_model.checker.model.malachi.bugs.today import STATUSES, Status, status_of
-from malachi_model.checker.model.malachi.counterexamples.findings import (
-    FINDINGS,
-    Finding,
-    finding_named,
+from malachi_model.checker.model.malachi.counterexamples.catalogue import (
+    COUNTEREXAMPLES,
+    KnownCounterexample,
+    counterexample_named,
 )
 from malachi_model.checker.model.malachi.defects.defects import CORRECTED
 from malachi_model.checker.model.malachi.fixes.fix_options import (
@@ -28,8 +28,10 @@ from malachi_model.checker.report.malachi.bugs.bug_overview import (
 from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
 
 
-def select_findings(names: Sequence[str]) -> tuple[Finding, ...]:
-    """Return the findings that are named, and those of the named bugs; all if there is no name."""
+def select_counterexamples(names: Sequence[str]) -> tuple[KnownCounterexample, ...]:
+    """Return the counterexamples that are named, and those of the named bugs;
+    all if there is no name.
+    """
     for name in sorted(CORRECTED.keys() & map(str.upper, names)):
         said = f"{name} was a bug in the reference, and is corrected"
         raise CommandError(f"{said}: `malachi-model defects {CORRECTED[name]}` shows its run")
@@ -38,13 +40,17 @@ def select_findings(names: Sequence[str]) -> tuple[Finding, ...]:
         protocol_bug.name: [*protocol_bug.variants] for protocol_bug in RANKED_PROTOCOL_BUGS
     }
     wanted = [each for name in names for each in variants.get(name.lower(), (name,))]
-    for name in (each for each in wanted if finding_named(each) is None):
+    for name in (each for each in wanted if counterexample_named(each) is None):
         forbid_script_name(name)
-        known = [*SUBJECTS, *(word for each in FINDINGS for word in (each.name, each.title))]
+        known = [*SUBJECTS, *(word for each in COUNTEREXAMPLES for word in (each.name, each.title))]
         spelled = name.upper() if name[1:].isdecimal() else name
         raise unknown_name("bug or counterexample", spelled, known, "malachi-model findings --all")
-    found = (finding_named(each) for each in wanted)
-    return tuple({each.name: each for each in found if each}.values()) if names else tuple(FINDINGS)
+    found = (counterexample_named(each) for each in wanted)
+    return (
+        tuple({each.name: each for each in found if each}.values())
+        if names
+        else tuple(COUNTEREXAMPLES)
+    )
 
 
 def forbid_script_name(name: str) -> None:
@@ -61,7 +67,7 @@ def bug_named(name: str) -> Bug:
     """Return one of Malachi's bugs, or raise CommandError that says what else the name is."""
     if (bug := BUGS.get(name.lower())) is not None:
         return bug
-    first = select_findings([name])[0].name
+    first = select_counterexamples([name])[0].name
     if (shown := bug_shown_by(first)) is not None:
         raise CommandError(f"{first} is a counterexample: name its bug, {shown.name}")
     protocol_bug = protocol_bug_of(first)
@@ -69,6 +75,6 @@ def bug_named(name: str) -> Bug:
     raise CommandError(f"{name} needs no report: it is {why}", Exit.NOTHING)
 
 
-def statuses_of(chosen: Sequence[Finding]) -> list[Status]:
-    """Return what `today.toml` says about these findings."""
+def statuses_of(chosen: Sequence[KnownCounterexample]) -> list[Status]:
+    """Return what `today.toml` says about these counterexamples."""
     return [STATUSES[each.name] for each in chosen if each.name in STATUSES]

@@ -7,7 +7,7 @@ from textwrap import shorten
 from typing import TYPE_CHECKING
 
 from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
-from malachi_model.checker.model.malachi.scopes.naming import tolerated_findings
+from malachi_model.checker.model.malachi.scopes.naming import tolerated_counterexamples
 from malachi_model.checker.model.scopes.counts import count_problem
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.sizes import depth_mismatch_text
@@ -27,7 +27,10 @@ from malachi_model.checker.report.malachi.runs.counterexamples import (
     trace_report,
 )
 from malachi_model.checker.report.malachi.runs.edit_effects import first_changed_step
-from malachi_model.checker.report.malachi.runs.known_causes import findings_shown_by, may_be_known
+from malachi_model.checker.report.malachi.runs.known_causes import (
+    counterexamples_shown_by,
+    may_be_known,
+)
 from malachi_model.checker.report.malachi.runs.malachi_stories import story_of_scope
 from malachi_model.checker.report.run_harm import describe_harm
 from malachi_model.checker.search.audit import AuditError
@@ -39,7 +42,7 @@ from malachi_model.spec.premises import laws_read
 
 if TYPE_CHECKING:
     from malachi_model.checker.prove.documented.symbolic_search import SymbolicResult
-    from malachi_model.checker.report.malachi.bugs.expectations import DefectsAndFindings
+    from malachi_model.checker.report.malachi.bugs.expectations import DefectsAndCounterexamples
 
 INCOMPLETE = "no violation found in the states checked, but the search is incomplete"
 """A search that stops early may have collected states that it has not checked."""
@@ -128,7 +131,11 @@ def invariant_lines(scope: Scope, report: Report) -> Iterator[str]:
     for invariant in report.laws:
         # An invariant that never applied cannot fail, and `holds` would read as evidence for it.
         is_vacuous = invariant.verdict == "holds" and invariant.name not in applied
-        word = "not tested" if is_vacuous else with_findings(invariant.verdict, invariant.but_for)
+        word = (
+            "not tested"
+            if is_vacuous
+            else with_counterexamples(invariant.verdict, invariant.but_for)
+        )
         yield (
             f"{word:<10} [{invariant.clause}] {invariant.name}{cases_note(invariant)}"
             f"{precondition_note(scope, invariant)}"
@@ -143,9 +150,15 @@ def invariant_lines(scope: Scope, report: Report) -> Iterator[str]:
         yield f"woken      the rule {name} fires, although it is declared dead"
 
 
-def with_findings(verdict: str, findings: Sequence[str]) -> str:
-    """Return the verdict; `holds` also names any known findings, as in `holds except for F6`."""
-    return f"holds except for {', '.join(findings)}" if findings and verdict == "holds" else verdict
+def with_counterexamples(verdict: str, counterexamples: Sequence[str]) -> str:
+    """Return the verdict; `holds` also names any known counterexamples,
+    as in `holds except for F6`.
+    """
+    return (
+        f"holds except for {', '.join(counterexamples)}"
+        if counterexamples and verdict == "holds"
+        else verdict
+    )
 
 
 def cases_note(invariant: InvariantReport) -> str:
@@ -375,9 +388,9 @@ def names_line(heading: str, names: Sequence[str]) -> str:
 
 
 def recorded_change_lines(
-    searched: Searched, expected: "DefectsAndFindings | None", *, is_whole: bool = False
+    searched: Searched, expected: "DefectsAndCounterexamples | None", *, is_whole: bool = False
 ) -> Iterator[str]:
-    """Yield the report lines on scopes, defects and findings that differ from their records.
+    """Yield lines on the scopes, defects and counterexamples that differ from their records.
 
     Long lists are cut short unless `is_whole` is set. A broken invariant shortens them further.
     """
@@ -397,7 +410,7 @@ def recorded_change_lines(
         yield names_line(f"{counted(len(names), 'scope')} changed; -v says how in: ", rest)
     if expected is None:
         return
-    for kind, found in (("defects", expected.defects), ("findings", expected.findings)):
+    for kind, found in (("defects", expected.defects), ("findings", expected.counterexamples)):
         problems = [each.problem for each in found.caught if each.problem is not None]
         if problems and is_broken:
             yield wrap_sentence(
@@ -475,7 +488,7 @@ def failure_lines(
         yield names_line("  On the way, it violates: ", earlier)
     if more := [name for name in first.scopes if name != first.scope.name]:
         yield names_line("  Also in: ", more)
-    yield from () if effect else known_finding_hint(scope, invariant.name)
+    yield from () if effect else known_counterexample_hint(scope, invariant.name)
     yield from _experiment_lines(scope, invariant.name)
     yield from edit_lines(edited, effect.functions if effect else ())
     if not scope.again:
@@ -565,7 +578,7 @@ def format_duration(report: Report) -> str:
 def display_verdict(scope: Scope, report: Report) -> str:
     """Return a search's verdict, or `changed` if it only differs from its recorded results."""
     is_changed = any(change_messages(scope, report))
-    return "changed" if is_changed else with_findings(verdict_of(report), report.but_for)
+    return "changed" if is_changed else with_counterexamples(verdict_of(report), report.but_for)
 
 
 def _heading_lines(scope: Scope, report: Report) -> Iterator[str]:
@@ -605,17 +618,18 @@ def detail_lines(
         yield f"  within these bounds: {', '.join(missed)}; -v lists them"
 
 
-def known_finding_hint(scope: Scope, invariant: str) -> Iterator[str]:
-    """Yield a hint that a broken invariant may be a known finding, with the findings' names.
+def known_counterexample_hint(scope: Scope, invariant: str) -> Iterator[str]:
+    """Yield a hint that names the known counterexamples which may explain a violation.
 
-    These are the findings that the scope was written to show, or else all that break the invariant.
+    These are the counterexamples that the scope was written to show, or else all that break the
+    invariant.
     """
     if not may_be_known(scope):
         return
-    from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES  # noqa: PLC0415 - slow to import
 
-    if names := findings_shown_by(scope) or [
-        each.name for each in FINDINGS if each.invariant == invariant
+    if names := counterexamples_shown_by(scope) or [
+        each.name for each in COUNTEREXAMPLES if each.invariant == invariant
     ]:
         yield names_line(
             "  This may be a known counterexample (`malachi-model explain ID`): ", names
@@ -630,7 +644,7 @@ def symbolic_lines(
     assert result is not None, f"{scope.name} was searched with unknown integers"
     let_pass = (
         f", except for any of {', '.join(known)}"
-        if (known := tolerated_findings(scope.name))
+        if (known := tolerated_counterexamples(scope.name))
         else ""
     )
     yield (

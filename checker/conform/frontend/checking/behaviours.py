@@ -10,8 +10,9 @@ appends. `turns` then compares the adapter's messages with these behaviours.
 - A *view* is a frontend's cached copy of the control plane's metadata. In the mode `raft`, a
   frontend updates it by applying its own commands. A function `bring` replaces that update, and
   `authority` is the control plane's true state.
-- A `Finding` is a counterexample for a known bug of Malachi, and its `remedy` is an experimental
-  fix. Any frontend may have such a fix, and the run notes whether the bug is open or closed.
+- A `KnownCounterexample` is a counterexample for a known bug of Malachi, and its `remedy` is an
+  experimental fix. Any frontend may have such a fix, and the run notes whether the bug is open or
+  closed.
 - A *repair* is a fix that the specification states. It is allowed only if the frontend was seen to
   have it, or if the user requires it.
 """
@@ -41,7 +42,10 @@ from malachi_model.checker.model.malachi.calls.calls import (
 from malachi_model.checker.model.malachi.calls.environment import Backend, CommandAnswer, ReadEffect
 from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
 from malachi_model.checker.model.malachi.calls.wire_values import as_transmitted
-from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS, Finding
+from malachi_model.checker.model.malachi.counterexamples.catalogue import (
+    COUNTEREXAMPLES,
+    KnownCounterexample,
+)
 from malachi_model.checker.model.malachi.mechanisms.freedoms import alternative_sets, compose_rules
 from malachi_model.reference import refreshing
 from malachi_model.reference.frontend import Frontend
@@ -205,7 +209,7 @@ Function = Callable[..., Any]
 class RemediedCall:
     """A version of a call that includes the fix for one or more counterexamples."""
 
-    findings: tuple[str, ...]
+    counterexamples: tuple[str, ...]
     """The names of the counterexamples that this fix removes; one fix may remove several."""
     operation: operations.Operation
     is_of_views: bool = False
@@ -231,24 +235,24 @@ def remedied_calls() -> Mapping[str, tuple[RemediedCall, ...]]:
     Only fixes that need no change outside the frontend are used.
     """
     found: dict[tuple[str, Function], RemediedCall] = {}
-    for finding in FINDINGS:
-        for rule, call in calls_of(finding):
+    for counterexample in COUNTEREXAMPLES:
+        for rule, call in calls_of(counterexample):
             # Several counterexamples may share a fix, which is then tried only once.
             key = call.operation.name, rule
-            names = found[key].findings if key in found else ()
-            found[key] = replace(call, findings=(*names, finding.name))
+            names = found[key].counterexamples if key in found else ()
+            found[key] = replace(call, counterexamples=(*names, counterexample.name))
     calls: dict[str, list[RemediedCall]] = {}
     for each in found.values():
         calls.setdefault(each.operation.name, []).append(each)
     return {op: tuple(versions) for op, versions in calls.items()}
 
 
-def calls_of(finding: Finding) -> Iterator[tuple[Function, RemediedCall]]:
+def calls_of(counterexample: KnownCounterexample) -> Iterator[tuple[Function, RemediedCall]]:
     """Yield a (wrapper, fixed call) pair for each call that a counterexample's fix changes.
 
     A fix that cannot be observed in a frontend alone, or is harmful there, yields nothing.
     """
-    remedy = finding.remedy
+    remedy = counterexample.remedy
     if (
         remedy is None
         or remedy.is_harmful_alone
@@ -390,10 +394,12 @@ def unrepaired_behaviours(
         return
     # Where a fix makes a difference, this call shows whether the frontend has it. The documented
     # behaviour marks the bug as open (False), and the fixed one as closed (True).
-    names = {name for alternative, _ in differing for name in alternative.findings}
+    names = {name for alternative, _ in differing for name in alternative.counterexamples}
     yield documented._replace(bugs=state.bugs | {(name, False) for name in names})
     for alternative, other in differing:
-        yield other._replace(bugs=state.bugs | {(name, True) for name in alternative.findings})
+        yield other._replace(
+            bugs=state.bugs | {(name, True) for name in alternative.counterexamples}
+        )
 
 
 def alternative_calls(op: str, frontend: Frontend) -> tuple[RemediedCall, ...]:

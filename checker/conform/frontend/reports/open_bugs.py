@@ -98,10 +98,12 @@ def _decide_bug(bug: ProtocolBug, results: ProbeResults) -> BugVerdict:
         return BugVerdict(bug.name, "open", f"{symptom}. It lacks {', '.join(lacking)}")
     if unknown:
         return BugVerdict(bug.name, "not visible", "; ".join(filter(None, (has, *unknown))))
-    return BugVerdict(bug.name, "closed", "; ".join((has, *_remaining_findings(bug, results))))
+    return BugVerdict(
+        bug.name, "closed", "; ".join((has, *_remaining_counterexamples(bug, results)))
+    )
 
 
-def _remaining_findings(bug: ProtocolBug, results: ProbeResults) -> Iterator[str]:
+def _remaining_counterexamples(bug: ProtocolBug, results: ProbeResults) -> Iterator[str]:
     """Yield a note for each counterexample of a closed bug that can still occur.
 
     Such a counterexample also needs the repair of another bug, which the frontend did not show.
@@ -110,7 +112,7 @@ def _remaining_findings(bug: ProtocolBug, results: ProbeResults) -> Iterator[str
         lacking = [each for each in status.repairs if each not in results.repairs]
         others = [each for each in lacking if each not in with_dependencies(bug.repairs)]
         if status.is_reachable and others:
-            yield f"but {status.finding} also needs {', '.join(others)}"
+            yield f"but {status.counterexample} also needs {', '.join(others)}"
 
 
 def _probes_of(repair: str, bug: ProtocolBug) -> list[RepairProbe]:

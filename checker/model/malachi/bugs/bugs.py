@@ -60,8 +60,8 @@ class Bug:
         return _PROTOCOL_BUGS.get(self.name)
 
 
-def reachable_findings(bug: ProtocolBug) -> list[Status]:
-    """Return the statuses of a bug's findings that can happen in today's Malachi."""
+def reachable_counterexamples(bug: ProtocolBug) -> list[Status]:
+    """Return the statuses of a bug's counterexamples that can happen in today's Malachi."""
     return [STATUSES[each] for each in bug.variants if STATUSES[each].is_reachable]
 
 
@@ -76,7 +76,9 @@ def _parse_bug(name: str, entry: Mapping[str, Any]) -> Bug:
     }
     if (protocol_bug := _PROTOCOL_BUGS.get(name)) is None:
         return Bug(name, **{**entry, "repairs": in_plan_order(entry.get("repairs", ()))})
-    repairs = in_plan_order(it for each in reachable_findings(protocol_bug) for it in each.repairs)
+    repairs = in_plan_order(
+        it for each in reachable_counterexamples(protocol_bug) for it in each.repairs
+    )
     fields = {
         "seen_as": protocol_bug.seen_as,
         "evidence": status_of(protocol_bug).evidence,
@@ -85,16 +87,16 @@ def _parse_bug(name: str, entry: Mapping[str, Any]) -> Bug:
     return Bug(name, protocol_bug.title, repairs=repairs, **fields)
 
 
-def bug_shown_by(finding: str) -> Bug | None:
-    """Return the bug of Malachi that a finding shows, whether
-    or not it belongs to a protocol bug.
+def bug_shown_by(counterexample: str) -> Bug | None:
+    """Return the bug of Malachi that a counterexample shows, whether or not it belongs to a
+    protocol bug.
     """
-    protocol_bug = protocol_bug_of(finding)
+    protocol_bug = protocol_bug_of(counterexample)
     return next(
         (
             it
             for it in BUGS.values()
-            if finding == it.finding or (protocol_bug and it.protocol_bug is protocol_bug)
+            if counterexample == it.finding or (protocol_bug and it.protocol_bug is protocol_bug)
         ),
         None,
     )

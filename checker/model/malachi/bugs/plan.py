@@ -24,7 +24,7 @@ class PlannedRepair:
     closes: Sequence[str]
     """The bugs whose last repair this is."""
     tests: Sequence[str]
-    """The findings with an ExUnit test whose last repair this is."""
+    """The counterexamples with an ExUnit test whose last repair this is."""
     after: Sequence[str] = ()
     """The bugs with a local fix that this repair would make more likely."""
 
@@ -41,7 +41,7 @@ def _planned_repairs() -> Iterator[PlannedRepair]:
     tested = [each for each in STATUSES.values() if each.promise and each.is_reachable]
     for name, number in STEPS.items():
         closes = [it.name for it in BUGS.values() if name in it.repairs[-1:]]
-        tests = [it.finding for it in tested if name in it.repairs[-1:]]
+        tests = [it.counterexample for it in tested if name in it.repairs[-1:]]
         fields = {"cost": costs[name], **LISTED["plan"][name]}
         yield PlannedRepair(number, name, closes=closes, tests=tests, **fields)
 

@@ -1,4 +1,6 @@
-"""Groups findings by the protocol bug or broken assumption behind them: `protocol_bugs.toml`."""
+"""Groups counterexamples by the protocol bug or broken assumption behind them:
+`protocol_bugs.toml`.
+"""
 
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
@@ -18,7 +20,7 @@ Likelihood = Literal["likely", "possible", "unlikely", "not in production"]
 
 @dataclass(frozen=True, slots=True)
 class ProtocolBug:
-    """One bug of the protocol, with the findings that show it."""
+    """One bug of the protocol, with the counterexamples that show it."""
 
     name: str
     title: str
@@ -30,7 +32,7 @@ class ProtocolBug:
     closed_by: str
     """The rules of the bug's repairs, in one paragraph."""
     variants: Mapping[str, str]
-    """For each finding of this bug, by name, what distinguishes it from the others."""
+    """For each counterexample of this bug, by name, what distinguishes it from the others."""
     repairs: tuple[str, ...] = ()
     breaks: tuple[str, ...] = ()
     """The invariants of harm (the promises to users) that the bug is known to break."""
@@ -55,12 +57,12 @@ _LISTED = shipped_toml("malachi_model.checker.model.malachi.bugs", "protocol_bug
 PROTOCOL_BUGS: tuple[ProtocolBug, ...] = tuple(map(_parse_protocol_bug, _LISTED["bug"]))
 """All known bugs of the protocol, the most important first."""
 ASSUMED: Mapping[str, str] = _LISTED["assumed"]
-"""For each finding that needs a broken assumption, the name of that assumption."""
+"""For each counterexample that needs a broken assumption, the name of that assumption."""
 
 
-def protocol_bug_of(finding: str) -> ProtocolBug | None:
-    """Return the bug that causes a finding, or None if a broken assumption causes it."""
-    return next((bug for bug in PROTOCOL_BUGS if finding in bug.variants), None)
+def protocol_bug_of(counterexample: str) -> ProtocolBug | None:
+    """Return the bug that causes a counterexample, or None if a broken assumption causes it."""
+    return next((bug for bug in PROTOCOL_BUGS if counterexample in bug.variants), None)
 
 
 def bugs_with_invariants(bugs: Collection[str]) -> tuple[tuple[str, tuple[str, ...]], ...]:

@@ -13,7 +13,7 @@ class CleanScope:
     what: str
     """A description of how the scope exercises the suspect area."""
     closed_by: str = ""
-    """The finding whose remedy is applied in this scope, if any."""
+    """The counterexample whose remedy is applied in this scope, if any."""
     states: int | None = None
     """The number of states that were searched, with the remedy applied if there is one."""
 
@@ -25,8 +25,8 @@ class SuspectedArea:
     name: str
     sentence: str
     """A description of what may go wrong in this area."""
-    findings: tuple[str, ...] = ()
-    """The names of the findings in this area."""
+    counterexamples: tuple[str, ...] = ()
+    """The names of the counterexamples in this area."""
     assumptions: tuple[str, ...] = ()
     """The names of the assumptions that this area depends on."""
     sound: tuple[CleanScope, ...] = ()
@@ -36,7 +36,7 @@ PLACES: tuple[SuspectedArea, ...] = tuple(
     SuspectedArea(
         each["name"],
         each["sentence"],
-        tuple(each["findings"]),
+        tuple(each["counterexamples"]),
         tuple(each["assumptions"]),
         tuple(CleanScope(**sound) for sound in each["sound"]),
     )

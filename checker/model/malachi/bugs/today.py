@@ -1,4 +1,4 @@
-"""Records whether each bug and finding can happen in today's Malachi: see `today.toml`.
+"""Records whether each bug and counterexample can happen in today's Malachi: see `today.toml`.
 
 That depends on how Malachi really calls its frontend, which differs from its documentation.
 """
@@ -17,7 +17,7 @@ from malachi_model.checker.support.inputs import shipped_toml
 
 Verdict = Literal["reachable", "fixed", "impossible"]
 Evidence = Literal["run", "read", "modelled"]
-"""The kinds of evidence on whether a finding can happen in Malachi, the strongest first.
+"""The kinds of evidence on whether a counterexample can happen in Malachi, the strongest first.
 
 `run` means that Malachi's modules were run, `read` that its source was read, and `modelled` that
 only a model was searched.
@@ -31,12 +31,12 @@ EVIDENCE: Mapping[Evidence, str] = {
 
 @dataclass(frozen=True, slots=True)
 class Status:
-    """Whether one finding can happen in today's Malachi, and how that is known.
+    """Whether one counterexample can happen in today's Malachi, and how that is known.
 
     `today.toml` explains the fields.
     """
 
-    finding: str
+    counterexample: str
     verdict: Verdict
     evidence: Evidence
     note: str = ""
@@ -53,7 +53,7 @@ class Status:
 
     @property
     def is_reachable(self) -> bool:
-        """Whether the finding can happen in today's Malachi, with its real callers."""
+        """Whether the counterexample can happen in today's Malachi, with its real callers."""
         return self.verdict == "reachable"
 
     @property
@@ -63,38 +63,40 @@ class Status:
 
     @property
     def rank(self) -> tuple[bool, int]:
-        """The sort key: findings that can happen today come first, then stronger evidence."""
+        """The sort key: counterexamples that can happen today come first,
+        then stronger evidence.
+        """
         return not self.is_reachable, get_args(Evidence).index(self.evidence)
 
     @property
     def in_words(self) -> str:
-        """A sentence on whether the finding can happen in Malachi, with the evidence."""
+        """A sentence on whether the counterexample can happen in Malachi, with the evidence."""
         said = f"{self.verdict} in Malachi ({EVIDENCE[self.evidence]})"
         return f"{said}: {self.note}" if self.note else said
 
 
-def _parse_status(bug: ProtocolBug, finding: str, entry: Mapping[str, Any]) -> Status:
+def _parse_status(bug: ProtocolBug, counterexample: str, entry: Mapping[str, Any]) -> Status:
     scope = f"{entry['scope']}:callers=today" if "scope" in entry else ""
     repairs = in_plan_order(entry.get("repairs", bug.repairs))
-    return Status(finding, **{**entry, "scope": scope, "repairs": repairs})
+    return Status(counterexample, **{**entry, "scope": scope, "repairs": repairs})
 
 
 _LISTED = shipped_toml("malachi_model.checker.model.malachi.bugs", "today.toml")
 VERSION: str = _LISTED["version"]
 """The newest version of Malachi at which a file was read; other files were read at older ones."""
 STATUSES: Mapping[str, Status] = {
-    finding: _parse_status(bug, finding, _LISTED["findings"][finding])
+    counterexample: _parse_status(bug, counterexample, _LISTED["counterexamples"][counterexample])
     for bug in PROTOCOL_BUGS
-    for finding in bug.variants
+    for counterexample in bug.variants
 }
-"""The status in today's Malachi of each finding that belongs to a bug, by the finding's name."""
+"""The status in today's Malachi of each counterexample that belongs to a bug, by its name."""
 
 
 def status_of(bug: ProtocolBug) -> Status:
-    """Return a bug's status in today's Malachi, which is the status of one of its findings.
+    """Return a bug's status in today's Malachi, which is the status of one of its counterexamples.
 
-    If some findings can happen today, the one with the strongest evidence is chosen. Otherwise the
-    one with the weakest evidence is chosen, because ruling out the bug depends on it.
+    If some counterexamples can happen today, the one with the strongest evidence is chosen.
+    Otherwise the one with the weakest evidence is chosen, because ruling out the bug depends on it.
     """
     variants = [STATUSES[each] for each in bug.variants]
     choose = min if any(each.is_reachable for each in variants) else max

@@ -17,7 +17,7 @@ from malachi_model.checker.model.malachi.cluster.searching import create_cluster
 from malachi_model.checker.model.malachi.cluster.space import Move, Space
 from malachi_model.checker.model.malachi.cluster.stepping import Verdict
 from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
-from malachi_model.checker.model.malachi.invariants.known_findings import Tolerance
+from malachi_model.checker.model.malachi.invariants.known_counterexamples import Tolerance
 from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.search.model import Guard, Model, Outcome, Parts, Step, StepLaw, Verdicts
 from malachi_model.spec.maps import Map

@@ -14,7 +14,7 @@ from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.cluster.space import Move, Option, Space, State
 from malachi_model.checker.model.malachi.cluster.state import Task
 from malachi_model.checker.model.malachi.cluster.stepping import Parts, Sent, Stepper
-from malachi_model.checker.model.malachi.invariants.known_findings import Tolerance
+from malachi_model.checker.model.malachi.invariants.known_counterexamples import Tolerance
 from malachi_model.checker.search.model import Guard, Model, Step
 from malachi_model.spec.answers import Answer
 

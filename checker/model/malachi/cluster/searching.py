@@ -173,7 +173,8 @@ class ClusterSearch:
             for _, invariant in self.tables.step_invariants(place)
             if not invariant.together
         ]
-        # The broken invariants, those whose precondition is met, and the known findings that show.
+        # The broken invariants, those whose precondition is met, and the known counterexamples that
+        # show.
         return Verdicts(
             frozenset(
                 invariant.name

@@ -1,1 +1,1 @@
-"""The runs that show Malachi's known bugs (`findings`), and why each assumption is needed."""
+"""The runs that show Malachi's known bugs (`catalogue`), and why each assumption is needed."""

@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from malachi_model.checker.model.malachi.calls.rules import Appending
-from malachi_model.checker.model.malachi.counterexamples.findings import finding_named
+from malachi_model.checker.model.malachi.counterexamples.catalogue import counterexample_named
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
 from malachi_model.checker.model.malachi.defects.seeding import judged_by, model_with
 from malachi_model.checker.model.malachi.invariants.bindings import all_invariants
@@ -60,7 +60,7 @@ class Assumption:
     clients_see: str = ""
     """The effect that clients see when the assumption does not hold."""
     in_malachi: str = ""
-    """How Malachi breaks the assumption, if no status of a finding says so."""
+    """How Malachi breaks the assumption, if no status of a counterexample says so."""
 
 
 def append_despite_fence(
@@ -237,9 +237,9 @@ FUNCTIONS: Mapping[str, Callable[..., Any]] = {
 
 def model_without_assumption(entry: Mapping[str, Any]) -> Model:
     """Build the model in which an assumption does not hold, from its `assumptions.toml` entry."""
-    finding = finding_named(entry.get("finding", ""))
-    if finding is not None:
-        return finding.build()
+    counterexample = counterexample_named(entry.get("counterexample", ""))
+    if counterexample is not None:
+        return counterexample.build()
     changes = {rule: FUNCTIONS[name] for rule, name in entry.get("functions", {}).items()}
     invariant = entry.get("invariant", "")
     model = model_with(entry["scope"], changes, tempting=invariant)

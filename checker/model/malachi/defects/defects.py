@@ -19,9 +19,10 @@ UNNUMBERED: tuple[Defect, ...] = tuple(each for each in SEEDED if not each.numbe
 """The small seeded bugs that have no id such as `D09`, and exist only to test an invariant."""
 DEFECTS_BY_NAME: Mapping[str, Defect] = {each.name: each for each in (*UNNUMBERED, *DEFECTS)}
 CORRECTED: Mapping[str, str] = {"F13": "D150"}
-"""Maps the id of a former finding to the id of the defect that replaced it.
+"""Maps the id of a former known counterexample to the id of the defect that replaced it.
 
-These findings were released, and then turned out to be bugs of the reference, not of the protocol.
+These counterexamples were released, and then turned out to be bugs of the reference, not of the
+protocol.
 """
 
 

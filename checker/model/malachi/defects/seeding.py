@@ -21,7 +21,7 @@ from malachi_model.checker.model.malachi.scopes.building import build_model
 from malachi_model.checker.model.malachi.scopes.naming import (
     rules_of,
     settings_named,
-    tolerated_findings,
+    tolerated_counterexamples,
 )
 from malachi_model.checker.search.model import Law, Model, ProgressGoal, StepLaw
 
@@ -36,20 +36,20 @@ def model_with(
     *,
     tempting: str = "",
     is_raft: bool = False,
-    findings: Collection[str] = (),
+    counterexamples: Collection[str] = (),
     **settings: Any,  # noqa: ANN401 # of any type
 ) -> Model:
     """Return a scope's model with the rules in `changes` and the `settings` replaced.
 
     The model checks all the scope's invariants. It also checks the one named by `tempting`, if any:
-    an invariant that is plausible but false. Violations are tolerated only if one of `findings`
-    explains them.
+    an invariant that is plausible but false. Violations are tolerated only if one of
+    `counterexamples` explains them.
     """
     scope_settings = settings_named(scope)
     assert scope_settings is not None, f"{scope} names a scope"
     chosen = replace(scope_settings, **settings)
     rules = with_changes(in_raft_mode(rules_of(scope)) if is_raft else rules_of(scope), changes)
-    return build_model(scope, chosen, rules, findings, [tempting])
+    return build_model(scope, chosen, rules, counterexamples, [tempting])
 
 
 def judged_by(model: Model, invariants: Collection[str]) -> Model:
@@ -137,7 +137,7 @@ class Defect:
 
     def put_into(self, scope: str) -> Model:
         """Return the given scope's model with this defect in it, checked by all its invariants."""
-        return model_with(scope, self.changes, findings=tolerated_findings(scope))
+        return model_with(scope, self.changes, counterexamples=tolerated_counterexamples(scope))
 
 
 SEEDED: list[Defect] = []

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS, Bug, reachable_findings
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS, Bug, reachable_counterexamples
 from malachi_model.checker.model.malachi.bugs.plan import earlier_fixes, planned_repairs
 from malachi_model.checker.model.malachi.bugs.repair_order import LISTED
 from malachi_model.checker.model.malachi.fixes.fix_results import ChangeSet, FixResult
@@ -63,9 +63,15 @@ def change_sets_of(bugs: Iterable[Bug]) -> list[ChangeSet]:
 
 
 def cases_of(bug: Bug) -> dict[str, str]:
-    """Return the scopes that show a bug on today's rules, by finding or else by their own name."""
+    """Return the scopes that show a bug on today's rules,
+    by counterexample or else by their own name.
+    """
     if bug.protocol_bug:
-        return {it.finding: it.scope for it in reachable_findings(bug.protocol_bug) if it.scope}
+        return {
+            it.counterexample: it.scope
+            for it in reachable_counterexamples(bug.protocol_bug)
+            if it.scope
+        }
     if run := bug.model_run or bug.deviating_run:
         return {bug.name: run.replace("run:", "run:callers=today,")}
     return {script: f"{script}:callers=today" for script in bug.scripts}
@@ -86,10 +92,10 @@ def closed_and_open(bug: Bug, result: FixResult) -> tuple[list[str], list[str]]:
     return closed, [case for case in cases_of(bug) if case not in closed]
 
 
-def untried_findings(bug: Bug) -> list[str]:
-    """Return a bug's findings that have no script with today's callers."""
+def untried_counterexamples(bug: Bug) -> list[str]:
+    """Return a bug's counterexamples that have no script with today's callers."""
     return (
-        [it.finding for it in reachable_findings(bug.protocol_bug) if not it.scope]
+        [it.counterexample for it in reachable_counterexamples(bug.protocol_bug) if not it.scope]
         if bug.protocol_bug
         else []
     )

@@ -1,4 +1,4 @@
-"""The remedies: small changes of a rule that each remove a finding. All are off by default.
+"""The remedies: small changes of a rule, off by default, that each remove a counterexample.
 
 Like a defect, a remedy takes the function that it replaces, and then that function's arguments.
 """

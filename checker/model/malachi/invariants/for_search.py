@@ -7,7 +7,10 @@ from typing import Any, NamedTuple
 
 from malachi_model.checker.model.malachi.calls.event_recorder import AnyEvent
 from malachi_model.checker.model.malachi.invariants.bindings import Binding, Test, bindings_of
-from malachi_model.checker.model.malachi.invariants.known_findings import RECOGNISERS, findings_in
+from malachi_model.checker.model.malachi.invariants.known_counterexamples import (
+    RECOGNISERS,
+    counterexamples_in,
+)
 from malachi_model.checker.model.malachi.invariants.projection import IdentityCached
 from malachi_model.checker.model.malachi.invariants.queries import Need, Queries
 from malachi_model.checker.model.malachi.invariants.subjects import Selection, StepEvents, Subject
@@ -99,19 +102,21 @@ transition_of = _LastTransition(step_events).of
 
 
 def as_search_invariant(
-    source: ModelView, invariant: Judgement, findings: Collection[str] = ()
+    source: ModelView, invariant: Judgement, counterexamples: Collection[str] = ()
 ) -> Law | StepLaw | None:
     """Convert an invariant to the `Law` or `StepLaw` object that a search checks.
 
     Returns None if the model lacks the data that the invariant needs. A violation is tolerated if
-    one of `findings` explains it.
+    one of `counterexamples` explains it.
     """
     bindings = sorted(bindings_of(invariant), key=lambda each: each.subject_kind != "question")
     if not bindings:
         return None
     binding, name = bindings[0], invariant.__name__
     recogniser = RECOGNISERS.get(name)
-    known = [each for each in recogniser.in_searches if each in findings] if recogniser else []
+    known = (
+        [each for each in recogniser.in_searches if each in counterexamples] if recogniser else []
+    )
     said = name, clause_cited(invariant), in_words(invariant)
     if binding.subject_kind in {"state", "question"} and all(
         it in source.variables for it in binding.needs
@@ -158,23 +163,24 @@ def _search_predicates(
     """Return the predicates with which a search checks an invariant.
 
     They test whether it holds or is tolerated, whether its precondition is met, and whether each
-    finding in `known` occurs. `ask` turns a test of one item into a test of a state or step.
+    known counterexample in `known` occurs. `ask` turns a test of one item into a test of a state or
+    step.
     """
     invariant, name = binding.invariant, binding.invariant.__name__
     holds = binding.as_predicate(invariant, otherwise=True)
     is_met = binding.as_predicate(premise_of(invariant).is_met, otherwise=False)
 
     def holds_or_is_known(subject: Subject) -> bool:
-        return holds(subject) or any(each in known for each in findings_in(name, subject))
+        return holds(subject) or any(each in known for each in counterexamples_in(name, subject))
 
-    def shows_finding(finding: str, subject: Subject) -> bool:
-        return not holds(subject) and finding in findings_in(name, subject)
+    def shows_counterexample(counterexample: str, subject: Subject) -> bool:
+        return not holds(subject) and counterexample in counterexamples_in(name, subject)
 
     # With True, all items have to pass the test. With False, one is enough.
     return (
         ask(holds_or_is_known if known else holds, True),
         ask(is_met, False),
-        tuple((each, ask(partial(shows_finding, each), False)) for each in known),
+        tuple((each, ask(partial(shows_counterexample, each), False)) for each in known),
     )
 
 

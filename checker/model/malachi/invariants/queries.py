@@ -81,7 +81,7 @@ class NoValueError(Exception):
 
 @dataclass(slots=True)
 class PastFacts:
-    """Facts about a run's past that distinguish one known finding from another."""
+    """Facts about a run's past that distinguish one known counterexample from another."""
 
     refused: set[SegmentId] = field(default_factory=set)
     """The segments whose registration the control plane refused."""

@@ -3,7 +3,7 @@
     checker = RunChecker(mode="raft")
     for event, before, after in steps:
         for broken in checker.check_event(event, before, after):
-            print(broken.invariant.__name__, broken.findings)
+            print(broken.invariant.__name__, broken.counterexamples)
 
 An event is a call of a frontend (`Event`), or what a store or somebody else does (`OuterEvent`). A
 refresh is one event, as `Recorder` makes it. The work for a step depends on what it changes, and
@@ -24,7 +24,7 @@ from malachi_model.checker.model.malachi.invariants.bindings import (
     all_invariants,
     bindings_of,
 )
-from malachi_model.checker.model.malachi.invariants.known_findings import findings_in
+from malachi_model.checker.model.malachi.invariants.known_counterexamples import counterexamples_in
 from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.malachi.invariants.queries import Need
 from malachi_model.checker.model.malachi.invariants.run_history import Instant, RunLog
@@ -74,8 +74,8 @@ class RunViolation(NamedTuple):
     """An invariant that an event breaks."""
 
     invariant: Judgement
-    findings: tuple[str, ...]
-    """The known findings that explain it; empty if none does."""
+    counterexamples: tuple[str, ...]
+    """The known counterexamples that explain it; empty if none does."""
 
 
 def why_not_judged(name: str) -> str | None:
@@ -213,15 +213,15 @@ class RunChecker:
                     if name in self.exempt and self.exempt[name](subject):
                         continue
                     self.broken.add(binding.invariant)
-                    found.append(RunViolation(binding.invariant, findings_in(name, subject)))
+                    found.append(RunViolation(binding.invariant, counterexamples_in(name, subject)))
         harmed = (
             ()
             if self._answers is None
             else harm.broken_invariants(self._answers.answers_in_step(earlier, state))
         )
-        findings = next((each.findings for each in found if each.findings), ())
+        counterexamples = next((each.counterexamples for each in found if each.counterexamples), ())
         for name in filter(harmed.__contains__, harm.INVARIANTS if harmed else ()):
             if harm.INVARIANTS[name] not in self.broken:
                 self.broken.add(harm.INVARIANTS[name])
-                found.append(RunViolation(harm.INVARIANTS[name], findings))
+                found.append(RunViolation(harm.INVARIANTS[name], counterexamples))
         return found

@@ -185,7 +185,7 @@ class RunLog:
     def record_commands(self, event: AnyEvent, before: View, after: View) -> None:
         """Update the run's history from the commands that an event sent to the control plane.
 
-        This includes the facts by which known findings are recognised (`PastFacts`).
+        This includes the facts by which known counterexamples are recognised (`PastFacts`).
         """
         for command, reply in commands_in(event):
             match command:

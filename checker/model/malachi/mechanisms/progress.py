@@ -5,7 +5,7 @@ assumed for the steps that do the work, and never for a loss or a failure.
 
 A goal's predicates take the state variables that it `reads`. A `possible` goal must stay reachable,
 and an `inevitable` one must be reached on every fair run. `owed` is its precondition, and `but_for`
-pairs a known finding with a test for the states that it excuses.
+pairs a known counterexample with a test for the states that it excuses.
 """
 
 from collections.abc import Callable, Collection, Hashable, Iterator, Mapping
@@ -62,9 +62,9 @@ That setting chooses the liveness properties that a scope is checked for.
 
 
 def with_liveness_goals(
-    model: Model, settings: ScopeSettings, findings: Collection[str] = ()
+    model: Model, settings: ScopeSettings, counterexamples: Collection[str] = ()
 ) -> Model:
-    """Return the model with the scope's liveness goals, which tolerate `findings`.
+    """Return the model with the scope's liveness goals, which tolerate `counterexamples`.
 
     Some kinds of liveness goal replace the model's coverage goals.
     """
@@ -75,7 +75,7 @@ def with_liveness_goals(
     fair = FAIR[settings.settles] & {step.rule_name for step in model.steps}
     goals = model.goals if settings.settles in {"owed rolls", "reshapes", "writes", "pages"} else ()
     progress = tuple(
-        replace(goal, but_for=tuple(trap for trap in goal.but_for if trap[0] in findings))
+        replace(goal, but_for=tuple(trap for trap in goal.but_for if trap[0] in counterexamples))
         for goal in GOALS[settings.settles](settings)
     )
     return replace(model, progress=progress, fair=fair, goals=goals)

@@ -289,20 +289,20 @@ def with_invariants(
     settings: ScopeSettings,
     rules: Rules,
     names: Collection[str] = (),
-    findings: Collection[str] = (),
+    counterexamples: Collection[str] = (),
 ) -> Model:
     """Return the model with its invariants added.
 
     These are all invariants for which the model's state has the data, and those in `names`. A
-    violation is tolerated if one of `findings` explains it. A scope with scripted clients also
-    keeps its invariants of harm, which are checked on the answers to those clients.
+    violation is tolerated if one of `counterexamples` explains it. A scope with scripted clients
+    also keeps its invariants of harm, which are checked on the answers to those clients.
     """
     source, left_out = (
         model_view_of(model, settings, rules),
         exempt_invariants(model, settings, rules),
     )
     found = [
-        as_search_invariant(source, invariant, findings)
+        as_search_invariant(source, invariant, counterexamples)
         for name, invariant in all_invariants().items()
         if name in names or not (name in left_out or is_tempting(invariant))
     ]

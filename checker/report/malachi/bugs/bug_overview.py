@@ -59,10 +59,10 @@ NEW_COMMANDS = (
 )
 
 
-def assumed_findings() -> dict[str, Assumption]:
-    """Map each finding that occurs only if an assumption is violated to that assumption."""
+def assumed_counterexamples() -> dict[str, Assumption]:
+    """Map each counterexample that occurs only if an assumption is violated to that assumption."""
     known = {each.name: each for each in ASSUMPTIONS}
-    return {finding: known[name] for finding, name in ASSUMED.items()}
+    return {counterexample: known[name] for counterexample, name in ASSUMED.items()}
 
 
 def bug_count_sentence() -> str:
@@ -232,23 +232,29 @@ def facts_of(subject: Bug | ProtocolBug) -> dict[str, str]:
     }
 
 
-def finding_lines(subject: Bug | ProtocolBug) -> dict[str, str]:
-    """Map each finding of a bug or protocol bug to a line on its status in today's Malachi."""
+def counterexample_statuses(subject: Bug | ProtocolBug) -> dict[str, str]:
+    """Map each counterexample of a bug or protocol bug to a line on its status
+    in today's Malachi.
+    """
     protocol_bug = subject.protocol_bug if isinstance(subject, Bug) else subject
     if protocol_bug is None:
         return {}
     lines = {}
     for status in sorted(map(STATUSES.__getitem__, protocol_bug.variants), key=lambda it: it.rank):
-        mark = f"[{status.verdict}, {status.evidence}] {protocol_bug.variants[status.finding]}"
-        lines[status.finding] = mark if status.is_reachable else f"{mark}. Today {status.note}"
+        mark = (
+            f"[{status.verdict}, {status.evidence}] {protocol_bug.variants[status.counterexample]}"
+        )
+        lines[status.counterexample] = (
+            mark if status.is_reachable else f"{mark}. Today {status.note}"
+        )
     return lines
 
 
 def description_lines(
-    subject: Bug | ProtocolBug, *, has_findings: bool = True, is_run_below: bool = False
+    subject: Bug | ProtocolBug, *, has_counterexamples: bool = True, is_run_below: bool = False
 ) -> Iterator[str]:
     """Yield the text on a bug of Malachi or of the protocol, and by default a line for each of its
-    findings.
+    counterexamples.
 
     With `is_run_below`, the text points at the run that follows it, and not at a command.
     """
@@ -257,13 +263,15 @@ def description_lines(
         facts["In the model"] = "Its run is below."
     yield f"{subject.name}: {subject.title}"
     yield from fact_lines(facts)
-    for place, (name, text) in enumerate(finding_lines(subject).items() if has_findings else ()):
+    for place, (name, text) in enumerate(
+        counterexample_statuses(subject).items() if has_counterexamples else ()
+    ):
         yield hanging_paragraph(f"{'' if place else 'Counterexamples':<16}{name:<5}", text)
 
 
 def all_descriptions() -> Iterator[str]:
     """Yield the full text on each bug, each other protocol bug,
-    and each finding that is no protocol bug.
+    and each counterexample that is no protocol bug.
     """
     for bug in BUGS.values():
         yield from ("", *description_lines(bug))
@@ -276,9 +284,9 @@ def all_descriptions() -> Iterator[str]:
         "",
         "These are not design flaws. Each needs an assumption to fail (`assumptions NAME`):",
     )
-    for finding, each in assumed_findings().items():
+    for counterexample, each in assumed_counterexamples().items():
         today = each.in_malachi and f". In Malachi, {each.in_malachi}"
-        yield hanging_paragraph(f"{finding:<5}", f"{each.name}: {each.sentence}{today}")
+        yield hanging_paragraph(f"{counterexample:<5}", f"{each.name}: {each.sentence}{today}")
     yield ""
     yield "To see a counterexample: findings F6. Where we looked for bugs: findings --places"
 

@@ -12,7 +12,7 @@ from textwrap import dedent, fill
 from malachi_model.checker.model.malachi.bugs.bugs import FIRST, REPOSITORY, Bug, source_of
 from malachi_model.checker.model.malachi.bugs.plan import planned_repairs
 from malachi_model.checker.model.malachi.bugs.today import Status, status_of
-from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS
+from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.fixes.fix_options import (
     change_sets_of,
     options_of,
@@ -34,7 +34,7 @@ from malachi_model.checker.report.malachi.bugs.bug_tests import (
     server_test_name,
 )
 from malachi_model.checker.report.malachi.bugs.expectations import expectation_of
-from malachi_model.checker.report.malachi.bugs.explanations import explain_finding
+from malachi_model.checker.report.malachi.bugs.explanations import explain_counterexample
 from malachi_model.checker.report.malachi.bugs.fix_reports import (
     cases_in_words,
     option_verdict,
@@ -58,7 +58,10 @@ WHAT_RAN = {
 
 
 def bug_report(bug: Bug, run: HarmfulRun | None) -> str:
-    """Return the report on a bug. For a protocol bug, `run` is the run of its main finding."""
+    """Return the report on a bug.
+
+    For a protocol bug, `run` is the run of its main counterexample.
+    """
     blocks = [
         f"# {bug.title}",
         "## Context",
@@ -178,8 +181,10 @@ def _test_paragraphs(bug: Bug, run: HarmfulRun | None) -> Iterator[str]:
     elif bug.protocol_bug and run and (status := status_of(bug.protocol_bug)).promise:
         yield _code_block(dedent("\n".join(exunit_test(status, run, bug.name))), "elixir")
         yield f"In a checkout of Malachi, these commands write it with `{HELPER}`, and run it:"
-        write = f"malachi-model findings {status.finding} --exunit test/holes"
-        yield _code_block(f"{write}\nmix test test/holes --only finding:{status.finding}", "sh")
+        write = f"malachi-model findings {status.counterexample} --exunit test/holes"
+        yield _code_block(
+            f"{write}\nmix test test/holes --only finding:{status.counterexample}", "sh"
+        )
     elif bug.scenarios:
         yield "In a checkout of Malachi, these commands set up the test and run it:"
         commands = ["init --lang elixir", *(f"run --only {each}" for each in bug.scenarios)]
@@ -205,14 +210,14 @@ def _fix_check_paragraphs(bug: Bug) -> Iterator[str]:
 
 
 def _displayed_run(status: Status, run: HarmfulRun) -> stories.DisplayedRun:
-    """Return a finding's harmful run in display form, with its steps, legend and diagram."""
-    finding = next(each for each in FINDINGS if each.name == status.finding)
-    record = replace(expectation_of(finding), scope=status.scope, build=lambda: run.model)
-    return stories.displayed_run(explain_finding(finding), record, run.trace)
+    """Return a counterexample's harmful run in display form, with its steps, legend and diagram."""
+    counterexample = next(each for each in COUNTEREXAMPLES if each.name == status.counterexample)
+    record = replace(expectation_of(counterexample), scope=status.scope, build=lambda: run.model)
+    return stories.displayed_run(explain_counterexample(counterexample), record, run.trace)
 
 
 def run_lines(status: Status, run: HarmfulRun) -> Iterator[str]:
-    """Yield the text of a finding's run as today's Malachi makes the calls, step by step."""
+    """Yield the text of a counterexample's run as today's Malachi makes the calls, step by step."""
     shown = _displayed_run(status, run)
     yield f"The shortest run in our model of Malachi's callers. {ONE_NODE}"
     yield from (fill(each, WIDTH) for each in shown.legend)
@@ -231,7 +236,7 @@ def model_run_lines(bug: Bug, trace: Trace) -> Iterator[str]:
 
 
 def run_picture(status: Status, run: HarmfulRun, title: str) -> str:
-    """Return a finding's harmful run as a sequence diagram in SVG."""
+    """Return a counterexample's harmful run as a sequence diagram in SVG."""
     scene = _displayed_run(status, run).scene
     assert scene is not None, "a displayed counterexample has a diagram"
     return sequence_svg(scene, title, [f"This violates the property: {run.trace.law.sentence}"])

@@ -1,4 +1,6 @@
-"""Searches defects, findings and assumptions, and compares each result with the recorded one."""
+"""Searches defects, known counterexamples and assumptions,
+and compares each result with the recorded one.
+"""
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
@@ -7,7 +9,10 @@ from typing import Protocol, TypeVar
 
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import protocol_bug_of
 from malachi_model.checker.model.malachi.counterexamples.assumptions import Assumption
-from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS, Finding
+from malachi_model.checker.model.malachi.counterexamples.catalogue import (
+    COUNTEREXAMPLES,
+    KnownCounterexample,
+)
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS, defect_named
 from malachi_model.checker.model.malachi.defects.seeding import Defect
 from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
@@ -16,7 +21,7 @@ from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report.common.endings import DOCUMENTED, interrupted_items, recorded_item
 from malachi_model.checker.report.malachi.bugs.explanations import (
-    finding_facts,
+    counterexample_facts,
     step_justifications,
 )
 from malachi_model.checker.report.malachi.runs import counterexamples
@@ -57,7 +62,7 @@ FEW_STEPS = 5
 
 @dataclass(frozen=True, slots=True)
 class ExpectedSearch:
-    """A defect, finding or assumption to search, with the result that is recorded for it."""
+    """A defect, counterexample or assumption to search, with the result that is recorded for it."""
 
     kind: str
     """`defect`, `finding` or `assumption`."""
@@ -78,11 +83,11 @@ class ExpectedSearch:
     options: str = ""
     """The command-line options that are needed to reproduce this result."""
     seen_as: str = ""
-    """What users see of a finding."""
+    """What users see of a counterexample."""
 
     @property
     def job(self) -> Job:
-        """The `Job` that searches the model of this defect, finding or assumption."""
+        """The `Job` that searches the model of this defect, known counterexample or assumption."""
         return Job(self.build, f"in {self.scope}", 0 < (self.steps or 0) <= FEW_STEPS)
 
     def story(self, trace: Trace) -> RunStory:
@@ -102,17 +107,19 @@ class ExpectedSearch:
         return self.seen_as and f"{self.seen_as.removesuffix('.')}."
 
 
-def expectation_of(each: Defect | Finding | Assumption) -> ExpectedSearch:
-    """Return the search to run for a defect, finding or assumption, with its expected result."""
+def expectation_of(each: Defect | KnownCounterexample | Assumption) -> ExpectedSearch:
+    """Return the search to run for a defect, known counterexample or assumption,
+    with its expected result.
+    """
     match each:
         case Defect():
             words, kind, invariant = f"The change: {each.change}", "defect", each.caught_by
             return ExpectedSearch(
                 kind, each.name, each.title, words, invariant, each.steps, each.scope, each.build
             )
-        case Finding():
+        case KnownCounterexample():
             words = f"What happens: {each.meaning}"
-            more = (*finding_facts(each), *step_justifications(each))
+            more = (*counterexample_facts(each), *step_justifications(each))
             lines = tuple(f"  {what}: {said}" for what, said in more)
             record = (each.invariant, each.steps, each.scope, each.build, lines)
             return ExpectedSearch(
@@ -132,7 +139,7 @@ def expectation_of(each: Defect | Finding | Assumption) -> ExpectedSearch:
 
 @dataclass(frozen=True, slots=True)
 class RecordResult:
-    """The result of searching one defect, finding or assumption."""
+    """The result of searching one defect, known counterexample or assumption."""
 
     record: ExpectedSearch
     trace: Trace | None
@@ -177,7 +184,9 @@ class RecordResult:
         )
 
     def as_json(self, *, has_trace: bool = True) -> dict[str, object]:
-        """Return the JSON fields that results of defects, findings and assumptions all have."""
+        """Return the JSON fields that results of defects,
+        known counterexamples and assumptions all have.
+        """
         record, trace = self.record, self.trace if has_trace else None
         return {
             "name": record.name,
@@ -202,7 +211,7 @@ class RecordResults:
 
     @property
     def missed(self) -> list[str]:
-        """The names of the defects, findings or assumptions that gave no counterexample."""
+        """The names of the searches that found no violation."""
         return [each.record.name for each in self.caught if each.trace is None]
 
     def checklist_items(self) -> list[Item]:
@@ -220,7 +229,7 @@ class RecordResults:
         return conclude(Checklist(DOCUMENTED, "as recorded", items)).exit_code if items else Exit.OK
 
     def rows(self, *, has_traces: bool = True) -> list[dict[str, object]]:
-        """Return the rows of a JSON report on defects or findings."""
+        """Return the rows of a JSON report on defects or known counterexamples."""
         return [
             {"words": each.record.words, "caught_by": each.caught_by}
             | each.as_json(has_trace=has_traces)
@@ -255,7 +264,7 @@ def _pair_with_reports(
 
 
 def scope_of(record: ExpectedSearch | Assumption) -> Scope:
-    """Return the scope in which a defect, finding or assumption is searched."""
+    """Return the scope in which a defect, known counterexample or assumption is searched."""
     scope = scope_named(record.scope)
     if scope is None:
         raise LookupError(f"{record.name} is searched in {record.scope}, which is not a scope")
@@ -311,29 +320,34 @@ def save_counterexamples(caught: Sequence[RecordResult], folder: Path | None) ->
 
 
 @dataclass(frozen=True, slots=True)
-class DefectsAndFindings:
-    """The search results of all defects and findings, which a full `check` includes."""
+class DefectsAndCounterexamples:
+    """The search results of all defects and counterexamples, which a full `check` includes."""
 
     defects: RecordResults
-    findings: RecordResults
+    counterexamples: RecordResults
+
+    def by_key(self) -> dict[str, RecordResults]:
+        """Return both results, by their keys in JSON and JUnit reports."""
+        return {"defects": self.defects, "findings": self.counterexamples}
 
     def as_json(self) -> dict[str, object]:
-        """Return the fields that defects and findings add to the JSON report of a check."""
-        kinds = (("defects", self.defects), ("findings", self.findings))
-        return {kind: searched.rows(has_traces=False) for kind, searched in kinds}
+        """Return the fields that defects and counterexamples add to the JSON report of a check."""
+        return {kind: searched.rows(has_traces=False) for kind, searched in self.by_key().items()}
 
 
 def expected_records() -> list[ExpectedSearch]:
-    """Return the search to run for every finding and defect, with the slower findings first."""
-    return [*map(expectation_of, FINDINGS), *map(expectation_of, DEFECTS)]
+    """Return the searches of all known counterexamples, which are slower, and then of defects."""
+    return [*map(expectation_of, COUNTEREXAMPLES), *map(expectation_of, DEFECTS)]
 
 
 def split_results(
     records: Sequence[ExpectedSearch], ends: Mapping[int, Report]
-) -> DefectsAndFindings:
-    """Pair each record with the report at its index in `ends`, and split defects from findings."""
-    defects, findings = (
+) -> DefectsAndCounterexamples:
+    """Pair each record with the report at its index in `ends`,
+    and split defects from known counterexamples.
+    """
+    defects, counterexamples = (
         _pair_with_reports({at: each for at, each in enumerate(records) if each.kind == kind}, ends)
         for kind in ("defect", "finding")
     )
-    return DefectsAndFindings(defects, findings)
+    return DefectsAndCounterexamples(defects, counterexamples)

@@ -1,4 +1,4 @@
-"""Collects the facts that explain an invariant, a defect or a finding."""
+"""Collects the facts that explain an invariant, a defect or a known counterexample."""
 
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
@@ -13,7 +13,11 @@ from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
     repair_in_words,
 )
 from malachi_model.checker.model.malachi.bugs.today import STATUSES
-from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS, Finding, Remedy
+from malachi_model.checker.model.malachi.counterexamples.catalogue import (
+    COUNTEREXAMPLES,
+    KnownCounterexample,
+    Remedy,
+)
 from malachi_model.checker.model.malachi.defects.seeding import Defect, all_checks
 from malachi_model.checker.model.scopes.counts import is_claimed
 from malachi_model.checker.model.scopes.scopes import SCOPES
@@ -44,7 +48,7 @@ class KnownInvariant:
 
 @dataclass(frozen=True, slots=True)
 class Explanation:
-    """The facts that explain one invariant, defect or finding."""
+    """The facts that explain one invariant, defect or known counterexample."""
 
     kind: str
     """`invariant`, `defect` or `finding`."""
@@ -56,11 +60,11 @@ class Explanation:
     facts: tuple[tuple[str, str], ...] = ()
     """Further facts, as pairs of a short label and a text."""
     grounds: tuple[tuple[str, str], ...] = ()
-    """For a finding, each step of its run with the rules and assumptions that permit it."""
+    """For a counterexample, each step of its run with the rules and assumptions that permit it."""
     changed: tuple[SourcePlace, ...] = ()
     """The source locations of the functions that a defect puts in place of the correct ones."""
-    shown_by: Defect | Finding | None = None
-    """The defect or finding whose counterexample is shown; None if none breaks the invariant."""
+    shown_by: Defect | KnownCounterexample | None = None
+    """The defect or known counterexample whose run is shown; None if none breaks the invariant."""
 
     @property
     def spec_rule(self) -> Clause | None:
@@ -98,29 +102,29 @@ def explain_defect(defect: Defect) -> Explanation:
     )
 
 
-def explain_finding(finding: Finding) -> Explanation:
-    """Return the explanation of a finding."""
+def explain_counterexample(counterexample: KnownCounterexample) -> Explanation:
+    """Return the explanation of a counterexample."""
     return Explanation(
         kind="finding",
-        name=finding.name,
-        title=finding.title,
-        words=finding.meaning,
-        invariant=_invariant_of(finding, finding.invariant),
-        facts=tuple(finding_facts(finding)),
-        grounds=tuple(step_justifications(finding)),
-        shown_by=finding,
+        name=counterexample.name,
+        title=counterexample.title,
+        words=counterexample.meaning,
+        invariant=_invariant_of(counterexample, counterexample.invariant),
+        facts=tuple(counterexample_facts(counterexample)),
+        grounds=tuple(step_justifications(counterexample)),
+        shown_by=counterexample,
     )
 
 
-def finding_facts(finding: Finding) -> Iterator[tuple[str, str]]:
-    """Yield the facts about a finding, as pairs of a label and a text."""
-    yield "mode", finding.mode
-    if (status := STATUSES.get(finding.name)) is not None:
+def counterexample_facts(counterexample: KnownCounterexample) -> Iterator[tuple[str, str]]:
+    """Yield the facts about a counterexample, as pairs of a label and a text."""
+    yield "mode", counterexample.mode
+    if (status := STATUSES.get(counterexample.name)) is not None:
         again = (
             f". To search it as Malachi's code makes the calls: malachi-model check {status.scope}"
         )
         yield "today", status.in_words + (again if status.scope else "")
-    if (protocol_bug := protocol_bug_of(finding.name)) is not None:
+    if (protocol_bug := protocol_bug_of(counterexample.name)) is not None:
         yield (
             "cause",
             (
@@ -128,22 +132,24 @@ def finding_facts(finding: Finding) -> Iterator[tuple[str, str]]:
                 f" {', '.join(protocol_bug.variants)})"
             ),
         )
-    if (name := ASSUMED.get(finding.name)) is not None:
+    if (name := ASSUMED.get(counterexample.name)) is not None:
         yield "cause", f"a broken assumption, not the protocol: malachi-model assumptions {name}"
-        if (bug := bug_shown_by(finding.name)) is not None:
+        if (bug := bug_shown_by(counterexample.name)) is not None:
             yield "today", f"Malachi breaks that assumption: malachi-model findings {bug.name}"
-    if finding.seen_as:
-        yield "seen as", finding.seen_as
-    yield from (("assumes", each) for each in finding.assumes)
+    if counterexample.seen_as:
+        yield "seen as", counterexample.seen_as
+    yield from (("assumes", each) for each in counterexample.assumes)
     if protocol_bug is not None:
         yield from (("repair", repair_in_words(each)) for each in protocol_bug.repairs)
-    elif finding.remedy is not None:
-        yield from remedy_facts(finding.remedy)
+    elif counterexample.remedy is not None:
+        yield from remedy_facts(counterexample.remedy)
 
 
-def step_justifications(finding: Finding) -> Iterator[tuple[str, str]]:
-    """Yield (`step N`, text) for each step of a finding: the rules and assumptions it needs."""
-    for number, ground in enumerate(finding.grounds(), 1):
+def step_justifications(counterexample: KnownCounterexample) -> Iterator[tuple[str, str]]:
+    """Yield (`step N`, text) for each step of a counterexample:
+    the rules and assumptions it needs.
+    """
+    for number, ground in enumerate(counterexample.grounds(), 1):
         said = [f"{each}: {sentence_of(each)}" for each in ground.rule_ids]
         said += [f"Assumed: {each.removesuffix('.')}." for each in ground.assumed]
         yield f"step {number}", " ".join(said)
@@ -169,7 +175,7 @@ def heading_of(name: str, title: str) -> str:
 def searched_invariants() -> Mapping[str, KnownInvariant]:
     """Return by name every invariant that a search checks.
 
-    This includes plausible but false invariants, which are checked only for a finding.
+    This includes plausible but false invariants, which are checked only for a counterexample.
     """
     invariants = {
         name: invariant
@@ -179,7 +185,7 @@ def searched_invariants() -> Mapping[str, KnownInvariant]:
     found = {name: _known_invariant(invariant) for name, invariant in invariants.items()}
     return found | {
         each.invariant: _invariant_of(each, each.invariant)
-        for each in FINDINGS
+        for each in COUNTEREXAMPLES
         if each.invariant not in found
     }
 
@@ -193,8 +199,8 @@ def _invariants_by_scope() -> Mapping[str, Mapping[str, Law | StepLaw | Progress
     }
 
 
-def _invariant_of(breaker: Defect | Finding, name: str) -> KnownInvariant:
-    """Return the named invariant from the model of a defect or a finding."""
+def _invariant_of(breaker: Defect | KnownCounterexample, name: str) -> KnownInvariant:
+    """Return the named invariant from the model of a defect or a known counterexample."""
     return next(
         _known_invariant(invariant)
         for invariant in all_checks(breaker.build())

@@ -12,7 +12,7 @@ from malachi_model.checker.model.malachi.fixes.fix_options import (
     options_of,
     recommended_option,
     scripts_of,
-    untried_findings,
+    untried_counterexamples,
     why_unsafe,
 )
 from malachi_model.checker.model.malachi.fixes.fix_results import FixResult, Harm
@@ -116,7 +116,7 @@ def recommendation(bug: Bug, results: Results) -> str:
     closed, left = closed_and_open(bug, results[option.with_prerequisites])
     if left:
         said += f" It closes only {len(closed)} of the bug's {len(closed) + len(left)} cases."
-    if untried := untried_findings(bug):
+    if untried := untried_counterexamples(bug):
         said += f" We did not try it on {counted(len(untried), 'further variant')} of the bug."
     return said
 
@@ -146,7 +146,7 @@ def what_was_tried(bug: Bug, results: Results, *, has_ids: bool = True) -> str:
         f" record, in {counted(min(counts, default=0), 'random run')} or more. Safe means that the"
         " option added no loss, wrong answer or lasting outage there, which is no proof."
     )
-    if untried := untried_findings(bug):
+    if untried := untried_counterexamples(bug):
         said += (
             f" We did not try {counted(len(untried), 'further variant')} of this bug, which a fix"
             " may leave open. The check needs a script that makes the calls as today's Malachi"
@@ -186,7 +186,7 @@ def _option_json(option: FixOption, results: Results) -> dict[str, object]:
                 "is_safe": not result.harms,
                 "closes": closed,
                 "leaves_open": left,
-                "not_tried": untried_findings(option.bug),
+                "not_tried": untried_counterexamples(option.bug),
                 "harms": dict(result.harms),
                 "costs": list(result.costs),
                 "random_runs": result.random_runs,

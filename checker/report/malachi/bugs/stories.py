@@ -6,7 +6,7 @@ from itertools import pairwise
 from textwrap import wrap
 from typing import TYPE_CHECKING, NamedTuple
 
-from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS
+from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS
 from malachi_model.checker.report.malachi.bugs.expectations import (
     ExpectedSearch,
@@ -15,8 +15,8 @@ from malachi_model.checker.report.malachi.bugs.expectations import (
 )
 from malachi_model.checker.report.malachi.bugs.explanations import (
     Explanation,
+    explain_counterexample,
     explain_defect,
-    explain_finding,
     heading_of,
 )
 from malachi_model.checker.report.malachi.runs import sequence_diagrams
@@ -59,7 +59,7 @@ class DisplayedRun:
     """A counterexample prepared for display, as a list of steps and as a diagram."""
 
     words: str = ""
-    """A caption that names the defect or finding and its scope."""
+    """A caption that names the defect or known counterexample and its scope."""
     steps: tuple[tuple[str, tuple[FieldChange, ...]], ...] = ()
     loop: int | None = None
     """If the counterexample ends in an endless loop, the number of steps before that loop."""
@@ -462,8 +462,8 @@ class Story:
 
 
 def all_explanations() -> tuple[Explanation, ...]:
-    """Return the explanations of all defects and all findings."""
-    return (*map(explain_defect, DEFECTS), *map(explain_finding, FINDINGS))
+    """Return the explanations of all defects and all known counterexamples."""
+    return (*map(explain_defect, DEFECTS), *map(explain_counterexample, COUNTEREXAMPLES))
 
 
 def stories(chosen: Sequence[Explanation], workers: int = 2) -> Iterator[Story]:

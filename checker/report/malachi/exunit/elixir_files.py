@@ -7,7 +7,7 @@ from textwrap import indent, wrap
 from malachi_model.checker.model.malachi.bugs.bugs import RANKED_PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import ProtocolBug, repair_in_words
 from malachi_model.checker.model.malachi.bugs.today import STATUSES, Status
-from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS
+from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.report.malachi.exunit.elixir_steps import body_lines, elixir_term
 from malachi_model.checker.report.malachi.exunit.todays_runs import HarmfulRun
 from malachi_model.checker.report.malachi.exunit.version_guard import version_guard
@@ -15,7 +15,7 @@ from malachi_model.checker.report.malachi.exunit.version_guard import version_gu
 HELPER = "holes_helper.exs"
 WIDTH = 98
 """The maximum line length of the generated Elixir, which is that of `mix format`."""
-SEEN_AS = {each.name: each.seen_as for each in FINDINGS}
+SEEN_AS = {each.name: each.seen_as for each in COUNTEREXAMPLES}
 IMITATED = {
     "recover-with-refresh": "BrokerServer",
     "fence-primary": "the heal coordinator",
@@ -32,7 +32,7 @@ These fixes belong in code that the helper only imitates, such as `BrokerServer`
 def exunit_files(runs: Mapping[str, HarmfulRun]) -> dict[str, str]:
     """Return the text of each generated ExUnit file, by file name.
 
-    `runs` holds the shortest run of each finding that has a `promise` in `today.toml`.
+    `runs` holds the shortest run of each counterexample that has a `promise` in `today.toml`.
     """
     found = {
         f"{bug.name.replace('-', '_')}_test.exs": _test_file_text(bug, tested)
@@ -64,10 +64,10 @@ def _test_file_text(bug: ProtocolBug, tested: Sequence[tuple[Status, HarmfulRun]
 
 
 def _test_lines(bug: ProtocolBug, status: Status, run: HarmfulRun) -> Iterator[str]:
-    """Yield one finding's ExUnit test, after a comment on its symptom and its repairs."""
-    note = f"It is {status.in_words}. More: `malachi-model findings {status.finding}`."
+    """Yield one counterexample's ExUnit test, after a comment on its symptom and its repairs."""
+    note = f"It is {status.in_words}. More: `malachi-model findings {status.counterexample}`."
     repairs = (f"Repair {repair_in_words(each)}" for each in status.repairs)
-    said = [f"A user sees: {SEEN_AS[status.finding]}.", note, *repairs]
+    said = [f"A user sees: {SEEN_AS[status.counterexample]}.", note, *repairs]
     if status.switch:
         fix = "That fix" if status.switch in status.repairs else "Another fix"
         said.append(
@@ -79,8 +79,8 @@ def _test_lines(bug: ProtocolBug, status: Status, run: HarmfulRun) -> Iterator[s
 
 
 def exunit_test(status: Status, run: HarmfulRun, bug: str) -> Iterator[str]:
-    """Yield one finding's ExUnit test with its tag, indented as in a module."""
-    yield f"  @tag finding: {elixir_term(status.finding)}"
+    """Yield one counterexample's ExUnit test with its tag, indented as in a module."""
+    yield f"  @tag finding: {elixir_term(status.counterexample)}"
     yield f"  test {elixir_term(status.promise)} do"
     lines = list(body_lines(run, bug))
     # Drop an empty line at the start, and one that follows another.

@@ -1,4 +1,6 @@
-"""Finds the shortest run of a finding when the frontend is called as today's Malachi calls it."""
+"""Finds the shortest run of a counterexample when the frontend is called as today's
+Malachi calls it.
+"""
 
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
@@ -15,7 +17,7 @@ from malachi_model.checker.model.malachi.defects.seeding import build_without_in
 from malachi_model.checker.model.malachi.guarantees.facts import Fact
 from malachi_model.checker.model.malachi.guarantees.notes import History
 from malachi_model.checker.model.malachi.guarantees.observer import observe
-from malachi_model.checker.model.malachi.invariants.known_findings import Tolerance
+from malachi_model.checker.model.malachi.invariants.known_counterexamples import Tolerance
 from malachi_model.checker.model.malachi.scopes.naming import rules_of, settings_named
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Model

@@ -36,7 +36,7 @@ class Excerpt:
     word: str
     """The verdict on the event: `impossible` or `harm`. Empty if `judge` found nothing."""
     text: str
-    clause: str
+    rule_id: str
     contradicts: list[int]
     report: list[str]
 

@@ -18,7 +18,10 @@ from malachi_model.checker.model.malachi.counterexamples.assumptions import (
     Assumption,
     assumption_named,
 )
-from malachi_model.checker.model.malachi.counterexamples.findings import Finding, finding_named
+from malachi_model.checker.model.malachi.counterexamples.catalogue import (
+    KnownCounterexample,
+    counterexample_named,
+)
 from malachi_model.checker.model.malachi.defects.seeding import Defect
 from malachi_model.checker.tools.explorer.stepping.screen_types import (
     Cause,
@@ -31,16 +34,20 @@ from malachi_model.checker.tools.explorer.stepping.subjects import evidence_name
 
 def cause_of(violation: Violated, rule: str, path: Path) -> Cause | None:
     """Return why a run under the rules named `rule` has a violation, or None if that is unknown."""
-    known = finding_named(violation.finding.partition(" ")[0]) if violation.finding else None
+    known = (
+        counterexample_named(violation.counterexample.partition(" ")[0])
+        if violation.counterexample
+        else None
+    )
     match known or evidence_named(rule):
         case Defect() as defect:
             broken = _rules_changed_by(defect) or [violation.rule_id]
             return defect_cause(defect.name, defect.change, broken)
         case Assumption() as assumption:
             return _assumption_cause(assumption)
-        case Finding(name=name) if bug := protocol_bug_of(name):
+        case KnownCounterexample(name=name) if bug := protocol_bug_of(name):
             return _bug_cause(bug)
-        case Finding(name=name) if assumed := assumption_named(ASSUMED.get(name, "")):
+        case KnownCounterexample(name=name) if assumed := assumption_named(ASSUMED.get(name, "")):
             return _assumption_cause(assumed)
     triggered = (bug for step in path[violation.step].shown for bug in step.bugs)
     return next((_bug_cause(bug) for bug in triggered if violation.invariant in bug.breaks), None)

@@ -10,7 +10,7 @@ from malachi_model.checker.model.cases.case_files import case_to_toml
 from malachi_model.checker.model.cases.case_types import Breaks, Heading, ScopeCase, Violated
 from malachi_model.checker.model.cases.old_labels import in_old_wording, with_old_records
 from malachi_model.checker.model.common.terms import MalformedError
-from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS
+from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.defects.seeding import judged_by
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.search.report import Move, Trace
@@ -229,7 +229,9 @@ class Walk:
         said = (
             f"No. Every{other} invariant holds in the {states} that this scope reaches from here."
         )
-        known = [e.name for e in FINDINGS if e.scope == self.subject.scope and e.name != self.rule]
+        known = [
+            e.name for e in COUNTEREXAMPLES if e.scope == self.subject.scope and e.name != self.rule
+        ]
         see = (
             " Known counterexamples in this scope, which have their own invariant or mode:"
             f" {', '.join(known)}."

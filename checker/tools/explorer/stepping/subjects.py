@@ -1,6 +1,6 @@
 """The things that the explorer can open, called subjects.
 
-They are scopes, lessons, defects, bugs, findings, assumptions and case files.
+They are scopes, lessons, defects, bugs, known counterexamples, assumptions and case files.
 """
 
 import re
@@ -27,10 +27,10 @@ from malachi_model.checker.model.malachi.bugs.today import status_of
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.counterexamples import assumptions
 from malachi_model.checker.model.malachi.counterexamples.assumptions import ASSUMPTIONS
-from malachi_model.checker.model.malachi.counterexamples.findings import (
-    FINDINGS,
-    Finding,
-    finding_named,
+from malachi_model.checker.model.malachi.counterexamples.catalogue import (
+    COUNTEREXAMPLES,
+    KnownCounterexample,
+    counterexample_named,
 )
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS, defect_named
 from malachi_model.checker.model.malachi.defects.seeding import Defect
@@ -62,7 +62,7 @@ from malachi_model.checker.tools.explorer.views.links import MOST_STEPS, Explore
 SPECIFIED, REMEDY = "specified", "-remedy"
 """The explorer's name for the unchanged rules, and its suffix for the rules with a remedy.
 
-For example, `F6-remedy` means the rules with the remedy of finding F6.
+For example, `F6-remedy` means the rules with the remedy of counterexample F6.
 """
 REPAIRED = "repaired"
 """The name of the rules with all repairs. A subset of repairs is named `repaired:NAME+NAME`."""
@@ -74,7 +74,7 @@ RECORDED = "recorded"
 """The folder of stored counterexamples, which the site's explorer loads instead of searching."""
 SCENARIOS = "conform/suites"
 """The folder of the conformance scenarios, in `checker/`."""
-Evidence = Defect | Finding | assumptions.Assumption
+Evidence = Defect | KnownCounterexample | assumptions.Assumption
 
 
 class MenuEntry(NamedTuple):
@@ -132,8 +132,8 @@ def require_scope(name: str) -> Scope:
 
 
 def evidence_named(name: str) -> Evidence | None:
-    """Return the defect, finding or assumption with this name or title, or None."""
-    return defect_named(name) or finding_named(name) or assumptions.assumption_named(name)
+    """Return the defect, known counterexample or assumption with this name or title, or None."""
+    return defect_named(name) or counterexample_named(name) or assumptions.assumption_named(name)
 
 
 def rule_set_name(repairs: Collection[str]) -> str:
@@ -156,9 +156,9 @@ def setup_for(scope: str, rule: str) -> Setup:
     if repairs_in(rule) and is_scripted(scope):
         return Setup(repaired_scope(require_scope(scope), repairs_in(rule))[0])
     match evidence_named(rule.removesuffix(REMEDY)):
-        case Finding(name=name) if rule.endswith(REMEDY):
+        case KnownCounterexample(name=name) if rule.endswith(REMEDY):
             return Setup(scope, remedy=name)
-        case Finding(name=name):
+        case KnownCounterexample(name=name):
             return Setup(scope, finding=name)
         case Defect(name=name) if not rule.endswith(REMEDY):
             return Setup(scope, defect=name)
@@ -188,7 +188,9 @@ def rule_in_words(rule: str, scope: str = "") -> str:
     match evidence_named(rule.removesuffix(REMEDY)):
         case Defect() as defect:
             return f"{defect.name}: {defect.change}"
-        case Finding(name=name, remedy=remedy) if remedy is not None and rule.endswith(REMEDY):
+        case KnownCounterexample(name=name, remedy=remedy) if remedy is not None and rule.endswith(
+            REMEDY
+        ):
             return f"Experimental fix for {name}: {remedy.rule}"
         case assumptions.Assumption() as assumption:
             return f"Without {assumption.name}: {assumption.without}"
@@ -203,19 +205,24 @@ def rule_in_words(rule: str, scope: str = "") -> str:
 @lru_cache(maxsize=32)
 def rule_menu(scope: str, rule: str) -> list[MenuEntry]:
     """Return menu entries for the sets of rules that a run can use, including the current one."""
-    finding = finding_named(rule.removesuffix(REMEDY))
+    counterexample = counterexample_named(rule.removesuffix(REMEDY))
     if not scope:
         # A case of calls has no scope. Only the mode of its control plane can be switched.
         groups = {"Modes": list(dict.fromkeys((rule, *MODES)))}
-    elif finding is not None:
-        groups = {"Rules": [finding.name, *[finding.name + REMEDY] * bool(finding.remedy)]}
+    elif counterexample is not None:
+        groups = {
+            "Rules": [
+                counterexample.name,
+                *[counterexample.name + REMEDY] * bool(counterexample.remedy),
+            ]
+        }
     else:
         groups = {
             "Rules": list(dict.fromkeys((SPECIFIED, rule))),
             "Defects": [e.name for e in DEFECTS if fits_scope(e.scope, scope) and e.name != rule],
             "Remedies": [
                 each.name + REMEDY
-                for each in FINDINGS
+                for each in COUNTEREXAMPLES
                 if each.remedy is not None
                 and each.remedy.functions
                 and fits_scope(each.scope, scope)
@@ -240,7 +247,8 @@ def catalog() -> Iterator[MenuEntry]:
     yield from (MenuEntry("Scopes", each.name, each.sentence) for each in SCOPES)
     yield from (MenuEntry("Bugs", it.name, it.title) for it in BUGS.values() if not it.no_run)
     yield from (
-        MenuEntry("Counterexamples", each.name, each.seen_as or each.meaning) for each in FINDINGS
+        MenuEntry("Counterexamples", each.name, each.seen_as or each.meaning)
+        for each in COUNTEREXAMPLES
     )
     yield from (MenuEntry("Defects", each.name, each.change) for each in DEFECTS)
     yield from (MenuEntry("Assumptions", each.name, each.without) for each in ASSUMPTIONS)
@@ -265,7 +273,7 @@ def is_of_target(name: str, packed_case: str = "") -> bool:
 def open_subject(name: str, packed_case: str = "") -> ExplorerSubject:
     """Return what the explorer opens: the case file embedded in a link, if any, or else `name`.
 
-    The name is that of a lesson, a bug, a defect, a finding, an assumption or a scope.
+    The name is that of a lesson, a bug, a defect, a known counterexample, an assumption or a scope.
     """
     if packed_case:
         return case_subject(parse(unpack(packed_case)))
@@ -273,11 +281,13 @@ def open_subject(name: str, packed_case: str = "") -> ExplorerSubject:
         return lesson_subject(name, lessons()[name])
     if name.lower() in BUGS:
         return bug_subject(BUGS[name.lower()])
-    first_findings = {
+    first_counterexamples = {
         protocol_bug.name: next(iter(protocol_bug.variants))
         for protocol_bug in RANKED_PROTOCOL_BUGS
     }
-    found = None if scope_named(name) else evidence_named(first_findings.get(name.lower(), name))
+    found = (
+        None if scope_named(name) else evidence_named(first_counterexamples.get(name.lower(), name))
+    )
     if found is not None:
         return evidence_subject(found)
     if scope_named(name.partition(":")[0]) is None:
@@ -310,26 +320,28 @@ def bug_subject(bug: Bug) -> ExplorerSubject:
             f"{bug.name} has no run, because {bug.no_run}:"
             f" `{PROGRAM} findings {bug.name}` gives its steps in words"
         )
-    finding = finding_named(
-        status_of(bug.protocol_bug).finding if bug.protocol_bug else bug.finding
+    counterexample = counterexample_named(
+        status_of(bug.protocol_bug).counterexample if bug.protocol_bug else bug.finding
     )
-    if finding is not None:
-        return finding_subject(bug, finding)
+    if counterexample is not None:
+        return counterexample_subject(bug, counterexample)
     return scenario_subject(bug) if bug.scenarios else script_subject(bug)
 
 
-def finding_subject(bug: Bug, finding: Finding) -> ExplorerSubject:
-    """Open the run of a bug's finding under the bug's name, and say which run that is."""
+def counterexample_subject(bug: Bug, counterexample: KnownCounterexample) -> ExplorerSubject:
+    """Open the run of a bug's known counterexample under the bug's name,
+    and say which run that is.
+    """
     about = (
-        f"{bug.seen_as} This is the bug's shortest counterexample, {finding.name}:"
-        f" {finding.meaning}."
+        f"{bug.seen_as} This is the bug's shortest counterexample, {counterexample.name}:"
+        f" {counterexample.meaning}."
     )
     if bug.protocol_bug:
         about += (
             f" The command “{PROGRAM} findings {bug.name}” prints a run with the calls of today's"
             " Malachi, whose cluster and steps may differ."
         )
-    return replace(evidence_subject(finding), title=f"{bug.name}: {bug.title}", about=about)
+    return replace(evidence_subject(counterexample), title=f"{bug.name}: {bug.title}", about=about)
 
 
 def script_subject(bug: Bug) -> ExplorerSubject:
@@ -358,17 +370,17 @@ def scenario_subject(bug: Bug) -> ExplorerSubject:
 
 
 def counterexample_case(found: Evidence, trace: Trace) -> str:
-    """Return the counterexample of a defect, finding or assumption as the text of a case."""
+    """Return the run of a defect, known counterexample or assumption as the text of a case."""
     show = require_scope(found.scope).show
     return case_to_toml(scope_cases.case_of(trace, Setup(found.scope), show, found.name))
 
 
 def evidence_subject(found: Evidence) -> ExplorerSubject:
-    """Open a defect, finding or assumption, with a stored or searched counterexample, if any."""
+    """Open a defect, known counterexample or assumption, with a stored or searched run, if any."""
     match found:
         case Defect():
             about = f"A fault that is built in on purpose: {found.change}."
-        case Finding():
+        case KnownCounterexample():
             about = f"The documented protocol allows this: {found.meaning}."
         case assumptions.Assumption():
             about = f"Assumed: {found.sentence}. Without it: {found.without}."

@@ -26,7 +26,9 @@ class Link:
     """The content of an explorer link: what is opened, under which rules, and the steps taken."""
 
     open: str = ""
-    """The name of a bug, defect, finding, assumption or lesson; if handwritten, also a scope."""
+    """The name of a bug, defect, known counterexample, assumption or lesson; if handwritten,
+    also a scope.
+    """
     scope: str = ""
     rule: str = ""
     """The name of the rules to run, such as a defect or `repaired`; empty for the default."""

@@ -1,8 +1,8 @@
 """The table of Malachi's bugs, the plan of their repairs, and the report on each.
 
-A *finding*, such as F50, is a known counterexample. A *repair* is a named change to the protocol,
-and `PLAN` is the order in which to adopt them. `shortest_run(scope)` returns a run that harms a
-client, or None. `callers=today` selects the server code of Malachi's current source.
+A *known counterexample*, such as F50, is a known counterexample. A *repair* is a named change to
+the protocol, and `PLAN` is the order in which to adopt them. `shortest_run(scope)` returns a run
+that harms a client, or None. `callers=today` selects the server code of Malachi's current source.
 """
 
 import json
@@ -25,7 +25,7 @@ from malachi_model.checker.model.malachi.bugs.bugs import (
     BUGS,
     FIRST,
     FIXED,
-    reachable_findings,
+    reachable_counterexamples,
     source_of,
 )
 from malachi_model.checker.model.malachi.bugs.plan import PLAN, planned_repairs, repairs_after
@@ -49,7 +49,7 @@ from malachi_model.checker.report.malachi.bugs.bug_reports import bug_report
 from malachi_model.checker.report.malachi.bugs.bug_tests import reach_of_test, server_test
 from malachi_model.checker.report.malachi.bugs.expectations import RecordResults
 from malachi_model.checker.search.explore import search
-from malachi_model.checker.tools.site.evidence import findings_page
+from malachi_model.checker.tools.site.evidence import known_bugs_page
 from tests.support.outputs.schemas import validator
 from tests.support.searches.shared_searches import shortest_run
 
@@ -66,8 +66,8 @@ BUGS_OF_THE_DESIGN = [each for each in BUGS.values() if each.protocol_bug]
 
 
 def scripts_of(bug):
-    """The scopes of the bug's findings that are reachable in today's Malachi."""
-    return [each.scope for each in reachable_findings(bug.protocol_bug) if each.scope]
+    """The scopes of the bug's counterexamples that are reachable in today's Malachi."""
+    return [each.scope for each in reachable_counterexamples(bug.protocol_bug) if each.scope]
 
 
 def test_the_bugs_are_the_reachable_protocol_bugs_and_the_deviations_that_are_not_fixed():
@@ -262,9 +262,11 @@ def test_a_bug_with_its_own_run_does_not_point_at_the_command_that_prints_it(cap
 
 
 @pytest.mark.slow
-def test_the_last_line_says_how_findings_relate_to_bugs(capsys, monkeypatch, golden):
-    """Only one finding is searched, to save time."""
-    monkeypatch.setattr(findings_selection, "FINDINGS", [command.finding_named("F14")])
+def test_the_last_line_says_how_counterexamples_relate_to_bugs(capsys, monkeypatch, golden):
+    """Only one counterexample is searched, to save time."""
+    monkeypatch.setattr(
+        findings_selection, "COUNTEREXAMPLES", [command.counterexample_named("F14")]
+    )
 
     assert run(["findings"]) == 0
 
@@ -286,7 +288,9 @@ def test_findings_fails_if_the_run_of_a_bug_does_no_harm(capsys, monkeypatch):
 
 
 @pytest.mark.slow
-def test_the_blank_primary_shows_its_finding_and_names_the_assumptions_that_it_breaks(capsys):
+def test_the_blank_primary_shows_its_counterexample_and_names_the_assumptions_that_it_breaks(
+    capsys,
+):
     assert run(["findings", "blank-primary"]) == 0
     assert "comes back without its disk" in capsys.readouterr().out
 
@@ -295,11 +299,11 @@ def test_the_blank_primary_shows_its_finding_and_names_the_assumptions_that_it_b
 
 
 def test_each_step_of_the_plan_needs_only_earlier_ones_and_each_bug_is_closed_once():
-    """Likewise, each reachable finding with an ExUnit test (`promise`) belongs
+    """Likewise, each reachable counterexample with an ExUnit test (`promise`) belongs
     to exactly one step.
     """
     closed = [name for each in PLAN.values() for name in each.closes]
-    tested = [it.finding for it in STATUSES.values() if it.promise and it.is_reachable]
+    tested = [it.counterexample for it in STATUSES.values() if it.promise and it.is_reachable]
 
     assert all({*REPAIRS[it.name].needs} <= {*repairs_after(it.number)} for it in PLAN.values())
     assert all({*each.repairs} <= PLAN.keys() for each in BUGS.values())
@@ -389,7 +393,9 @@ def test_a_bug_that_showed_on_running_nodes_is_named_so_by_the_table_and_the_man
 
 
 def test_json_has_every_bug_and_step_without_all(capsys, monkeypatch):
-    """`test_released.py` compares the rows of the findings, so their searches are left out."""
+    """`test_released.py` compares the rows of the counterexamples,
+    so their searches are left out.
+    """
     monkeypatch.setattr(expectations, "search_recorded", lambda _: RecordResults((), ()))
     monkeypatch.setattr(command, "search_with_todays_callers", lambda _: ({}, []))
 
@@ -424,8 +430,10 @@ def test_the_picture_of_a_bug_has_the_steps_that_are_printed(capsys, tmp_path):
     assert run(["run", str(tmp_path)]) == 0
 
 
-def test_a_bug_that_is_no_protocol_bug_selects_no_finding(capsys):
-    """The bug gap-before-empty is in Malachi's code and not in its design, so it has no finding."""
+def test_a_bug_that_is_no_protocol_bug_selects_no_counterexample(capsys):
+    """The bug gap-before-empty is in Malachi's code and not in its design,
+    so it has no counterexample.
+    """
     assert run(["findings", "gap-before-empty", "--format", "json"]) == 0
     report = json.loads(capsys.readouterr().out)
 
@@ -486,7 +494,7 @@ def test_a_report_or_a_plan_that_cannot_be_given_gets_one_line(given, code, caps
 
 
 def test_the_page_of_the_site_begins_with_the_table():
-    page = findings_page()
+    page = known_bugs_page()
     _title, _summary, table, *_ = page.children
     names = [each.astext() for each in table.findall(nodes.reference)]
 

@@ -1,7 +1,7 @@
 """Wherever a report or a page lists repairs, it lists them in the order of the plan.
 
 A *repair* is a named change to Malachi's protocol. The *plan* numbers those that Malachi has not
-`ADOPTED` yet. A *finding* is a known counterexample.
+`ADOPTED` yet. A *known counterexample* is a known counterexample.
 """
 
 import json
@@ -20,7 +20,7 @@ from malachi_model.checker.model.malachi.bugs.repair_order import ORDER
 from malachi_model.checker.model.malachi.bugs.today import STATUSES
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.calls.todays_rules import ADOPTED
-from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS
+from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.report.malachi.bugs import expectations
 from malachi_model.checker.report.malachi.bugs.bug_overview import (
     SUBJECTS,
@@ -30,9 +30,9 @@ from malachi_model.checker.report.malachi.bugs.bug_overview import (
 )
 from malachi_model.checker.report.malachi.bugs.bug_reports import bug_report
 from malachi_model.checker.report.malachi.bugs.expectations import RecordResults
-from malachi_model.checker.report.malachi.bugs.explanations import finding_facts
+from malachi_model.checker.report.malachi.bugs.explanations import counterexample_facts
 from malachi_model.checker.tools.explain.other_ids import describe_repair
-from malachi_model.checker.tools.site.evidence import findings_page
+from malachi_model.checker.tools.site.evidence import known_bugs_page
 
 ROOT = Path(__file__).resolve().parents[4]
 NAME = rf"(?<![\w-])({'|'.join(REPAIRS)})(?![\w-])"
@@ -94,10 +94,10 @@ def test_the_json_has_the_steps_and_every_list_of_repairs_in_that_order(capsys, 
     assert sum(assert_described_in_order(each["closed_by"]) for each in report["causes"])
 
 
-def test_explain_and_findings_describe_the_repairs_of_a_bug_or_finding_in_that_order():
+def test_explain_and_findings_describe_the_repairs_of_a_bug_or_counterexample_in_that_order():
     """Some text must describe three repairs or more, so that the order is really tested."""
     texts = [" ".join(facts_of(each).values()) for each in SUBJECTS.values()]
-    texts += [" ".join(text for _, text in finding_facts(each)) for each in FINDINGS]
+    texts += [" ".join(text for _, text in counterexample_facts(each)) for each in COUNTEREXAMPLES]
 
     assert max(map(assert_described_in_order, texts)) > 2
 
@@ -126,10 +126,10 @@ def test_a_bug_report_asks_for_its_changes_in_that_order():
 
 @pytest.mark.slow
 def test_an_exunit_test_names_its_repairs_in_that_order(tmp_path):
-    """Generate the Elixir tests of the findings with several repairs, and check
+    """Generate the Elixir tests of the counterexamples with several repairs, and check
     each test's comment.
     """
-    several = [it.finding for it in STATUSES.values() if it.promise and len(it.repairs) > 1]
+    several = [it.counterexample for it in STATUSES.values() if it.promise and len(it.repairs) > 1]
 
     assert run(["findings", *several, "--exunit", str(tmp_path)]) == 0
 
@@ -150,7 +150,7 @@ def test_a_frontend_is_told_the_repairs_that_it_lacks_in_that_order():
 
 
 def test_the_site_has_the_whole_plan():
-    (plan,) = (each for each in findings_page().children if each.get("anchor") == "plan")
+    (plan,) = (each for each in known_bugs_page().children if each.get("anchor") == "plan")
 
     assert re.findall(NUMBERED, plan.astext()) == [(str(at), name) for name, at in PLAN.items()]
 

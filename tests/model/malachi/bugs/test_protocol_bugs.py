@@ -1,7 +1,7 @@
-"""Findings are grouped by the bug that causes them, the most important first.
+"""Known counterexamples are grouped by the bug that causes them, the most important first.
 
-A *finding*, such as F22, is a known counterexample. It is one of a bug's `variants`, or it needs a
-broken assumption and is in `ASSUMED`.
+A *counterexample*, such as F22, is a known counterexample. It is one of a bug's `variants`, or it
+needs a broken assumption and is in `ASSUMED`.
 """
 
 import json
@@ -16,19 +16,22 @@ from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
     PROTOCOL_BUGS,
     Likelihood,
 )
-from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS, finding_named
+from malachi_model.checker.model.malachi.counterexamples.catalogue import (
+    COUNTEREXAMPLES,
+    counterexample_named,
+)
 from malachi_model.checker.model.malachi.defects.seeding import judged_by, model_with
 from malachi_model.checker.report.malachi.bugs.bug_overview import (
     all_descriptions,
-    assumed_findings,
+    assumed_counterexamples,
 )
 from malachi_model.checker.search.breadth_first import search
 
 
-def test_every_finding_has_one_line_in_causes_toml():
+def test_every_counterexample_has_one_line_in_protocol_bugs_toml():
     placed = [*ASSUMED, *(name for bug in PROTOCOL_BUGS for name in bug.variants)]
 
-    assert sorted(placed) == sorted(each.name for each in FINDINGS)
+    assert sorted(placed) == sorted(each.name for each in COUNTEREXAMPLES)
     assert all(each.variants and each.likelihood in get_args(Likelihood) for each in PROTOCOL_BUGS)
 
 
@@ -40,35 +43,40 @@ def test_every_finding_has_one_line_in_causes_toml():
     ids=lambda bug: bug.name,
 )
 def test_a_bug_that_is_claimed_for_production_occurs_in_raft_mode(bug):
-    """The bug's first finding also occurs in production's mode, in no more steps than recorded."""
-    first = finding_named(next(iter(bug.variants)))
+    """The bug's first counterexample also occurs in production's mode,
+    in no more steps than recorded.
+    """
+    first = counterexample_named(next(iter(bug.variants)))
     model = model_with(first.scope, {}, tempting=first.invariant, is_raft=True)
 
     assert len(search(judged_by(model, {first.invariant})).trace.moves) <= first.steps
 
 
-def test_a_finding_that_drops_an_assumption_violates_the_invariant_of_that_assumption():
+def test_a_counterexample_that_drops_an_assumption_violates_the_invariant_of_that_assumption():
     assert [
         name
-        for name, each in assumed_findings().items()
-        if finding_named(name).invariant != each.invariant
+        for name, each in assumed_counterexamples().items()
+        if counterexample_named(name).invariant != each.invariant
     ] == []
 
 
-def test_the_descriptions_have_each_bug_once_and_name_every_finding():
-    """The bugs come in ranked order. Findings that today's Malachi cannot have are marked."""
+def test_the_descriptions_have_each_bug_once_and_name_every_counterexample():
+    """The bugs come in ranked order.
+
+    Counterexamples that today's Malachi cannot have are marked.
+    """
     text = " ".join(" ".join(all_descriptions()).split())
     places = [text.index(f"{each.name}: {each.title}") for each in RANKED_PROTOCOL_BUGS]
 
     assert places == sorted(places)
     assert all(text.count(bug.way) == 1 for bug in PROTOCOL_BUGS)
-    assert {each.name for each in FINDINGS} <= set(text.split())
+    assert {each.name for each in COUNTEREXAMPLES} <= set(text.split())
     assert all(f"{name} [fixed," in text for name in ("F62", "F65"))
     assert all(f"{name} [impossible," in text for name in ("F25", "F22", "F29"))
 
 
 @pytest.mark.slow
-def test_a_named_finding_says_its_cause_or_its_assumption(capsys):
+def test_a_named_counterexample_says_its_bug_or_its_assumption(capsys):
     """The bug refused-command causes F22. F35 has no bug, and needs the assumption A6 to fail."""
     assert run(["findings", "F22", "F35"]) == 0
     said = capsys.readouterr().out
@@ -82,7 +90,7 @@ def test_a_named_finding_says_its_cause_or_its_assumption(capsys):
 
 
 @pytest.mark.slow
-def test_the_name_of_a_bug_selects_its_findings(capsys):
+def test_the_name_of_a_bug_selects_its_counterexamples(capsys):
     """The bug closed-head has F50 and F52. Naming F50 as well does not repeat it."""
     assert run(["findings", "closed-head", "F50", "--format", "json"]) == 0
 
@@ -90,7 +98,7 @@ def test_the_name_of_a_bug_selects_its_findings(capsys):
     assert sorted(each["name"] for each in report["findings"]) == ["F50", "F52"]
 
 
-def test_a_corrected_finding_names_the_defect_that_it_became(capsys):
-    """F13 is no longer a finding. Its behaviour is now the seeded defect D150."""
+def test_a_corrected_counterexample_names_the_defect_that_it_became(capsys):
+    """F13 is no longer a known counterexample. Its behaviour is now the seeded defect D150."""
     assert run(["findings", "F13"]) == 2
     assert "malachi-model defects D150" in capsys.readouterr().err

@@ -1,10 +1,10 @@
 """The open search, and the search that is made for the cluster.
 
 An *open* search follows no fixed script: from a prepared start, it tries any `acts` actions in any
-order. `model_with(scope, changed_rules, findings=...)` excuses the violations of the named bugs,
-and a report's `but_for` lists those that occurred.
+order. `model_with(scope, changed_rules, counterexamples=...)` excuses the violations of the named
+bugs, and a report's `but_for` lists those that occurred.
 
-A *finding* is a known counterexample, and `HARMS` are the guarantees to clients.
+A *known counterexample* is a known counterexample, and `HARMS` are the guarantees to clients.
 """
 
 import json
@@ -24,7 +24,7 @@ from malachi_model.checker.model.malachi.cluster.model import scripted_model
 from malachi_model.checker.model.malachi.cluster.open_search import ACT
 from malachi_model.checker.model.malachi.cluster.scripts import kinds_of_acts
 from malachi_model.checker.model.malachi.cluster.settings import Script
-from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS
+from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS
 from malachi_model.checker.model.malachi.defects.seeding import model_with
 from malachi_model.checker.model.malachi.scopes.naming import (
@@ -202,26 +202,34 @@ def test_a_counterexample_is_shortest_and_can_be_saved_and_played(tmp_path, caps
 @pytest.mark.slow_except(every=9)
 @pytest.mark.long_except(every=9)
 @pytest.mark.parametrize(
-    "finding", [each for each in FINDINGS if is_scripted(each.scope)], ids=lambda each: each.name
+    "counterexample",
+    [each for each in COUNTEREXAMPLES if is_scripted(each.scope)],
+    ids=lambda each: each.name,
 )
-def test_a_finding_is_excused_by_its_own_bug_and_disappears_with_the_repairs(finding):
-    """Search three times: with the finding's bug excused, with its repairs, and with other bugs
-    excused. Only the last search fails.
+def test_a_counterexample_is_excused_by_its_own_bug_and_disappears_with_the_repairs(counterexample):
+    """Search three times: with the known counterexample's bug excused, with its repairs, and with
+    other bugs excused. Only the last search fails.
     """
-    bug = protocol_bug_of(finding.name)
+    bug = protocol_bug_of(counterexample.name)
     others = [
         each.name for each in PROTOCOL_BUGS if each is not bug and each.name != "missing-copy"
     ]
 
-    passed = search(model_with(finding.scope, {}, findings=[bug.name, "closed-head"]))
+    passed = search(model_with(counterexample.scope, {}, counterexamples=[bug.name, "closed-head"]))
     repaired = search(
-        scope_named(with_repairs(finding.scope, with_dependencies(bug.repairs))).build()
+        scope_named(with_repairs(counterexample.scope, with_dependencies(bug.repairs))).build()
     )
 
     assert (passed.verdict, bug.name in passed.but_for) == ("holds", True)
     assert (repaired.verdict, bug.name in repaired.but_for) == ("holds", False)
-    if finding.name not in {"F65", "F72", "F81"}:  # they open a second bug with the same harm
-        assert search(model_with(finding.scope, {}, findings=others)).verdict == "broken"
+    if counterexample.name not in {
+        "F65",
+        "F72",
+        "F81",
+    }:  # they open a second bug with the same harm
+        assert (
+            search(model_with(counterexample.scope, {}, counterexamples=others)).verdict == "broken"
+        )
 
 
 def test_a_violation_that_no_known_bug_explains_is_reported():
@@ -232,7 +240,7 @@ def test_a_violation_that_no_known_bug_explains_is_reported():
     lost = {"append": lambda append, log, records: (log, append(log, records)[1])}
 
     report = search(
-        model_with("open-empty:acts=1", lost, findings=[each.name for each in PROTOCOL_BUGS])
+        model_with("open-empty:acts=1", lost, counterexamples=[each.name for each in PROTOCOL_BUGS])
     )
 
     assert report.trace.law.name == "no_acknowledged_record_is_lost"

@@ -8,7 +8,7 @@ import pytest
 
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.malachi.defects.seeding import model_with
-from malachi_model.checker.model.malachi.scopes.naming import tolerated_findings
+from malachi_model.checker.model.malachi.scopes.naming import tolerated_counterexamples
 from malachi_model.checker.model.scopes.counts import recorded_counts
 from malachi_model.checker.model.scopes.defect_harms import HARMS
 from malachi_model.checker.model.scopes.scopes import scope_named
@@ -22,7 +22,9 @@ pytestmark = pytest.mark.slow
 @pytest.mark.parametrize(("defect", "rule", "start"), HARMFUL)
 def test_the_open_search_shows_the_harm_of_a_defect(defect, rule, start):
     """With `defect` in place of `rule`, a start of the default check violates a guarantee."""
-    report = search(model_with(start, {rule: defect}, findings=tolerated_findings(start)))
+    report = search(
+        model_with(start, {rule: defect}, counterexamples=tolerated_counterexamples(start))
+    )
 
     assert report.trace.law.name in HARMS
     assert scope_named(start).level is Level.QUICK
@@ -33,7 +35,9 @@ def test_a_defect_behind_a_bug_shows_in_the_count_of_that_bug():
     changes = {"replay_journal": replay_keeps_only_the_last_commit_of_a_group}
 
     report = search(
-        model_with("open-grouped", changes, findings=tolerated_findings("open-grouped"))
+        model_with(
+            "open-grouped", changes, counterexamples=tolerated_counterexamples("open-grouped")
+        )
     )
 
     recorded = recorded_counts()["open-grouped"]["bug stale-replay"].judged

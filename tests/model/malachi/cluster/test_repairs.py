@@ -26,7 +26,7 @@ from malachi_model.checker.model.malachi.cluster.known_bugs import OPENINGS
 from malachi_model.checker.model.malachi.cluster.model import scripted_model
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.defects.seeding import judged_by
-from malachi_model.checker.model.malachi.invariants.known_findings import Tolerance
+from malachi_model.checker.model.malachi.invariants.known_counterexamples import Tolerance
 from malachi_model.checker.model.malachi.scopes.naming import (
     parse_name,
     rules_of,

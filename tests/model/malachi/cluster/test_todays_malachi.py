@@ -3,9 +3,9 @@
 The *callers* are the servers around the frontend's rules, either as documented or as in Malachi's
 current source. `shortest_run(scope)` returns a run that harms a client, or None.
 
-A *finding*, such as F60, is a known counterexample, and its `status` says whether Malachi still has
-it. A range's *leader* is the frontend on the node of its primary. The *horizon* is the offset at
-which reads stop.
+A *known counterexample*, such as F60, is a known counterexample, and its `status` says whether
+Malachi still has it. A range's *leader* is the frontend on the node of its primary. The *horizon*
+is the offset at which reads stop.
 """
 
 import json
@@ -31,7 +31,7 @@ from tests.support.outputs.schemas import validator
 from tests.support.searches.shared_searches import shortest_run
 
 SCRIPTED = [each for each in STATUSES.values() if each.scope]
-each_scripted = pytest.mark.parametrize("status", SCRIPTED, ids=lambda each: each.finding)
+each_scripted = pytest.mark.parametrize("status", SCRIPTED, ids=lambda each: each.counterexample)
 
 
 def told(*acts, callers="today", **settings):
@@ -53,14 +53,14 @@ def told(*acts, callers="today", **settings):
 @pytest.mark.slow_except(every=10)
 @pytest.mark.long_except(every=5)
 @each_scripted
-def test_a_script_harms_with_todays_callers_exactly_if_its_finding_is_in_the_code(status):
+def test_a_script_harms_with_todays_callers_exactly_if_its_counterexample_is_in_the_code(status):
     assert (shortest_run(status.scope) is not None) == status.is_in_code
 
 
 @pytest.mark.slow_except(every=10)
 @pytest.mark.long_except(every=10)
 @each_scripted
-def test_the_same_script_harms_with_the_documented_callers_unless_the_finding_is_new(status):
+def test_the_same_script_harms_with_the_documented_callers_unless_the_counterexample_is_new(status):
     """Cutting the scope's name at the colon removes its setting `callers=today`."""
     assert (shortest_run(status.scope.partition(":")[0]) is None) == status.is_new
 
@@ -68,10 +68,10 @@ def test_the_same_script_harms_with_the_documented_callers_unless_the_finding_is
 @pytest.mark.slow_except(every=9)
 @pytest.mark.long_except(every=9)
 @pytest.mark.parametrize(
-    "status", [each for each in SCRIPTED if each.is_in_code], ids=lambda each: each.finding
+    "status", [each for each in SCRIPTED if each.is_in_code], ids=lambda each: each.counterexample
 )
-def test_a_reachable_finding_opens_a_bug_that_its_repairs_close(status):
-    """The harmful run triggers a bug that one of the finding's repairs is for.
+def test_a_reachable_counterexample_opens_a_bug_that_its_repairs_close(status):
+    """The harmful run triggers a bug that one of the counterexample's repairs is for.
 
     With them, no run harms.
     """
@@ -180,7 +180,7 @@ def test_an_invalid_callers_setting_is_refused(name, capsys, golden):
 
 
 @pytest.mark.slow
-def test_a_named_finding_says_what_it_is_today(capsys, golden):
+def test_a_named_counterexample_says_what_it_is_today(capsys, golden):
     assert run(["findings", "F62"]) == 0
     golden("findings", capsys.readouterr().out, "today:")
     assert run(["findings", "F62", "F72", "--format", "json"]) == 0
@@ -211,7 +211,7 @@ def test_the_checklist_has_every_question_and_fits_one_page(capsys):
 
 
 def test_the_checklist_asks_for_each_assumption_that_an_invariant_rests_on():
-    """Its other questions are about findings that cannot happen today.
+    """Its other questions are about counterexamples that cannot happen today.
 
     Malachi is known to break A21.
     """

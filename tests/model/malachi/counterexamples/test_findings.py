@@ -1,8 +1,8 @@
-"""Each finding's claims: the rules that permit it, its fix, and the scopes that were searched.
+"""Each known counterexample's claims: the rules that permit it, its fix, and its scopes.
 
-A *finding* is a known counterexample, and its *remedy* a change of the rules that fixes it. A
-remedy lists the invariants that still fail with it, under `gives_up` and `leaves`. `PLACES` are the
-areas of the protocol in which bugs were suspected.
+A *counterexample* is a known counterexample, and its *remedy* a change of the rules that fixes it.
+A remedy lists the invariants that still fail with it, under `gives_up` and `leaves`. `PLACES` are
+the areas of the protocol in which bugs were suspected.
 """
 
 import json
@@ -19,13 +19,13 @@ from malachi_model.checker.model.malachi.bugs.suspicions import PLACES, Suspecte
 from malachi_model.checker.model.malachi.calls.rules import NOW
 from malachi_model.checker.model.malachi.calls.rules import Rules as SharedRules
 from malachi_model.checker.model.malachi.counterexamples.assumptions import assumption_named
-from malachi_model.checker.model.malachi.counterexamples.findings import (
-    FINDINGS,
-    Finding,
+from malachi_model.checker.model.malachi.counterexamples.catalogue import (
+    COUNTEREXAMPLES,
+    KnownCounterexample,
     Remedy,
     RemedyResult,
     StillFails,
-    finding_named,
+    counterexample_named,
     model_with_invariant,
     try_remedy,
 )
@@ -47,71 +47,81 @@ LARGE = 45_000
 """Larger scopes are searched by `malachi-model findings --remedies` alone."""
 
 
-def remedy_of(finding: Finding) -> Remedy:
-    """The remedy of a finding that has one."""
-    assert finding.remedy is not None
-    return finding.remedy
+def remedy_of(counterexample: KnownCounterexample) -> Remedy:
+    """The remedy of a counterexample that has one."""
+    assert counterexample.remedy is not None
+    return counterexample.remedy
 
 
-REMEDIED = [each for each in FINDINGS if each.remedy is not None]
+REMEDIED = [each for each in COUNTEREXAMPLES if each.remedy is not None]
 SMALL = [each for each in REMEDIED if remedy_of(each).states < LARGE]
 
 
 @pytest.mark.slow_except("F64")
 @pytest.mark.long_except(every=8)
-@pytest.mark.parametrize("finding", SMALL, ids=lambda finding: finding.name)
-def test_a_remedy_keeps_the_invariant_and_breaks_only_what_it_names(finding: Finding) -> None:
-    closed = try_remedy(finding, finding.scope)
+@pytest.mark.parametrize("counterexample", SMALL, ids=lambda counterexample: counterexample.name)
+def test_a_remedy_keeps_the_invariant_and_breaks_only_what_it_names(
+    counterexample: KnownCounterexample,
+) -> None:
+    closed = try_remedy(counterexample, counterexample.scope)
 
     assert closed is not None
     assert closed.problems == ()
-    assert closed.states == remedy_of(finding).states
+    assert closed.states == remedy_of(counterexample).states
 
 
-@pytest.mark.parametrize("finding", FINDINGS, ids=lambda finding: finding.name)
-def test_each_step_of_a_finding_cites_a_rule_or_an_assumption(finding: Finding) -> None:
-    grounds = finding.grounds()
+@pytest.mark.parametrize(
+    "counterexample", COUNTEREXAMPLES, ids=lambda counterexample: counterexample.name
+)
+def test_each_step_of_a_counterexample_cites_a_rule_or_an_assumption(
+    counterexample: KnownCounterexample,
+) -> None:
+    grounds = counterexample.grounds()
 
-    assert len(grounds) == finding.steps
+    assert len(grounds) == counterexample.steps
     assert all(ground.rule_ids or ground.assumed for ground in grounds)
     assert all(clause_of(each).sentence for ground in grounds for each in ground.rule_ids)
-    assert {each for ground in grounds for each in ground.assumed} == set(finding.assumes)
-    assert finding.seen_as
+    assert {each for ground in grounds for each in ground.assumed} == set(counterexample.assumes)
+    assert counterexample.seen_as
 
 
-@pytest.mark.parametrize("finding", REMEDIED, ids=lambda finding: finding.name)
-def test_a_remedy_is_tried_in_scopes_that_there_are(finding: Finding) -> None:
+@pytest.mark.parametrize("counterexample", REMEDIED, ids=lambda counterexample: counterexample.name)
+def test_a_remedy_is_tried_in_scopes_that_there_are(counterexample: KnownCounterexample) -> None:
     """Each invariant that still fails has a reason, and names a scope in which
     the remedy is tried.
     """
-    remedy = remedy_of(finding)
-    failing_scopes = {each.scope or finding.scope for each in (*remedy.gives_up, *remedy.leaves)}
+    remedy = remedy_of(counterexample)
+    failing_scopes = {
+        each.scope or counterexample.scope for each in (*remedy.gives_up, *remedy.leaves)
+    }
 
     assert all(scope_named(scope) is not None for scope in remedy.elsewhere)
-    assert failing_scopes <= {finding.scope, *remedy.elsewhere}
+    assert failing_scopes <= {counterexample.scope, *remedy.elsewhere}
     assert all(each.reason for each in (*remedy.gives_up, *remedy.leaves))
 
 
-def test_every_finding_has_a_remedy_or_belongs_to_a_bug_with_repairs() -> None:
-    assert all(each.remedy or protocol_bug_of(each.name).repairs for each in FINDINGS)
+def test_every_counterexample_has_a_remedy_or_belongs_to_a_bug_with_repairs() -> None:
+    assert all(each.remedy or protocol_bug_of(each.name).repairs for each in COUNTEREXAMPLES)
 
 
-def small(name: str) -> Finding:
-    """The finding with this name, which must exist."""
-    finding = finding_named(name)
-    assert finding is not None
-    return finding
+def small(name: str) -> KnownCounterexample:
+    """The counterexample with this name, which must exist."""
+    counterexample = counterexample_named(name)
+    assert counterexample is not None
+    return counterexample
 
 
-def with_remedy(finding: Finding, **changed: object) -> Finding:
-    """The finding with some fields of its fix changed."""
-    remedy = replace(remedy_of(finding), **changed)
-    return replace(finding, remedy=remedy)
+def with_remedy(counterexample: KnownCounterexample, **changed: object) -> KnownCounterexample:
+    """The counterexample with some fields of its fix changed."""
+    remedy = replace(remedy_of(counterexample), **changed)
+    return replace(counterexample, remedy=remedy)
 
 
-def problems_of(finding: Finding) -> tuple[str, ...]:
-    """Search the finding's scope with its fix, and return where the fix's claims are wrong."""
-    closed = try_remedy(finding, finding.scope)
+def problems_of(counterexample: KnownCounterexample) -> tuple[str, ...]:
+    """Search the counterexample's scope with its fix, and return where the fix's
+    claims are wrong.
+    """
+    closed = try_remedy(counterexample, counterexample.scope)
     assert closed is not None
     return closed.problems
 
@@ -121,24 +131,24 @@ def test_a_fix_is_reported_if_an_invariant_that_it_claims_to_give_up_holds(golde
 
     That is one problem under `gives_up`, and the same plus a second under `leaves`.
     """
-    finding = small("F29")
+    counterexample = small("F29")
     held = StillFails("only_a_sealed_segment_is_removed", "a test")
 
-    (given_up,) = problems_of(with_remedy(finding, gives_up=(held,)))
-    left = problems_of(with_remedy(finding, leaves=(held,)))
+    (given_up,) = problems_of(with_remedy(counterexample, gives_up=(held,)))
+    left = problems_of(with_remedy(counterexample, leaves=(held,)))
 
     assert (len(left), left[0]) == (2, given_up)
     golden("findings", left, held.invariant)
 
 
-def test_a_remedy_that_does_not_close_its_finding_is_a_problem(golden) -> None:
+def test_a_remedy_that_does_not_close_its_counterexample_is_a_problem(golden) -> None:
     # This remedy changes no rule and no setting.
-    finding = small("F29")
-    nothing = partial(model_with_invariant, finding.invariant, "authoritative", {}, {})
+    counterexample = small("F29")
+    nothing = partial(model_with_invariant, counterexample.invariant, "authoritative", {}, {})
 
-    (problem,) = problems_of(with_remedy(finding, build=nothing))
+    (problem,) = problems_of(with_remedy(counterexample, build=nothing))
 
-    golden("findings", problem, finding.invariant)
+    golden("findings", problem, counterexample.invariant)
 
 
 def test_a_remedy_that_breaks_another_invariant_is_a_problem() -> None:
@@ -147,13 +157,15 @@ def test_a_remedy_that_breaks_another_invariant_is_a_problem() -> None:
     The false remedy makes a refresh do nothing. That avoids the replay, but never empties the
     journal of commands.
     """
-    finding = small("F20")
+    counterexample = small("F20")
     frozen = {"install": lambda _, front, *_read: front}
 
     problems = problems_of(
         with_remedy(
-            finding,
-            build=partial(model_with_invariant, finding.invariant, "authoritative", frozen, {}),
+            counterexample,
+            build=partial(
+                model_with_invariant, counterexample.invariant, "authoritative", frozen, {}
+            ),
         )
     )
 
@@ -182,7 +194,7 @@ def test_the_remedies_option_checks_fixes_and_reports_them_as_json(
 @pytest.mark.slow_except(every=2)
 @pytest.mark.long_except(every=4)
 @pytest.mark.parametrize("place", PLACES, ids=lambda place: place.name)
-def test_a_suspected_area_names_existing_findings_assumptions_and_exhaustive_scopes(
+def test_a_suspected_area_names_existing_counterexamples_assumptions_and_exhaustive_scopes(
     place: SuspectedArea,
 ) -> None:
     """`sound` lists the scopes without a violation.
@@ -191,25 +203,25 @@ def test_a_suspected_area_names_existing_findings_assumptions_and_exhaustive_sco
     """
     sizes = {scope.name: scope.size for scope in SCOPES}
 
-    assert place.findings
-    assert all(finding_named(each) is not None for each in place.findings)
+    assert place.counterexamples
+    assert all(counterexample_named(each) is not None for each in place.counterexamples)
     assert all(assumption_named(each) is not None for each in place.assumptions)
     assert place.sound
     for each in place.sound:
         if each.closed_by:
-            finding = small(each.closed_by)
-            closed = try_remedy(finding, each.scope)
-            assert each.scope in remedy_of(finding).elsewhere
+            counterexample = small(each.closed_by)
+            closed = try_remedy(counterexample, each.scope)
+            assert each.scope in remedy_of(counterexample).elsewhere
             assert closed is not None
             assert (closed.problems, closed.states) == ((), each.states)
         else:
             assert sizes[each.scope] is not None
 
 
-def test_only_the_listed_findings_are_outside_all_suspected_areas() -> None:
-    placed = {name for place in PLACES for name in place.findings}
+def test_only_the_listed_counterexamples_are_outside_all_suspected_areas() -> None:
+    placed = {name for place in PLACES for name in place.counterexamples}
 
-    others = {finding.name for finding in REMEDIED} - placed
+    others = {counterexample.name for counterexample in REMEDIED} - placed
 
     assert others == {"F2", "F4", "F12", "F24", "F25", "F28", "F36", "F39", "F41", "F42"} | {
         "F50",
@@ -271,7 +283,7 @@ def test_a_refused_frontend_that_is_told_nothing_cannot_write_until_it_refreshes
     With both halves, every batch can be acknowledged. With only the first, the refused frontend
     stays stuck.
     """
-    found = finding_named("F6")
+    found = counterexample_named("F6")
     assert found is not None
     settings = settings_named("batches-raft")
     assert settings is not None
@@ -301,7 +313,7 @@ def test_a_refused_frontend_that_is_told_nothing_cannot_write_until_it_refreshes
         ),
     ],
 )
-def test_the_scope_of_a_finding_violates_its_expected_invariant_first(
+def test_the_scope_of_a_counterexample_violates_its_expected_invariant_first(
     scope: str, invariant: str, steps: int
 ) -> None:
     settings = scope_named(scope)
@@ -316,12 +328,12 @@ def test_the_scope_of_a_finding_violates_its_expected_invariant_first(
 def test_a_counterexample_without_a_fix_does_not_pass_beside_one_with_a_fix(capsys, monkeypatch):
     """F26 has a remedy, whose search is stubbed to pass.
 
-    Adding a finding without one gives exit code 5.
+    Adding a counterexample without one gives exit code 5.
     """
     monkeypatch.setattr(
         findings_remedies, "try_remedy", lambda _, scope: RemedyResult(scope, 1, ())
     )
-    bare = next(each.name for each in FINDINGS if each.remedy is None)
+    bare = next(each.name for each in COUNTEREXAMPLES if each.remedy is None)
 
     assert run(["findings", "--remedies", "F26"]) == 0
     assert run(["findings", "--remedies", "F26", bare]) == 5

@@ -1,11 +1,11 @@
 """What the reports say of each fix is what the check of that fix finds.
 
 An *option* is one way to fix a bug. Its set of changes is checked `alone` and `with_prerequisites`.
-`RESULTS` has the recorded result for each set: the findings that it `closes`, and the `harms` that
-it adds to today's Malachi, each with a run.
+`RESULTS` has the recorded result for each set: the known counterexamples that it `closes`, and the
+`harms` that it adds to today's Malachi, each with a run.
 
-A *finding*, such as F8, is a known counterexample. `CASES` maps each way to trigger a bug to its
-scope, and `FIRST` names the most urgent bugs.
+A *counterexample*, such as F8, is a known counterexample. `CASES` maps each way to trigger a bug to
+its scope, and `FIRST` names the most urgent bugs.
 """
 
 import json
@@ -33,7 +33,7 @@ from malachi_model.checker.model.malachi.fixes.fix_options import (
     options_of,
     recommended_option,
     scripts_of,
-    untried_findings,
+    untried_counterexamples,
     why_unsafe,
 )
 from malachi_model.checker.model.malachi.fixes.fix_results import FixResult, Harm, name_of, recorded
@@ -44,7 +44,7 @@ from malachi_model.checker.model.malachi.scopes.naming import settings_of
 from malachi_model.checker.report.malachi.bugs.bug_reports import bug_report
 from malachi_model.checker.report.malachi.bugs.fix_reports import option_verdict
 from malachi_model.checker.search.explore import search
-from malachi_model.checker.tools.site.evidence import findings_page
+from malachi_model.checker.tools.site.evidence import known_bugs_page
 from testbed.checkouts import ROOT
 from tests.support.outputs.schemas import validator
 
@@ -159,7 +159,7 @@ def test_the_recommendation_passes_over_an_option_that_is_unsafe_or_closes_nothi
 
 
 def test_the_bug_reports_and_the_site_have_the_verdict_on_each_option():
-    site = findings_page().astext().replace("`", "")
+    site = known_bugs_page().astext().replace("`", "")
 
     for option in OPTIONS:
         assert option_verdict(option, RESULTS, has_ids=False) in bug_report(option.bug, None)
@@ -181,7 +181,7 @@ def test_a_report_keeps_its_warnings_from_the_plan_to_the_pull_request(bug):
     assert (f"unsafe alone.* {why_unsafe(bug)}" in options) == bool(why_unsafe(bug))
     if chosen := recommended_option(bug, RESULTS):
         assert all(f"`{name}`" in request for name in chosen.with_prerequisites - {bug.name})
-        assert ("We did not try it on" in plan) == bool(untried_findings(bug))
+        assert ("We did not try it on" in plan) == bool(untried_counterexamples(bug))
         assert all(f"`{name}`" in plan.partition("**A.")[0] for name in scripts_of(bug).values())
 
 
@@ -192,7 +192,7 @@ def test_a_verdict_begins_with_all_changes_of_its_option():
 
 
 def test_the_name_of_a_case_leads_to_a_command_that_shows_its_run(capsys):
-    """The word "losing-seal" is a case and no finding.
+    """The word "losing-seal" is a case and no counterexample.
 
     The error suggests a command, which shows the harm.
     """
@@ -242,7 +242,7 @@ def test_a_run_that_loses_a_record_names_it(name, capsys):
 
 @pytest.mark.usefixtures("known_results")
 def test_the_command_writes_json_and_the_record(capsys, tmp_path):
-    """Option A of this bug leaves the finding F8 open, and option B leaves none."""
+    """Option A of this bug leaves the counterexample F8 open, and option B leaves none."""
     options = ["--fixes", "--format", "json", "--out", str(tmp_path)]
     assert run(["findings", "refused-command", *options]) == 0
 

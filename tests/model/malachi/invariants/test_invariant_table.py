@@ -15,7 +15,7 @@ from malachi_model.checker.model.malachi.calls.rules import REFERENCE
 from malachi_model.checker.model.malachi.invariants import table
 from malachi_model.checker.model.malachi.invariants.bindings import all_invariants, bindings_of
 from malachi_model.checker.model.malachi.invariants.for_search import as_search_invariant
-from malachi_model.checker.model.malachi.invariants.known_findings import RECOGNISERS
+from malachi_model.checker.model.malachi.invariants.known_counterexamples import RECOGNISERS
 from malachi_model.checker.model.malachi.invariants.run_checker import RunChecker
 from malachi_model.checker.model.malachi.invariants.run_history import Instant
 from malachi_model.checker.model.malachi.invariants.subjects import event_kind

@@ -2,8 +2,8 @@
 
 A new invariant that one of them cannot judge fails here until it is listed.
 
-To *judge* an invariant is to evaluate it. A *tempting* one is plausible but false, and a *finding*
-is its counterexample. Invariants *of harm* are the guarantees to clients.
+To *judge* an invariant is to evaluate it. A *tempting* one is plausible but false, and a *known
+counterexample* is its counterexample. Invariants *of harm* are the guarantees to clients.
 """
 
 from functools import cache
@@ -14,7 +14,7 @@ import pytest
 
 from malachi_model.checker.conform.frontend.stand_ins.defective import faulty_broker_named
 from malachi_model.checker.model.cases.case_checker import why_not_in_cases
-from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS
+from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.guarantees import harm
 from malachi_model.checker.model.malachi.invariants.bindings import all_invariants, bindings_of
 from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS
@@ -105,8 +105,8 @@ def test_check_judges_every_invariant_but_those_listed():
     assert set(TRUE) - set(counts.splitlines()) == by_name(NOT_IN_CHECK).keys()
 
 
-def test_check_judges_each_false_invariant_with_its_finding():
-    assert all_invariants().keys() - {*TRUE} <= {each.invariant for each in FINDINGS}
+def test_check_judges_each_false_invariant_with_its_counterexample():
+    assert all_invariants().keys() - {*TRUE} <= {each.invariant for each in COUNTEREXAMPLES}
 
 
 def why_not_in_cluster(name: str) -> str | None:
@@ -115,7 +115,7 @@ def why_not_in_cluster(name: str) -> str | None:
     if name in harm.INVARIANTS or name in OF_REPAIRS:
         return None
     if is_tempting(invariant):
-        return "it is known to be false, and judges only its finding"
+        return "it is known to be false, and judges only its counterexample"
     if any(each.calls and each.calls <= NO_EVENT for each in bindings_of(invariant)):
         return "it is about a step of the coordinator that changes nothing, and so leaves no event"
     return why_not_judged(name)

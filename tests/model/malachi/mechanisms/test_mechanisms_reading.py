@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from malachi_model.checker.model.common.scope_levels import Size
-from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS
+from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.mechanisms.formatting import of_reader
 from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.variables import Consumer, Left, Troubles
@@ -198,7 +198,9 @@ def test_a_scope_name_can_encode_other_bounds() -> None:
     )
 
 
-MINE = [finding for finding in FINDINGS if finding.scope.startswith("read")]
+MINE = [
+    counterexample for counterexample in COUNTEREXAMPLES if counterexample.scope.startswith("read")
+]
 
 
 @pytest.mark.parametrize("chapter", [reading_invariants, ideal_invariants])

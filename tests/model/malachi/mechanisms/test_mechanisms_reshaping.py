@@ -11,7 +11,7 @@ from dataclasses import replace
 import pytest
 
 from malachi_model.checker.model.common.scope_levels import Size
-from malachi_model.checker.model.malachi.counterexamples.findings import FINDINGS
+from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
 from malachi_model.checker.model.malachi.defects.seeding import judged_by
 from malachi_model.checker.model.malachi.mechanisms.formatting import of_ranges
@@ -227,4 +227,6 @@ def test_a_scope_name_can_encode_other_bounds() -> None:
     assert bounds == replace(LOST, is_healed=False, faults=2, tries=3, segments=1)
 
 
-MINE = [finding for finding in FINDINGS if finding.name in {"F10", "F11"}]
+MINE = [
+    counterexample for counterexample in COUNTEREXAMPLES if counterexample.name in {"F10", "F11"}
+]

@@ -254,10 +254,10 @@ def test_an_expired_copy_may_stay_only_while_the_order_to_delete_it_is_under_way
     """
     lines = ("f1 produces a0 at once", "f1 rolls at once", "things settle at once")
     lines += ("f1 expires what is more than 0 records",)
-    finding = parse_step("5: f1 finds what is more than 0 records at once")
+    counterexample = parse_step("5: f1 finds what is more than 0 records at once")
     player = played(*lines)
     player.play(parse_step("4: goes on"))
-    player.play(finding)
+    player.play(counterexample)
     assert player.disks
     assert not player.broken
 

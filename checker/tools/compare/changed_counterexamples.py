@@ -1,4 +1,6 @@
-"""Determines which findings appear or disappear between two versions of the specification."""
+"""Determines which counterexamples appear or disappear between two versions
+of the specification.
+"""
 
 from collections.abc import Collection, Iterator
 from contextlib import suppress
@@ -20,19 +22,20 @@ from malachi_model.checker.tools.compare.results import SIDES, Comparison, Gap, 
 from malachi_model.checker.tools.compare.versions import Pair, SpecVersion, invariant_of
 
 
-def findings_to_compare(pair: Pair, scopes: Collection[str]) -> list[str]:
-    """Return the names of the findings to compare; all findings if no scope is given.
+def counterexamples_to_compare(pair: Pair, scopes: Collection[str]) -> list[str]:
+    """Return the names of the counterexamples to compare; all counterexamples if no scope is given.
 
-    Otherwise these are the findings of the given scopes, ignoring settings such as `:acts=1`. If a
-    version has a remedy applied, the findings with that same remedy are included too.
+    Otherwise these are the counterexamples of the given scopes, ignoring settings such as
+    `:acts=1`. If a version has a remedy applied, the counterexamples with that same remedy are
+    included too.
     """
     bases = {each.partition(":")[0] for each in scopes}
-    remedied = [each.finding for each in pair if each.is_remedied]
+    remedied = [each.counterexample for each in pair if each.is_remedied]
     rules = {each.remedy.rule for each in remedied}
     chosen = (
         each.name
         for version in (pair.new, pair.old)
-        for each in version["FINDINGS"]
+        for each in version["COUNTEREXAMPLES"]
         if not bases
         or (each.remedy and each.remedy.rule in rules)
         or (
@@ -42,45 +45,52 @@ def findings_to_compare(pair: Pair, scopes: Collection[str]) -> list[str]:
     return list(dict.fromkeys(chosen))
 
 
-def accepts_remedy(finding: Any, remedied: Any) -> bool:  # noqa: ANN401 - of either version
-    """Return whether the remedy of `remedied` can be applied to the model of `finding`."""
-    return bool(remedied.remedy.functions and finding.mode == remedied.mode)
+def accepts_remedy(counterexample: Any, remedied: Any) -> bool:  # noqa: ANN401 - of either version
+    """Return whether the remedy of `remedied` can be applied to the model of `counterexample`."""
+    return bool(remedied.remedy.functions and counterexample.mode == remedied.mode)
 
 
-def model_of(version: SpecVersion, finding: Any) -> Model:  # noqa: ANN401 - of that version
-    """Return the model of a finding, with the version's defect or remedy applied."""
+def model_of(version: SpecVersion, counterexample: Any) -> Model:  # noqa: ANN401 - of that version
+    """Return the model of a known counterexample, with the version's defect or remedy applied."""
     model: Model
     # The overlay is the seeded defect or the experimental fix (remedy) that a version adds.
     if version.overlay is None:
-        model = finding.build()
-    elif version.is_remedied and finding.remedy.rule == version.finding.remedy.rule:
-        model = version["remedied_model"](finding)
+        model = counterexample.build()
+    elif version.is_remedied and counterexample.remedy.rule == version.counterexample.remedy.rule:
+        model = version["remedied_model"](counterexample)
     else:
-        # The finding's scope without its own fix, with the overlay's functions put in, and with
-        # only the finding's invariant.
-        changes = version.defect.changes if version.defect else version.finding.remedy.functions
-        whole = finding.remedy.without(finding.scope, **changes)
-        model = version["judged_by"](whole, {invariant_of(finding)})
+        # The counterexample's scope without its own fix, with the overlay's functions put in, and
+        # with only the counterexample's invariant.
+        changes = (
+            version.defect.changes if version.defect else version.counterexample.remedy.functions
+        )
+        whole = counterexample.remedy.without(counterexample.scope, **changes)
+        model = version["judged_by"](whole, {invariant_of(counterexample)})
     return model
 
 
-def unlisted_model(version: SpecVersion, finding: Any) -> Iterator[Model]:  # noqa: ANN401 - of either
-    """Yield this version's model for a finding that only one of the two versions lists.
+def unlisted_model(version: SpecVersion, counterexample: Any) -> Iterator[Model]:  # noqa: ANN401 - of either
+    """Yield this version's model for a counterexample that only one of the two versions lists.
 
-    A version that fixes a finding also removes it from its list. So the model is built from the
-    finding's scope, with only the finding's invariant. Nothing is yielded if the version lacks that
-    scope or invariant.
+    A version that fixes a counterexample also removes it from its list. So the model is built from
+    the counterexample's scope, with only the counterexample's invariant. Nothing is yielded if the
+    version lacks that scope or invariant.
     """
-    if version.overlay is None and version["scope_named"](finding.scope) is not None:
+    if version.overlay is None and version["scope_named"](counterexample.scope) is not None:
         with suppress(CommandError):  # the first release cannot add an invariant to a scope
-            model = version["model_with"](finding.scope, {}, tempting=invariant_of(finding))
-            if any(each.name == invariant_of(finding) for each in all_invariants_as_broken(model)):
-                yield version["judged_by"](model, {invariant_of(finding)})
+            model = version["model_with"](
+                counterexample.scope, {}, tempting=invariant_of(counterexample)
+            )
+            if any(
+                each.name == invariant_of(counterexample)
+                for each in all_invariants_as_broken(model)
+            ):
+                yield version["judged_by"](model, {invariant_of(counterexample)})
 
 
-def compare_finding(pair: Pair, name: str, max_states: int) -> Comparison:
-    """Search both versions for a finding, and report if it occurs in only one of them."""
-    old, new = (each["finding_named"](name) for each in pair)
+def compare_counterexample(pair: Pair, name: str, max_states: int) -> Comparison:
+    """Search both versions for a counterexample, and report if it occurs in only one of them."""
+    old, new = (each["counterexample_named"](name) for each in pair)
     title = f"{name} {(new or old).title}"
     if old is None or new is None:
         said = f"only the {SIDES[old is None]} version lists it"
@@ -102,14 +112,14 @@ def compare_finding(pair: Pair, name: str, max_states: int) -> Comparison:
             return result
         traces.append(report.trace)
     before, after = ("open" if each else "closed" for each in (traces[0], traces[-1]))
-    result.findings += [name] if (old and new) or any(traces) else []
+    result.counterexamples += [name] if (old and new) or any(traces) else []
     if before != after:
-        result.changed_findings.append(ValueDiff(title, before, after))
+        result.changed_counterexamples.append(ValueDiff(title, before, after))
     return result
 
 
 def redefinition_gaps(title: str, old: Any, new: Any) -> Iterator[Gap]:  # noqa: ANN401 - of each version
-    """Yield a "not compared" note for each difference in how two versions define a finding.
+    """Yield a "not compared" note for each difference in how two versions define a counterexample.
 
     A changed remedy counts too, because the conformance suite accepts frontends that have a remedy.
     """

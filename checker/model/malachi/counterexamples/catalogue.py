@@ -1,8 +1,9 @@
-"""The findings: runs in which the documented protocol fails, or guarantees less than it seems.
+"""The known counterexamples: runs in which the documented protocol fails, or falls short.
 
-In each finding the unchanged reference breaks an invariant in some scope, and the shortest trace is
-recorded. If a finding no longer occurs, the reference or the scope has changed. All are listed in
-`findings.toml`, and the rules that fix them are in `model/malachi/fixes/trial_fixes.py`.
+In each counterexample the unchanged reference breaks an invariant in some scope, and the shortest
+trace is recorded. If a counterexample no longer occurs, the reference or the scope has changed. All
+are listed in `catalogue.toml`, and the rules that fix them are in
+`model/malachi/fixes/trial_fixes.py`.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -41,14 +42,14 @@ class StillFails:
     reason: str
     """Why the invariant fails: the remedy gives it up on purpose, or another flaw breaks it."""
     scope: str = ""
-    """The scope in which the invariant fails, if that is not the finding's own scope."""
+    """The scope in which the invariant fails, if that is not the counterexample's own scope."""
 
 
 @dataclass(frozen=True, slots=True)
 class Remedy:
-    """An experimental fix: the smallest rule that removes one finding in its scope.
+    """An experimental fix: the smallest rule that removes one counterexample in its scope.
 
-    It confirms the finding's cause. Remedies conflict with each other; repairs do not.
+    It confirms the counterexample's cause. Remedies conflict with each other; repairs do not.
     """
 
     rule: str
@@ -56,10 +57,11 @@ class Remedy:
     build: Callable[[str], Model]
     """Builds the named scope's model with the remedy applied.
 
-    The model checks the scope's usual invariants, and also the invariant that the finding broke.
+    The model checks the scope's usual invariants, and also the invariant that the counterexample
+    broke.
     """
     states: int
-    """The number of states in the finding's scope when the remedy is applied."""
+    """The number of states in the counterexample's scope when the remedy is applied."""
     without: Callable[[str], Model]
     """Builds a scope's model without the remedy, with the same invariants as `build`."""
     amends: tuple[str, ...] = ()
@@ -86,7 +88,7 @@ class Remedy:
     def failing_in(self, scope: str, own: str) -> frozenset[str]:
         """Return the invariants known to fail in `scope` with this remedy.
 
-        `own` is the name of the finding's own scope.
+        `own` is the name of the counterexample's own scope.
         """
         known = (*self.gives_up, *self.leaves)
         return frozenset(each.invariant for each in known if (each.scope or own) == scope)
@@ -94,7 +96,7 @@ class Remedy:
 
 @dataclass(frozen=True, slots=True)
 class StepGrounds:
-    """The rules and assumptions that permit one step of a finding's trace."""
+    """The rules and assumptions that permit one step of a counterexample's trace."""
 
     rule_ids: tuple[str, ...]
     """The ids of the rules that permit the step."""
@@ -103,23 +105,23 @@ class StepGrounds:
 
 
 @dataclass(frozen=True, slots=True)
-class Finding:
+class KnownCounterexample:
     """A run in which the documented protocol itself breaks an invariant, and what that means."""
 
     name: str
-    """The finding's id, such as `F1`."""
+    """The counterexample's id, such as `F1`."""
     title: str
-    """The finding's title, such as `REFUSED-REGISTRATION-REPLAYED`."""
+    """The counterexample's title, such as `REFUSED-REGISTRATION-REPLAYED`."""
     meaning: str
     """A description of what goes wrong."""
     invariant: str
     """The name of the invariant that is broken."""
     scope: str
-    """The scope in which the finding is searched for."""
+    """The scope in which the counterexample is searched for."""
     steps: int
     """The length of the shortest trace."""
     build: Callable[[], Model]
-    """Builds the model that shows the finding, with its invariants."""
+    """Builds the model that shows the counterexample, with its invariants."""
     mode: str = "raft"
     """The mode, `raft` or `authoritative`: how a command updates its sender's view."""
     seen_as: str = ""
@@ -130,7 +132,7 @@ class Finding:
     A word such as `#1` means that the step also needs the first assumption in `assumes`.
     """
     assumes: tuple[str, ...] = ()
-    """The assumptions of the finding's steps that no rule states."""
+    """The assumptions of the counterexample's steps that no rule states."""
     remedy: Remedy | None = None
 
     def grounds(self) -> tuple[StepGrounds, ...]:
@@ -188,18 +190,18 @@ def as_remedy(rule: Callable[..., Any]) -> Callable[..., Any]:
     return remedy
 
 
-def parse_finding(entry: dict[str, Any]) -> Finding:
-    """Build a `Finding` from its entry in `findings.toml`, which is modified in the process."""
+def parse_counterexample(entry: dict[str, Any]) -> KnownCounterexample:
+    """Build a `KnownCounterexample` from its entry in `catalogue.toml`. Modifies the entry."""
     remedy, invariant = entry.pop("remedy", None), entry["invariant"]
     mode = entry.setdefault("mode", mode_of(entry["scope"]))
     without = partial(
         model_with_invariant, invariant, mode, resolve_remedies(entry.pop("with", {})), {}
     )
-    finding = Finding(
+    counterexample = KnownCounterexample(
         **with_tuples(entry), build=lambda: judged_by(without(entry["scope"]), {invariant})
     )
     if remedy is None:
-        return finding
+        return counterexample
     functions, bounds = resolve_remedies(remedy.pop("functions", {})), remedy.pop("bounds", {})
     gives_up, leaves = (
         tuple(StillFails(**each) for each in remedy.pop(name, ()))
@@ -213,7 +215,7 @@ def parse_finding(entry: dict[str, Any]) -> Finding:
         build=partial(model_with_invariant, invariant, mode, functions, bounds),
         without=without,
     )
-    return replace(finding, remedy=made)
+    return replace(counterexample, remedy=made)
 
 
 def with_tuples(entry: Mapping[str, Any]) -> dict[str, Any]:
@@ -223,17 +225,17 @@ def with_tuples(entry: Mapping[str, Any]) -> dict[str, Any]:
     }
 
 
-FINDINGS: tuple[Finding, ...] = tuple(
-    parse_finding(entry)
+COUNTEREXAMPLES: tuple[KnownCounterexample, ...] = tuple(
+    parse_counterexample(entry)
     for entry in shipped_toml(
-        "malachi_model.checker.model.malachi.counterexamples", "findings.toml"
-    )["finding"]
+        "malachi_model.checker.model.malachi.counterexamples", "catalogue.toml"
+    )["counterexample"]
 )
 
 
-def finding_named(name: str) -> Finding | None:
-    """Return the finding with the given id or title, or None."""
-    return next((each for each in FINDINGS if name.upper() in {each.name, each.title}), None)
+def counterexample_named(name: str) -> KnownCounterexample | None:
+    """Return the counterexample with the given id or title, or None."""
+    return next((each for each in COUNTEREXAMPLES if name.upper() in {each.name, each.title}), None)
 
 
 @dataclass(frozen=True, slots=True)
@@ -244,29 +246,33 @@ class RemedyResult:
     states: int
     """The number of states that were searched, checking all invariants not known to fail."""
     problems: tuple[str, ...]
-    """One sentence for each result that differs from what `findings.toml` says of the remedy."""
+    """One sentence for each result that differs from what `catalogue.toml` says of the remedy."""
 
 
-def remedy_scopes(finding: Finding) -> tuple[str, ...]:
-    """Return the scopes in which a finding's remedy is tried, the finding's own scope first."""
-    return () if finding.remedy is None else (finding.scope, *finding.remedy.elsewhere)
+def remedy_scopes(counterexample: KnownCounterexample) -> tuple[str, ...]:
+    """Return the scopes in which a counterexample's remedy is tried, its own scope first."""
+    return (
+        ()
+        if counterexample.remedy is None
+        else (counterexample.scope, *counterexample.remedy.elsewhere)
+    )
 
 
-def remedied_model(finding: Finding) -> Model:
-    """Return a finding's model with its remedy applied, checking only the finding's invariant."""
-    assert finding.remedy is not None, f"{finding.name} has a remedy"
-    return judged_by(finding.remedy.build(finding.scope), {finding.invariant})
+def remedied_model(counterexample: KnownCounterexample) -> Model:
+    """Return a counterexample's model with its remedy applied, checking only its invariant."""
+    assert counterexample.remedy is not None, f"{counterexample.name} has a remedy"
+    return judged_by(counterexample.remedy.build(counterexample.scope), {counterexample.invariant})
 
 
-def try_remedy(finding: Finding, scope: str) -> RemedyResult | None:
-    """Check that a remedy does what `findings.toml` says. Returns None if a search stops early."""
-    remedy = finding.remedy
-    assert remedy is not None, f"{finding.name} has a remedy"
-    model, known = remedy.build(scope), remedy.failing_in(scope, finding.scope)
+def try_remedy(counterexample: KnownCounterexample, scope: str) -> RemedyResult | None:
+    """Check that a remedy does what `catalogue.toml` says. Returns None if a search stops early."""
+    remedy = counterexample.remedy
+    assert remedy is not None, f"{counterexample.name} has a remedy"
+    model, known = remedy.build(scope), remedy.failing_in(scope, counterexample.scope)
     kept = search(judged_by(model, invariant_names_of(model) - known))
     if kept.stopped_by is not None:
         return None
-    problems = list(unexpected_results(finding, scope, kept))
+    problems = list(unexpected_results(counterexample, scope, kept))
     for invariant in sorted(known):
         report = search(judged_by(model, {invariant}))
         if report.stopped_by is not None:
@@ -276,22 +282,28 @@ def try_remedy(finding: Finding, scope: str) -> RemedyResult | None:
     problems.extend(
         f"{each.invariant} is declared to fall in {scope} anyway, and does not"
         for each in remedy.leaves
-        if (each.scope or finding.scope) == scope
+        if (each.scope or counterexample.scope) == scope
         and not broken_invariant_names(search(judged_by(remedy.without(scope), {each.invariant})))
     )
     return RemedyResult(scope, kept.states, tuple(problems))
 
 
-def unexpected_results(finding: Finding, scope: str, report: Report) -> Iterator[str]:
-    """Yield a sentence for each result of a remedy's search that contradicts `findings.toml`."""
+def unexpected_results(
+    counterexample: KnownCounterexample, scope: str, report: Report
+) -> Iterator[str]:
+    """Yield a sentence for each result of a remedy's search that contradicts `catalogue.toml`."""
     for invariant in broken_invariant_names(report):
         steps = len(report.trace.moves) if report.trace is not None else 0
-        if invariant == finding.invariant:
+        if invariant == counterexample.invariant:
             yield f"{invariant} is broken in {scope} all the same, after {steps} steps"
         else:
             yield f"it breaks {invariant} in {scope}, after {steps} steps"
-    pinned = None if finding.remedy is None else finding.remedy.states
-    if scope == finding.scope and not broken_invariant_names(report) and report.states != pinned:
+    pinned = None if counterexample.remedy is None else counterexample.remedy.states
+    if (
+        scope == counterexample.scope
+        and not broken_invariant_names(report)
+        and report.states != pinned
+    ):
         yield f"{scope} is pinned to {pinned} states with it, and has {report.states}"
 
 

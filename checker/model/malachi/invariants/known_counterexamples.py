@@ -1,9 +1,9 @@
-"""Attributes a broken invariant to a known finding, in a search and in a recorded run.
+"""Attributes a broken invariant to a known counterexample, in a search and in a recorded run.
 
-A scope lists the findings that occur in it, and a search tolerates only those. A search sees a
-state but not the path to it, so it recognises a finding by its effect on the state. In a recorded
-run, facts about the past (`Marks`) identify more findings. An invariant of harm is attributed to
-the bugs that its run has triggered (`Tolerance`).
+A scope lists the counterexamples that occur in it, and a search tolerates only those. A search sees
+a state but not the path to it, so it recognises a counterexample by its effect on the state. In a
+recorded run, facts about the past (`Marks`) identify more counterexamples. An invariant of harm is
+attributed to the bugs that its run has triggered (`Tolerance`).
 
 F36 is not here. It breaks no invariant, but blocks writes to a range for ever: see
 `model/malachi/mechanisms/progress.py`.
@@ -32,23 +32,23 @@ from malachi_model.spec.truth import Acknowledged, Expired, edge_of, entry_of, i
 from malachi_model.spec.vocabulary import Offset, RangeId, SegmentId
 
 Found = str | tuple[str, ...] | None
-"""The known findings that explain a violation: one name such as `F6`, several, or None."""
+"""The known counterexamples that explain a violation: one name such as `F6`, several, or None."""
 REPLICAS = 3
-"""The number of replicas that finding F39 needs: a primary and two followers."""
+"""The number of replicas that counterexample F39 needs: a primary and two followers."""
 
 
 class Recogniser(NamedTuple):
-    """Identifies the known findings that explain a violation of one invariant."""
+    """Identifies the known counterexamples that explain a violation of one invariant."""
 
     find: Callable[[Subject], Found]
     in_searches: tuple[str, ...] = ()
-    """The findings that `find` can recognise from one state, without the run's past."""
+    """The counterexamples that `find` can recognise from one state, without the run's past."""
     needs: tuple[Need, ...] = ()
     """The kinds of data that `find` reads in a search, beyond those that the invariant reads."""
 
 
-def findings_in(invariant: str, subject: Subject) -> tuple[str, ...]:
-    """Return the names of the known findings that explain why an invariant is broken.
+def counterexamples_in(invariant: str, subject: Subject) -> tuple[str, ...]:
+    """Return the names of the known counterexamples that explain why an invariant is broken.
 
     `subject` is the item on which it is broken, such as a range or a batch.
     """
@@ -105,14 +105,14 @@ def _sealed_end_in(view: View, segment_id: SegmentId) -> Offset | None:
 
 
 def _explain_refused_log(state: Queries, segment_id: SegmentId) -> str | None:
-    """Return the finding (F1, F6 or F7) that explains why a refused segment has a log, or None.
+    """Return which of F1, F6 and F7 explains why a refused segment has a log, or None.
 
     A recorded run shows that the control plane refused to register the segment. A search infers
     that from the state. The segment comes after a listed one, so it has not expired. Yet it is not
     listed, or is listed with a different start than its log has.
 
-    The finding is F7 if both a roll and a failover closed the previous segment, and the log does
-    not start at that segment's sealed end. Otherwise it is F6.
+    The counterexample is F7 if both a roll and a failover closed the previous segment, and the log
+    does not start at that segment's sealed end. Otherwise it is F6.
     """
     listing = listing_in(state.plane, segment_id.range_id)
     listed = entry_of(listing, segment_id)
@@ -131,7 +131,9 @@ def _explain_refused_log(state: Queries, segment_id: SegmentId) -> str | None:
 
 
 def _explain_hidden(state: Queries, segment_id: SegmentId) -> str | None:
-    """Return the finding that explains why consumers cannot see a segment's records, or None."""
+    """Return the counterexample that explains why consumers cannot see a segment's
+    records, or None.
+    """
     # F32: its replicas changed while it was active. F46: it has been removed. F40: its topic was
     # deleted and created again.
     marks = state.marks
@@ -146,7 +148,7 @@ def _explain_hidden(state: Queries, segment_id: SegmentId) -> str | None:
 
 
 def _explain_either_hidden(state: Queries, *pair: Acknowledged | Expired) -> set[str]:
-    """Return the findings that explain why consumers cannot see one or both of two batches.
+    """Return the counterexamples that explain why consumers cannot see one or both of two batches.
 
     The result is empty if both batches are in the same segment.
     """
@@ -164,17 +166,19 @@ def _is_outside_listed_log(state: Queries, batch: Acknowledged) -> bool:
 
 
 def explain_hidden_batch(it: Subject) -> Found:
-    """Return the finding, if any, that explains why no listed segment covers a batch."""
+    """Return the counterexample, if any, that explains why no listed segment covers a batch."""
     return _explain_hidden(it.after, it.segment_id)
 
 
 def explain_wrong_range(it: Subject) -> Found:
-    """Return the finding for a record in the wrong range: F11 in the mode `raft`, else F10."""
+    """Return the counterexample for a record in the wrong range:
+    F11 in the mode `raft`, else F10.
+    """
     return "F11" if it.after.is_raft else "F10"
 
 
 def explain_missing_record(it: Subject) -> Found:
-    """Return the known finding, if any, that explains why an acknowledged record is missing.
+    """Return the known counterexample, if any, that explains why an acknowledged record is missing.
 
     Either the record is outside every listed segment, or it is in a range that does not own its
     key.
@@ -191,7 +195,7 @@ def explain_missing_record(it: Subject) -> Found:
 
 
 def explain_overlap(it: Subject) -> Found:
-    """Return the findings that explain why acknowledged batches share an offset.
+    """Return the counterexamples that explain why acknowledged batches share an offset.
 
     Either consumers cannot see one batch of each overlapping pair, or the range reuses the offsets
     of expired records.
@@ -208,7 +212,9 @@ def explain_overlap(it: Subject) -> Found:
 
 
 def explain_reused_ids(it: Subject) -> Found:
-    """Return the finding that explains why a range reuses ids or offsets that have expired."""
+    """Return the counterexample that explains why a range reuses ids or offsets
+    that have expired.
+    """
     listing = listing_in(it.after.plane, it.range_id)
     again = [each for each, _ in listing if each in it.after.gone]
     # An expired id is listed again: after an older segment (F16), or as the first (F47). In F15 the
@@ -222,7 +228,7 @@ def explain_reused_ids(it: Subject) -> Found:
 
 
 def explain_second_seal(it: Subject) -> Found:
-    """Return the finding, if any, that explains a frontend's wrong state after a second seal.
+    """Return the counterexample, if any, for a frontend's wrong state after a second seal.
 
     F5 follows a refused registration. In F8, the offset counter is at the end that the first seal
     recorded, but the view has the end that the frontend's own fence returned.
@@ -237,7 +243,7 @@ def explain_second_seal(it: Subject) -> Found:
 
 
 def explain_cut_copy(it: Subject) -> Found:
-    """Return the finding F39 if a copy was truncated to the end in the coordinator's view.
+    """Return the counterexample F39 if a copy was truncated to the end in the coordinator's view.
 
     The copy must also be fenced, and the segment already sealed at the control plane.
     """
@@ -279,7 +285,7 @@ def _is_end_unknown(it: Subject, source: RangeId) -> bool:
 
 
 def explain_skipped_records(it: Subject) -> Found:
-    """Return the finding that explains why a page skipped stored records, or None.
+    """Return the counterexample that explains why a page skipped stored records, or None.
 
     Either a store returned nothing, or the frontend had not learned where a range ends.
     """
@@ -291,15 +297,17 @@ def explain_skipped_records(it: Subject) -> Found:
     ]
     if marks is None or not any(_is_end_unknown(it, each) for each in passed):
         return None
-    # Which finding it is depends on whether the frontend's own split or merge last changed its
-    # view.
+    # Which counterexample it is depends on whether the frontend's own split or merge last changed
+    # its view.
     if marks.viewed.get(it.event.frontend) not in {"split_range", "merge_ranges"}:
         return "F42"
     return "F41" if it.after.is_raft else "F12"
 
 
 def explain_unreported_loss(it: Subject) -> Found:
-    """Return the known finding, if any, that explains a page's silent skip of expired records."""
+    """Return the known counterexample, if any, that explains a page's silent skip
+    of expired records.
+    """
     if _has_empty_read(it):
         return "F14"
     # F19: an ancestor range lists no segment at all. The last source is the range itself.
@@ -308,7 +316,7 @@ def explain_unreported_loss(it: Subject) -> Found:
 
 
 def explain_lost_delivery(it: Subject) -> Found:
-    """Return the finding that explains why a delivered record is not in the log."""
+    """Return the counterexample that explains why a delivered record is not in the log."""
     # F18: the topic was created again. F31: a consumer got a record that was never acknowledged,
     # from a segment that is now sealed.
     state = it.after
@@ -323,7 +331,7 @@ def explain_lost_delivery(it: Subject) -> Found:
 
 
 def explain_dropped_commit(it: Subject) -> Found:
-    """Return the finding, if any, that explains why a committed position was dropped."""
+    """Return the counterexample, if any, that explains why a committed position was dropped."""
     # The frontend's view shows the topic as migrating (F79), or lacks the range (F78).
     view, topic = it.event.before.view, it.range_id.topic
     if topic in metadata_of(view, topic).migrating:
@@ -332,7 +340,7 @@ def explain_dropped_commit(it: Subject) -> Found:
 
 
 def explain_short_page(it: Subject) -> Found:
-    """Return the finding, if any, that explains why a consumer's page ended early."""
+    """Return the counterexample, if any, that explains why a consumer's page ended early."""
     # F14: a store answered `eof` for a removed segment (`asked[1]`). F42: the counter was too low.
     empty = (each for each in effects_of(it.event, "read") if each.answer == Eof())
     if any(each.asked[1] in it.before.gone for each in empty):
@@ -368,4 +376,4 @@ RECOGNISERS: Mapping[str, Recogniser] = {
     "a_delivered_record_lies_below_the_edge": Recogniser(explain_lost_delivery),
     "a_queue_grows_at_its_back_alone": Recogniser(explain_lost_delivery),
 }
-"""For each invariant's name, the `Recogniser` that finds which known findings broke it."""
+"""For each invariant's name, the `Recogniser` that finds which known counterexamples broke it."""
