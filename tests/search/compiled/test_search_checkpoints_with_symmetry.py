@@ -69,7 +69,7 @@ from dataclasses import replace
 from pathlib import Path
 from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
 from malachi_model.checker.search.explore import search
-from tests.search.test_search_checkpoints_with_symmetry import kept, timeless
+from tests.search.compiled.test_search_checkpoints_with_symmetry import kept, timeless
 
 size, moment = map(int, sys.argv[2].split(",")), int(sys.argv[3])
 sync = os.fsync
