@@ -20,8 +20,8 @@ from malachi_model.checker.model.target.random.random_runs import (
     with_messages_judged,
 )
 from malachi_model.checker.prove.engine.solving import Hearer, smt_script
-from malachi_model.checker.prove.target.narrowing import Bounds
-from malachi_model.checker.prove.target.obligations import obligations
+from malachi_model.checker.prove.target.bounds.narrowing import Bounds
+from malachi_model.checker.prove.target.induction.obligations import obligations
 from malachi_model.checker.prove.target.proof import prove_obligation
 from testbed.checkouts import ROOT, Checkout
 from testbed.defects.target_edits import EDITS, seeded

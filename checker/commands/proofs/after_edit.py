@@ -5,15 +5,15 @@ from typing import Any, Literal, NamedTuple
 from malachi_model.checker.commands.proofs import target
 from malachi_model.checker.commands.proofs.reaching import TOO_NARROW
 from malachi_model.checker.prove.proof_run import ProofSetup
+from malachi_model.checker.prove.target.bounds.sampling import Sample, names_of
 from malachi_model.checker.prove.target.guards import (
     Doubt,
     doubts,
     doubts_of_source,
     doubts_of_uniformity,
 )
+from malachi_model.checker.prove.target.induction.obligations import obligations
 from malachi_model.checker.prove.target.last_proof import LastProof
-from malachi_model.checker.prove.target.obligations import obligations
-from malachi_model.checker.prove.target.sampling import Sample, names_of
 from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.support.wording import counted
 

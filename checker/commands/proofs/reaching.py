@@ -19,7 +19,7 @@ from malachi_model.checker.model.target.random.random_runs import (
 from malachi_model.checker.model.target.random.simplifying import simplified
 from malachi_model.checker.model.target.simulator.nodes import Roles
 from malachi_model.checker.prove.proof_run import Plain, crashed_result
-from malachi_model.checker.prove.target.large_runs import (
+from malachi_model.checker.prove.target.bounds.large_runs import (
     ON_RECORDS,
     refuted_by_a_run,
 )

@@ -14,7 +14,16 @@ from malachi_model.checker.model.target.defects.catalogue import target_defect_n
 from malachi_model.checker.prove import proof_run
 from malachi_model.checker.prove.proof_run import Plain, ProofSetup, crashed_result
 from malachi_model.checker.prove.target import last_proof, worker
-from malachi_model.checker.prove.target.constants import untested_constants
+from malachi_model.checker.prove.target.bounds.constants import untested_constants
+from malachi_model.checker.prove.target.bounds.large_runs import LARGE_RUNS
+from malachi_model.checker.prove.target.bounds.narrowing import (
+    QUORUM_SIZES,
+    UNTAKEN,
+    WIDER,
+    Bounds,
+    narrowings,
+)
+from malachi_model.checker.prove.target.bounds.sampling import Sample, names_of
 from malachi_model.checker.prove.target.guards import (
     EVIDENCE,
     Doubt,
@@ -23,17 +32,8 @@ from malachi_model.checker.prove.target.guards import (
     doubts_of_uniformity,
     unreached_edits,
 )
-from malachi_model.checker.prove.target.large_runs import LARGE_RUNS
-from malachi_model.checker.prove.target.lemmas import CONCLUSION
-from malachi_model.checker.prove.target.narrowing import (
-    QUORUM_SIZES,
-    UNTAKEN,
-    WIDER,
-    Bounds,
-    narrowings,
-)
-from malachi_model.checker.prove.target.obligations import ROLES, obligations
-from malachi_model.checker.prove.target.sampling import Sample, names_of
+from malachi_model.checker.prove.target.induction.lemmas import CONCLUSION
+from malachi_model.checker.prove.target.induction.obligations import ROLES, obligations
 from malachi_model.checker.report.common.edited_code import edited_code_lines
 from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.support.exits import CommandError

@@ -23,16 +23,10 @@ roles treat larger collections alike is assumed, and not proved.
 
 Where to read:
 
-- The argument: `invariant` and `changes` come first, then `lemmas` and the four `*_steps` modules.
-  The guarantees are in `model/target/invariants/guarantees.py`. `requests` defines a requested
-  removal, `parts` covers divided batches, `quorums` other numbers of replicas, and `paced` the
-  pacing of healing. `closure` shows that the results of a step are valid inputs of the next step.
-- The inputs: `typed` generates them from type annotations, helped by `arbitrary`, `listings`,
-  `members`, `proposals` and `surveys`. `narrowing` lists the bounds.
-- The symbolic values: `history`, `lazy`, `names`, `records` and `substitutes`.
-- The engine: `obligations` lists what to prove, `proof` explores the paths, `scene` holds one path,
-  `conditions` names the claims, and `display` prints a counterexample.
-- The safeguards against a proof that misses code: `guards`, `constants`, `crashes`, `uniformity`.
-- After an edit: `last_proof` finds the affected obligations. `sampling` and `large_runs` look for
-  counterexamples beyond the bounds.
+- `argument/` states the invariant and the permitted changes, and `induction/` has the obligations.
+- `inputs/` generates what a step begins with, from the values of `symbolic/` and within `bounds/`.
+- `proof` explores the paths of an obligation in a `worker` process, with `substitutes` in place of
+  a few functions. `display` prints a counterexample.
+- `guards`, `crashes` and `uniformity` are the safeguards against a proof that misses code.
+- `last_proof` finds the obligations that an edit affects.
 """

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from traceback import walk_tb
 
 from malachi_model import reference
-from malachi_model.checker.prove.target.constants import modules_in
+from malachi_model.checker.prove.target.bounds.constants import modules_in
 from malachi_model.checker.search.verdict_cache import track_call
 from malachi_model.checker.support.rule_loader import functions_in
 

@@ -24,13 +24,13 @@ from malachi_model.checker.model.target.invariants.history import STATUSES
 from malachi_model.checker.prove.engine.formulas import smt_term
 from malachi_model.checker.prove.engine.implication import Valuation
 from malachi_model.checker.prove.engine.solving import UndecidedError
-from malachi_model.checker.prove.target.conditions import Condition, guarantee_of
-from malachi_model.checker.prove.target.history import AnySegment, Origin
-from malachi_model.checker.prove.target.lazy import AnySet, Lazy
-from malachi_model.checker.prove.target.names import NAME, AnyString, string_of
-from malachi_model.checker.prove.target.records import Run
-from malachi_model.checker.prove.target.scene import Scene
-from malachi_model.checker.prove.target.typed import field_types
+from malachi_model.checker.prove.target.argument.conditions import Condition, guarantee_of
+from malachi_model.checker.prove.target.inputs.scene import Scene
+from malachi_model.checker.prove.target.inputs.typed import field_types
+from malachi_model.checker.prove.target.symbolic.history import AnySegment, Origin
+from malachi_model.checker.prove.target.symbolic.lazy import AnySet, Lazy
+from malachi_model.checker.prove.target.symbolic.names import NAME, AnyString, string_of
+from malachi_model.checker.prove.target.symbolic.records import Run
 from malachi_model.checker.support.formulas import equal, negation, smtlib
 from malachi_model.reference.target.events import Delivery
 from malachi_model.reference.target.values import Disk, RequestId, Segment, Span

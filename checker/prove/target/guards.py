@@ -30,10 +30,10 @@ from malachi_model.checker.prove.engine.edited_branches import (
     untried_edits,
     untried_probes,
 )
-from malachi_model.checker.prove.target.constants import modules_in, untested_constants
+from malachi_model.checker.prove.target.bounds.constants import modules_in, untested_constants
+from malachi_model.checker.prove.target.bounds.narrowing import UNTAKEN
+from malachi_model.checker.prove.target.induction.quorums import COUNTED_BY
 from malachi_model.checker.prove.target.last_proof import LastProof
-from malachi_model.checker.prove.target.narrowing import UNTAKEN
-from malachi_model.checker.prove.target.quorums import COUNTED_BY
 from malachi_model.checker.prove.target.substitutes import edited_originals
 from malachi_model.reference import target
 
@@ -101,7 +101,9 @@ def doubts(
         # the functions that count a majority, which helps only if the roles still call those.
         step, function = result["step"], COUNTED_BY.get(result["step"])
         if function and function not in result["called"]:
-            why = f"{step} no longer calls {function}: see checker/prove/target/quorums.py"
+            why = (
+                f"{step} no longer calls {function}: see checker/prove/target/induction/quorums.py"
+            )
             yield Doubt("other numbers of replicas", why)
     yield from _untaken_branches({*all_in("taken"), *UNTAKEN, *proved_before}, all_in(EXERCISED))
 
@@ -125,7 +127,7 @@ def _untaken_branches(known: Collection[str], exercised: Collection[str]) -> lis
         return []
     advice = (
         "if no run can take a branch of a role, list it in UNTAKEN in"
-        " checker/prove/target/narrowing.py"
+        " checker/prove/target/bounds/narrowing.py"
     )
     definitions = tuple(sorted({name for doubt in untaken for name in doubt.definitions}))
     summary = Doubt("the branches", f"{len(untaken)} untaken in all; {advice}", definitions)

@@ -27,8 +27,8 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from math import ceil, sqrt
 from typing import Any, NamedTuple
 
-from malachi_model.checker.prove.target.obligations import steps_of_roles
-from malachi_model.checker.prove.target.sampling import Sample
+from malachi_model.checker.prove.target.bounds.sampling import Sample
+from malachi_model.checker.prove.target.induction.obligations import steps_of_roles
 from malachi_model.checker.prove.target.uniformity import bounded_parts
 from malachi_model.checker.support.checkouts import GENERATED, INSTALLED
 from malachi_model.checker.support.output import write_file
@@ -59,7 +59,7 @@ _FILES = {
         *("spec/values.py", "spec/vocabulary.py", "reference/**/__init__.py"),
     ),
     PROVER: (
-        "checker/prove/target/*.py",
+        "checker/prove/target/**/*.py",
         *(
             f"checker/prove/engine/{name}.py"
             for name in ("branches", "edited_branches", "integers")

@@ -26,17 +26,17 @@ from malachi_model.checker.prove.engine.integers import NotSymbolicError, formul
 from malachi_model.checker.prove.engine.paths import CodePath, ExcludedError, Explorer
 from malachi_model.checker.prove.engine.solving import Hearer, Solver, UndecidedError
 from malachi_model.checker.prove.proof_run import rule_error_json
-from malachi_model.checker.prove.target.conditions import Condition
-from malachi_model.checker.prove.target.constants import modules_in
+from malachi_model.checker.prove.target.argument.conditions import Condition
+from malachi_model.checker.prove.target.bounds.constants import modules_in
+from malachi_model.checker.prove.target.bounds.narrowing import WIDE, Bounds
+from malachi_model.checker.prove.target.bounds.sampling import Sampler
 from malachi_model.checker.prove.target.crashes import Returns
 from malachi_model.checker.prove.target.display import counterexample_json
-from malachi_model.checker.prove.target.narrowing import WIDE, Bounds
-from malachi_model.checker.prove.target.obligations import Obligation, obligations
-from malachi_model.checker.prove.target.records import Piece, Requests
-from malachi_model.checker.prove.target.sampling import Sampler
-from malachi_model.checker.prove.target.scene import Scene
+from malachi_model.checker.prove.target.induction.obligations import Obligation, obligations
+from malachi_model.checker.prove.target.inputs.scene import Scene
+from malachi_model.checker.prove.target.inputs.typed import UncoveredError
 from malachi_model.checker.prove.target.substitutes import substituted
-from malachi_model.checker.prove.target.typed import UncoveredError
+from malachi_model.checker.prove.target.symbolic.records import Piece, Requests
 from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.support.formulas import Formula, all_of, any_of, smtlib
 from malachi_model.checker.support.rule_errors import NO_RESULT, as_rule_error

@@ -24,12 +24,12 @@ from unittest.mock import patch
 from malachi_model.checker.model.target import defects as seeded_defects
 from malachi_model.checker.prove.engine.paths import active_draw
 from malachi_model.checker.prove.engine.stand_ins import SymbolicLength
-from malachi_model.checker.prove.target.constants import modules_in
-from malachi_model.checker.prove.target.lazy import Few, lazy_replace
-from malachi_model.checker.prove.target.narrowing import Varies
-from malachi_model.checker.prove.target.parts import named_for_a_part
-from malachi_model.checker.prove.target.records import Chunk, Records, Requests
-from malachi_model.checker.prove.target.typed import field_types, special_methods
+from malachi_model.checker.prove.target.bounds.constants import modules_in
+from malachi_model.checker.prove.target.bounds.narrowing import Varies
+from malachi_model.checker.prove.target.inputs.parts import named_for_a_part
+from malachi_model.checker.prove.target.inputs.typed import field_types, special_methods
+from malachi_model.checker.prove.target.symbolic.lazy import Few, lazy_replace
+from malachi_model.checker.prove.target.symbolic.records import Chunk, Records, Requests
 from malachi_model.checker.versions.definitions import hash_of_tree, parse_stripped
 from malachi_model.reference import controlplane, target
 from malachi_model.reference.target import placement, values

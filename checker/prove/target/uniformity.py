@@ -21,9 +21,9 @@ from copy import copy
 from functools import cache
 from typing import NamedTuple
 
-from malachi_model.checker.prove.target.constants import modules_in
-from malachi_model.checker.prove.target.narrowing import FIELDS, SAMPLED
-from malachi_model.checker.prove.target.typed import (
+from malachi_model.checker.prove.target.bounds.constants import modules_in
+from malachi_model.checker.prove.target.bounds.narrowing import FIELDS, SAMPLED
+from malachi_model.checker.prove.target.inputs.typed import (
     UncoveredError,
     alternatives,
     field_types,

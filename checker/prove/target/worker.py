@@ -14,11 +14,11 @@ from malachi_model.checker.model.target.defects.catalogue import target_defect_n
 from malachi_model.checker.model.target.simulator.nodes import Roles
 from malachi_model.checker.prove.engine.solving import QueryWriter
 from malachi_model.checker.prove.proof_run import BROKEN_RULE, rule_error_json
-from malachi_model.checker.prove.target.large_runs import LARGE_RUNS, refute_by_runs
+from malachi_model.checker.prove.target.bounds.large_runs import LARGE_RUNS, refute_by_runs
+from malachi_model.checker.prove.target.bounds.narrowing import Bounds
+from malachi_model.checker.prove.target.bounds.sampling import Sample, Sampler
 from malachi_model.checker.prove.target.last_proof import LastProof
-from malachi_model.checker.prove.target.narrowing import Bounds
 from malachi_model.checker.prove.target.proof import prove_obligation
-from malachi_model.checker.prove.target.sampling import Sample, Sampler
 from malachi_model.checker.support.rule_errors import as_rule_error
 from malachi_model.checker.support.supervision import supervise_rules
 

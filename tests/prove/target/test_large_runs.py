@@ -11,8 +11,8 @@ import pytest
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.proofs import target as command
 from malachi_model.checker.model.target.simulator.nodes import Roles
-from malachi_model.checker.prove.target import large_runs
-from malachi_model.checker.prove.target.large_runs import DIMENSIONS, Run, refute_by_runs
+from malachi_model.checker.prove.target.bounds import large_runs
+from malachi_model.checker.prove.target.bounds.large_runs import DIMENSIONS, Run, refute_by_runs
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.target.values import Segment
 from malachi_model.spec.vocabulary import Page, Placement

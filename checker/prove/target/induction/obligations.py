@@ -9,18 +9,18 @@ from functools import partial
 from types import ModuleType
 from typing import get_args, get_origin, get_type_hints
 
-from malachi_model.checker.prove.target import (
+from malachi_model.checker.prove.target.bounds.narrowing import ANY, CASES
+from malachi_model.checker.prove.target.induction import (
     coordinator_steps,
     frontend_steps,
     store_steps,
     vnode_steps,
 )
-from malachi_model.checker.prove.target.lemmas import LEMMAS
-from malachi_model.checker.prove.target.narrowing import ANY, CASES
-from malachi_model.checker.prove.target.paced import pace_healing
-from malachi_model.checker.prove.target.quorums import QUORUM_LEMMAS
-from malachi_model.checker.prove.target.scene import Scene
-from malachi_model.checker.prove.target.typed import alternatives
+from malachi_model.checker.prove.target.induction.lemmas import LEMMAS
+from malachi_model.checker.prove.target.induction.paced import pace_healing
+from malachi_model.checker.prove.target.induction.quorums import QUORUM_LEMMAS
+from malachi_model.checker.prove.target.inputs.scene import Scene
+from malachi_model.checker.prove.target.inputs.typed import alternatives
 from malachi_model.reference.target import coordinator, frontend, store, vnode
 from malachi_model.reference.target.events import Delivery
 

@@ -36,22 +36,28 @@ from malachi_model.checker.model.target.invariants.guarantees import (
     was_head,
 )
 from malachi_model.checker.prove.engine.paths import ExcludedError
-from malachi_model.checker.prove.target import listings, names
-from malachi_model.checker.prove.target.history import Origin
-from malachi_model.checker.prove.target.lazy import AnySet, reachable_length
-from malachi_model.checker.prove.target.listings import SUBJECT, first_disks, segment_id, start_of
-from malachi_model.checker.prove.target.members import possible_brokers
-from malachi_model.checker.prove.target.names import OWNER, POLICY, AnyString
-from malachi_model.checker.prove.target.narrowing import MOST_SOURCES, Varies
-from malachi_model.checker.prove.target.records import Piece, Records, Requests
-from malachi_model.checker.prove.target.scene import Scene
-from malachi_model.checker.prove.target.typed import (
+from malachi_model.checker.prove.target.bounds.narrowing import MOST_SOURCES, Varies
+from malachi_model.checker.prove.target.inputs import listings
+from malachi_model.checker.prove.target.inputs.listings import (
+    SUBJECT,
+    first_disks,
+    segment_id,
+    start_of,
+)
+from malachi_model.checker.prove.target.inputs.members import possible_brokers
+from malachi_model.checker.prove.target.inputs.scene import Scene
+from malachi_model.checker.prove.target.inputs.typed import (
     alternatives,
     any_of_type,
     build,
     field_types,
     makes,
 )
+from malachi_model.checker.prove.target.symbolic import names
+from malachi_model.checker.prove.target.symbolic.history import Origin
+from malachi_model.checker.prove.target.symbolic.lazy import AnySet, reachable_length
+from malachi_model.checker.prove.target.symbolic.names import OWNER, POLICY, AnyString
+from malachi_model.checker.prove.target.symbolic.records import Piece, Records, Requests
 from malachi_model.checker.support.formulas import Formula, all_of, equal
 from malachi_model.reference.coordinating import RetentionPolicy
 from malachi_model.reference.target import events, messages

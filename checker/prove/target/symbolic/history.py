@@ -34,9 +34,9 @@ from malachi_model.checker.model.target.invariants.history import (
 )
 from malachi_model.checker.prove.engine.formulas import either, integer_of, smt_call
 from malachi_model.checker.prove.engine.integers import Number, unknown
-from malachi_model.checker.prove.target.lazy import Lazy, either_answer
-from malachi_model.checker.prove.target.names import COORDINATOR, FRONTEND, NAME, code_of
-from malachi_model.checker.prove.target.records import Piece, Records, Requests, pieces_of
+from malachi_model.checker.prove.target.symbolic.lazy import Lazy, either_answer
+from malachi_model.checker.prove.target.symbolic.names import COORDINATOR, FRONTEND, NAME, code_of
+from malachi_model.checker.prove.target.symbolic.records import Piece, Records, Requests, pieces_of
 from malachi_model.checker.support.formulas import (
     Formula,
     all_equal,

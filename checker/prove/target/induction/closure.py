@@ -20,15 +20,14 @@ from typing import Any, NewType, get_args
 
 from malachi_model.checker.model.target.invariants.guarantees import was_listed, was_topic
 from malachi_model.checker.model.target.invariants.history import History
-from malachi_model.checker.prove.target.arbitrary import a_closing_has_only_answers_to_its_fences
-from malachi_model.checker.prove.target.history import Origin
-from malachi_model.checker.prove.target.lazy import AnySet, Few, Lazy, is_kept
-from malachi_model.checker.prove.target.members import enough_brokers_stay_in_service
-from malachi_model.checker.prove.target.proposals import a_proposal_is_a_head_for_frontends
-from malachi_model.checker.prove.target.records import Chunk, Run
-from malachi_model.checker.prove.target.requests import only_its_role_sends_it
-from malachi_model.checker.prove.target.scene import Scene
-from malachi_model.checker.prove.target.typed import (
+from malachi_model.checker.prove.target.argument.requests import only_its_role_sends_it
+from malachi_model.checker.prove.target.inputs.arbitrary import (
+    a_closing_has_only_answers_to_its_fences,
+)
+from malachi_model.checker.prove.target.inputs.members import enough_brokers_stay_in_service
+from malachi_model.checker.prove.target.inputs.proposals import a_proposal_is_a_head_for_frontends
+from malachi_model.checker.prove.target.inputs.scene import Scene
+from malachi_model.checker.prove.target.inputs.typed import (
     Hint,
     alternatives,
     field_types,
@@ -36,6 +35,9 @@ from malachi_model.checker.prove.target.typed import (
     listed_values,
     origin_of,
 )
+from malachi_model.checker.prove.target.symbolic.history import Origin
+from malachi_model.checker.prove.target.symbolic.lazy import AnySet, Few, Lazy, is_kept
+from malachi_model.checker.prove.target.symbolic.records import Chunk, Run
 from malachi_model.checker.support.formulas import Formula, any_of, equal
 from malachi_model.reference.target import messages
 from malachi_model.reference.target.closing import Closing

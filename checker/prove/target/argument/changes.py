@@ -32,8 +32,9 @@ from malachi_model.checker.model.target.invariants.history import (
     same_disk,
 )
 from malachi_model.checker.prove.engine.formulas import either, integer_if
-from malachi_model.checker.prove.target.conditions import Claim, claim
-from malachi_model.checker.prove.target.history import (
+from malachi_model.checker.prove.target.argument.conditions import Claim, claim
+from malachi_model.checker.prove.target.argument.invariant import are_apart
+from malachi_model.checker.prove.target.symbolic.history import (
     AnyHistory,
     AnySegment,
     Key,
@@ -41,8 +42,7 @@ from malachi_model.checker.prove.target.history import (
     batch_size,
     limits_key,
 )
-from malachi_model.checker.prove.target.invariant import are_apart
-from malachi_model.checker.prove.target.records import Piece
+from malachi_model.checker.prove.target.symbolic.records import Piece
 from malachi_model.checker.support.formulas import (
     Formula,
     all_of,

@@ -14,7 +14,7 @@ from itertools import permutations
 from typing import Any, NoReturn, cast
 
 from malachi_model.checker.prove.engine.integers import NotSymbolicError
-from malachi_model.checker.prove.target.lazy import either_answer
+from malachi_model.checker.prove.target.symbolic.lazy import either_answer
 from malachi_model.spec.vocabulary import PolicyName, RangeId, Sequence, TopicName, VnodeId
 
 

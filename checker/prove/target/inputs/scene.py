@@ -28,10 +28,12 @@ from malachi_model.checker.model.target.invariants.guarantees import GUARANTEES,
 from malachi_model.checker.model.target.simulator.nodes import Event, Node, Roles
 from malachi_model.checker.prove.engine.formulas import smt_term
 from malachi_model.checker.prove.engine.paths import Draw, ExcludedError
-from malachi_model.checker.prove.target import invariant
-from malachi_model.checker.prove.target.changes import Changed
-from malachi_model.checker.prove.target.conditions import Claim, claim, guarantee_of
-from malachi_model.checker.prove.target.history import (
+from malachi_model.checker.prove.target.argument import invariant
+from malachi_model.checker.prove.target.argument.changes import Changed
+from malachi_model.checker.prove.target.argument.conditions import Claim, claim, guarantee_of
+from malachi_model.checker.prove.target.bounds.narrowing import ANY, Bounds, Varies
+from malachi_model.checker.prove.target.inputs.typed import any_of_type, build
+from malachi_model.checker.prove.target.symbolic.history import (
     AnyHistory,
     Origin,
     Owner,
@@ -39,11 +41,9 @@ from malachi_model.checker.prove.target.history import (
     key_of,
     request_key,
 )
-from malachi_model.checker.prove.target.lazy import lazy_replace
-from malachi_model.checker.prove.target.names import KEYS, POSITIONS
-from malachi_model.checker.prove.target.narrowing import ANY, Bounds, Varies
-from malachi_model.checker.prove.target.records import Piece
-from malachi_model.checker.prove.target.typed import any_of_type, build
+from malachi_model.checker.prove.target.symbolic.lazy import lazy_replace
+from malachi_model.checker.prove.target.symbolic.names import KEYS, POSITIONS
+from malachi_model.checker.prove.target.symbolic.records import Piece
 from malachi_model.checker.support.formulas import (
     Formula,
     all_of,

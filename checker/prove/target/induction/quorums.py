@@ -12,10 +12,11 @@ solver. `ascending(a, b)` means a <= b.
 from collections.abc import Callable, Mapping
 
 from malachi_model.checker.model.target.invariants.history import end_of, majority
-from malachi_model.checker.prove.target import arbitrary, listings, store_steps
-from malachi_model.checker.prove.target.listings import SUBJECT
-from malachi_model.checker.prove.target.narrowing import QUORUM_SIZES
-from malachi_model.checker.prove.target.scene import Scene
+from malachi_model.checker.prove.target.bounds.narrowing import QUORUM_SIZES
+from malachi_model.checker.prove.target.induction import store_steps
+from malachi_model.checker.prove.target.inputs import arbitrary, listings
+from malachi_model.checker.prove.target.inputs.listings import SUBJECT
+from malachi_model.checker.prove.target.inputs.scene import Scene
 from malachi_model.checker.support.formulas import Formula, all_of, ascending
 from malachi_model.reference.target import closing, store
 from malachi_model.reference.target.messages import Status

@@ -40,7 +40,7 @@ from malachi_model.checker.model.target.invariants.history import (
     same_disk,
     same_disks,
 )
-from malachi_model.checker.prove.target.history import AnySegment, range_key
+from malachi_model.checker.prove.target.symbolic.history import AnySegment, range_key
 from malachi_model.checker.support.formulas import (
     Formula,
     all_of,
