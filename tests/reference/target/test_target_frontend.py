@@ -602,5 +602,41 @@ def test_a_produce_yields_for_one_round_trip_and_only_before_a_new_segment():
     assert node.state.views["t"] == topic()
     assert node.gets(View(P, topic(HEAD))) == appending(HEAD)
     assert node.gets(crowded) == appending(HEAD)
+
+
+def test_a_produce_locates_its_sent_batch_without_yielding():
+    """[TGT-67] The batch went to `S0`, which is sealed, and the next segment is crowded.
+
+    Yielding would fetch a view of the next segment. That view may leave `S0` out, and the job would
+    then stand still until the next tick.
+    """
+    node = working_on(BATCH, topic(HEAD))
+    crowded = View(P, topic(sealed(12), NEXT), must_yield=True)
+
+    assert node.gets(crowded) == to_all(Locate(P, sealed(12)))
+
+
+def test_a_produce_closes_a_full_segment_without_yielding():
+    """[TGT-67] Yielding would delay the next segment, for the older producers too."""
+    node = working_on(BATCH, topic(HEAD))
     node.gets(Absent(P, S0))
-    assert {type(message) for _, message in node.gets(crowded)} == {Fence}
+
+    assert node.gets(View(P, topic(HEAD), must_yield=True)) == FENCES
+
+
+@pytest.mark.parametrize(
+    ("patience", "ticks", "is_overdue"), [(1, 0, False), (1, 1, True), (5, 1, False), (5, 2, True)]
+)
+def test_a_produce_is_overdue_after_two_ticks_or_a_lower_patience(patience, ticks, is_overdue):
+    """[TGT-38] An overdue produce asks for the next segment right behind its seal."""
+    node = working_on(BATCH, topic(HEAD), patience=patience)
+    node.gets(Absent(P, S0))
+    for _ in range(ticks):
+        node.on(Tick(NOW))
+    node.gets(View(P, topic(HEAD)))
+    node.gets(Fenced(S0, B1, 12, SIZE))
+
+    seal, *behind = node.gets(Fenced(S0, B2, 12, SIZE))
+
+    assert seal == Send("v1", RecordSeal(P, S0, 12, SIZE))
+    assert behind == (opening(ticks=ticks) if is_overdue else [])

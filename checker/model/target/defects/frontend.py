@@ -535,7 +535,7 @@ def producers_hide_their_age(node: Frontend, event: Delivery[m.ToFrontend] | Tic
     return with_messages(frontend.step(node, event), m.OpenSegment, lambda it: replace(it, ticks=0))
 
 
-@seeded(135, m.Fenced, load_runs.scattered_crowd, liveness.every_valid_request_succeeds)
+@seeded(135, m.Fenced, load_runs.scattered_producers, liveness.every_valid_request_succeeds)
 def overdue_produce_gets_no_head_start(node: Frontend, event: Delivery[m.Fenced]) -> Stepped:
     """[TGT-38] A produce that has waited long asks for the next segment only after the seal."""
     # The correct step sends this `OpenSegment` right behind the seal, which saves a round trip.
@@ -546,3 +546,18 @@ def overdue_produce_gets_no_head_start(node: Frontend, event: Delivery[m.Fenced]
 def produce_never_yields(node: Frontend, event: Delivery[m.View]) -> Stepped:
     """[TGT-67] A produce sends its batch at once, although an older one has to go first."""
     return frontend.step(node, replace(event, message=replace(event.message, must_yield=False)))
+
+
+@seeded(
+    144,
+    m.Fenced,
+    load_runs.scattered_producers_with_high_patience,
+    liveness.every_valid_request_succeeds,
+)
+def head_start_waits_for_patience(node: Frontend, event: Delivery[m.Fenced]) -> Stepped:
+    """[TGT-38] A produce is overdue only after `patience` ticks, however high that setting is."""
+    younger = {job.request for job in node.jobs.values() if job.ticks < node.settings.patience}
+    return without(
+        frontend.step(node, event),
+        lambda message: isinstance(message, m.OpenSegment) and message.request in younger,
+    )

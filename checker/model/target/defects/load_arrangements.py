@@ -30,6 +30,8 @@ from malachi_model.spec.vocabulary import Broker, TopicName
 HOUR_MS = 3_600_000
 QUIET_TOPIC = TopicName("u")
 THREE_RACKS = Policy("rack", 3)
+HIGH_PATIENCE = 8
+"""As long as the default `timeout`, so that whatever waits for `patience` comes too late."""
 
 
 @arranged(
@@ -97,27 +99,36 @@ def crowd(stage: Stage) -> None:
     stage.produce("a")
 
 
+def _scattered(patience: int = 2) -> Callable[[Callable[[Stage], None]], Arrangement]:
+    """Arrange a crowd at five frontends."""
+    layout = replace(
+        small_layout(replicas=1, segment_max_bytes=100, patience=patience),
+        frontends=("f1", "f2", "f3", "f4", "f5"),
+        coordinators=("c1",),
+    )
+    # This seed gives the producers a rhythm in which one of them is always a message late.
+    plan = replace(crowd.plan, seed=3, varies_order=True)
+    return lambda arrange: Arrangement(layout, arrange, plan)
+
+
+@_scattered()
 def scattered_producers(stage: Stage) -> None:
     """Five producers compete for one range, each through any of five frontends."""
     stage.produce("a")
 
 
-scattered_crowd = Arrangement(
-    replace(
-        small_layout(replicas=1, segment_max_bytes=100),
-        frontends=("f1", "f2", "f3", "f4", "f5"),
-        coordinators=("c1",),
-    ),
-    scattered_producers,
-    # This seed gives the producers a rhythm in which one of them is always a message late.
-    replace(crowd.plan, seed=3, varies_order=True),
-)
+@_scattered(patience=HIGH_PATIENCE)
+def scattered_producers_with_high_patience(stage: Stage) -> None:
+    """One of five producers is always a message late, and `patience` is as long as `timeout`."""
+    stage.produce("a")
 
 
-def _on_unequal_links(seed: int) -> Callable[[Callable[[Stage], None]], Arrangement]:
+def _on_unequal_links(
+    seed: int, patience: int = 2
+) -> Callable[[Callable[[Stage], None]], Arrangement]:
     """Arrange a crowd. The seed decides which links are faster, and when each producer begins."""
     plan = replace(crowd.plan, seed=seed, varies_order=True)
-    return arranged(plan, replicas=1, segment_max_bytes=100)
+    return arranged(plan, replicas=1, segment_max_bytes=100, patience=patience)
 
 
 @_on_unequal_links(seed=27)
@@ -129,6 +140,18 @@ def crowd_with_a_latecomer(stage: Stage) -> None:
 @_on_unequal_links(seed=99)
 def crowd_on_unequal_links(stage: Stage) -> None:
     """Producers compete for one range, and one frontend's messages always arrive first."""
+    stage.do(Stop("c2"))
+
+
+@_on_unequal_links(seed=89, patience=HIGH_PATIENCE)
+def crowd_with_a_late_seal(stage: Stage) -> None:
+    """A producer's seal arrives just after the next segment has opened, and `patience` is high."""
+    stage.do(Stop("c2"))
+
+
+@_on_unequal_links(seed=28)
+def crowd_with_an_overdue_producer(stage: Stage) -> None:
+    """An overdue producer loses the race for each new segment, unless it has a lead."""
     stage.do(Stop("c2"))
 
 

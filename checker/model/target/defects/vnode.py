@@ -532,13 +532,8 @@ def waiting_producers_race(node: Vnode, event: Delivery[m.Present]) -> Stepped:
     return _without_yielding(vnode.step(node, event))
 
 
-@seeded(
-    137,
-    m.OpenSegment | m.RecordSeal,
-    load_runs.crowd_with_a_latecomer,
-    liveness.every_valid_request_succeeds,
-)
-def latecomer_overtakes(node: Vnode, event: Delivery[m.OpenSegment | m.RecordSeal]) -> Stepped:
+@seeded(137, m.OpenSegment, load_runs.crowd_with_a_latecomer, liveness.every_valid_request_succeeds)
+def latecomer_overtakes(node: Vnode, event: Delivery[m.OpenSegment]) -> Stepped:
     """[TGT-67] A producer that asks just after a segment has opened need not yield."""
     return _without_yielding(vnode.step(node, event))
 
@@ -570,3 +565,31 @@ def any_question_ends_an_absence(node: Vnode, event: Delivery[m.ListTopics]) -> 
     """[TGT-60] A vnode takes a `ListTopics` between two ticks as news that all brokers are back."""
     # Such a message names no suspects. Without the flag, it counts as a tick that suspects nobody.
     return vnode.step(node, replace(event, message=replace(event.message, is_between_ticks=False)))
+
+
+@seeded(145, m.Present, load_runs.crowd_with_a_late_seal, liveness.every_valid_request_succeeds)
+def lead_waits_for_patience(node: Vnode, event: Delivery[m.Present]) -> Stepped | None:
+    """[TGT-67] A vnode gives the oldest producer a lead only after `patience` ticks."""
+    for proposal in node.proposals.values():
+        longest = max(proposal.waited.values(), default=0)
+        if proposal.number == event.message.proposal and longest < node.settings.patience:
+            after, sends = _without_yielding(vnode.step(node, event))
+            return replace(after, crowded=node.crowded), sends
+    return None
+
+
+@seeded(146, m.RecordSeal, load_runs.crowd_with_a_late_seal, liveness.every_valid_request_succeeds)
+def late_sealer_overtakes(node: Vnode, event: Delivery[m.RecordSeal]) -> Stepped:
+    """[TGT-67] A producer that sees a new segment in the reply to its seal need not yield."""
+    return _without_yielding(vnode.step(node, event))
+
+
+@seeded(
+    147, m.Present, load_runs.crowd_with_an_overdue_producer, liveness.every_valid_request_succeeds
+)
+def oldest_producer_yields_too(node: Vnode, event: Delivery[m.Present]) -> Stepped:
+    """[TGT-67] In a crowded topic, all waiting producers yield, so the oldest gets no lead."""
+    after, sends = vnode.step(node, event)
+    return with_messages(
+        (after, sends), m.View, lambda it: replace(it, must_yield=it.topic.name in after.crowded)
+    )
