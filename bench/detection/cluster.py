@@ -24,10 +24,10 @@ import psutil
 
 from malachi_model.checker.conform.frontend.stand_ins.defective import FAULTY_BROKERS, FaultyBroker
 from malachi_model.checker.model.common.terms import to_json_line
-from malachi_model.checker.observe.logs.lines import events_from_files
+from malachi_model.checker.observe.logs.formats.log_format import KINDS, RECOMMENDED
 from malachi_model.checker.observe.logs.log_checker import EventLogChecker, judge_events
-from malachi_model.checker.observe.logs.log_format import KINDS, RECOMMENDED
-from malachi_model.checker.observe.logs.log_report import LogReport
+from malachi_model.checker.observe.logs.reading.lines import events_from_files
+from malachi_model.checker.observe.logs.results.log_report import LogReport
 from malachi_model.checker.observe.simulation.campaign import Campaign, Damage
 from malachi_model.checker.observe.simulation.event_log import event_log_lines
 from malachi_model.checker.observe.simulation.implementations import LocalMember

@@ -22,8 +22,12 @@ from malachi_model.checker.observe.histories import formats, history_files
 from malachi_model.checker.observe.histories.history_files import HEAD, WHOLE_BYTES, HistoryFile
 from malachi_model.checker.observe.inputs.json_documents import one_object_per_line
 from malachi_model.checker.observe.inputs.pipes import STANDARD_INPUT, Pipe, open_pipe
-from malachi_model.checker.observe.logs.lines import COLOUR, json_object_in, known_event_name
-from malachi_model.checker.observe.logs.log_format import Line, contains_event
+from malachi_model.checker.observe.logs.formats.log_format import Line, contains_event
+from malachi_model.checker.observe.logs.reading.lines import (
+    COLOUR,
+    json_object_in,
+    known_event_name,
+)
 from malachi_model.checker.support import inputs
 from malachi_model.checker.support.inputs import FILE_BYTES, encoding_of, read_batches
 

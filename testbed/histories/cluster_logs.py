@@ -18,16 +18,16 @@ from malachi_model.checker.model.malachi.random.dice import Dice
 from malachi_model.checker.observe.histories import native
 from malachi_model.checker.observe.histories.anomalies import Anomaly
 from malachi_model.checker.observe.histories.history_checker import judge_history
-from malachi_model.checker.observe.logs.lines import events_from_lines
-from malachi_model.checker.observe.logs.log_checker import EventLogChecker, judge_events
-from malachi_model.checker.observe.logs.log_format import KINDS
-from malachi_model.checker.observe.logs.log_report import LogReport
-from malachi_model.checker.observe.logs.segment_facts import (
+from malachi_model.checker.observe.logs.checks.segment_facts import (
     SegmentFacts,
     permanent_losses,
     provisional_losses,
 )
-from malachi_model.checker.observe.logs.segments import Segments
+from malachi_model.checker.observe.logs.checks.segments import Segments
+from malachi_model.checker.observe.logs.formats.log_format import KINDS
+from malachi_model.checker.observe.logs.log_checker import EventLogChecker, judge_events
+from malachi_model.checker.observe.logs.reading.lines import events_from_lines
+from malachi_model.checker.observe.logs.results.log_report import LogReport
 from malachi_model.checker.observe.simulation.detailed import DetailedSimulation
 from malachi_model.checker.observe.simulation.event_log import Unlogged, event_log_lines
 from malachi_model.checker.observe.simulation.implementations import BROKERS, LocalMember

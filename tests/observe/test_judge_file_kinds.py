@@ -18,8 +18,8 @@ from malachi_model.checker.commands.core import run_and_replay
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.observe.file_kinds import detect_input
 from malachi_model.checker.observe.inputs.pipes import CallbackStream
-from malachi_model.checker.observe.logs.lines import events_from_lines
-from malachi_model.checker.observe.logs.log_report import LogReport
+from malachi_model.checker.observe.logs.reading.lines import events_from_lines
+from malachi_model.checker.observe.logs.results.log_report import LogReport
 from malachi_model.checker.support.exits import CommandError, Exit
 from tests.support.outputs.schemas import validator
 

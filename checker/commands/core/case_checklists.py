@@ -164,7 +164,7 @@ def optional_replay_items(result: ReplayResult) -> Iterator[Untested]:
         recordings = counted(len(result.without_footer), "recording")
         yield Untested(f"the completeness of {recordings}", "no footer", is_optional=True)
     if names := unrecorded_repairs(result):
-        from malachi_model.checker.observe.logs import repair_coverage  # noqa: PLC0415 - not of the core
+        from malachi_model.checker.observe.logs.results import repair_coverage  # noqa: PLC0415 - not of the core
 
         yield repair_coverage.unchecked_repairs(names, "no recording can show a difference")
 
@@ -174,6 +174,6 @@ def unrecorded_repairs(result: ReplayResult) -> list[str]:
     declared = {name for repairs in result.repair_sets for name in repairs}
     if not declared:
         return []
-    from malachi_model.checker.observe.logs.repair_coverage import IN_RECORDINGS  # noqa: PLC0415 - not of the core
+    from malachi_model.checker.observe.logs.results.repair_coverage import IN_RECORDINGS  # noqa: PLC0415 - not of the core
 
     return [name for name in REPAIRS if name in declared - IN_RECORDINGS]

@@ -182,7 +182,7 @@ def print_markdown(text: str) -> None:
 
 SUFFIX = ".schema.json"
 MADE = {
-    "events": "malachi_model.checker.observe.logs.log_schema:events_schema",
+    "events": "malachi_model.checker.observe.logs.formats.log_schema:events_schema",
     "protocol": "malachi_model.checker.conform.transport.messages:protocol_schema",
     "recording": "malachi_model.checker.model.cases.recording_schema:recording_schema",
     "target": "malachi_model.checker.model.target.formats.codecs:target_schema",

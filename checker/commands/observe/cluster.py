@@ -35,7 +35,7 @@ from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.calls.calls import Mode
 from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
 from malachi_model.checker.model.malachi.calls.repairs import OF_PLANE, with_dependencies
-from malachi_model.checker.observe.logs.log_format import KINDS, MODES
+from malachi_model.checker.observe.logs.formats.log_format import KINDS, MODES
 from malachi_model.checker.observe.simulation import implementations
 from malachi_model.checker.observe.simulation.campaign import (
     Campaign,

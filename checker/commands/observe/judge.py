@@ -30,8 +30,8 @@ from malachi_model.checker.commands.options import (
 )
 from malachi_model.checker.observe.file_kinds import Input, Kind, detect_input, is_regular_file
 from malachi_model.checker.observe.inputs.pipes import STANDARD_INPUT
-from malachi_model.checker.observe.logs.log_report import INVARIANTS
-from malachi_model.checker.observe.logs.mapping import PACKAGE
+from malachi_model.checker.observe.logs.reading.mapping import PACKAGE
+from malachi_model.checker.observe.logs.results.log_report import INVARIANTS
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.inputs import files_below
 from malachi_model.checker.support.output import complain, flush_stdout, say, write_json

@@ -15,10 +15,15 @@ from malachi_model.checker.observe.histories.formats import judge_native
 from malachi_model.checker.observe.histories.history_files import HistoryError, open_sources
 from malachi_model.checker.observe.inputs.pipes import STANDARD_INPUT
 from malachi_model.checker.observe.logs.anomaly_causes import TracedAnomaly, Tracer
-from malachi_model.checker.observe.logs.lines import events_from_files
 from malachi_model.checker.observe.logs.log_checker import WAITING, EventLogChecker, judge_events
-from malachi_model.checker.observe.logs.log_report import KEPT, PARTIAL, LogReport, LogViolation
-from malachi_model.checker.observe.logs.mapping import read_mapping
+from malachi_model.checker.observe.logs.reading.lines import events_from_files
+from malachi_model.checker.observe.logs.reading.mapping import read_mapping
+from malachi_model.checker.observe.logs.results.log_report import (
+    KEPT,
+    PARTIAL,
+    LogReport,
+    LogViolation,
+)
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.garbage import infrequent_gc
 from malachi_model.checker.support.job_logs import without_commands

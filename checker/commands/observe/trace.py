@@ -18,7 +18,7 @@ from malachi_model.checker.commands.options import (
     size,
 )
 from malachi_model.checker.conform.frontend.reports.summary import shell_command
-from malachi_model.checker.observe.logs.log_format import FRONTEND_KINDS, RECOMMENDED
+from malachi_model.checker.observe.logs.formats.log_format import FRONTEND_KINDS, RECOMMENDED
 from malachi_model.checker.observe.tracer import attaching
 from malachi_model.checker.observe.tracer.attaching import COOKIE, DELAY_SECONDS, TracerSettings
 from malachi_model.checker.support.exits import CommandError, Exit

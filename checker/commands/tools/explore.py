@@ -192,8 +192,8 @@ def is_event_log(path: Path) -> bool:
 def link_to_log(paths: list[Path], mapping: str | None = None) -> links.Link:
     """Judge an event log, and return an explorer link that holds an excerpt of the log."""
     # Loading the checker of logs would slow the start of everything else.
-    from malachi_model.checker.observe.logs.lines import events_from_files  # noqa: PLC0415 - slow to import
-    from malachi_model.checker.observe.logs.mapping import read_mapping  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.observe.logs.reading.lines import events_from_files  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.observe.logs.reading.mapping import read_mapping  # noqa: PLC0415 - slow to import
     from malachi_model.checker.tools.explorer.event_logs.log_excerpts import excerpt_of  # noqa: PLC0415 - slow to import
 
     if not paths or len(set(paths)) < len(paths):

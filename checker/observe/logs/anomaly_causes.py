@@ -19,13 +19,13 @@ from malachi_model.checker.model.common.wire_codecs import key_text
 from malachi_model.checker.model.malachi.calls.recording_codecs import codec_for
 from malachi_model.checker.observe.histories.anomalies import Anomaly
 from malachi_model.checker.observe.histories.native import parse_cursor
-from malachi_model.checker.observe.logs import log_format
+from malachi_model.checker.observe.logs.calls.stamped import stamp_before
+from malachi_model.checker.observe.logs.checks.segment_facts import SegmentFacts
+from malachi_model.checker.observe.logs.formats import log_format
+from malachi_model.checker.observe.logs.formats.log_format import LogEvent
+from malachi_model.checker.observe.logs.formats.stamps import EMPTY, parse_stamp
 from malachi_model.checker.observe.logs.log_checker import EventLogChecker
-from malachi_model.checker.observe.logs.log_format import LogEvent
-from malachi_model.checker.observe.logs.log_report import LogReport, LogViolation, LossHint
-from malachi_model.checker.observe.logs.segment_facts import SegmentFacts
-from malachi_model.checker.observe.logs.stamped import stamp_before
-from malachi_model.checker.observe.logs.stamps import EMPTY, parse_stamp
+from malachi_model.checker.observe.logs.results.log_report import LogReport, LogViolation, LossHint
 from malachi_model.spec.vocabulary import ConsumeCursor, SegmentId
 from malachi_model.spec.words import rank_of
 

@@ -23,19 +23,25 @@ from malachi_model.checker.model.malachi.calls.environment import (
 )
 from malachi_model.checker.model.malachi.calls.recorded_calls import ARGUMENTS
 from malachi_model.checker.model.malachi.calls.repairs import rules_with
-from malachi_model.checker.observe.logs import log_format, stamped
-from malachi_model.checker.observe.logs.controlplane import CommandLog
-from malachi_model.checker.observe.logs.delivery import PAGES, Duties, logs_reads, omissions_of
-from malachi_model.checker.observe.logs.effects import parse_call
-from malachi_model.checker.observe.logs.frontends import FrontendLog, Read
-from malachi_model.checker.observe.logs.log_format import KIND_OF, LogEvent
-from malachi_model.checker.observe.logs.log_report import LogReport, LogViolation
-from malachi_model.checker.observe.logs.logged_calls import LoggedCall, Mismatch
-from malachi_model.checker.observe.logs.segments import Segments
-from malachi_model.checker.observe.logs.stamped import INSTALLS, PRODUCES, StampedCall
-from malachi_model.checker.observe.logs.stamps import NOTHING, parse_stamp
-from malachi_model.checker.observe.logs.stores import StoreChecker
-from malachi_model.checker.observe.logs.views import Views
+from malachi_model.checker.observe.logs.calls import stamped
+from malachi_model.checker.observe.logs.calls.effects import parse_call
+from malachi_model.checker.observe.logs.calls.logged_calls import LoggedCall, Mismatch
+from malachi_model.checker.observe.logs.calls.stamped import INSTALLS, PRODUCES, StampedCall
+from malachi_model.checker.observe.logs.checks.controlplane import CommandLog
+from malachi_model.checker.observe.logs.checks.delivery import (
+    PAGES,
+    Duties,
+    logs_reads,
+    omissions_of,
+)
+from malachi_model.checker.observe.logs.checks.frontends import FrontendLog, Read
+from malachi_model.checker.observe.logs.checks.segments import Segments
+from malachi_model.checker.observe.logs.checks.stores import StoreChecker
+from malachi_model.checker.observe.logs.checks.views import Views
+from malachi_model.checker.observe.logs.formats import log_format
+from malachi_model.checker.observe.logs.formats.log_format import KIND_OF, LogEvent
+from malachi_model.checker.observe.logs.formats.stamps import NOTHING, parse_stamp
+from malachi_model.checker.observe.logs.results.log_report import LogReport, LogViolation
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Options

@@ -17,11 +17,11 @@ from malachi_model.checker.model.malachi.calls.environment import CommandAnswer
 from malachi_model.checker.model.malachi.calls.recorded_calls import ARGUMENTS, write_reply
 from malachi_model.checker.model.malachi.calls.recording_codecs import SEGMENT, codec_for
 from malachi_model.checker.model.malachi.cluster.state import BITS, POLICIES
-from malachi_model.checker.observe.logs import stamps
-from malachi_model.checker.observe.logs.continuity import COUNTED, SETS
-from malachi_model.checker.observe.logs.effects import POLICY
-from malachi_model.checker.observe.logs.log_format import FORMAT, KINDS, Line
-from malachi_model.checker.observe.logs.stamped import PRODUCES, policies_named
+from malachi_model.checker.observe.logs.calls.continuity import COUNTED, SETS
+from malachi_model.checker.observe.logs.calls.effects import POLICY
+from malachi_model.checker.observe.logs.calls.stamped import PRODUCES, policies_named
+from malachi_model.checker.observe.logs.formats import stamps
+from malachi_model.checker.observe.logs.formats.log_format import FORMAT, KINDS, Line
 from malachi_model.checker.observe.simulation import run_types
 from malachi_model.checker.observe.simulation.frontend_calls import encode_reply
 from malachi_model.checker.observe.simulation.run_types import CallRecord, PlaneEntry, SeedRun, Step

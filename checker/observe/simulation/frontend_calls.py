@@ -34,8 +34,8 @@ from malachi_model.checker.model.malachi.guarantees.internal_events import (
     Happening,
     Replied,
 )
-from malachi_model.checker.observe.logs import logged_calls
-from malachi_model.checker.observe.logs.logged_calls import LoggedCall, Mismatch, reply_json
+from malachi_model.checker.observe.logs.calls import logged_calls
+from malachi_model.checker.observe.logs.calls.logged_calls import LoggedCall, Mismatch, reply_json
 from malachi_model.checker.observe.simulation import run_types
 from malachi_model.checker.observe.simulation.implementations import CallOutput, Crashed, Member
 from malachi_model.checker.observe.simulation.known_failures import CRASH, known_failure_key

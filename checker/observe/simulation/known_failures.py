@@ -6,7 +6,7 @@ from datetime import date
 
 from malachi_model.checker.conform.frontend.checking.mismatches import REPLY_PARTS
 from malachi_model.checker.conform.frontend.runner.known_failures import KnownFailure
-from malachi_model.checker.observe.logs.logged_calls import UNSAID, Mismatch
+from malachi_model.checker.observe.logs.calls.logged_calls import UNSAID, Mismatch
 from malachi_model.spec.freedoms import READS
 
 CRASH = "crash"

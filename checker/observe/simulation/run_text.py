@@ -9,8 +9,8 @@ from malachi_model.checker.conform.frontend.checking import phrases
 from malachi_model.checker.model.common.wire_codecs import key_text
 from malachi_model.checker.model.malachi.calls.recorded_calls import write_reply
 from malachi_model.checker.model.malachi.cluster.cluster import records_text
-from malachi_model.checker.observe.logs.log_format import KIND_OF
-from malachi_model.checker.observe.logs.stamps import FIELDS, local_fields
+from malachi_model.checker.observe.logs.formats.log_format import KIND_OF
+from malachi_model.checker.observe.logs.formats.stamps import FIELDS, local_fields
 from malachi_model.checker.observe.simulation import run_types
 from malachi_model.checker.observe.simulation.client_history import Clients
 from malachi_model.checker.observe.simulation.frontend_calls import encode_reply

@@ -39,8 +39,8 @@ from malachi_model.checker.model.target.invariants.statements import (
 )
 from malachi_model.checker.model.target.playing import wording
 from malachi_model.checker.observe.histories.anomalies import MEANINGS
-from malachi_model.checker.observe.logs.log_format import KIND_OF
-from malachi_model.checker.observe.logs.log_report import INVARIANTS
+from malachi_model.checker.observe.logs.formats.log_format import KIND_OF
+from malachi_model.checker.observe.logs.results.log_report import INVARIANTS
 from malachi_model.checker.report.lookup import glossary
 from malachi_model.checker.report.lookup.citations import CITED, ID, first_paragraph, implementers
 from malachi_model.checker.report.lookup.manual_search import search_manual, subject_of

@@ -11,8 +11,8 @@ plane's log.
 
 import pytest
 
-from malachi_model.checker.observe.logs import delivery, segments
-from malachi_model.checker.observe.logs.log_format import FORMAT, KINDS
+from malachi_model.checker.observe.logs.checks import delivery, segments
+from malachi_model.checker.observe.logs.formats.log_format import FORMAT, KINDS
 from malachi_model.checker.observe.simulation.event_log import event_log_lines
 from testbed.histories.cluster_logs import judged, run_of
 from tests.observe.logs.test_judge_logs import (

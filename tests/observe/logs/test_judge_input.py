@@ -23,10 +23,10 @@ from malachi_model.checker.commands.core.spec import schema_text
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.frontend.stand_ins.defective import FAULTY_BROKERS
 from malachi_model.checker.model.common.terms import MalformedError
-from malachi_model.checker.observe.logs.lines import LogFile, Numbering
+from malachi_model.checker.observe.logs.formats.log_format import FORMAT, range_id_of
 from malachi_model.checker.observe.logs.log_checker import EventLogChecker, judge_events
-from malachi_model.checker.observe.logs.log_format import FORMAT, range_id_of
-from malachi_model.checker.observe.logs.log_report import LogReport
+from malachi_model.checker.observe.logs.reading.lines import LogFile, Numbering
+from malachi_model.checker.observe.logs.results.log_report import LogReport
 from malachi_model.checker.observe.simulation.event_log import event_log_lines
 from malachi_model.checker.support.exits import Exit
 from testbed.histories.cluster_logs import judged, numbered, run_of, stored, thinned

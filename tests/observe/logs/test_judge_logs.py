@@ -19,12 +19,23 @@ from malachi_model.checker.conform.frontend.stand_ins.defective import (
 )
 from malachi_model.checker.model.common.terms import to_json_line
 from malachi_model.checker.model.malachi.calls.unread_fields import UNREAD
-from malachi_model.checker.observe.logs import controlplane, log_checker, segments, stamps, stores
-from malachi_model.checker.observe.logs.continuity import SETS, unexplained_field, unlogged_calls
-from malachi_model.checker.observe.logs.lines import events_from_lines
+from malachi_model.checker.observe.logs import log_checker
+from malachi_model.checker.observe.logs.calls.continuity import (
+    SETS,
+    unexplained_field,
+    unlogged_calls,
+)
+from malachi_model.checker.observe.logs.checks import controlplane, segments, stores
+from malachi_model.checker.observe.logs.formats import stamps
+from malachi_model.checker.observe.logs.formats.log_format import (
+    FORMAT,
+    KIND_OF,
+    KINDS,
+    RECOMMENDED,
+)
 from malachi_model.checker.observe.logs.log_checker import EventLogChecker
-from malachi_model.checker.observe.logs.log_format import FORMAT, KIND_OF, KINDS, RECOMMENDED
-from malachi_model.checker.observe.logs.log_report import LogReport
+from malachi_model.checker.observe.logs.reading.lines import events_from_lines
+from malachi_model.checker.observe.logs.results.log_report import LogReport
 from malachi_model.checker.observe.simulation.event_log import event_log_lines
 from malachi_model.checker.observe.simulation.run_types import CallRecord
 from malachi_model.checker.support.exits import Exit

@@ -15,10 +15,10 @@ from itertools import islice
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.observe.logs.lines import events_from_lines
+from malachi_model.checker.observe.logs.formats.log_format import FORMAT, KINDS, RECOMMENDED
 from malachi_model.checker.observe.logs.log_checker import EventLogChecker, judge_events
-from malachi_model.checker.observe.logs.log_format import FORMAT, KINDS, RECOMMENDED
-from malachi_model.checker.observe.logs.log_report import LogReport
+from malachi_model.checker.observe.logs.reading.lines import events_from_lines
+from malachi_model.checker.observe.logs.results.log_report import LogReport
 from malachi_model.checker.observe.simulation.event_log import event_log_lines, with_hashes
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.hashing import position_of

@@ -8,7 +8,7 @@ from malachi_model.checker.model.malachi.calls.environment import (
     ReadEffect,
     RoundTrip,
 )
-from malachi_model.checker.observe.logs.logged_calls import (
+from malachi_model.checker.observe.logs.calls.logged_calls import (
     LoggedCall,
     effects_mismatch,
     first_mismatch,

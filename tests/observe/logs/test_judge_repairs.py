@@ -16,7 +16,7 @@ from malachi_model.checker.model.cases.case_types import Plane
 from malachi_model.checker.model.cases.machine import CaseCaller, recording_lines
 from malachi_model.checker.model.cases.recordings import Preamble
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS, with_dependencies
-from malachi_model.checker.observe.logs.log_format import RECOMMENDED
+from malachi_model.checker.observe.logs.formats.log_format import RECOMMENDED
 from malachi_model.checker.observe.simulation.event_log import event_log_lines
 from malachi_model.checker.observe.simulation.implementations import LocalMember
 from malachi_model.checker.observe.simulation.schedule import Shape, schedule_of

@@ -11,9 +11,9 @@ import pytest
 from malachi_model.checker.conform.frontend.stand_ins.defective import faulty_broker_named
 from malachi_model.checker.model.common.terms import MalformedError
 from malachi_model.checker.observe.inputs.json_documents import one_object_per_line
-from malachi_model.checker.observe.logs.log_format import FORMAT
-from malachi_model.checker.observe.logs.patterns import compile_pattern
-from malachi_model.checker.observe.logs.times import parse_time, to_milliseconds
+from malachi_model.checker.observe.logs.formats.log_format import FORMAT
+from malachi_model.checker.observe.logs.formats.times import parse_time, to_milliseconds
+from malachi_model.checker.observe.logs.reading.patterns import compile_pattern
 from malachi_model.checker.observe.simulation.event_log import event_log_lines
 from malachi_model.checker.observe.simulation.implementations import BROKERS
 from malachi_model.checker.support.exits import Exit

@@ -12,8 +12,8 @@ import pytest
 from malachi_model.checker.conform.frontend.checking.behaviours import alternative_calls
 from malachi_model.checker.conform.frontend.stand_ins.defective import FaultyBroker
 from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
-from malachi_model.checker.observe.logs.continuity import SETS
-from malachi_model.checker.observe.logs.log_format import KINDS, RECOMMENDED
+from malachi_model.checker.observe.logs.calls.continuity import SETS
+from malachi_model.checker.observe.logs.formats.log_format import KINDS, RECOMMENDED
 from malachi_model.checker.observe.simulation.event_log import event_log_lines
 from malachi_model.checker.support.exits import Exit
 from testbed.histories.cluster_logs import judged, run_of, stored, thinned

@@ -2,7 +2,7 @@
 
 import pytest
 
-from malachi_model.checker.observe.logs.logged_calls import (
+from malachi_model.checker.observe.logs.calls.logged_calls import (
     UNSAID,
     LoggedCall,
     Mismatch,

@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.observe.logs.log_format import RECOMMENDED
+from malachi_model.checker.observe.logs.formats.log_format import RECOMMENDED
 from malachi_model.checker.observe.tracer import attaching
 from malachi_model.checker.support.exits import Exit
 from testbed.histories.cluster_logs import judged

@@ -30,8 +30,8 @@ from malachi_model.checker.model.target.invariants.statements import (
 )
 from malachi_model.checker.observe.histories import anomalies
 from malachi_model.checker.observe.live.live_run import Generation
-from malachi_model.checker.observe.logs.log_format import KIND_OF
-from malachi_model.checker.observe.logs.log_report import INVARIANTS
+from malachi_model.checker.observe.logs.formats.log_format import KIND_OF
+from malachi_model.checker.observe.logs.results.log_report import INVARIANTS
 from malachi_model.checker.prove.documented.obligations import invariant_names
 from malachi_model.checker.prove.repaired.proof import PARTS
 from malachi_model.checker.report.lookup.citations import spec_invariant_names

@@ -15,7 +15,7 @@ import pytest
 from malachi_model.checker.commands.main import run as main
 from malachi_model.checker.commands.tools.explore import link_to, link_to_log
 from malachi_model.checker.conform.frontend.stand_ins.defective import FAULTY_BROKERS
-from malachi_model.checker.observe.logs.log_format import KINDS, RECOMMENDED
+from malachi_model.checker.observe.logs.formats.log_format import KINDS, RECOMMENDED
 from malachi_model.checker.observe.simulation.event_log import event_log_lines
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.tools.explorer.event_logs.log_excerpts import EVENTS

@@ -15,9 +15,7 @@ from pathlib import PurePath
 from malachi_model.checker.model.common.terms import MalformedError
 from malachi_model.checker.model.common.wire_codecs import key_text
 from malachi_model.checker.model.malachi.calls.calls import CALLS
-from malachi_model.checker.observe.logs.lines import events_from_lines
-from malachi_model.checker.observe.logs.log_checker import WAITING, EventLogChecker, judge_events
-from malachi_model.checker.observe.logs.log_format import (
+from malachi_model.checker.observe.logs.formats.log_format import (
     FRONTEND_KINDS,
     KIND_OF,
     EventPlace,
@@ -26,8 +24,10 @@ from malachi_model.checker.observe.logs.log_format import (
     ids_named_by,
     range_of,
 )
-from malachi_model.checker.observe.logs.log_report import LogReport, LogViolation
-from malachi_model.checker.observe.logs.stamps import required_ranges, view_of
+from malachi_model.checker.observe.logs.formats.stamps import required_ranges, view_of
+from malachi_model.checker.observe.logs.log_checker import WAITING, EventLogChecker, judge_events
+from malachi_model.checker.observe.logs.reading.lines import events_from_lines
+from malachi_model.checker.observe.logs.results.log_report import LogReport, LogViolation
 from malachi_model.checker.support.wording import counted, in_brief
 from malachi_model.checker.tools.explorer.event_logs.excerpts import Excerpt, Frame
 from malachi_model.checker.tools.explorer.event_logs.logged_state import LoggedState, stamps_of

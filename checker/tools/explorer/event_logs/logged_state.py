@@ -10,10 +10,21 @@ from itertools import groupby
 
 from malachi_model.checker.model.common.terms import Term, count
 from malachi_model.checker.model.common.wire_codecs import key_text
-from malachi_model.checker.observe.logs import log_format
-from malachi_model.checker.observe.logs.log_format import KIND_OF, Line, LogEvent, Unshown, Withheld
-from malachi_model.checker.observe.logs.stamps import RangeStamp, Stamp, frontend_of, parse_stamp
-from malachi_model.checker.observe.logs.stores import copy_after
+from malachi_model.checker.observe.logs.checks.stores import copy_after
+from malachi_model.checker.observe.logs.formats import log_format
+from malachi_model.checker.observe.logs.formats.log_format import (
+    KIND_OF,
+    Line,
+    LogEvent,
+    Unshown,
+    Withheld,
+)
+from malachi_model.checker.observe.logs.formats.stamps import (
+    RangeStamp,
+    Stamp,
+    frontend_of,
+    parse_stamp,
+)
 from malachi_model.checker.tools.explorer.views.picture import Box, ClusterDrawing, Detail
 from malachi_model.checker.tools.explorer.views.snapshots import DrawnCluster, format_bytes
 from malachi_model.spec import commands

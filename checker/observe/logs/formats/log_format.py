@@ -25,7 +25,7 @@ from malachi_model.checker.model.malachi.calls.calls import Mode
 from malachi_model.checker.model.malachi.calls.recording_codecs import RANGE, codec_for
 from malachi_model.checker.model.malachi.calls.repairs import repairs_in_header, rules_with
 from malachi_model.checker.model.malachi.calls.rules import view_with_own_command
-from malachi_model.checker.observe.logs.times import UNITS, parse_time
+from malachi_model.checker.observe.logs.formats.times import UNITS, parse_time
 from malachi_model.checker.support.wording import unknown
 from malachi_model.reference import hashing, vnodes
 from malachi_model.reference.producing import encoded_size

@@ -23,8 +23,8 @@ from malachi_model.checker.model.common.terms import field, fields, items, text,
 from malachi_model.checker.model.common.wire_codecs import memoize
 from malachi_model.checker.model.malachi.calls.recorded_calls import ARGUMENTS
 from malachi_model.checker.model.malachi.calls.recording_codecs import RANGE, codec_for
-from malachi_model.checker.observe.logs import log_format
-from malachi_model.checker.observe.logs.log_format import KEPT, KIND_OF, Line, without_nulls
+from malachi_model.checker.observe.logs.formats import log_format
+from malachi_model.checker.observe.logs.formats.log_format import KEPT, KIND_OF, Line, without_nulls
 from malachi_model.reference import vnodes
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.frontend import Frontend, Options

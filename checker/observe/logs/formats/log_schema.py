@@ -4,9 +4,14 @@ from malachi_model.checker.model.common import json_schemas
 from malachi_model.checker.model.common.json_schemas import COUNT, WORD, Schema, array, open_record
 from malachi_model.checker.model.malachi.calls.recorded_calls import ARGUMENTS
 from malachi_model.checker.model.malachi.calls.recording_codecs import NOUNS
-from malachi_model.checker.observe.logs.log_format import FORMAT, FRONTEND_KINDS, KINDS, MODES
-from malachi_model.checker.observe.logs.stamps import stamp_schema
-from malachi_model.checker.observe.logs.times import UNITS
+from malachi_model.checker.observe.logs.formats.log_format import (
+    FORMAT,
+    FRONTEND_KINDS,
+    KINDS,
+    MODES,
+)
+from malachi_model.checker.observe.logs.formats.stamps import stamp_schema
+from malachi_model.checker.observe.logs.formats.times import UNITS
 
 TIME = json_schemas.with_description(
     "A number in the header's unit, or a date of RFC 3339.", {"type": ["number", "string"]}

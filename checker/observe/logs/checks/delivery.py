@@ -22,12 +22,12 @@ from operator import attrgetter
 from typing import Any, NamedTuple
 
 from malachi_model.checker.model.common.wire_codecs import key_text
-from malachi_model.checker.observe.logs import consumers
-from malachi_model.checker.observe.logs.consumers import RANGES, RECORDS, Top, first_unread
-from malachi_model.checker.observe.logs.log_format import EventPlace, LogEvent
-from malachi_model.checker.observe.logs.log_report import LogReport, LogViolation
-from malachi_model.checker.observe.logs.logged_calls import LoggedCall
-from malachi_model.checker.observe.logs.segment_facts import Omission, Omitted, SegmentFacts
+from malachi_model.checker.observe.logs.calls.logged_calls import LoggedCall
+from malachi_model.checker.observe.logs.checks import consumers
+from malachi_model.checker.observe.logs.checks.consumers import RANGES, RECORDS, Top, first_unread
+from malachi_model.checker.observe.logs.checks.segment_facts import Omission, Omitted, SegmentFacts
+from malachi_model.checker.observe.logs.formats.log_format import EventPlace, LogEvent
+from malachi_model.checker.observe.logs.results.log_report import LogReport, LogViolation
 from malachi_model.reference import vnodes
 from malachi_model.spec.vocabulary import DONE, Cursor, RangeId, SegmentId, VnodeId
 

@@ -20,16 +20,25 @@ from malachi_model.checker.model.common.terms import Term, count, field
 from malachi_model.checker.model.common.wire_codecs import key_text
 from malachi_model.checker.model.malachi.calls.recorded_calls import write_reply
 from malachi_model.checker.model.malachi.calls.repairs import OF_PLANE, REPAIRS, decide_command
-from malachi_model.checker.observe.logs import log_format
-from malachi_model.checker.observe.logs.log_format import LogEvent, command_reply_of, parse_command
-from malachi_model.checker.observe.logs.log_report import LogReport, LogViolation
-from malachi_model.checker.observe.logs.logged_calls import Mismatch
-from malachi_model.checker.observe.logs.repair_memory import (
+from malachi_model.checker.observe.logs.calls.logged_calls import Mismatch
+from malachi_model.checker.observe.logs.checks.repair_memory import (
     first_forgotten,
     is_kept_edge,
     with_unshown_memory,
 )
-from malachi_model.checker.observe.logs.stamps import ONE_VNODE, Listed, parse_stamp, view_of
+from malachi_model.checker.observe.logs.formats import log_format
+from malachi_model.checker.observe.logs.formats.log_format import (
+    LogEvent,
+    command_reply_of,
+    parse_command,
+)
+from malachi_model.checker.observe.logs.formats.stamps import (
+    ONE_VNODE,
+    Listed,
+    parse_stamp,
+    view_of,
+)
+from malachi_model.checker.observe.logs.results.log_report import LogReport, LogViolation
 from malachi_model.checker.support.wording import in_brief
 from malachi_model.reference import controlplane, vnodes
 from malachi_model.reference.controlplane import Metadata

@@ -29,16 +29,31 @@ from malachi_model.checker.conform.frontend.checking.variants import (
     repair_wrappers,
 )
 from malachi_model.checker.model.malachi.calls.calls import CALLS
-from malachi_model.checker.observe.logs import log_format, logged_calls, stamped, stamps
-from malachi_model.checker.observe.logs.continuity import RANGES, SETS, LastStamps, unlogged_calls
-from malachi_model.checker.observe.logs.controlplane import VnodeVersion
-from malachi_model.checker.observe.logs.delivery import Duties
-from malachi_model.checker.observe.logs.effects import with_logged_placement
-from malachi_model.checker.observe.logs.log_format import KIND_OF, EventPlace, LogEvent
-from malachi_model.checker.observe.logs.log_report import LogReport, LogViolation
-from malachi_model.checker.observe.logs.logged_calls import UNSAID, LoggedCall, Mismatch, StateCheck
-from malachi_model.checker.observe.logs.stamped import INSTALLS, StampedCall, parse_stamped_call
-from malachi_model.checker.observe.logs.stamps import FIELDS, UNKNOWN_OPTIONS, Stamp
+from malachi_model.checker.observe.logs.calls import logged_calls, stamped
+from malachi_model.checker.observe.logs.calls.continuity import (
+    RANGES,
+    SETS,
+    LastStamps,
+    unlogged_calls,
+)
+from malachi_model.checker.observe.logs.calls.effects import with_logged_placement
+from malachi_model.checker.observe.logs.calls.logged_calls import (
+    UNSAID,
+    LoggedCall,
+    Mismatch,
+    StateCheck,
+)
+from malachi_model.checker.observe.logs.calls.stamped import (
+    INSTALLS,
+    StampedCall,
+    parse_stamped_call,
+)
+from malachi_model.checker.observe.logs.checks.controlplane import VnodeVersion
+from malachi_model.checker.observe.logs.checks.delivery import Duties
+from malachi_model.checker.observe.logs.formats import log_format, stamps
+from malachi_model.checker.observe.logs.formats.log_format import KIND_OF, EventPlace, LogEvent
+from malachi_model.checker.observe.logs.formats.stamps import FIELDS, UNKNOWN_OPTIONS, Stamp
+from malachi_model.checker.observe.logs.results.log_report import LogReport, LogViolation
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend, Options, is_end_known
 from malachi_model.reference.vnodes import View

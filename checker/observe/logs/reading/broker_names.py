@@ -12,8 +12,8 @@ import json
 from collections.abc import Iterator
 from typing import Any
 
-from malachi_model.checker.observe.logs.log_format import KIND_OF, STORE_KINDS, Line
-from malachi_model.checker.observe.logs.log_report import LogReport
+from malachi_model.checker.observe.logs.formats.log_format import KIND_OF, STORE_KINDS, Line
+from malachi_model.checker.observe.logs.results.log_report import LogReport
 from malachi_model.checker.support.exits import Exit
 from malachi_model.spec.commands import RegisterSegment, SetSegmentReplicas
 

@@ -9,12 +9,22 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from malachi_model.checker.model.common.wire_codecs import key_text
-from malachi_model.checker.observe.logs import stamps
-from malachi_model.checker.observe.logs.continuity import ALL, unexplained_field, unlogged_calls
-from malachi_model.checker.observe.logs.log_format import EventPlace, LogEvent
-from malachi_model.checker.observe.logs.log_report import LogReport, LogViolation
-from malachi_model.checker.observe.logs.logged_calls import Mismatch
-from malachi_model.checker.observe.logs.stamps import HELD, NOTHING, RangeStamp, Stamp, encode_topic
+from malachi_model.checker.observe.logs.calls.continuity import (
+    ALL,
+    unexplained_field,
+    unlogged_calls,
+)
+from malachi_model.checker.observe.logs.calls.logged_calls import Mismatch
+from malachi_model.checker.observe.logs.formats import stamps
+from malachi_model.checker.observe.logs.formats.log_format import EventPlace, LogEvent
+from malachi_model.checker.observe.logs.formats.stamps import (
+    HELD,
+    NOTHING,
+    RangeStamp,
+    Stamp,
+    encode_topic,
+)
+from malachi_model.checker.observe.logs.results.log_report import LogReport, LogViolation
 from malachi_model.reference import vnodes
 from malachi_model.spec.vocabulary import RangeId, TopicName, VnodeId
 

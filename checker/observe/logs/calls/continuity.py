@@ -24,10 +24,26 @@ from typing import Any, NamedTuple
 from malachi_model.checker.model.common.terms import MalformedError, Term, count, fields
 from malachi_model.checker.model.common.wire_codecs import key_text
 from malachi_model.checker.model.malachi.calls.calls import CALLS
-from malachi_model.checker.observe.logs import stamps
-from malachi_model.checker.observe.logs.log_format import KIND_OF, KINDS, EventPlace, LogEvent
-from malachi_model.checker.observe.logs.logged_calls import UNSAID, LoggedCall, Mismatch, judge_call
-from malachi_model.checker.observe.logs.stamps import FIELDS, HELD, RangeStamp, Stamp, frontend_of
+from malachi_model.checker.observe.logs.calls.logged_calls import (
+    UNSAID,
+    LoggedCall,
+    Mismatch,
+    judge_call,
+)
+from malachi_model.checker.observe.logs.formats import stamps
+from malachi_model.checker.observe.logs.formats.log_format import (
+    KIND_OF,
+    KINDS,
+    EventPlace,
+    LogEvent,
+)
+from malachi_model.checker.observe.logs.formats.stamps import (
+    FIELDS,
+    HELD,
+    RangeStamp,
+    Stamp,
+    frontend_of,
+)
 from malachi_model.checker.support.wording import unknown
 from malachi_model.reference import rolling
 from malachi_model.reference.frontend import Frontend

@@ -16,11 +16,11 @@ from typing import NamedTuple
 
 from malachi_model.checker.model.common.wire_codecs import key_text
 from malachi_model.checker.model.malachi.calls.environment import ReadEffect
-from malachi_model.checker.observe.logs.log_format import EventPlace, LogEvent
-from malachi_model.checker.observe.logs.log_report import LogReport, LossHint
-from malachi_model.checker.observe.logs.logged_calls import LoggedCall
-from malachi_model.checker.observe.logs.segment_facts import SegmentFacts
-from malachi_model.checker.observe.logs.stamped import stamp_before
+from malachi_model.checker.observe.logs.calls.logged_calls import LoggedCall
+from malachi_model.checker.observe.logs.calls.stamped import stamp_before
+from malachi_model.checker.observe.logs.checks.segment_facts import SegmentFacts
+from malachi_model.checker.observe.logs.formats.log_format import EventPlace, LogEvent
+from malachi_model.checker.observe.logs.results.log_report import LogReport, LossHint
 from malachi_model.spec.replies import Records
 from malachi_model.spec.vocabulary import Cursor, RangeId, Record
 

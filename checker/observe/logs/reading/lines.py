@@ -32,12 +32,18 @@ from malachi_model.checker.model.common.terms import (
 from malachi_model.checker.observe.histories.formats import OURS, PACKED
 from malachi_model.checker.observe.inputs.json_documents import Batch, one_object_per_line
 from malachi_model.checker.observe.inputs.pipes import STANDARD_INPUT
-from malachi_model.checker.observe.logs import log_format, otlp
-from malachi_model.checker.observe.logs.broker_names import BrokerNames
-from malachi_model.checker.observe.logs.log_format import KIND_OF, Line, LogEvent, contains_event
-from malachi_model.checker.observe.logs.log_report import LogReport
-from malachi_model.checker.observe.logs.mapping import Item, LogMapping
-from malachi_model.checker.observe.logs.times import looks_like_milliseconds, parse_time
+from malachi_model.checker.observe.logs.formats import log_format
+from malachi_model.checker.observe.logs.formats.log_format import (
+    KIND_OF,
+    Line,
+    LogEvent,
+    contains_event,
+)
+from malachi_model.checker.observe.logs.formats.times import looks_like_milliseconds, parse_time
+from malachi_model.checker.observe.logs.reading import otlp
+from malachi_model.checker.observe.logs.reading.broker_names import BrokerNames
+from malachi_model.checker.observe.logs.reading.mapping import Item, LogMapping
+from malachi_model.checker.observe.logs.results.log_report import LogReport
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.inputs import UnreadableError, read_batches
 from malachi_model.checker.support.wording import unknown

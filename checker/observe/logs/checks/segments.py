@@ -20,12 +20,10 @@ from typing import Literal, NamedTuple
 
 from malachi_model.checker.model.common.wire_codecs import key_text
 from malachi_model.checker.model.malachi.calls.environment import ReadEffect
-from malachi_model.checker.observe.logs import delivery
-from malachi_model.checker.observe.logs.consumers import Consumers, Top
-from malachi_model.checker.observe.logs.delivery import DeliveryChecker, Duties
-from malachi_model.checker.observe.logs.log_format import KIND_OF, EventPlace, LogEvent, LogHeader
-from malachi_model.checker.observe.logs.log_report import LogReport, LogViolation, LossHint
-from malachi_model.checker.observe.logs.segment_facts import (
+from malachi_model.checker.observe.logs.checks import delivery
+from malachi_model.checker.observe.logs.checks.consumers import Consumers, Top
+from malachi_model.checker.observe.logs.checks.delivery import DeliveryChecker, Duties
+from malachi_model.checker.observe.logs.checks.segment_facts import (
     ConfirmedAppend,
     LoggedBatch,
     LoggedOffset,
@@ -38,7 +36,14 @@ from malachi_model.checker.observe.logs.segment_facts import (
     signs_of_loss,
     widen_span,
 )
-from malachi_model.checker.observe.logs.stores import GROWING, CopyState, StoreChecker
+from malachi_model.checker.observe.logs.checks.stores import GROWING, CopyState, StoreChecker
+from malachi_model.checker.observe.logs.formats.log_format import (
+    KIND_OF,
+    EventPlace,
+    LogEvent,
+    LogHeader,
+)
+from malachi_model.checker.observe.logs.results.log_report import LogReport, LogViolation, LossHint
 from malachi_model.checker.support.exits import Exit
 from malachi_model.spec import commands
 from malachi_model.spec.commands import Command

@@ -20,10 +20,15 @@ from malachi_model.checker.model.common.terms import MalformedError, Term
 from malachi_model.checker.model.common.wire_codecs import key_text
 from malachi_model.checker.model.malachi.calls.calls import CALLS
 from malachi_model.checker.model.malachi.calls.environment import CommandAnswer, Installed
-from malachi_model.checker.observe.logs import effects, log_format, stamps
-from malachi_model.checker.observe.logs.log_format import KIND_OF, KINDS, LogEvent, Value
-from malachi_model.checker.observe.logs.logged_calls import LoggedCall, Mismatch, replay_exactly
-from malachi_model.checker.observe.logs.stamps import FIELDS, HELD, UNKNOWN_OPTIONS, Stamp
+from malachi_model.checker.observe.logs.calls import effects
+from malachi_model.checker.observe.logs.calls.logged_calls import (
+    LoggedCall,
+    Mismatch,
+    replay_exactly,
+)
+from malachi_model.checker.observe.logs.formats import log_format, stamps
+from malachi_model.checker.observe.logs.formats.log_format import KIND_OF, KINDS, LogEvent, Value
+from malachi_model.checker.observe.logs.formats.stamps import FIELDS, HELD, UNKNOWN_OPTIONS, Stamp
 from malachi_model.reference.frontend import Frontend, Options
 from malachi_model.reference.vnodes import View, metadata_of
 from malachi_model.spec.freedoms import LEAST, is_documented

@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import NamedTuple
 
 from malachi_model.checker.model.common.wire_codecs import key_text
-from malachi_model.checker.observe.logs.stamps import segments_by_range
+from malachi_model.checker.observe.logs.formats.stamps import segments_by_range
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.repairs import MovedSegment, RememberingMetadata
 from malachi_model.spec.maps import Map

@@ -14,10 +14,14 @@ from typing import NamedTuple
 from malachi_model.checker.model.common.terms import MalformedError, count, field, whole
 from malachi_model.checker.model.common.wire_codecs import key_text
 from malachi_model.checker.model.malachi.calls import recorded_calls
-from malachi_model.checker.observe.logs.log_format import EventPlace, LogEvent, parse_segment_id
-from malachi_model.checker.observe.logs.log_report import LogReport, LogViolation
-from malachi_model.checker.observe.logs.logged_calls import Mismatch
-from malachi_model.checker.observe.logs.repair_coverage import KEEP_LATCH
+from malachi_model.checker.observe.logs.calls.logged_calls import Mismatch
+from malachi_model.checker.observe.logs.formats.log_format import (
+    EventPlace,
+    LogEvent,
+    parse_segment_id,
+)
+from malachi_model.checker.observe.logs.results.log_report import LogReport, LogViolation
+from malachi_model.checker.observe.logs.results.repair_coverage import KEEP_LATCH
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference import store
 from malachi_model.reference.store import Latch, Log

@@ -20,11 +20,17 @@ import orjson
 
 from malachi_model.checker.model.common import terms
 from malachi_model.checker.model.common.terms import MalformedError, fields, items, text
-from malachi_model.checker.observe.logs import log_format, otlp
-from malachi_model.checker.observe.logs.log_format import KIND_OF, Line, parse_header, parse_json
-from malachi_model.checker.observe.logs.otlp import UNDECODED
-from malachi_model.checker.observe.logs.patterns import compile_pattern
-from malachi_model.checker.observe.logs.times import UNITS, to_milliseconds
+from malachi_model.checker.observe.logs.formats import log_format
+from malachi_model.checker.observe.logs.formats.log_format import (
+    KIND_OF,
+    Line,
+    parse_header,
+    parse_json,
+)
+from malachi_model.checker.observe.logs.formats.times import UNITS, to_milliseconds
+from malachi_model.checker.observe.logs.reading import otlp
+from malachi_model.checker.observe.logs.reading.otlp import UNDECODED
+from malachi_model.checker.observe.logs.reading.patterns import compile_pattern
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.inputs import UnreadableError, read_toml, shipped_toml
 from malachi_model.checker.support.wording import unknown

@@ -37,7 +37,11 @@ from malachi_model.checker.model.malachi.calls.recorded_calls import (
     reply_writer,
     write_reply,
 )
-from malachi_model.checker.observe.logs.log_format import KIND_OF, Unshown, with_placeholders
+from malachi_model.checker.observe.logs.formats.log_format import (
+    KIND_OF,
+    Unshown,
+    with_placeholders,
+)
 from malachi_model.checker.support.wording import in_brief
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View

@@ -13,7 +13,7 @@ from itertools import product
 from math import inf
 from typing import NamedTuple
 
-from malachi_model.checker.observe.logs.log_format import EventPlace, LogHeader
+from malachi_model.checker.observe.logs.formats.log_format import EventPlace, LogHeader
 from malachi_model.spec.vocabulary import RangeId, VnodeId
 
 

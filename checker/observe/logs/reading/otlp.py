@@ -11,7 +11,7 @@ from typing import Any
 import orjson
 
 from malachi_model.checker.model.common.terms import MalformedError, fields, items
-from malachi_model.checker.observe.logs.log_format import Line, contains_event, parse_json
+from malachi_model.checker.observe.logs.formats.log_format import Line, contains_event, parse_json
 
 OWN = frozenset(
     {"args", "reply", "effects", "before", "after", "segment", "command", "state", "incarnation"}

@@ -13,9 +13,16 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from malachi_model.checker.model.malachi.calls.repairs import protocol_adjective
-from malachi_model.checker.observe.logs import log_format
-from malachi_model.checker.observe.logs.log_format import FRONTEND_KINDS, EventPlace, LogHeader
-from malachi_model.checker.observe.logs.repair_coverage import RepairCoverage, repair_coverage
+from malachi_model.checker.observe.logs.formats import log_format
+from malachi_model.checker.observe.logs.formats.log_format import (
+    FRONTEND_KINDS,
+    EventPlace,
+    LogHeader,
+)
+from malachi_model.checker.observe.logs.results.repair_coverage import (
+    RepairCoverage,
+    repair_coverage,
+)
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.verdicts import (
     Checklist,

@@ -14,10 +14,15 @@ from malachi_model.checker.model.malachi.calls.environment import (
     Effect,
 )
 from malachi_model.checker.model.malachi.calls.recording_codecs import codec_for
-from malachi_model.checker.observe.logs import log_format
-from malachi_model.checker.observe.logs.log_format import Line, LogEvent, parse_records
-from malachi_model.checker.observe.logs.logged_calls import UNSAID, LoggedCall
-from malachi_model.checker.observe.logs.stamps import UNKNOWN_OPTIONS, Stamp, parse_stamp, view_of
+from malachi_model.checker.observe.logs.calls.logged_calls import UNSAID, LoggedCall
+from malachi_model.checker.observe.logs.formats import log_format
+from malachi_model.checker.observe.logs.formats.log_format import Line, LogEvent, parse_records
+from malachi_model.checker.observe.logs.formats.stamps import (
+    UNKNOWN_OPTIONS,
+    Stamp,
+    parse_stamp,
+    view_of,
+)
 from malachi_model.reference.frontend import Options
 from malachi_model.spec import vocabulary
 from malachi_model.spec.commands import RegisterSegment
