@@ -11,10 +11,10 @@ from functools import cache
 from typing import Any, NamedTuple
 
 from malachi_model.checker.model.malachi.cluster.cluster import ACTS
-from malachi_model.checker.model.malachi.cluster.open_search import OpenSpace
-from malachi_model.checker.model.malachi.cluster.space import Option
+from malachi_model.checker.model.malachi.cluster.search.open_search import OpenSpace
+from malachi_model.checker.model.malachi.cluster.search.space import Option
 from malachi_model.checker.model.malachi.cluster.state import Callers, Disks, Task
-from malachi_model.checker.model.malachi.cluster.stepping import Node, Stepper
+from malachi_model.checker.model.malachi.cluster.steps.stepping import Node, Stepper
 from malachi_model.checker.model.malachi.scopes.naming import rules_of, settings_named
 from malachi_model.checker.prove.repaired import invariant
 from malachi_model.checker.prove.repaired.invariant import NO_COPY, BrokerCopy, Lifetime

@@ -401,7 +401,7 @@ def test_the_key_has_every_file_of_the_engines():
         *(ROOT / "checker/search" / f"{each}.py" for each in ("breadth_first", "progress")),
         *(
             ROOT / "checker/model" / f"{each}.py"
-            for each in ("malachi/cluster/searching", "parallel/campaign")
+            for each in ("malachi/cluster/search/searching", "parallel/campaign")
         ),
     }
 

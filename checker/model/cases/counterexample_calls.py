@@ -11,7 +11,7 @@ from malachi_model.checker.model.cases.case_types import Plane
 from malachi_model.checker.model.cases.renaming import make_renamer, real_broker_names
 from malachi_model.checker.model.cases.transcripts import RecordingError, RunStep, Transcript
 from malachi_model.checker.model.malachi.calls.calls import Mode
-from malachi_model.checker.model.malachi.cluster import model as system
+from malachi_model.checker.model.malachi.cluster.search import model as system
 from malachi_model.checker.model.malachi.invariants.subjects import commands_in
 from malachi_model.checker.model.malachi.mechanisms.stepping import events_in
 from malachi_model.checker.model.malachi.scopes.naming import is_scripted, mode_of

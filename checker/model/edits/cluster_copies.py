@@ -13,7 +13,8 @@ from collections.abc import Sequence
 from typing import Any, NamedTuple
 
 from malachi_model.checker.model.malachi.calls import repairs, rules, todays_rules
-from malachi_model.checker.model.malachi.cluster import cluster, leading
+from malachi_model.checker.model.malachi.cluster import cluster
+from malachi_model.checker.model.malachi.cluster.acts import leading
 from malachi_model.checker.model.malachi.cluster.state import Setup, Task
 from malachi_model.checker.model.malachi.guarantees.facts import Fact
 from malachi_model.checker.model.malachi.random.player import Begun, perform_step

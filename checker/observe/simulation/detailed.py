@@ -12,7 +12,7 @@ from malachi_model.checker.model.malachi.calls.calls import Answered, Arguments,
 from malachi_model.checker.model.malachi.calls.environment import with_plane
 from malachi_model.checker.model.malachi.calls.events import Callbacks
 from malachi_model.checker.model.malachi.calls.rules import Function, with_changes
-from malachi_model.checker.model.malachi.cluster import producing
+from malachi_model.checker.model.malachi.cluster.acts import producing
 from malachi_model.checker.model.malachi.cluster.state import Task
 from malachi_model.checker.model.malachi.guarantees.internal_events import (
     Applied,

@@ -5,7 +5,7 @@ from itertools import islice
 
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.calls.events import Event
-from malachi_model.checker.model.malachi.cluster.events import ABORTED
+from malachi_model.checker.model.malachi.cluster.steps.events import ABORTED
 from malachi_model.checker.model.malachi.invariants.run_checker import RunChecker
 from malachi_model.checker.model.malachi.invariants.run_history import Instant
 from malachi_model.checker.observe.simulation.implementations import Member

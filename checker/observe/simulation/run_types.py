@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 from malachi_model.checker.model.malachi.calls.calls import Arguments
 from malachi_model.checker.model.malachi.calls.environment import Backend, Effect
-from malachi_model.checker.model.malachi.cluster.events import Happened
+from malachi_model.checker.model.malachi.cluster.steps.events import Happened
 from malachi_model.checker.model.malachi.guarantees.facts import Fact
 from malachi_model.checker.observe.logs.calls.logged_calls import Mismatch
 from malachi_model.checker.observe.simulation.schedule import Schedule

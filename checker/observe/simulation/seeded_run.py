@@ -8,8 +8,8 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Any
 
-from malachi_model.checker.model.malachi.cluster import refreshing
-from malachi_model.checker.model.malachi.cluster.auditing import audit_lines
+from malachi_model.checker.model.malachi.cluster.acts import refreshing
+from malachi_model.checker.model.malachi.cluster.acts.auditing import audit_lines
 from malachi_model.checker.model.malachi.cluster.state import BITS
 from malachi_model.checker.observe.histories import native
 from malachi_model.checker.observe.simulation.client_history import Clients

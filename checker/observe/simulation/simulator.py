@@ -23,11 +23,10 @@ from malachi_model.checker.model.malachi.calls.environment import new_backend
 from malachi_model.checker.model.malachi.calls.events import Callbacks, run_call
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS, add_repairs
 from malachi_model.checker.model.malachi.calls.rules import RAFT, REFERENCE
-from malachi_model.checker.model.malachi.cluster import producing
+from malachi_model.checker.model.malachi.cluster.acts import producing
+from malachi_model.checker.model.malachi.cluster.acts.scripts import parse_task
 from malachi_model.checker.model.malachi.cluster.cluster import ACTS
-from malachi_model.checker.model.malachi.cluster.events import Traced
 from malachi_model.checker.model.malachi.cluster.monitors import Monitors
-from malachi_model.checker.model.malachi.cluster.scripts import parse_task
 from malachi_model.checker.model.malachi.cluster.settings import RING, UNRELIABLE
 from malachi_model.checker.model.malachi.cluster.situation import Situation, Used
 from malachi_model.checker.model.malachi.cluster.state import (
@@ -39,7 +38,11 @@ from malachi_model.checker.model.malachi.cluster.state import (
     racks_named,
     segment_name,
 )
-from malachi_model.checker.model.malachi.cluster.stepping import configuration_of, initial_variables
+from malachi_model.checker.model.malachi.cluster.steps.events import Traced
+from malachi_model.checker.model.malachi.cluster.steps.stepping import (
+    configuration_of,
+    initial_variables,
+)
 from malachi_model.checker.model.malachi.guarantees.facts import (
     BugTriggered,
     Checked,

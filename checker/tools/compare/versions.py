@@ -44,7 +44,7 @@ MODULES = {
     ),
     "judged_by model_with": "model.malachi.defects.seeding",
     "owner_of": "model.malachi.mechanisms.stepping",
-    "_play forget_steps": "model.malachi.cluster.stepping world.clients.steps",
+    "_play forget_steps": "model.malachi.cluster.steps.stepping world.clients.steps",
     "Bench": "conform.frontend.runner.suite_run",
     "Limits": "conform.transport.messages",
     "InProcess ChannelError": "conform.transport.channel",

@@ -12,8 +12,8 @@ from dataclasses import replace
 from hashlib import sha256
 from typing import NamedTuple
 
-from malachi_model.checker.model.malachi.cluster.checked_model import JudgedRule
-from malachi_model.checker.model.malachi.cluster.open_search import OpenSpace
+from malachi_model.checker.model.malachi.cluster.search.checked_model import JudgedRule
+from malachi_model.checker.model.malachi.cluster.search.open_search import OpenSpace
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import InvariantReport, Report, Trace
 from malachi_model.checker.search.tables import run_rule

@@ -31,7 +31,7 @@ from malachi_model.checker.conform.frontend.stand_ins.serving import reference_a
 from malachi_model.checker.conform.transport.channel import InProcess
 from malachi_model.checker.conform.transport.messages import Limits
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
-from malachi_model.checker.model.malachi.cluster import consuming, producing
+from malachi_model.checker.model.malachi.cluster.acts import consuming, producing
 from malachi_model.checker.model.malachi.cluster.cluster import ACTS, TIMEOUT
 from malachi_model.checker.model.malachi.invariants.known_counterexamples import Tolerance
 from malachi_model.checker.observe.simulation import simulator

@@ -5,8 +5,9 @@ Its state is a value, and it changes by acts such as `f1 produces a0` or `b2 sto
 run between these, and a fault may hit each of them. The search tries all these choices,
 `malachi-model cluster` makes them at random, and the explorer asks a person.
 
-`state` has the values, `cluster` has the object that one step works on, and `stepping` runs steps.
-`scripts` parses the lines that name acts, and `model` makes a script searchable. The other
-modules hold the acts. They leave every decision to `reference`, and report what clients see to
-`model.malachi.guarantees.observer`.
+`state` has the values, `settings` defines a script, and `cluster` has the object that one step
+works on. `monitors`, `known_bugs` and `refinement` watch its events.
+
+`acts/` holds the acts. They leave every decision to `reference`, and report what clients see to
+`model.malachi.guarantees.observer`. `steps/` runs one step, and `search/` tries them all.
 """

@@ -16,7 +16,7 @@ from malachi_model.checker.model.malachi.calls.rules import (
     in_raft_mode,
     with_changes,
 )
-from malachi_model.checker.model.malachi.cluster.checked_model import go_on_after
+from malachi_model.checker.model.malachi.cluster.search.checked_model import go_on_after
 from malachi_model.checker.model.malachi.scopes.building import build_model
 from malachi_model.checker.model.malachi.scopes.naming import (
     rules_of,

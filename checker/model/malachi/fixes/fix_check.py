@@ -15,9 +15,9 @@ from typing import NamedTuple
 
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS, FIRST
 from malachi_model.checker.model.malachi.calls.rules import Rules
-from malachi_model.checker.model.malachi.cluster.model import ScriptSpace
+from malachi_model.checker.model.malachi.cluster.search.model import ScriptSpace
 from malachi_model.checker.model.malachi.cluster.settings import Script
-from malachi_model.checker.model.malachi.cluster.stepping import Stepper
+from malachi_model.checker.model.malachi.cluster.steps.stepping import Stepper
 from malachi_model.checker.model.malachi.fixes.fix_options import cases_of, change_sets_of
 from malachi_model.checker.model.malachi.fixes.fix_results import (
     UNSAFE,

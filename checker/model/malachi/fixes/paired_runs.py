@@ -16,7 +16,7 @@ from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from malachi_model.checker.model.malachi.calls.rules import Rules
-from malachi_model.checker.model.malachi.cluster.auditing import demand_service
+from malachi_model.checker.model.malachi.cluster.acts.auditing import demand_service
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.cluster.state import Task
 from malachi_model.checker.model.malachi.fixes.fix_results import UNSAFE, Harm, Harms

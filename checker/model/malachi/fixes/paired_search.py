@@ -13,11 +13,11 @@ from dataclasses import replace
 from typing import Any, NamedTuple
 
 from malachi_model.checker.model.malachi.calls.rules import Rules
-from malachi_model.checker.model.malachi.cluster.auditing import audit_lines
-from malachi_model.checker.model.malachi.cluster.scripts import acts_of, parse_task
+from malachi_model.checker.model.malachi.cluster.acts.auditing import audit_lines
+from malachi_model.checker.model.malachi.cluster.acts.scripts import acts_of, parse_task
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.cluster.situation import Situation, Used
-from malachi_model.checker.model.malachi.cluster.stepping import (
+from malachi_model.checker.model.malachi.cluster.steps.stepping import (
     Done,
     Node,
     Notes,

@@ -10,7 +10,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from malachi_model.checker.model.malachi.cluster.ordered import RunStep
+from malachi_model.checker.model.malachi.cluster.search.ordered import RunStep
 from malachi_model.checker.model.malachi.cluster.state import Task
 from malachi_model.checker.model.malachi.guarantees.facts import Fact, Refused
 from malachi_model.spec.vocabulary import RangeId, SegmentId

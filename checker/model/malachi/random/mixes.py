@@ -20,8 +20,8 @@ A change here gives seeds other runs, so `check` may miss what it caught: run
 from enum import Enum, auto
 from typing import NamedTuple
 
+from malachi_model.checker.model.malachi.cluster.acts.scripts import acts_of, kinds_of_acts
 from malachi_model.checker.model.malachi.cluster.cluster import Act
-from malachi_model.checker.model.malachi.cluster.scripts import acts_of, kinds_of_acts
 from malachi_model.checker.model.malachi.cluster.settings import UNRELIABLE, Script
 from malachi_model.checker.model.malachi.random.dice import Dice
 

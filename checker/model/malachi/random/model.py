@@ -14,11 +14,11 @@ from functools import partial
 from itertools import takewhile
 
 from malachi_model.checker.model.malachi.calls.rules import Rules
-from malachi_model.checker.model.malachi.cluster.checked_model import cluster_model
-from malachi_model.checker.model.malachi.cluster.ordered import OrderedSpace, parse_step
+from malachi_model.checker.model.malachi.cluster.search.checked_model import cluster_model
+from malachi_model.checker.model.malachi.cluster.search.ordered import OrderedSpace, parse_step
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.cluster.state import segment_name
-from malachi_model.checker.model.malachi.cluster.stepping import Stepper
+from malachi_model.checker.model.malachi.cluster.steps.stepping import Stepper
 from malachi_model.checker.model.malachi.invariants.bindings import all_invariants
 from malachi_model.checker.model.malachi.invariants.known_counterexamples import Tolerance
 from malachi_model.checker.model.malachi.random.experiments import unexcused_in

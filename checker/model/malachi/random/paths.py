@@ -16,12 +16,12 @@ from dataclasses import replace
 from string import ascii_lowercase
 
 from malachi_model.checker.model.malachi.calls.rules import Rules
-from malachi_model.checker.model.malachi.cluster.checked_model import JudgedRule
-from malachi_model.checker.model.malachi.cluster.model import tasks_in
-from malachi_model.checker.model.malachi.cluster.ordered import RunStep, parse_step
-from malachi_model.checker.model.malachi.cluster.scripts import LINE, STEP
+from malachi_model.checker.model.malachi.cluster.acts.scripts import LINE, STEP
+from malachi_model.checker.model.malachi.cluster.search.checked_model import JudgedRule
+from malachi_model.checker.model.malachi.cluster.search.model import tasks_in
+from malachi_model.checker.model.malachi.cluster.search.ordered import RunStep, parse_step
+from malachi_model.checker.model.malachi.cluster.search.space import Doing
 from malachi_model.checker.model.malachi.cluster.settings import Script
-from malachi_model.checker.model.malachi.cluster.space import Doing
 from malachi_model.checker.model.malachi.cluster.state import STALE, Task
 from malachi_model.checker.model.malachi.random.player import Player
 from malachi_model.checker.search.model import Model, Step

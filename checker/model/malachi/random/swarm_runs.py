@@ -17,9 +17,9 @@ from collections import defaultdict
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from malachi_model.checker.model.malachi.cluster.acts.scripts import acts_of
 from malachi_model.checker.model.malachi.cluster.cluster import ACTS, Act, segment_entry
-from malachi_model.checker.model.malachi.cluster.ordered import RunStep
-from malachi_model.checker.model.malachi.cluster.scripts import acts_of
+from malachi_model.checker.model.malachi.cluster.search.ordered import RunStep
 from malachi_model.checker.model.malachi.cluster.settings import UNRELIABLE
 from malachi_model.checker.model.malachi.cluster.state import OTHER, Task, segment_in
 from malachi_model.checker.model.malachi.random.act_runner import (

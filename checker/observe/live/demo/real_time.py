@@ -14,17 +14,17 @@ from random import Random
 from typing import Concatenate
 
 from malachi_model.checker.model.malachi.calls.rules import Rules
-from malachi_model.checker.model.malachi.cluster import (
+from malachi_model.checker.model.malachi.cluster.acts import (
     coordinating,
     producing,
     refreshing,
     retaining,
     rolling,
 )
+from malachi_model.checker.model.malachi.cluster.acts.consuming import read_copy
 from malachi_model.checker.model.malachi.cluster.cluster import ARRIVING, Cluster, Given, error_of
-from malachi_model.checker.model.malachi.cluster.consuming import read_copy
 from malachi_model.checker.model.malachi.cluster.state import Request, Setup, Task
-from malachi_model.checker.model.malachi.cluster.stepping import initial_variables
+from malachi_model.checker.model.malachi.cluster.steps.stepping import initial_variables
 from malachi_model.checker.model.malachi.guarantees import facts
 from malachi_model.checker.model.malachi.guarantees.facts import Fact
 from malachi_model.checker.observe.live.clock import monotonic

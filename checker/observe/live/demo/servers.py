@@ -13,8 +13,8 @@ from pathlib import Path
 from malachi_model.checker.model.malachi.calls.repairs import add_repairs
 from malachi_model.checker.model.malachi.calls.rules import RAFT, Rules, with_changes
 from malachi_model.checker.model.malachi.calls.todays_rules import with_todays_behaviour
-from malachi_model.checker.model.malachi.cluster import coordinating, refreshing, rolling
-from malachi_model.checker.model.malachi.cluster.leading import colocated_frontend
+from malachi_model.checker.model.malachi.cluster.acts import coordinating, refreshing, rolling
+from malachi_model.checker.model.malachi.cluster.acts.leading import colocated_frontend
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS, defect_named
 from malachi_model.checker.observe.live.connections import Address, describe_error
 from malachi_model.checker.observe.live.demo.g1 import G1Session

@@ -8,8 +8,13 @@ from dataclasses import replace
 from itertools import count
 
 from malachi_model.checker.model.malachi.calls.rules import Rules
-from malachi_model.checker.model.malachi.cluster import operating, producing, refreshing, rolling
-from malachi_model.checker.model.malachi.cluster.leading import serving_frontend
+from malachi_model.checker.model.malachi.cluster.acts import (
+    operating,
+    producing,
+    refreshing,
+    rolling,
+)
+from malachi_model.checker.model.malachi.cluster.acts.leading import serving_frontend
 from malachi_model.checker.model.malachi.cluster.state import Request, rank_of
 from malachi_model.checker.observe.live.demo.real_time import (
     BROKERS,

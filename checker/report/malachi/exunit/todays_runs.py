@@ -8,11 +8,11 @@ from functools import partial
 from typing import NamedTuple
 
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
-from malachi_model.checker.model.malachi.cluster.checked_model import JudgedRule
-from malachi_model.checker.model.malachi.cluster.model import scripted_model
+from malachi_model.checker.model.malachi.cluster.search.checked_model import JudgedRule
+from malachi_model.checker.model.malachi.cluster.search.model import scripted_model
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.cluster.state import Task
-from malachi_model.checker.model.malachi.cluster.stepping import configuration_of
+from malachi_model.checker.model.malachi.cluster.steps.stepping import configuration_of
 from malachi_model.checker.model.malachi.defects.seeding import build_without_invariants
 from malachi_model.checker.model.malachi.guarantees.facts import Fact
 from malachi_model.checker.model.malachi.guarantees.notes import History

@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 
-from malachi_model.checker.model.malachi.cluster.model import answers_in
+from malachi_model.checker.model.malachi.cluster.search.model import answers_in
 from malachi_model.checker.model.malachi.guarantees.harm import broken_invariants
 from malachi_model.checker.model.malachi.random.paths import transitions_of
 from malachi_model.checker.report.malachi.runs.notation import NAMES, range_text, record_text

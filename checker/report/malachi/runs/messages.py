@@ -13,7 +13,7 @@ from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.calls.event_recorder import AnyEvent, OuterEvent
 from malachi_model.checker.model.malachi.calls.events import Event
 from malachi_model.checker.model.malachi.calls.rules import REFERENCE
-from malachi_model.checker.model.malachi.cluster.checked_model import JudgedRule
+from malachi_model.checker.model.malachi.cluster.acts.rolling import settle
 from malachi_model.checker.model.malachi.cluster.cluster import (
     CONTROL,
     SURROUNDINGS,
@@ -22,8 +22,8 @@ from malachi_model.checker.model.malachi.cluster.cluster import (
     error_of,
 )
 from malachi_model.checker.model.malachi.cluster.known_bugs import triggered_bugs
-from malachi_model.checker.model.malachi.cluster.model import tasks_in
-from malachi_model.checker.model.malachi.cluster.rolling import settle
+from malachi_model.checker.model.malachi.cluster.search.checked_model import JudgedRule
+from malachi_model.checker.model.malachi.cluster.search.model import tasks_in
 from malachi_model.checker.model.malachi.cluster.state import (
     TOPIC,
     Callers,

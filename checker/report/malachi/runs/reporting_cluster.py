@@ -3,11 +3,11 @@
 from collections.abc import Iterator
 from typing import Any
 
-from malachi_model.checker.model.malachi.cluster.events import Traced
-from malachi_model.checker.model.malachi.cluster.rolling import send_fences
+from malachi_model.checker.model.malachi.cluster.acts.rolling import send_fences
 from malachi_model.checker.model.malachi.cluster.state import (
     Task,
 )
+from malachi_model.checker.model.malachi.cluster.steps.events import Traced
 from malachi_model.checker.model.malachi.guarantees import facts, internal_events
 from malachi_model.checker.report.malachi.runs.notation import script_text
 from malachi_model.checker.report.malachi.runs.shown_steps import CLIENT, Message, note_on

@@ -5,7 +5,7 @@ from contextlib import suppress
 from itertools import product
 
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
-from malachi_model.checker.model.malachi.cluster.checked_model import JudgedRule
+from malachi_model.checker.model.malachi.cluster.search.checked_model import JudgedRule
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.defects.seeding import (
     Defect,

@@ -5,8 +5,8 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
-from malachi_model.checker.model.malachi.cluster.model import tasks_in
-from malachi_model.checker.model.malachi.cluster.ordered import parse_step
+from malachi_model.checker.model.malachi.cluster.search.model import tasks_in
+from malachi_model.checker.model.malachi.cluster.search.ordered import parse_step
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.defects.seeding import build_skipping
 from malachi_model.checker.model.malachi.invariants.run_checker import invariants_of_rules

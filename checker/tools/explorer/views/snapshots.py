@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
 from malachi_model.checker.model.malachi.calls.rules import NOW
-from malachi_model.checker.model.malachi.cluster.open_search import Budget
+from malachi_model.checker.model.malachi.cluster.search.open_search import Budget
 from malachi_model.checker.model.malachi.cluster.state import Callers, Surroundings, Task
 from malachi_model.checker.model.malachi.guarantees.notes import History
 from malachi_model.checker.model.malachi.mechanisms import fencecore

@@ -23,7 +23,7 @@ from malachi_model.checker.model.malachi.calls.repairs import (
 )
 from malachi_model.checker.model.malachi.calls.rules import RAFT, with_changes
 from malachi_model.checker.model.malachi.cluster.known_bugs import OPENINGS
-from malachi_model.checker.model.malachi.cluster.model import scripted_model
+from malachi_model.checker.model.malachi.cluster.search.model import scripted_model
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.defects.seeding import judged_by
 from malachi_model.checker.model.malachi.invariants.known_counterexamples import Tolerance

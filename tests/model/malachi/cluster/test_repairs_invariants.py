@@ -17,8 +17,8 @@ from malachi_model.checker.model.malachi.calls.repairs import (
 )
 from malachi_model.checker.model.malachi.calls.rules import RAFT, with_changes
 from malachi_model.checker.model.malachi.calls.todays_rules import ADOPTED
-from malachi_model.checker.model.malachi.cluster.model import scripted_model
 from malachi_model.checker.model.malachi.cluster.monitors import MONITORS
+from malachi_model.checker.model.malachi.cluster.search.model import scripted_model
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.defects.seeding import (
     build_skipping,

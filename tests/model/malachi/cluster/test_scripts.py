@@ -96,7 +96,7 @@ def test_a_fault_that_happens_in_one_order_alone_is_no_mistake(built):
 
 
 def test_the_unreliable_setting_lists_exactly_the_faults_that_the_code_injects():
-    code = "".join(each.read_text("utf-8") for each in Path(settings.__file__).parent.glob("*.py"))
+    code = "".join(each.read_text("utf-8") for each in Path(settings.__file__).parent.rglob("*.py"))
 
     assert {*re.findall(r'injects_fault\("(.+?)"', code)} == {*settings.UNRELIABLE}
 

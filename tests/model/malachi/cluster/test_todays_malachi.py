@@ -19,9 +19,9 @@ from malachi_model.checker.model.malachi.bugs.today import STATUSES
 from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
 from malachi_model.checker.model.malachi.calls.rules import RAFT
 from malachi_model.checker.model.malachi.calls.todays_rules import with_todays_behaviour
-from malachi_model.checker.model.malachi.cluster.model import ScriptSpace, scripted_model
+from malachi_model.checker.model.malachi.cluster.search.model import ScriptSpace, scripted_model
 from malachi_model.checker.model.malachi.cluster.settings import Script
-from malachi_model.checker.model.malachi.cluster.stepping import Stepper
+from malachi_model.checker.model.malachi.cluster.steps.stepping import Stepper
 from malachi_model.checker.model.malachi.counterexamples.assumptions import ASSUMPTIONS
 from malachi_model.checker.model.malachi.guarantees import facts
 from malachi_model.checker.model.scopes.scopes import scope_named

@@ -18,7 +18,7 @@ import pytest
 from malachi_model.checker.commands.core.known_bugs import findings_fixes
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS, FIRST
-from malachi_model.checker.model.malachi.cluster.model import scripted_model
+from malachi_model.checker.model.malachi.cluster.search.model import scripted_model
 from malachi_model.checker.model.malachi.fixes import fix_check
 from malachi_model.checker.model.malachi.fixes.fix_check import (
     CASES,

@@ -13,11 +13,11 @@ from pathlib import Path
 import pytest
 
 from malachi_model.checker.commands.main import run
+from malachi_model.checker.model.malachi.cluster.acts.scripts import actors_of, parse_task
 from malachi_model.checker.model.malachi.cluster.cluster import ACTS
-from malachi_model.checker.model.malachi.cluster.open_search import ACT, START
-from malachi_model.checker.model.malachi.cluster.scripts import actors_of, parse_task
+from malachi_model.checker.model.malachi.cluster.search.open_search import ACT, START
 from malachi_model.checker.model.malachi.cluster.state import record_named
-from malachi_model.checker.model.malachi.cluster.stepping import UNMET
+from malachi_model.checker.model.malachi.cluster.steps.stepping import UNMET
 from malachi_model.checker.model.malachi.defects.defects import (
     DEFECTS,
     DEFECTS_BY_NAME,

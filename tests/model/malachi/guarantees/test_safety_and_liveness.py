@@ -15,11 +15,11 @@ import pytest
 
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS, add_repairs
 from malachi_model.checker.model.malachi.calls.rules import RAFT, with_changes
-from malachi_model.checker.model.malachi.cluster.auditing import LivenessScript
-from malachi_model.checker.model.malachi.cluster.model import ScriptSpace, scripted_model
+from malachi_model.checker.model.malachi.cluster.acts.auditing import LivenessScript
+from malachi_model.checker.model.malachi.cluster.search.model import ScriptSpace, scripted_model
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.cluster.state import Surroundings
-from malachi_model.checker.model.malachi.cluster.stepping import Stepper, initial_variables
+from malachi_model.checker.model.malachi.cluster.steps.stepping import Stepper, initial_variables
 from malachi_model.checker.model.malachi.defects.seeding import judged_by
 from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
 from malachi_model.checker.search.explore import search

@@ -9,9 +9,9 @@ from random import Random
 
 import pytest
 
-from malachi_model.checker.model.malachi.cluster.model import scripted_model
-from malachi_model.checker.model.malachi.cluster.ordered import parse_step
-from malachi_model.checker.model.malachi.cluster.scripts import mistakes_in
+from malachi_model.checker.model.malachi.cluster.acts.scripts import mistakes_in
+from malachi_model.checker.model.malachi.cluster.search.model import scripted_model
+from malachi_model.checker.model.malachi.cluster.search.ordered import parse_step
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.random.paths import script_of_tasks, script_of_trace
 from malachi_model.checker.model.malachi.random.player import Player

@@ -11,7 +11,7 @@ import pytest
 
 from malachi_model.checker.model.malachi.bugs.plan import PLAN, repairs_after
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS, with_dependencies
-from malachi_model.checker.model.malachi.cluster.ordered import parse_step
+from malachi_model.checker.model.malachi.cluster.search.ordered import parse_step
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.random.rule_invariants import exemptions
 from malachi_model.checker.model.parallel.campaign import ClusterSampler

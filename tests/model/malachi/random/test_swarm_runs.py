@@ -14,7 +14,7 @@ from malachi_model.checker.commands.core.checking.check_campaigns import Campaig
 from malachi_model.checker.commands.core.shared.protocols import DOCUMENTED, REPAIRED
 from malachi_model.checker.model.malachi import cluster
 from malachi_model.checker.model.malachi.cluster.cluster import ACTS
-from malachi_model.checker.model.malachi.cluster.ordered import parse_step
+from malachi_model.checker.model.malachi.cluster.search.ordered import parse_step
 from malachi_model.checker.model.malachi.cluster.settings import UNRELIABLE, Script
 from malachi_model.checker.model.malachi.random.dice import Dice
 from malachi_model.checker.model.malachi.random.player import Player
@@ -58,7 +58,7 @@ def run_of(seed, *kinds, **settings):
 
 
 def test_the_table_has_every_request_and_fault():
-    sources = (path.read_text("utf-8") for path in Path(cluster.__file__).parent.glob("*.py"))
+    sources = (path.read_text("utf-8") for path in Path(cluster.__file__).parent.rglob("*.py"))
     injected = set(re.findall(r'injects_fault\(\s*"([^"]+)"', "".join(sources)))
 
     assert injected == set(UNRELIABLE)

@@ -8,6 +8,9 @@ last records to replicas that lack them, if the rules require it, and then calls
 from itertools import combinations
 
 from malachi_model.checker.model.malachi.calls.rules import RangeIds
+from malachi_model.checker.model.malachi.cluster.acts.producing import release
+from malachi_model.checker.model.malachi.cluster.acts.refreshing import refresh, refresh_quietly
+from malachi_model.checker.model.malachi.cluster.acts.tails import Tail, may_seal, write_back
 from malachi_model.checker.model.malachi.cluster.cluster import (
     TIMEOUT,
     Cluster,
@@ -15,8 +18,6 @@ from malachi_model.checker.model.malachi.cluster.cluster import (
     arrival,
     message,
 )
-from malachi_model.checker.model.malachi.cluster.producing import release
-from malachi_model.checker.model.malachi.cluster.refreshing import refresh, refresh_quietly
 from malachi_model.checker.model.malachi.cluster.situation import Lines, Situation, topic_suffix
 from malachi_model.checker.model.malachi.cluster.state import (
     OTHER,
@@ -25,7 +26,6 @@ from malachi_model.checker.model.malachi.cluster.state import (
     range_named,
     segment_name,
 )
-from malachi_model.checker.model.malachi.cluster.tails import Tail, may_seal, write_back
 from malachi_model.checker.model.malachi.guarantees import facts
 from malachi_model.reference import coordinating, vnodes
 from malachi_model.reference.keyspace import are_buddies, is_splittable

@@ -6,14 +6,17 @@ from functools import partial
 from typing import Any
 
 from malachi_model.checker.model.malachi.calls.rules import Rules
-from malachi_model.checker.model.malachi.cluster.checked_model import JudgedRule, cluster_model
-from malachi_model.checker.model.malachi.cluster.events import Happened, Traced
-from malachi_model.checker.model.malachi.cluster.open_search import OpenSpace
-from malachi_model.checker.model.malachi.cluster.scripts import actors_of
+from malachi_model.checker.model.malachi.cluster.acts.scripts import actors_of
+from malachi_model.checker.model.malachi.cluster.search.checked_model import (
+    JudgedRule,
+    cluster_model,
+)
+from malachi_model.checker.model.malachi.cluster.search.open_search import OpenSpace
+from malachi_model.checker.model.malachi.cluster.search.space import Move, Option, Space, State
 from malachi_model.checker.model.malachi.cluster.settings import Script
-from malachi_model.checker.model.malachi.cluster.space import Move, Option, Space, State
 from malachi_model.checker.model.malachi.cluster.state import Task
-from malachi_model.checker.model.malachi.cluster.stepping import Parts, Sent, Stepper
+from malachi_model.checker.model.malachi.cluster.steps.events import Happened, Traced
+from malachi_model.checker.model.malachi.cluster.steps.stepping import Parts, Sent, Stepper
 from malachi_model.checker.model.malachi.invariants.known_counterexamples import Tolerance
 from malachi_model.checker.search.model import Guard, Model, Step
 from malachi_model.spec.answers import Answer

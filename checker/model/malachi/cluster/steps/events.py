@@ -17,9 +17,9 @@ from malachi_model.checker.model.malachi.calls.events import (
     run_call,
 )
 from malachi_model.checker.model.malachi.calls.rules import Function, Rules, with_changes
+from malachi_model.checker.model.malachi.cluster.acts.coordinating import COORDINATOR
+from malachi_model.checker.model.malachi.cluster.acts.refreshing import ends_are_answered
 from malachi_model.checker.model.malachi.cluster.cluster import Cluster
-from malachi_model.checker.model.malachi.cluster.coordinating import COORDINATOR
-from malachi_model.checker.model.malachi.cluster.refreshing import ends_are_answered
 from malachi_model.checker.model.malachi.cluster.state import Setup, Task
 from malachi_model.checker.model.malachi.guarantees.internal_events import Applied, Copied
 from malachi_model.checker.model.malachi.invariants.run_history import Instant

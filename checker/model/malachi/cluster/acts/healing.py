@@ -7,6 +7,8 @@ its kind, and a function that offers the lines possible now. `F` stands for any 
 
 from itertools import product
 
+from malachi_model.checker.model.malachi.cluster.acts.coordinating import refreshed_metadata
+from malachi_model.checker.model.malachi.cluster.acts.operating import SEGMENT, segment_named
 from malachi_model.checker.model.malachi.cluster.cluster import (
     Cluster,
     act,
@@ -14,8 +16,6 @@ from malachi_model.checker.model.malachi.cluster.cluster import (
     message,
     segment_entry,
 )
-from malachi_model.checker.model.malachi.cluster.coordinating import refreshed_metadata
-from malachi_model.checker.model.malachi.cluster.operating import SEGMENT, segment_named
 from malachi_model.checker.model.malachi.cluster.situation import Lines, Situation
 from malachi_model.checker.model.malachi.cluster.state import segment_name
 from malachi_model.checker.model.malachi.guarantees import facts

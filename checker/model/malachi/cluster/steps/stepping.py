@@ -13,15 +13,6 @@ from typing import Any, NamedTuple
 
 from malachi_model.checker.model.malachi.calls.rules import NOW, Rules
 from malachi_model.checker.model.malachi.cluster.cluster import CALLERS, SURROUNDINGS, Cluster
-from malachi_model.checker.model.malachi.cluster.memos import (
-    Changes,
-    Fields,
-    Reads,
-    Tree,
-    Values,
-    apply_changes,
-    look_up_memo,
-)
 from malachi_model.checker.model.malachi.cluster.state import (
     POLICIES,
     STALE,
@@ -29,6 +20,15 @@ from malachi_model.checker.model.malachi.cluster.state import (
     Setup,
     Surroundings,
     Task,
+)
+from malachi_model.checker.model.malachi.cluster.steps.memos import (
+    Changes,
+    Fields,
+    Reads,
+    Tree,
+    Values,
+    apply_changes,
+    look_up_memo,
 )
 from malachi_model.checker.model.malachi.guarantees.facts import Acting, Fact
 from malachi_model.checker.model.malachi.guarantees.harm import check_answers

@@ -10,11 +10,11 @@ from itertools import count
 from operator import attrgetter
 from typing import NamedTuple
 
+from malachi_model.checker.model.malachi.cluster.acts.leading import acting_node
+from malachi_model.checker.model.malachi.cluster.acts.tails import Transfer, tail_arrives
 from malachi_model.checker.model.malachi.cluster.cluster import Cluster, act, message
-from malachi_model.checker.model.malachi.cluster.leading import acting_node
 from malachi_model.checker.model.malachi.cluster.situation import Lines, Situation
 from malachi_model.checker.model.malachi.cluster.state import OTHER, TOPIC, Refresh
-from malachi_model.checker.model.malachi.cluster.tails import Transfer, tail_arrives
 from malachi_model.checker.model.malachi.guarantees import facts
 from malachi_model.checker.model.malachi.guarantees.internal_events import (
     Installed,

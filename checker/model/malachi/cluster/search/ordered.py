@@ -14,9 +14,10 @@ from collections.abc import Callable, Sequence
 from functools import lru_cache, partial
 from typing import Any, NamedTuple
 
-from malachi_model.checker.model.malachi.cluster.auditing import audit_lines
+from malachi_model.checker.model.malachi.cluster.acts.auditing import audit_lines
+from malachi_model.checker.model.malachi.cluster.acts.scripts import GOES_ON, STEP, parse_task
 from malachi_model.checker.model.malachi.cluster.cluster import Cluster, arrival
-from malachi_model.checker.model.malachi.cluster.open_search import (
+from malachi_model.checker.model.malachi.cluster.search.open_search import (
     AUDIT,
     MESSAGE,
     Audit,
@@ -24,12 +25,11 @@ from malachi_model.checker.model.malachi.cluster.open_search import (
     OpenSpace,
     Tasks,
 )
-from malachi_model.checker.model.malachi.cluster.scripts import GOES_ON, STEP, parse_task
+from malachi_model.checker.model.malachi.cluster.search.space import Move, Option, State
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.cluster.situation import Situation, Used
-from malachi_model.checker.model.malachi.cluster.space import Move, Option, State
 from malachi_model.checker.model.malachi.cluster.state import Task, segment_in, segment_name
-from malachi_model.checker.model.malachi.cluster.stepping import Node, Parts, Sent, Stepper
+from malachi_model.checker.model.malachi.cluster.steps.stepping import Node, Parts, Sent, Stepper
 from malachi_model.checker.search.model import Guard
 
 

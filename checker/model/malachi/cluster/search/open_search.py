@@ -13,11 +13,13 @@ from functools import partial
 from operator import itemgetter
 from typing import NamedTuple
 
-from malachi_model.checker.model.malachi.cluster.auditing import audit_lines
-from malachi_model.checker.model.malachi.cluster.scripts import acts_of, kinds_of_acts, parse_task
-from malachi_model.checker.model.malachi.cluster.settings import Script
-from malachi_model.checker.model.malachi.cluster.situation import Situation, Used
-from malachi_model.checker.model.malachi.cluster.space import (
+from malachi_model.checker.model.malachi.cluster.acts.auditing import audit_lines
+from malachi_model.checker.model.malachi.cluster.acts.scripts import (
+    acts_of,
+    kinds_of_acts,
+    parse_task,
+)
+from malachi_model.checker.model.malachi.cluster.search.space import (
     Agenda,
     Doing,
     Move,
@@ -25,8 +27,10 @@ from malachi_model.checker.model.malachi.cluster.space import (
     Space,
     State,
 )
+from malachi_model.checker.model.malachi.cluster.settings import Script
+from malachi_model.checker.model.malachi.cluster.situation import Situation, Used
 from malachi_model.checker.model.malachi.cluster.state import Surroundings, Task
-from malachi_model.checker.model.malachi.cluster.stepping import (
+from malachi_model.checker.model.malachi.cluster.steps.stepping import (
     COPIES,
     DOWN,
     PLANE,

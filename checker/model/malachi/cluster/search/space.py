@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from malachi_model.checker.model.malachi.cluster.state import Task
-from malachi_model.checker.model.malachi.cluster.stepping import (
+from malachi_model.checker.model.malachi.cluster.steps.stepping import (
     Done,
     Node,
     Notes,

@@ -1,5 +1,8 @@
 """The script acts of retention, which removes sealed segments and their copies."""
 
+from malachi_model.checker.model.malachi.cluster.acts.coordinating import refreshed_metadata
+from malachi_model.checker.model.malachi.cluster.acts.operating import SEGMENT, segment_named
+from malachi_model.checker.model.malachi.cluster.acts.refreshing import read_control_plane
 from malachi_model.checker.model.malachi.cluster.cluster import (
     Cluster,
     act,
@@ -8,9 +11,6 @@ from malachi_model.checker.model.malachi.cluster.cluster import (
     records_text,
     segment_entry,
 )
-from malachi_model.checker.model.malachi.cluster.coordinating import refreshed_metadata
-from malachi_model.checker.model.malachi.cluster.operating import SEGMENT, segment_named
-from malachi_model.checker.model.malachi.cluster.refreshing import read_control_plane
 from malachi_model.checker.model.malachi.cluster.situation import Lines, Situation
 from malachi_model.checker.model.malachi.cluster.state import RECORD_SIZE, segment_name
 from malachi_model.checker.model.malachi.guarantees import facts

@@ -9,11 +9,11 @@ now. `F` stands for a frontend, and `now.either(a, b)` is `a` in a search and `b
 
 from collections.abc import Iterable
 
+from malachi_model.checker.model.malachi.cluster.acts.refreshing import refresh_quietly
+from malachi_model.checker.model.malachi.cluster.acts.tails import Tail, may_seal, write_back
 from malachi_model.checker.model.malachi.cluster.cluster import Cluster, act, message
-from malachi_model.checker.model.malachi.cluster.refreshing import refresh_quietly
 from malachi_model.checker.model.malachi.cluster.situation import Lines, Situation
 from malachi_model.checker.model.malachi.cluster.state import segment_name
-from malachi_model.checker.model.malachi.cluster.tails import Tail, may_seal, write_back
 from malachi_model.checker.model.malachi.guarantees import facts
 from malachi_model.checker.model.malachi.guarantees.internal_events import (
     FailingOver,

@@ -9,6 +9,8 @@ from collections.abc import Iterator
 from itertools import product
 
 from malachi_model.checker.model.malachi.calls.rules import Appending
+from malachi_model.checker.model.malachi.cluster.acts.leading import NOT_PRIMARY, route_to_leader
+from malachi_model.checker.model.malachi.cluster.acts.refreshing import refresh
 from malachi_model.checker.model.malachi.cluster.cluster import (
     TIMEOUT,
     Cluster,
@@ -19,8 +21,6 @@ from malachi_model.checker.model.malachi.cluster.cluster import (
     records_text,
     segment_entry,
 )
-from malachi_model.checker.model.malachi.cluster.leading import NOT_PRIMARY, route_to_leader
-from malachi_model.checker.model.malachi.cluster.refreshing import refresh
 from malachi_model.checker.model.malachi.cluster.situation import (
     LETTERS,
     Lines,

@@ -10,6 +10,11 @@ from functools import partial
 from itertools import islice, product
 from typing import Any
 
+from malachi_model.checker.model.malachi.cluster.acts.leading import (
+    INVALID_POSITION,
+    serving_frontend,
+)
+from malachi_model.checker.model.malachi.cluster.acts.rolling import RANGE
 from malachi_model.checker.model.malachi.cluster.cluster import (
     Cluster,
     act,
@@ -17,8 +22,6 @@ from malachi_model.checker.model.malachi.cluster.cluster import (
     records_text,
     segment_entry,
 )
-from malachi_model.checker.model.malachi.cluster.leading import INVALID_POSITION, serving_frontend
-from malachi_model.checker.model.malachi.cluster.rolling import RANGE
 from malachi_model.checker.model.malachi.cluster.situation import Lines, Situation, topic_suffix
 from malachi_model.checker.model.malachi.cluster.state import TOPIC, range_name, range_named
 from malachi_model.checker.model.malachi.guarantees import facts

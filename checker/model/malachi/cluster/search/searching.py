@@ -13,8 +13,8 @@ from collections.abc import Callable
 from operator import itemgetter
 from typing import Any
 
-from malachi_model.checker.model.malachi.cluster.space import Move, Space, State
-from malachi_model.checker.model.malachi.cluster.stepping import PLANE, Verdict
+from malachi_model.checker.model.malachi.cluster.search.space import Move, Space, State
+from malachi_model.checker.model.malachi.cluster.steps.stepping import PLANE, Verdict
 from malachi_model.checker.search.evaluation import Evaluation, SearchSize, finish_and_report
 from malachi_model.checker.search.model import Model, StepLaw, Verdicts
 from malachi_model.checker.search.report import (
