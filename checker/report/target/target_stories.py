@@ -19,6 +19,7 @@ from malachi_model.checker.model.target.invariants.truth import (
     segment_name,
 )
 from malachi_model.checker.model.target.playing import wording
+from malachi_model.checker.model.target.playing.vanished_topics import vanished_topics
 from malachi_model.checker.model.target.random.random_runs import Run
 from malachi_model.checker.model.target.random.simplifying import simplified
 from malachi_model.checker.model.target.scopes.scope_runs import run_of
@@ -113,6 +114,7 @@ def story_lines(run: Run, harm: str, cause: Cause | None, origin: str = "") -> l
     call = _call_at_stake(run, harm)
     numbered = list(numbered_lines(run, steps, cause, None if call is None else call.request))
     opening = [
+        *_vanishing_sentences(run),
         *_client_sentences(run, steps, call, harm),
         *_cause_sentences(run, steps, cause, call),
     ]
@@ -140,6 +142,14 @@ def _call_at_stake(run: Run, harm: str) -> Call | None:
     answers = [it.message for it in played[-1].sent] if played and run.broken else []
     requests = [it.request for it in answers if isinstance(it, Response)]
     return truth.calls.get(requests[-1]) if requests else None
+
+
+def _vanishing_sentences(run: Run) -> Iterator[str]:
+    """Yield the loss of any whole topic, of which the violated invariant is only a symptom."""
+    if not run.broken:
+        return  # The run may have stopped in mid-step, with the only copy in the step's message.
+    for name in vanished_topics(run.player):
+        yield f"The whole topic {name} has vanished: no vnode has its metadata any more."
 
 
 def _client_sentences(

@@ -20,6 +20,7 @@ from malachi_model.checker.model.target.invariants.ranking import Rank, rank_of
 from malachi_model.checker.model.target.playing.liveness import LivenessPhase, Serve
 from malachi_model.checker.model.target.playing.player import Player
 from malachi_model.checker.model.target.playing.role_errors import playing
+from malachi_model.checker.model.target.playing.vanished_topics import vanished_topics
 from malachi_model.checker.model.target.random.drawing import Drawer
 from malachi_model.checker.model.target.random.episode_runs import EpisodeRun
 from malachi_model.checker.model.target.random.mixes import (
@@ -35,7 +36,7 @@ from malachi_model.checker.model.target.simulator.actions import Action, Deliver
 from malachi_model.checker.model.target.simulator.nodes import Layout, Roles
 from malachi_model.checker.model.target.simulator.revisions import LATEST
 from malachi_model.checker.support.errors import ModelError
-from malachi_model.checker.support.shrinking import Shrinker
+from malachi_model.checker.support.shrinking import Shrinker, best_effort
 from malachi_model.reference.target.messages import Message, Response
 from malachi_model.spec.values import replace
 
@@ -81,11 +82,15 @@ class Run:
         return any(isinstance(envelope.message, Response) for envelope in sent)
 
     def fails_like(self, original: "Run", wanted: frozenset[str]) -> bool:
-        """Whether it violates a wanted invariant, in sight of a client if the original run did."""
+        """Whether it violates a wanted invariant, and shows as much harm as the original run."""
+        if self.broken.isdisjoint(wanted):
+            return False
+        if vanished_topics(original.player) and not vanished_topics(self.player):
+            return False
         # Liveness is violated by a deadline, whatever the last step was.
         is_safety = any(rank_of(name) <= Rank.UNSAFE_STATE for name in wanted)
         is_hidden = is_safety and original.ends_with_a_reply and not self.ends_with_a_reply
-        return bool(self.broken & wanted) and not is_hidden
+        return not is_hidden
 
     def lines(self) -> list[Line]:
         """Return the script, with the message that each line delivered or lost."""
@@ -184,7 +189,7 @@ def with_worst_harm(failed: Run) -> Run:
         return failed
     for name in sorted(failed.player.truth.listings):
         busy = Serve(plan.seed, (name,), demands_causes=False)
-        with suppress(ModelError):
+        with best_effort(), suppress(ModelError):
             run, _ = _play_loosely(failed.player, [*failed.lines()[:-1], (busy, None)])
             if any(rank_of(invariant) < Rank.UNFINISHED_WORK for invariant in run.broken):
                 return run

@@ -162,9 +162,17 @@ def variant_of(run: Run) -> Variant:
 
 def simplified(failed: Run, invariant: str | None = None) -> Run:
     """Return a simple run that violates an invariant, by default the worst that `failed` shows."""
-    if invariant is None:
-        with best_effort():
-            failed = with_worst_harm(failed)
+    if invariant is not None:
+        return _simplified(failed, invariant)
+    simple = _simplified(with_worst_harm(failed))
+    # The drawn settings may have excused a harm that the plain ones do not. For example, a request
+    # is allowed to fail if the timeout is very short.
+    worse = with_worst_harm(simple)
+    return simple if worse is simple else _simplified(worse)
+
+
+def _simplified(failed: Run, invariant: str | None = None) -> Run:
+    """Simplify a run, and keep its violation of an invariant, or by default its worst one."""
     wanted = frozenset({invariant or worst_first(failed.player.violations)[0].invariant})
     roles, judges_messages = failed.player.network.roles, failed.player.checker.history is not None
     budget = MOST_STEPS

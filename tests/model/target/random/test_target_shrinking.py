@@ -11,15 +11,18 @@ from malachi_model.checker.model.target.invariants.truth import Violation
 from malachi_model.checker.model.target.playing.liveness import Serve
 from malachi_model.checker.model.target.playing.player import ViolationError
 from malachi_model.checker.model.target.playing.stage import ROOT, TOPIC, Stage, kind, small_layout
+from malachi_model.checker.model.target.playing.vanished_topics import vanished_topics
 from malachi_model.checker.model.target.playing.wording import operation_text
 from malachi_model.checker.model.target.random import simplifying
-from malachi_model.checker.model.target.random.random_runs import Run, play_script
+from malachi_model.checker.model.target.random.random_runs import Run, play_script, shrink
 from malachi_model.checker.model.target.random.simplifying import Simplifier, simplified
 from malachi_model.checker.model.target.simulator.actions import Ask
 from malachi_model.checker.model.target.simulator.nodes import Roles
+from malachi_model.checker.report.target.target_stories import story_lines
 from malachi_model.reference.target import vnode
-from malachi_model.reference.target.messages import AddVnode, Produce, Roll
+from malachi_model.reference.target.messages import AddVnode, Joined, Produce, Roll
 from malachi_model.reference.target.values import RequestId
+from malachi_model.spec.commands import DeleteTopic
 from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import Record
 
@@ -89,6 +92,31 @@ def test_lost_data_comes_before_a_failed_request_and_that_before_unfinished_work
     assert worst_first(reversed(violations)) == violations
 
 
+def forgets_handovers(node, event):
+    after, sends = vnode.step(node, event)
+    return replace(after, handovers=Map()), sends
+
+
+def confirms_all_handovers_at_once(node, event):
+    is_confirmation = isinstance(getattr(event, "message", None), Joined)
+    return (forgets_handovers if is_confirmation else vnode.step)(node, event)
+
+
+def joins_without_the_topics(node, event):
+    after, sends = vnode.step(node, event)
+    return (after if node.ring else replace(after, entries=Map())), sends
+
+
+def after_the_faults(stage, **options):
+    script = [*stage.script, Serve(0, (TOPIC,), **options)]
+    return play_script(stage.network.layout, script, stage.network.roles)
+
+
+def says_first_that_the_topic_has_vanished(run):
+    headline, *_ = story_lines(run, run.player.violations[0].harm, cause=None)
+    return headline.startswith("What happened: The whole topic t has vanished")
+
+
 @pytest.mark.slow
 def test_a_vanished_topic_is_reported_by_its_clients_and_not_by_an_unhealed_copy():
     """A topic with a short copy moves to v2, but the handover is lost and never repeated.
@@ -96,20 +124,61 @@ def test_a_vanished_topic_is_reported_by_its_clients_and_not_by_an_unhealed_copy
     The first deadline to pass is that of healing. The shrunk run must show the worse harm: requests
     fail.
     """
-
-    def forgets_handovers(node, event):
-        after, sends = vnode.step(node, event)
-        return replace(after, handovers=Map()), sends
-
-    roles = Roles(vnode=forgets_handovers)
-    stage = Stage(small_layout(), roles)
+    stage = Stage(small_layout(), Roles(vnode=forgets_handovers))
     stage.produce("a")
     follower = stage.truth.log(ROOT).head.replicas[-1].broker
     stage.produce("b", lose=kind(None, to=follower))
     stage.ask(Roll(ROOT), lose=kind(None, to=follower))
     stage.begin(AddVnode("v2"), lose=kind("Handover"))
-    script = [*stage.script, Serve(0, (TOPIC,), begins_idle=True)]
-    failed = play_script(stage.network.layout, script, roles)
+    failed = after_the_faults(stage, begins_idle=True)
 
     assert failed.broken == {"healing_finishes"}
     assert simplified(failed).broken == {"every_valid_request_succeeds"}
+
+
+@pytest.mark.slow
+def test_a_vanished_topic_is_the_headline_although_a_short_timeout_excuses_failed_requests():
+    """The handover of t to v2 is lost, and v1 takes the confirmation of v3 for that of v2 too."""
+    layout = small_layout(brokers=1, replicas=1, timeout=4)
+    tokens = Map(v1=3_255_958_465, v2=1_473_461_812, v3=2_304_066_642)  # both split the arc of v1
+    layout = replace(layout, settings=replace(layout.settings, tokens=tokens))
+    stage = Stage(layout, Roles(vnode=confirms_all_handovers_at_once))
+    stage.begin(AddVnode("v2"), lose=kind("Handover"))
+    stage.begin(AddVnode("v3"))
+    failed = after_the_faults(stage)
+
+    simple = simplified(failed)
+
+    assert failed.broken == {"health_says_yes_once_all_is_healed"}
+    assert simple.broken == {"every_valid_request_succeeds"}
+    assert says_first_that_the_topic_has_vanished(simple)
+
+
+def test_a_topic_still_vanishes_in_the_shrunk_run():
+    """The wrong reply needs no `Joined`, but without that message, v1 would still have a copy."""
+    stage = Stage(small_layout(), Roles(vnode=joins_without_the_topics))
+    stage.ask(AddVnode("v2"))
+
+    assert says_first_that_the_topic_has_vanished(shrink(after_the_faults(stage)))
+
+
+@pytest.mark.parametrize(
+    ("step", "fate", "vanished"),
+    [
+        (vnode.step, "lose", []),
+        (forgets_handovers, "hold", []),
+        (forgets_handovers, "lose", [TOPIC]),
+    ],
+)
+def test_a_moving_topic_vanishes_only_with_its_last_copy(step, fate, vanished):
+    stage = Stage(small_layout(), Roles(vnode=step))
+    stage.begin(AddVnode("v2"), **{fate: kind("Handover")})
+
+    assert vanished_topics(stage.player) == vanished
+
+
+def test_a_deleted_topic_has_not_vanished():
+    stage = Stage(small_layout())
+    stage.ask(DeleteTopic(TOPIC))
+
+    assert vanished_topics(stage.player) == []
