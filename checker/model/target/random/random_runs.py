@@ -14,9 +14,11 @@ delivery takes that one, and if the message is no longer sent, the delivery is l
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from malachi_model.checker.model.target.invariants.liveness_invariants import LIVENESS_INVARIANTS
 from malachi_model.checker.model.target.invariants.ranking import Rank, rank_of
+from malachi_model.checker.model.target.playing.forks import forked
 from malachi_model.checker.model.target.playing.liveness import LivenessPhase, Serve
 from malachi_model.checker.model.target.playing.player import Player
 from malachi_model.checker.model.target.playing.role_errors import playing
@@ -40,10 +42,13 @@ from malachi_model.checker.support.shrinking import Shrinker, best_effort
 from malachi_model.reference.target.messages import Message, Response
 from malachi_model.spec.values import replace
 
-_CACHE_IGNORES = ("Dice", "playing")  # they draw from the seed, and word errors
+_CACHE_IGNORES = ("Dice", "playing", "forked")  # they draw from the seed, word errors, and copy
 
 MOST_SHRINKING_STEPS = 400_000
-"""Shrinking stops after it has played this many steps, which take some seconds."""
+"""Shrinking stops once the runs that it has tried have this many steps in all."""
+
+LINES_PER_CHECKPOINT = 64
+"""How often the shrinker saves a run's state. That costs as much as some dozens of steps."""
 
 SHARE_OF_FINE_RUNS = 0.35
 """The share of runs that are drawn one message at a time. The others consist of episodes.
@@ -190,7 +195,7 @@ def with_worst_harm(failed: Run) -> Run:
     for name in sorted(failed.player.truth.listings):
         busy = Serve(plan.seed, (name,), demands_causes=False)
         with best_effort(), suppress(ModelError):
-            run, _ = _play_loosely(failed.player, [*failed.lines()[:-1], (busy, None)])
+            run, _ = _Replayer(failed.player).play([*failed.lines()[:-1], (busy, None)])
             if any(rank_of(invariant) < Rank.UNFINISHED_WORK for invariant in run.broken):
                 return run
     return failed
@@ -208,10 +213,11 @@ def shrink(failed: Run, keeping: frozenset[str] | None = None) -> Run:
     if failed.broken & liveness:
         lines = failed.lines()
     best, budget = failed, MOST_SHRINKING_STEPS
+    replayer = _Replayer(failed.player)
 
     def attempt(fewer: Sequence[Line]) -> list[Line] | None:
         nonlocal best, budget
-        run, kept = _play_loosely(failed.player, fewer)
+        run, kept = replayer.play(fewer)
         budget -= len(run.player.played) + 1
         if not run.fails_like(failed, wanted):
             return None
@@ -222,17 +228,48 @@ def shrink(failed: Run, keeping: frozenset[str] | None = None) -> Run:
     return best
 
 
-def _play_loosely(original: Player, lines: Sequence[Line]) -> tuple[Run, list[Line]]:
-    """Play those lines that can still happen, in a fresh copy of the cluster of `original`.
+class _Checkpoint(NamedTuple):
+    """A run after the first `length` lines of a script, of which it could play those in `kept`."""
 
-    Return the run, and the lines that it has played.
+    length: int
+    player: Player
+    kept: tuple[Line, ...]
+
+
+class _Replayer:
+    """Plays scripts loosely, each in a fresh copy of the cluster of an original run.
+
+    The shrinker's next script mostly begins like its last one, so it goes on from a checkpoint.
     """
-    network, judges_messages = original.network, original.checker.history is not None
-    player = Player(network.layout, network.roles, judges_messages=judges_messages)
-    kept: list[Line] = []
-    with playing(player, "a shorter form of the run"):
-        take_loosely(player, lines, kept)
-    return Run(player, tuple(line for line, _ in kept)), kept
+
+    def __init__(self, original: Player) -> None:
+        network, judges_messages = original.network, original.checker.history is not None
+        fresh = Player(network.layout, network.roles, judges_messages=judges_messages)
+        self._last_script: Sequence[Line] = ()
+        self._checkpoints = [_Checkpoint(0, fresh, ())]
+        """Some beginnings of the last script, the shortest first."""
+
+    def play(self, lines: Sequence[Line]) -> tuple[Run, list[Line]]:
+        """Play those lines that can still happen. Return the run, and the lines that it played."""
+        shared = 0
+        for line, earlier in zip(lines, self._last_script, strict=False):
+            if line != earlier:
+                break
+            shared += 1
+        self._last_script = lines
+        while self._checkpoints[-1].length > shared:
+            self._checkpoints.pop()
+
+        checkpoint = self._checkpoints[-1]
+        player, kept = forked(checkpoint.player), list(checkpoint.kept)
+        start = checkpoint.length
+        with playing(player, "a shorter form of the run"):
+            while (end := start + LINES_PER_CHECKPOINT) <= shared:
+                take_loosely(player, lines[start:end], kept)
+                self._checkpoints.append(_Checkpoint(end, forked(player), tuple(kept)))
+                start = end
+            take_loosely(player, lines[start:], kept)
+        return Run(player, tuple(line for line, _ in kept)), kept
 
 
 def take_loosely(player: Player, lines: Sequence[Line], kept: list[Line]) -> None:
@@ -263,21 +300,15 @@ def _most_like(
     preferred, and otherwise the latest one is taken.
     """
     request = getattr(message, "request", None)
-    route = wanted.sender, wanted.to, wanted.kind
-    alike = [
+    related = [
         message_id
         for message_id, other in among.items()
-        if (message_id.sender, message_id.to, message_id.kind) == route
-        and getattr(other, "request", None) == request
+        if message_id.kind == wanted.kind and getattr(other, "request", None) == request
     ]
+    alike = [sent for sent in related if (sent.sender, sent.to) == (wanted.sender, wanted.to)]
     if not alike and request is not None:
         # Without an earlier roll or split, the request goes to another segment and its brokers.
-        alike = [
-            message_id
-            for message_id, other in among.items()
-            if (message_id.kind, getattr(other, "request", None)) == (wanted.kind, request)
-            and _segment_in(other) != _segment_in(message)
-        ]
+        alike = [sent for sent in related if _segment_in(among[sent]) != _segment_in(message)]
     same = [message_id for message_id in alike if among[message_id] == message]
     if same:
         return same[0]

@@ -13,7 +13,7 @@ from malachi_model.checker.model.target.playing.player import ViolationError
 from malachi_model.checker.model.target.playing.stage import ROOT, TOPIC, Stage, kind, small_layout
 from malachi_model.checker.model.target.playing.vanished_topics import vanished_topics
 from malachi_model.checker.model.target.playing.wording import operation_text
-from malachi_model.checker.model.target.random import simplifying
+from malachi_model.checker.model.target.random import random_runs, simplifying
 from malachi_model.checker.model.target.random.random_runs import Run, play_script, shrink
 from malachi_model.checker.model.target.random.simplifying import Simplifier, simplified
 from malachi_model.checker.model.target.simulator.actions import Ask
@@ -83,6 +83,19 @@ def test_a_run_that_hides_the_harm_from_the_client_does_not_replace_one_that_sho
 
     assert not unseen.fails_like(seen, seen.broken)
     assert seen.fails_like(unseen, seen.broken)
+
+
+@pytest.mark.slow
+def test_checkpoints_do_not_change_the_shrunk_run(monkeypatch):
+    failed = EARLY_ACK.play()
+    monkeypatch.setattr(random_runs, "LINES_PER_CHECKPOINT", len(failed.script) + 1)
+    from_the_start = shrink(failed)
+    monkeypatch.setattr(random_runs, "LINES_PER_CHECKPOINT", 2)
+    resumed = shrink(failed)
+
+    assert len(resumed.script) < len(failed.script)
+    assert resumed.script == from_the_start.script
+    assert resumed.player.played == from_the_start.player.played
 
 
 def test_lost_data_comes_before_a_failed_request_and_that_before_unfinished_work():
