@@ -316,7 +316,7 @@ def test_the_paths_that_a_page_names_exist(page: Path) -> None:
     [
         ("`tests/project/test_docs.py`", False),
         ("`tests/test_docs.py`", True),
-        ("`tests/reference/test_CHAPTER.py`", False),
+        ("`tests/reference/CHAPTER/test_CHAPTER.py`", False),
         ("`tests/test_CHAPTER_laws.py`", True),
         ("`model/target/`", False),
         ("`model/gone/`", True),

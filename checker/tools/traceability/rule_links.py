@@ -73,7 +73,7 @@ class Breaker:
     It is stored to detect that an edit of the code has given the mutant's name to another change.
     """
     test: str
-    """The test's pytest id, such as `tests/reference/test_rolling.py::test_...`."""
+    """The test's pytest id, such as `tests/reference/rolling/test_rolling.py::test_...`."""
 
 
 @dataclass(frozen=True, slots=True)

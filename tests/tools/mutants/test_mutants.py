@@ -418,7 +418,7 @@ def test_a_constant_is_judged_by_all_that_reach_its_module() -> None:
 def test_only_test_files_about_the_reference_are_run_against_mutants() -> None:
     files = running.relevant_test_files(ROOT)
 
-    assert "tests/reference/test_rolling.py" in files
+    assert "tests/reference/rolling/test_rolling.py" in files
     assert not [name for name in files if "test_mutants" in name or "test_search" in name]
     assert rolling.__name__ == "malachi_model.reference.rolling"
 

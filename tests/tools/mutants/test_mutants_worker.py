@@ -45,7 +45,7 @@ from malachi_model.reference.target import values
 from malachi_model.spec.vocabulary import Offset
 
 ALL = {mutant.name: mutant for mutant in mutants_of(ROOT / "reference")}
-FENCES = "tests/reference/test_rolling_fences.py"
+FENCES = "tests/reference/rolling/test_rolling_fences.py"
 
 
 @pytest.fixture(scope="module")

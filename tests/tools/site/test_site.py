@@ -393,7 +393,7 @@ def test_the_tests_of_its_chapter_are_first_beside_a_rule(of_checkout):
     beside = (of_checkout / "rolling.html").read_text().partition('id="ROL-6"')[2]
 
     assert beside.partition('href="source/tests/')[2].startswith(
-        "reference/test_rolling.py.html#L-"
+        "reference/rolling/test_rolling.py.html#L-"
     )
 
 

@@ -50,7 +50,7 @@ from malachi_model.spec.vocabulary import (
     TopicName,
 )
 
-VECTORS = Path(__file__).parents[1] / "data" / "vectors" / "placement.jsonl"
+VECTORS = Path(__file__).parents[2] / "data" / "vectors" / "placement.jsonl"
 SEGMENT = SegmentId(RangeId(TopicName("t"), Sequence(0)), Sequence(0))
 
 broker_lists = st.lists(

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from malachi_model.reference.hashing import PLAIN_SIZE, Atom, EmptyList, Term, phash2, position_of
 
-VECTORS = Path(__file__).parents[1] / "data" / "vectors" / "phash2.jsonl"
+VECTORS = Path(__file__).parents[2] / "data" / "vectors" / "phash2.jsonl"
 HASH_RANGE = 1 << 32
 
 

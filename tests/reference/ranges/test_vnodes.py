@@ -85,7 +85,7 @@ from malachi_model.spec.vocabulary import (
     VnodeId,
 )
 
-VECTORS = Path(__file__).parents[1] / "data" / "vectors" / "hash_ring.jsonl"
+VECTORS = Path(__file__).parents[2] / "data" / "vectors" / "hash_ring.jsonl"
 V0, V1, V2 = VnodeId("v0"), VnodeId("v1"), VnodeId("v2")
 LOW, HIGH = TopicName("u"), TopicName("t")
 """Topics that the ring below gives to its first and to its second vnode."""
