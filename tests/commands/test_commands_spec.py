@@ -1,6 +1,6 @@
 """`malachi-model spec`: every name of the source leads to its rules.
 
-The *source* is Malachi's Elixir module `Malachi.Broker`. `find(name).spec_rules` are the numbered
+The *source* is Malachi's Elixir module `Malachi.Broker`. `find(name).clauses` are the numbered
 rules of the specification that a name leads to.
 """
 
@@ -33,7 +33,7 @@ def test_every_function_of_the_source_leads_to_its_rules(name: str) -> None:
     parentheses.
     """
     assert find(name).kind == "function"
-    assert find(name.removeprefix("is_") + "?").spec_rules == find(name).spec_rules
+    assert find(name.removeprefix("is_") + "?").clauses == find(name).clauses
     assert find(f"{name}/5") == find(f"{name}()") == find(name)
 
 
@@ -55,13 +55,13 @@ def test_the_source_has_forty_three_functions() -> None:
 @pytest.mark.parametrize("name", ERRORS)
 def test_every_error_of_the_source_leads_to_its_rules(name: str) -> None:
     assert find(f":{name}").kind == "reply"
-    assert find(name).spec_rules
+    assert find(name).clauses
 
 
 @pytest.mark.parametrize("name", OPTIONS)
 def test_an_option_leads_to_the_rules_in_which_it_stands(name: str) -> None:
-    assert all(f"`{name}`" in f"{each.sentence} {each.why}" for each in find(name).spec_rules)
-    assert find(name).spec_rules
+    assert all(f"`{name}`" in f"{each.sentence} {each.why}" for each in find(name).clauses)
+    assert find(name).clauses
 
 
 @pytest.mark.parametrize("name", ["view", "head", "counter", "primary", "edge", "end"])
@@ -74,7 +74,7 @@ def test_every_word_of_a_refusal_leads_to_its_rules(name: str) -> None:
     found = find(name)
 
     assert found.kind in {"reply", "function"}
-    assert found.spec_rules
+    assert found.clauses
 
 
 @pytest.mark.parametrize(
@@ -84,7 +84,7 @@ def test_any_word_leads_to_the_rules_that_say_it(word: str, rule_id: str) -> Non
     found = find(word)
 
     assert found.kind in {"word", "noun"}
-    assert rule_id in {each.id for each in found.spec_rules}
+    assert rule_id in {each.id for each in found.clauses}
 
 
 @pytest.mark.parametrize("word", ["seals", "sealing", "Seals"])
@@ -93,7 +93,7 @@ def test_a_word_is_found_in_any_form_and_the_rules_that_it_names_come_first(word
 
     The first is "Seal a topic".
     """
-    found = [each.id for each in find(word).spec_rules]
+    found = [each.id for each in find(word).clauses]
 
     titles = ["seal" in clause_of(each).title.lower() for each in found]
     assert found[0] == "RNG-22"
@@ -109,8 +109,8 @@ def test_several_words_are_looked_for_together_and_the_nearest_comes_first() -> 
     (found,) = find_all(["sealing", "copies of", "a segment"])
 
     assert (found.kind, found.name) == ("words", "sealing copies segment")
-    assert found.spec_rules[0].id == "HEA-27"
-    for spec_rule in found.spec_rules:
+    assert found.clauses[0].id == "HEA-27"
+    for spec_rule in found.clauses:
         text = f"{spec_rule.title} {spec_rule.sentence} {spec_rule.why}".lower()
         assert all(word in text for word in ("seal", "cop", "segment"))
 
@@ -139,7 +139,7 @@ def test_a_property_brings_its_sentence_and_the_rules_it_follows_from() -> None:
     found = find("s6")
 
     assert found.text == properties()["S6"]
-    assert "ROL-8" in {spec_rule.id for spec_rule in found.spec_rules}
+    assert "ROL-8" in {spec_rule.id for spec_rule in found.clauses}
 
 
 @pytest.mark.parametrize(

@@ -44,6 +44,7 @@ KEPT_IN_FILE = {
     "run_types.py": {"clause"},
     "scope_types.py": {"findings"},
     "scopes.py": {"world"},
+    "spec_lookup.py": {"clauses"},
 }
 """The names that stay, by the name of their file. Those without a comment are released."""
 

@@ -60,7 +60,7 @@ def test_each_page_of_the_chapter_is_read_and_its_first_page_links_to_it():
 def test_the_chapter_and_each_of_its_pages_can_be_looked_up():
     assert find(TARGET).text == TEXT
     assert find("target/closing").text == page("target/closing")
-    assert [spec_rule.id for spec_rule in find("target/closing").spec_rules] == ["TGT-18", "TGT-19"]
+    assert [spec_rule.id for spec_rule in find("target/closing").clauses] == ["TGT-18", "TGT-19"]
 
 
 @pytest.mark.parametrize("role", [Store, Vnode, Frontend, Coordinator])

@@ -143,7 +143,7 @@ def _lookup_paragraphs(found: LookupResult) -> Iterator[str]:
         if (page := f"{TARGET}/{found.name}") in pages_of(TARGET):
             # A search for a role such as the store mixes the rules of all protocols.
             yield f"For the target protocol's page on this, run `malachi-model spec {page}`."
-    for spec_rule in found.spec_rules:
+    for spec_rule in found.clauses:
         yield from spec_rule_paragraphs(spec_rule)
 
 

@@ -55,7 +55,7 @@ class LookupResult:
     """`page`, `clause`, `function`, `command`, `reply`, `property`, `noun`, `word` or `words`."""
     text: str
     """The text of the page, the sentence of the property or the word's definition; else empty."""
-    spec_rules: tuple[Clause, ...]
+    clauses: tuple[Clause, ...]
     """The rules that mention the name, in reading order."""
 
 

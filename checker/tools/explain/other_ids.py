@@ -126,7 +126,7 @@ def spec_rule_titles(found: Iterable[Clause]) -> Facts:
 
 def describe_spec_rule(name: str) -> Facts:
     """Describe a rule of the specification."""
-    (spec_rule,) = find(name).spec_rules
+    (spec_rule,) = find(name).clauses
     yield "rule", f"{spec_rule.title}: {spec_rule.sentence}"
     yield "why", spec_rule.why
     yield from (("property", f"{each}: {properties()[each]}") for each in spec_rule.properties)
@@ -186,7 +186,7 @@ def facts_and_story(entry: IdEntry) -> tuple[tuple[tuple[str, str], ...], list[s
 def describe_property(name: str) -> Facts:
     """Describe a high-level property, which several rules guarantee together."""
     yield "property", properties()[name]
-    yield from spec_rule_titles(find(name).spec_rules)
+    yield from spec_rule_titles(find(name).clauses)
     yield "invariants", ", ".join(invariants_of_spec_rule(name))
     yield "more", f"malachi-model spec {name}"
 
@@ -195,7 +195,7 @@ def describe_chapter(name: str) -> Facts:
     """Describe a chapter by its first paragraph and its rules."""
     paragraphs = (each for each in page(name).split("\n\n") if not each.startswith(("#", "|")))
     yield "about", next(paragraphs, "")
-    yield from spec_rule_titles(find(name).spec_rules)
+    yield from spec_rule_titles(find(name).clauses)
     yield "read it", f"malachi-model spec {name}"
 
 
@@ -213,7 +213,7 @@ def describe_protocol_bug(name: str) -> Facts:
 def describe_repair(name: str) -> Facts:
     """Describe a repair, with the bugs that it helps to close."""
     yield from spec_rule_sentences([REPAIRS[name].rule_id])
-    yield "why", find(REPAIRS[name].rule_id).spec_rules[0].why
+    yield "why", find(REPAIRS[name].rule_id).clauses[0].why
     yield "needs", ", ".join(repairs_needed_by(name))
     if name in STEPS:
         yield "the plan", f"step {STEPS[name]} of {len(STEPS)}: malachi-model findings --plan"
@@ -458,7 +458,7 @@ def describe_target_message(name: str) -> Facts:
     """Describe a message of the target protocol, with the rules that name it."""
     yield from docstring_facts(TARGET_MESSAGES[name])
     yield "fields", ", ".join(each.name for each in fields(TARGET_MESSAGES[name]))
-    rules = find(TARGET).spec_rules
+    rules = find(TARGET).clauses
     yield from spec_rule_titles(it for it in rules if f"`{name}`" in f"{it.sentence} {it.why}")
 
 

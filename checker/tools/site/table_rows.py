@@ -68,9 +68,9 @@ def name_rows() -> Iterator[TableRow]:
             page = "protocol" if name == "index" else name
             yield TableRow(name, (("a page",),), name, f"{page}.html")
             continue
-        first = found.spec_rules[0] if found.spec_rules else None
+        first = found.clauses[0] if found.clauses else None
         link = "" if first is None else f"{first.page}.html#{first.id}"
-        said = tuple(f"{spec_rule.id} {spec_rule.title}" for spec_rule in found.spec_rules)
+        said = tuple(f"{spec_rule.id} {spec_rule.title}" for spec_rule in found.clauses)
         said = (found.text.replace("*", ""), *said) if found.kind == "noun" else said
         yield TableRow(name, (said,), name, link)
 

@@ -433,10 +433,10 @@ def rows_for(wanted: Sequence[str]) -> tuple[SpecRuleRow, ...]:
     """Return the traceability rows of the named chapters, rules or functions; by default all."""
     table = spec_rule_rows()
     for name in wanted:
-        if not find(name).spec_rules:
+        if not find(name).clauses:
             said = f"{name} leads to no rule: name a chapter, a rule or a function"
             raise CommandError(said, Exit.NOTHING)
-    ids = {each.id for name in wanted for each in find(name).spec_rules}
+    ids = {each.id for name in wanted for each in find(name).clauses}
     return tuple(row for row in table if not wanted or row.spec_rule.id in ids)
 
 
