@@ -30,10 +30,14 @@ def main() -> int:
     parser = new_parser(__doc__)
     parser.add_argument("--most", type=int, default=60_000, help="states of a scope (60,000)")
     disagreements: list[str] = []
+    has_compared = False
     for name, model in models(parser.parse_args().most):
         if found := compared(name, model):
             print(found.line(), flush=True)
             disagreements += found.disagreements()
+            has_compared = True
+    if not has_compared:
+        parser.error("no scope of that size has symmetries: raise --most")
     for each in disagreements:
         print(f"WRONG: {each}", file=sys.stderr)
     return 1 if disagreements else 0

@@ -22,7 +22,7 @@ from testbed.outcomes import broken_invariant
 
 
 def failure_of_role(copy: Checkout, role: str) -> str:
-    """Let a copy of the source serve a role, and return the end of the report if that fails."""
+    """Let a copy of the source serve a role, and return the line with the verdict if that fails."""
     variables = [f"{name}={value}" for name, value in copy.variables.items()]
     program = ["env", *variables, *COMMAND, "conform", "serve", "--role", role]
     command = [*COMMAND, "conform", "run", "--role", role, "--no-shrink", "--", *program]
@@ -31,7 +31,9 @@ def failure_of_role(copy: Checkout, role: str) -> str:
     )
     if done.returncode not in {0, 1}:
         raise SystemExit(done.stderr or done.stdout)
-    return done.stdout.splitlines()[-1] if done.returncode else ""
+    if not done.returncode:
+        return ""
+    return next(line for line in reversed(done.stdout.splitlines()) if line.startswith("FAIL"))
 
 
 def main() -> None:

@@ -133,11 +133,12 @@ def blind_in_target() -> Iterator[Bug]:
 
 
 def harmful_changes() -> Iterator[Bug]:
-    """Yield the harmful changes of a design."""
+    """Yield the harmful changes of a design, each for the protocols whose rules it edits."""
     for folder in CHANGES:
         for patch in sorted((DATA / folder).glob("*.patch")):
-            if not patch.name.startswith("correct-"):
-                protocols = MALACHI if patch.name.startswith("documented-") else (TARGET,)
+            if "correct" not in patch.stem.split("-"):
+                edits_target = "+++ b/reference/target/" in patch.read_text("utf-8")
+                protocols = (TARGET,) if edits_target else MALACHI
                 yield Bug(f"{folder}/{patch.stem}", protocols, edit=partial(patched, patch=patch))
 
 

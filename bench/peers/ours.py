@@ -5,6 +5,7 @@ import json
 from bench.arguments import new_parser
 from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
 from malachi_model.checker.search.explore import FIRST_STATES, Options, search
+from testbed.agreement import verdict
 
 
 def main() -> None:
@@ -27,7 +28,8 @@ def main() -> None:
                 "states": report.states,
                 "transitions": report.transitions,
                 "depth": report.depth,
-                "verdict": report.verdict,
+                # The peers check only invariants, so a rule that never fires is no failure.
+                "verdict": verdict(report),
                 "engine": report.engine,
             }
         )

@@ -21,7 +21,7 @@ ROWS = ("busy", "cold", "unchanged", "fencecore", "memory", "conform", "roles", 
 OPEN, STATES = "open-split-repaired:acts=4", (40_000, 400_000)
 """The search whose memory is measured, and the two sizes at which it is stopped."""
 HEADING = """\
-| what | version | states, calls or tests | seconds | CPU seconds | peak MB |
+| what | version | states, calls, runs or tests | seconds | CPU seconds | peak MB |
 | --- | --- | --- | --- | --- | --- |"""
 
 
@@ -55,8 +55,10 @@ def role_run(copy: Checkout, role: str) -> Run:
 
 
 def figures_of_role(done: Run) -> tuple[float, ...]:
-    """Return the steps, the seconds, the CPU seconds and the peak bytes of a role's test."""
-    return int(re.findall(r"took ([\d,]+) steps", done.output)[0].replace(",", "")), *done[:3]
+    """Return the runs, the seconds, the CPU seconds and the peak bytes of a role's test."""
+    # A release ends with "the store passes 80 runs", or with "PASS: ... (...; 80 runs)".
+    runs = re.findall(r"(?:passes|PASS: .*;) ([\d,]+) run", done.output)[-1]
+    return int(runs.replace(",", "")), *done[:3]
 
 
 def make_test(checkout: Path, cache: Path) -> Run:

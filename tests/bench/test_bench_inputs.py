@@ -1,0 +1,42 @@
+"""The benchmarks still understand the stored bugs, and the reports of today's commands."""
+
+import sys
+
+import pytest
+
+from bench.detection import default_catches
+from bench.peers import ours, pythons
+from bench.peers.measuring import run
+from bench.speed import release
+from testbed.checkouts import COMMAND, ROOT
+
+pytestmark = pytest.mark.slow
+
+
+def test_only_harmful_changes_are_tried_and_each_on_the_protocols_that_it_edits():
+    protocols = {
+        bug.name.partition("/")[2]: [protocol.name for protocol in bug.protocols]
+        for bug in default_catches.harmful_changes()
+    }
+
+    assert protocols["harmful-malachi-compact-journal"] == ["documented", "repaired"]
+    assert protocols["harmful-late-move"] == ["target"]
+    assert "documented-correct-ranges-in-arrival-order" not in protocols
+
+
+def test_the_number_of_runs_is_read_from_the_report_on_a_role():
+    options = ["--role=vnode", "--reference", "--only=plain-requests", "--only=two-seals"]
+    today = run([*COMMAND, "conform", "run", *options], ROOT, release.LIMIT)
+    earlier = today._replace(output="the vnode passes 3 runs, in which it took 38 steps")
+
+    assert release.figures_of_role(today)[0] == 2
+    assert release.figures_of_role(earlier)[0] == 3
+
+
+def test_our_search_counts_in_a_race_that_is_too_small_for_some_rules(monkeypatch, capsys):
+    """With one frontend, two rules never fire. SPIN, Rumur and TLC find 50 states too."""
+    monkeypatch.setattr(sys, "argv", ["ours", "1", "1", "1"])
+
+    ours.main()
+
+    assert pythons.counts(capsys.readouterr().out).states == 50
