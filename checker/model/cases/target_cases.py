@@ -32,6 +32,7 @@ from malachi_model.checker.model.target.playing.liveness_driver import READER, W
 from malachi_model.checker.model.target.playing.liveness_options import demand_beyond
 from malachi_model.checker.model.target.playing.player import Player
 from malachi_model.checker.model.target.playing.role_errors import playing
+from malachi_model.checker.model.target.playing.rounds import HOPS
 from malachi_model.checker.model.target.playing.workload import KINDS
 from malachi_model.checker.model.target.random.random_runs import Run
 from malachi_model.checker.model.target.simulator import actions
@@ -253,6 +254,10 @@ def _why_not_served(player: Player, plan: Serve) -> str | None:
         return "names must have a topic"
     if not 0 <= plan.busy_rounds <= MOST_BUSY_ROUNDS:
         return f"busy_rounds must be from 0 to {MOST_BUSY_ROUNDS}"
+    if plan.crowd_pause is not None and not 0 <= plan.crowd_pause <= HOPS:
+        return f"crowd_pause must be from 0 to {HOPS}"
+    if plan.crowd_pause is not None and not plan.serves_a_crowd:
+        return "crowd_pause needs serves_a_crowd = true"
     return next((unknown("kind", each, KINDS) for each in plan.kinds if each not in KINDS), None)
 
 

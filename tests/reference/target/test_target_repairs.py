@@ -104,18 +104,12 @@ def a_lost_transfer_is_repeated_in_a_busy_cluster():
     return False
 
 
-def nobody_in_a_crowd_times_out(
-    frontends=("f1",) * 3 + ("f2",) * 3, slower=None, pause=0, replicas=3
-):
-    """Each batch fills a segment, and each message takes a twentieth of a tick.
-
-    After each reply, a producer waits for as long as `pause` messages take.
-    """
-    cluster = Cluster(frontends=2, replicas=replicas, segment_max_bytes=10)
+def nobody_in_a_crowd_times_out(frontends=("f1",) * 3 + ("f2",) * 3, slower=None):
+    """Each batch fills a segment, and each message takes a twentieth of a tick."""
+    cluster = Cluster(frontends=2, segment_max_bytes=10)
     cluster.create_topic("t")
     batch = Produce("t", (Record(b"k", bytes(30)),))
     pending = [cluster.submit(batch, frontend=each) for each in frontends]
-    paused = [0] * len(frontends)
     for _ in range(20):
         for node in ("c1", "v1", *cluster.frontends, *cluster.brokers):
             cluster.tick(node)
@@ -123,14 +117,9 @@ def nobody_in_a_crowd_times_out(
             for message in sorted(cluster.in_flight, key=lambda it: it.sender == slower):
                 cluster.deliver(message)
             for place, request in enumerate(pending):
-                if not request.is_done:
-                    continue
-                if not is_acknowledged(request):
-                    return False
-                if paused[place] < pause:
-                    paused[place] += 1
-                else:
-                    paused[place] = 0
+                if request.is_done:
+                    if not is_acknowledged(request):
+                        return False
                     pending[place] = cluster.submit(batch, frontend=frontends[place])
     return True
 
@@ -334,18 +323,6 @@ FIXES = {
     "slower-frontend": (
         lambda: nobody_in_a_crowd_times_out(("f1", "f1", "f2"), slower="f2"),
         ("vnode", "longest >= OVERDUE_TICKS", "False"),
-    ),
-    # After this pause, a new batch reaches f1 just when another has been told to yield. If f1 had
-    # cached that view, the new batch would go straight to the primary, ahead of the one from f2.
-    "cached-view": (
-        lambda: nobody_in_a_crowd_times_out(
-            ("f1", "f1", "f1", "f2"), slower="f2", pause=6, replicas=1
-        ),
-        (
-            "frontend",
-            "return _advance(front, job, wait)",
-            "return _advance(replace(front, views=front.views.set(view.name, view)), job, wait)",
-        ),
     ),
     "unmet-policy": (
         a_retirement_under_an_unmet_policy_leaves_the_cluster_healthy,

@@ -561,3 +561,11 @@ def head_start_waits_for_patience(node: Frontend, event: Delivery[m.Fenced]) -> 
         frontend.step(node, event),
         lambda message: isinstance(message, m.OpenSegment) and message.request in younger,
     )
+
+
+@seeded(148, m.View, load_runs.crowd_that_pauses, liveness.every_valid_request_succeeds)
+def yielding_produce_caches_its_view(node: Frontend, event: Delivery[m.View]) -> Stepped:
+    """[TGT-67] A frontend caches a view that says to yield, so a new produce jumps the queue."""
+    after, sends = frontend.step(node, event)
+    cached, _ = produce_never_yields(node, event)
+    return replace(after, views=cached.views), sends

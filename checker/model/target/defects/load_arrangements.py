@@ -124,10 +124,10 @@ def scattered_producers_with_high_patience(stage: Stage) -> None:
 
 
 def _on_unequal_links(
-    seed: int, patience: int = 2
+    seed: int, patience: int = 2, pause: int | None = None
 ) -> Callable[[Callable[[Stage], None]], Arrangement]:
     """Arrange a crowd. The seed decides which links are faster, and when each producer begins."""
-    plan = replace(crowd.plan, seed=seed, varies_order=True)
+    plan = replace(crowd.plan, seed=seed, varies_order=True, crowd_pause=pause)
     return arranged(plan, replicas=1, segment_max_bytes=100, patience=patience)
 
 
@@ -152,6 +152,12 @@ def crowd_with_a_late_seal(stage: Stage) -> None:
 @_on_unequal_links(seed=28)
 def crowd_with_an_overdue_producer(stage: Stage) -> None:
     """An overdue producer loses the race for each new segment, unless it has a lead."""
+    stage.do(Stop("c2"))
+
+
+@_on_unequal_links(seed=136, pause=7)
+def crowd_that_pauses(stage: Stage) -> None:
+    """After a pause, a new batch reaches a frontend just when another has been told to yield."""
     stage.do(Stop("c2"))
 
 

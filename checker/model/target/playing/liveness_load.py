@@ -157,17 +157,15 @@ def _serve_a_crowd(driver: Driver) -> None:
     """Let producers compete for one range, and demand that none of them times out.
 
     Each batch fills a segment, so all but one producer have to go on to the next segment. A
-    producer sends its next batch as soon as it has its reply. If the cluster favours some
-    producers, the others therefore wait for ever.
+    producer sends its next batch as soon as it has its reply, or after a short pause. If the
+    cluster favours some producers, the others therefore wait for ever.
     """
     dice, settings = driver.dice, driver.truth.settings
     frontends = dice.sample(driver.frontends, dice.randint(1, len(driver.frontends)))
     # Each producer's frontend, and how many replies the producer has had.
     crowd = {f"{WRITER}{n + 1}": dice.choice(frontends) for n in range(dice.choice(CROWDS))}
     turns = dict.fromkeys(crowd, 0)
-    # With dice of its own, so that a seed has the same crowd under the terms of any revision.
-    pauses = Random(driver.plan.seed).random() < SHARE_OF_PAUSING_CROWDS  # noqa: S311 - it has to repeat
-    pauses &= driver.truth.terms.is_fair_between_frontends
+    pause = _crowd_pause(driver)
 
     def send(client: str) -> RequestId:
         batch = driver.batch(client, length=settings.segment_max_bytes)
@@ -193,8 +191,8 @@ def _serve_a_crowd(driver: Driver) -> None:
                 driver.demand([every_valid_request_succeeds], driver.answered(call))
             turns[request.client] += 1
             if min(turns.values()) < TURNS:
-                if pauses:
-                    starts[request.client] = hop + 2
+                if pause:
+                    starts[request.client] = hop + 1 + pause
                 else:
                     waiting.append(send(request.client))
         if not waiting and hop >= max(HOPS, *starts.values()):
@@ -202,6 +200,15 @@ def _serve_a_crowd(driver: Driver) -> None:
     driver.rounds.deliver()
     for request in waiting:
         driver.demand_success(request, crowd[request.client], has_waited=True)
+
+
+def _crowd_pause(driver: Driver) -> int:
+    """Return how many hops each producer lets pass between a reply and its next batch."""
+    if driver.plan.crowd_pause is not None:
+        return driver.plan.crowd_pause
+    # With dice of its own, so that a seed has the same crowd under the terms of any revision.
+    pauses = Random(driver.plan.seed).random() < SHARE_OF_PAUSING_CROWDS  # noqa: S311 - it has to repeat
+    return 1 if pauses and driver.truth.terms.is_fair_between_frontends else 0
 
 
 def _come_to_rest(driver: Driver) -> None:

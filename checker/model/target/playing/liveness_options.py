@@ -32,6 +32,8 @@ def demand_beyond(terms: Terms, plan: Serve) -> str | None:
             return option
     if plan.serves_a_crowd and plan.varies_order and not terms.is_fair_between_frontends:
         return "serves_a_crowd with varies_order"
+    if plan.crowd_pause and not terms.is_fair_between_frontends:
+        return "crowd_pause"
     if plan.adds_a_vnode and not terms.heals_while_a_vnode_joins:
         return "adds_a_vnode"
     return None

@@ -399,6 +399,8 @@ def _quieter_phases(variant: Variant) -> Iterator[Variant]:
             plans += (replace(plan, **{name: value}) for name, value in quiet.items())
             plans.append(replace(plan, busy_rounds=min(plan.busy_rounds, 1)))
             plans.append(replace(plan, names=plan.names[:1]))
+            # A case may not have a pause without a crowd.
+            plans = [it if it.serves_a_crowd else replace(it, crowd_pause=None) for it in plans]
             yield from (_with_step(variant, index, quieter) for quieter in dict.fromkeys(plans))
 
 

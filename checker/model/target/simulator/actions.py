@@ -160,3 +160,5 @@ class Serve:
     """Whether simultaneous messages arrive in the order of random, lasting speeds of the links."""
     adds_a_vnode: bool = False
     """Whether a vnode joins late in the grace period, which must not put healing off."""
+    crowd_pause: int | None = None
+    """How many message delays a crowd's producers wait after a reply. None lets the seed decide."""

@@ -335,6 +335,7 @@ def token_of(step: Step) -> str:
     for default in ("is_old=False", "is_final=False", "limits_links=False", "demands_causes=True"):
         text = text.replace(f", {default}", "")
     text = text.replace(", after=None, is_retry=False", "")
+    text = text.replace(", crowd_pause=None", "")
     for option in (*LATER_OPTIONS, "varies_order", "adds_a_vnode"):
         text = text.replace(f", {option}=False", "")
     return f"{type(step).__name__.lower()}~{checksum(text)}"

@@ -156,6 +156,22 @@ def test_a_crowd_gets_unequal_links_from_revision_4_on():
     )
 
 
+@pytest.mark.parametrize(
+    ("revision", "has_crowd", "pause", "reason"),
+    [
+        (LATEST, True, -1, "crowd_pause must be from 0 to 20"),
+        (LATEST, True, 21, "crowd_pause must be from 0 to 20"),
+        (LATEST, False, 7, "crowd_pause needs serves_a_crowd"),
+        (3, True, 7, "crowd_pause is not in revision 3"),
+    ],
+)
+def test_a_pause_that_cannot_be_tested_is_refused(revision, has_crowd, pause, reason):
+    player = Player(replace(small_layout(), revision=revision), roles_in(revision))
+    plan = Serve(0, ("t",), serves_a_crowd=has_crowd, crowd_pause=pause)
+
+    assert reason in why_impossible(player, plan)
+
+
 def test_only_an_idle_cluster_shows_a_coordinator_that_leaves_its_failover_to_the_frontends():
     """The primary dies, and the edited coordinator ignores that.
 
