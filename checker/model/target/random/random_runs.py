@@ -34,7 +34,13 @@ from malachi_model.checker.model.target.random.mixes import (
     draw_mix,
     widened,
 )
-from malachi_model.checker.model.target.simulator.actions import Action, Deliver, Drop, MessageId
+from malachi_model.checker.model.target.simulator.actions import (
+    Action,
+    Ask,
+    Deliver,
+    Drop,
+    MessageId,
+)
 from malachi_model.checker.model.target.simulator.nodes import Layout, Roles
 from malachi_model.checker.model.target.simulator.revisions import LATEST
 from malachi_model.checker.support.errors import ModelError
@@ -46,6 +52,9 @@ _CACHE_IGNORES = ("Dice", "playing", "forked")  # they draw from the seed, word 
 
 MOST_SHRINKING_STEPS = 400_000
 """Shrinking stops once the runs that it has tried have this many steps in all."""
+
+LONG_RUN = 1_000
+"""In a longer run, the budget is too small even to try each step's removal once."""
 
 LINES_PER_CHECKPOINT = 64
 """How often the shrinker saves a run's state. That costs as much as some dozens of steps."""
@@ -209,6 +218,8 @@ def shrink(failed: Run, keeping: frozenset[str] | None = None) -> Run:
     """
     wanted = keeping or failed.worst
     liveness = {invariant.__name__ for invariant in LIVENESS_INVARIANTS}
+    if len(failed.player.played) > LONG_RUN and not failed.broken & liveness:
+        failed = _with_fewer_requests(failed, wanted)
     lines: list[Line] = [(played.action, played.message) for played in failed.player.played]
     if failed.broken & liveness:
         lines = failed.lines()
@@ -226,6 +237,43 @@ def shrink(failed: Run, keeping: frozenset[str] | None = None) -> Run:
 
     Shrinker(lines, attempt, lambda: budget > 0).shrink()
     return best
+
+
+def _with_fewer_requests(failed: Run, wanted: frozenset[str]) -> Run:
+    """Remove whole requests from a run, as long as it still violates a wanted invariant.
+
+    The steps of concurrent requests are interleaved, so nearly every stretch has a step that the
+    violation needs. But a request takes all its messages with it, wherever they are in the run.
+    """
+    lines: list[Line] = [(played.action, played.message) for played in failed.player.played]
+    requests = [index for index, (action, _) in enumerate(lines) if isinstance(action, Ask)]
+    best, budget = failed, MOST_SHRINKING_STEPS
+    replayer = _Replayer(failed.player)
+
+    def attempt(kept: Sequence[int]) -> Sequence[int] | None:
+        nonlocal best, budget
+        removed = set(requests).difference(kept)
+        run, _ = replayer.play([line for index, line in enumerate(lines) if index not in removed])
+        budget -= len(lines)
+        # The other requests may now take other paths, whose messages no line delivers.
+        if not run.broken:
+            run = _with_the_rest_delivered(run.player, most_steps=len(lines))
+        if not run.fails_like(failed, wanted):
+            return None
+        if len(run.player.played) < len(best.player.played):
+            best = run
+        return kept
+
+    Shrinker(requests, attempt, lambda: budget > 0).shrink()
+    return best
+
+
+def _with_the_rest_delivered(player: Player, most_steps: int) -> Run:
+    """Deliver the messages in flight, the oldest first, until a violation or `most_steps`."""
+    with playing(player, "a shorter form of the run"):
+        while player.network.in_flight and len(player.played) < most_steps:
+            player.do(Deliver(next(iter(player.network.in_flight))))
+    return Run(player, tuple(played.action for played in player.played))
 
 
 class _Checkpoint(NamedTuple):

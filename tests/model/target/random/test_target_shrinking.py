@@ -9,14 +9,14 @@ from malachi_model.checker.model.target.defects.catalogue import target_defect_n
 from malachi_model.checker.model.target.invariants.ranking import worst_first
 from malachi_model.checker.model.target.invariants.truth import Violation
 from malachi_model.checker.model.target.playing.liveness import Serve
-from malachi_model.checker.model.target.playing.player import ViolationError
+from malachi_model.checker.model.target.playing.player import Player, ViolationError
 from malachi_model.checker.model.target.playing.stage import ROOT, TOPIC, Stage, kind, small_layout
 from malachi_model.checker.model.target.playing.vanished_topics import vanished_topics
 from malachi_model.checker.model.target.playing.wording import operation_text
 from malachi_model.checker.model.target.random import random_runs, simplifying
 from malachi_model.checker.model.target.random.random_runs import Run, play_script, shrink
 from malachi_model.checker.model.target.random.simplifying import Simplifier, simplified
-from malachi_model.checker.model.target.simulator.actions import Ask
+from malachi_model.checker.model.target.simulator.actions import Ask, Deliver
 from malachi_model.checker.model.target.simulator.nodes import Roles
 from malachi_model.checker.report.target.target_stories import story_lines
 from malachi_model.reference.target import vnode
@@ -96,6 +96,30 @@ def test_checkpoints_do_not_change_the_shrunk_run(monkeypatch):
     assert len(resumed.script) < len(failed.script)
     assert resumed.script == from_the_start.script
     assert resumed.player.played == from_the_start.player.played
+
+
+def test_a_long_run_loses_the_requests_that_are_interleaved_with_the_harmful_one(monkeypatch):
+    """Forty producers take turns, and the first acknowledgement comes too early.
+
+    The budget allows about ten attempts, which is too few for removing stretches of steps.
+    """
+    player = Player(small_layout(), EARLY_ACK.play().player.network.roles)
+    for number in range(40):
+        player.ask(f"p{number}", "f1", Produce(TOPIC, (Record(b"k", b"%d" % number),)))
+    with suppress(ViolationError):
+        while True:
+            player.do(Deliver(next(iter(player.network.in_flight))))
+    failed = Run(player, tuple(played.action for played in player.played))
+    monkeypatch.setattr(random_runs, "MOST_SHRINKING_STEPS", 10 * len(failed.script))
+
+    by_stretches = shrink(failed)
+    monkeypatch.setattr(random_runs, "LONG_RUN", 0)
+    by_requests = shrink(failed)
+
+    assert len(by_requests.script) < len(by_stretches.script)
+    assert sum(isinstance(action, Ask) for action in by_requests.script) == 1
+    replayed = play_script(small_layout(), by_requests.script, player.network.roles)
+    assert EARLY_ACK.caught_by in replayed.broken
 
 
 def test_lost_data_comes_before_a_failed_request_and_that_before_unfinished_work():
