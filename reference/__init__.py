@@ -1,4 +1,4 @@
-"""How the frontend keeps the clauses: pure functions over values."""
+"""The reference implementation of the specification, as pure functions over values."""
 
 if __name__ == "reference":
     # Imported by its short name from a checkout that is not installed: see malachi_model.old_names.

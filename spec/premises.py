@@ -147,7 +147,7 @@ def premises() -> dict[str, Premise]:
 def premise_of(law: Judgement) -> Premise:
     """Return the precondition of a registered invariant."""
     assert law in _PRECONDITIONS, (
-        f"the law {getattr(law, '__name__', law)} does not say when it speaks"
+        f"the invariant {getattr(law, '__name__', law)} has no precondition"
     )
     return _PRECONDITIONS[law]
 

@@ -30,7 +30,6 @@ KEPT_IN_FILE = {
     "bugs.py": {"finding"},
     "case_types.py": {"clause", "finding"},
     "clauses.py": {"clause_id", "clauses"},
-    "conditions.py": {"clause"},  # the recorded proof hashes this file
     "deviations.py": {"clause"},
     "findings.py": {"findings"},
     "freedoms.py": {"clauses"},

@@ -284,7 +284,7 @@ class _Results:
             unknown = "the step breaks another condition"
         return {
             "law": condition.name,
-            "clause": condition.clause,
+            "clause": condition.rule_id,
             "verdict": "refuted" if refuted else "unknown" if unknown else "proved",
             "paths": self.paths[condition],
             "seconds": round(seconds_each * self.paths[condition], 3),

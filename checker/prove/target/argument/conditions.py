@@ -19,7 +19,7 @@ class Condition(NamedTuple):
     """Something that a step has to keep."""
 
     name: str
-    clause: str
+    rule_id: str
     sentence: str
 
 

@@ -235,7 +235,7 @@ def refuted_by_a_run(
     """
     # An invariant's docstring begins like "[TGT-8, TGT-9] A sentence". Take the first rule's id.
     stated = re.match(r"\[(TGT-\d+).*?\] (.*)", ON_RECORDS[violation.invariant].__doc__ or "")
-    assert stated is not None, "an invariant's docstring begins with its clauses"
+    assert stated is not None, "an invariant's docstring begins with the ids of its rules"
     rule_id, sentence = stated.groups()
     invariant = {
         "law": violation.invariant,

@@ -104,7 +104,7 @@ def test_a_violation_outside_the_precondition_of_its_invariant_is_a_model_error(
 @pytest.mark.slow
 def test_every_invariant_declares_a_precondition() -> None:
     """A function without one is refused, and every invariant of the counted scopes has one."""
-    with pytest.raises(AssertionError, match="does not say when it speaks"):
+    with pytest.raises(AssertionError, match="has no precondition"):
         premise_of(lambda: True)
     silent = [
         *(
