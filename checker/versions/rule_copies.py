@@ -199,6 +199,10 @@ class _Sharing(ast.NodeTransformer):
     def visit_Attribute(self, node: ast.Attribute) -> ast.AST:
         """Rewrite `value.name` as `__member__(value, "name")`, if it reads one of the methods."""
         self.generic_visit(node)
+        if isinstance(node.value, ast.Constant):
+            # A probe spans its whole statement, and Python puts a method call on the last line.
+            # The probe of an `if` would so make the end of its body count as having run.
+            node.end_lineno, node.end_col_offset = node.lineno, node.col_offset
         if node.attr not in self._methods or not isinstance(node.ctx, ast.Load):
             return node
         call = ast.Call(ast.Name(MEMBER, ast.Load()), [node.value, ast.Constant(node.attr)], [])

@@ -42,9 +42,10 @@ class SourceLine(NamedTuple):
 @contextmanager
 def noting_lines(places: Places) -> Iterator[None]:
     """Add each line that the `with` block runs to `places`."""
+    seen: set[tuple[str, int]] = set()  # a `Path` for each executed line would slow a long run
 
     def note(frame: FrameType, _event: str, _value: object) -> Any:  # noqa: ANN401 - itself
-        places.add((Path(frame.f_code.co_filename), frame.f_lineno))
+        seen.add((frame.f_code.co_filename, frame.f_lineno))
         return note
 
     before = sys.gettrace()
@@ -53,6 +54,7 @@ def noting_lines(places: Places) -> Iterator[None]:
         yield
     finally:
         sys.settrace(before)
+        places.update((Path(file), number) for file, number in seen)
 
 
 def edited_code_lines(edits: Sequence[Edit], ran: Ran | None = None) -> list[str]:

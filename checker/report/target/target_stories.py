@@ -124,8 +124,11 @@ def story_lines(run: Run, harm: str, cause: Cause | None, origin: str = "") -> l
     lines += [f"The run has {counted(len(run.script), 'step')}{origin}:", *numbered]
     if len(steps) > LONG_RUN:
         lines += ["At the end:", *(f"  {line}" for line in _final_state(run, harm))]
-    if cause is not None and (code := cause.code_lines([it.played for it in _shown(steps)])):
-        lines += ["", "The edited lines that ran in the marked steps (- before, + after the edit):"]
+    # A feature that fails to act does what the old code did, so that no step is marked.
+    marked = [told.played for told in _shown(steps)]
+    if cause is not None and (code := cause.code_lines(marked or run.player.played)):
+        where = "the marked steps" if marked else "any step"
+        lines += ["", f"The edited lines that ran in {where} (- before, + after the edit):"]
         lines += (f"  {line}" for line in code)
     return [printable(line) for line in lines]
 

@@ -144,6 +144,8 @@ class RunStory:
         """Return the edits of the functions that ran in the marked steps, and of constants."""
         edits = self.change.edits if self.change else ()
         ran = [it for it in edits if it.name in self.run.functions or _is_constant_of_rules(it)]
+        if not self.run.numbers:  # without a mark, any edited rule may be to blame
+            ran = [it for it in edits if it.is_rule or it in ran]
         if not (lines := edited_code_lines([it for it in ran if it.is_rule] or ran)):
             return []
         where = " that ran in the marked steps" if self.run.numbers else ""
