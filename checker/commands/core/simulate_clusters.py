@@ -18,7 +18,7 @@ from malachi_model.checker.commands.core.shared.random_runs import (
 from malachi_model.checker.commands.options import Format
 from malachi_model.checker.model.parallel.campaign import Tally
 from malachi_model.checker.model.target.own_design import limits_of_own_design
-from malachi_model.checker.model.target.simulator.new_requests import NEW_REQUESTS
+from malachi_model.checker.model.target.simulator.new_requests import NEW_FIELDS, NEW_REQUESTS
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.output import say, write_json
 from malachi_model.checker.support.processes import REQUEST, cores
@@ -95,10 +95,11 @@ class Simulating:
             raise CommandError(f"{self.shard} has no seeds: give more --runs", Exit.NOTHING)
         total = Tally()
         deadline = self.max_seconds and time.time() + self.max_seconds
-        amount = f"{self.max_seconds:g} s of" if count == ENDLESS else f"{len(seeds):,}"
+        amount = counted(len(seeds), "random run")
+        if count == ENDLESS:
+            amount = f"{self.max_seconds:g} s of random runs"
         METER.announce(
-            f"simulating {amount} random runs of the {self.protocol.adjective} protocol,"
-            f" from seed {self.first}"
+            f"simulating {amount} of the {self.protocol.adjective} protocol, from seed {self.first}"
         )
         if self.max_seconds:
             METER.expect_end(self.max_seconds)
@@ -143,12 +144,15 @@ class Simulating:
             yield from sampled.failure_lines(failure)
             return
         for name, replies in self._new_requests(sampled.tally).items():
-            yield f"The new request {name} was answered {counted(replies, 'time')}."
+            yield f"The {name} was answered {counted(replies, 'time')}."
 
     def _new_requests(self, tally: Tally) -> dict[str, int]:
-        """Return how often each request that the user has added was answered."""
-        names = NEW_REQUESTS if self.protocol is TARGET else ()
-        return {name: tally.answered[name] for name in names}
+        """Return how often each request that the user has added or extended was answered."""
+        if self.protocol is not TARGET:
+            return {}
+        titles = {name: f"new request {name}" for name in NEW_REQUESTS}
+        titles |= {name: f"request with a non-default {name}" for name in NEW_FIELDS}
+        return {title: tally.answered[name] for name, title in titles.items()}
 
     def _conclusion(self, sampled: Sampled, failure: ShrunkRun | None) -> Conclusion:
         """Return the verdict on the runs."""
@@ -171,7 +175,7 @@ class Simulating:
         for request, replies in self._new_requests(tally).items():
             if not replies and failure is None:
                 reason = "no run got a reply to it, other than `unavailable`"
-                items.append(Untested(f"the new request {request}", reason, kind="not exercised"))
+                items.append(Untested(f"the {request}", reason, kind="not exercised"))
                 next_step = "give more --runs, and check that the frontend handles the request."
         protocol = protocol_title(self.protocol.adjective)
         claim = pass_claim(has_known_bugs=bool(tally.bugs))

@@ -8,12 +8,14 @@ each client's latest batch. `FORGET` adds a request that deletes a group's commi
 
 import re
 import subprocess
+from dataclasses import dataclass, field
 
 import pytest
 
 from malachi_model.checker.commands.core import simulate_clusters
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.cases.case_types import Violated
+from malachi_model.checker.model.target.simulator import new_requests
 from malachi_model.checker.support.exits import Exit
 from testbed.checkouts import ROOT, Checkout
 
@@ -112,6 +114,38 @@ def test_a_new_request_that_was_never_answered_is_no_pass(monkeypatch, capsys):
     said = capsys.readouterr().out
     assert re.search("Produce was answered [1-9]", said)
     assert "Forget was answered 0 times" in said
+
+
+def test_a_new_field_that_was_never_set_is_no_pass(monkeypatch, capsys):
+    monkeypatch.setattr(simulate_clusters, "NEW_FIELDS", ("Commit.reset",))
+
+    assert run([*SIMULATE, "1"]) == Exit.UNDETERMINED
+    assert "non-default Commit.reset was answered 0 times" in capsys.readouterr().out
+
+
+def test_a_new_field_counts_only_if_it_differs_from_its_default(monkeypatch):
+    @dataclass
+    class Roll:
+        force: bool = False
+        tags: tuple = field(default_factory=tuple)
+
+    monkeypatch.setattr(new_requests, "NEW_FIELDS", ("Roll.force", "Roll.tags"))
+
+    assert list(new_requests.exercised_by(Roll())) == ["Roll"]
+    assert list(new_requests.exercised_by(Roll(force=True))) == ["Roll", "Roll.force"]
+    assert list(new_requests.exercised_by(Roll(tags=("a",)))) == ["Roll", "Roll.tags"]
+
+
+@pytest.mark.slow
+def test_a_run_without_a_marked_step_shows_the_edited_lines_of_all_steps(tmp_path):
+    """The faulty vnode ignores a reset to offset 0, just as the code before the edit does."""
+    copy = checkout_with(tmp_path, "new_request/reset-ignored-at-zero")
+
+    done = copy.run(*SIMULATE, "100")
+
+    assert "The edited lines that ran in any step" in done.stdout
+    assert "if operation.reset and operation.cursor.offset:" in done.stdout
+    assert "cursor = operation.cursor" not in done.stdout, "that line has not run"
 
 
 def test_a_case_reports_the_violation_of_an_invariant_that_cites_no_rule():

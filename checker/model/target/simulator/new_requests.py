@@ -3,8 +3,8 @@
 The checker knows what today's requests mean. It draws, reads and prints any others by their types.
 """
 
-from collections.abc import Mapping
-from dataclasses import fields
+from collections.abc import Iterator, Mapping
+from dataclasses import MISSING, fields
 from typing import Any, get_args, get_type_hints
 
 from malachi_model.reference.target.messages import Operation
@@ -55,3 +55,18 @@ EXTENDED: tuple[type, ...] = tuple(
 """The kinds of requests that are new, or have a new field."""
 NEW_REQUESTS: tuple[str, ...] = tuple(kind.__name__ for kind in EXTENDED if is_new(kind))
 """The names of the kinds that are new."""
+NEW_FIELDS: tuple[str, ...] = tuple(
+    f"{kind.__name__}.{name}" for kind in EXTENDED if not is_new(kind) for name in new_fields(kind)
+)
+"""The new fields of the other kinds, such as `Commit.reset`."""
+
+
+def exercised_by(operation: Operation) -> Iterator[str]:
+    """Yield the name of a request's kind, and of each of `NEW_FIELDS` that is not its default."""
+    kind = type(operation).__name__
+    yield kind
+    for field in fields(operation):
+        if (name := f"{kind}.{field.name}") in NEW_FIELDS:
+            default = field.default if field.default_factory is MISSING else field.default_factory()
+            if getattr(operation, field.name) != default:
+                yield name
