@@ -191,7 +191,7 @@ def try_edit(copy: Checkout, edit: WrongEdit, most_cpu_seconds: float) -> Outcom
 
 def cold_and_unchanged(name: str, copy: Checkout) -> float:
     """Print the times of a first and a second `check`, and return the CPU time of the first."""
-    runs = {"cold": check(copy), "unchanged": min(check(copy) for _ in range(3))}
+    runs = {"cold": check(copy), "unchanged": check(copy)}
     for kind, run in runs.items():
         said = f"{run.cpu_seconds:.2f} CPU s, {run.seconds:.2f} s, {run.peak_bytes / 1e6:.0f} MB"
         print(f"{name}, {kind}: {said}", flush=True)
