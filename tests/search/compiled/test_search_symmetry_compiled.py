@@ -132,7 +132,8 @@ def test_a_symmetry_that_fails_late_in_the_search_is_refused(options: Options, g
     with golden.raises("check", ModelError) as caught:
         search(line(3, hasty="c"), options=options)
 
-    came_through = {Path(str(entry.path)).parent.stem for entry in caught.traceback}
+    folders = {Path(str(entry.path)).parent for entry in caught.traceback}
+    came_through = {folder.name for folder in folders - {Path(__file__).parent}}
     assert ("compiled" in came_through) == (options.engine == "compiled")
 
 
