@@ -36,6 +36,8 @@ WORK_PER_RUN = 12_000
 REPLAYED_RUNS = 30
 """How many edit-guided runs supply the real arguments, in all protocols together."""
 LONGEST_LINE = 1_200
+MOST_INPUTS_SHOWN = 3
+"""One difference often shows again in each caller, with ever larger arguments."""
 
 
 class Task(NamedTuple):
@@ -98,7 +100,7 @@ def serve() -> None:
 
 
 def comparison_lines(comparison: Comparison) -> Iterator[str]:
-    """Yield what was compared and what was not, and each input that tells the versions apart."""
+    """Yield what was compared and what was not, and the inputs that tell the versions apart."""
     if equal := [result for result in comparison.compared if result.difference is None]:
         counts = [f"{it.function.name} ({counted(it.inputs, 'input')})" for it in equal]
         yield f"No difference on real and mutated arguments: {listed(counts)}."
@@ -108,8 +110,12 @@ def comparison_lines(comparison: Comparison) -> Iterator[str]:
     ):
         if functions:
             yield f"{heading}: {listed([function.name for function in functions])}."
-    for result in comparison.compared:
+    differing = [result for result in comparison.compared if result.difference is not None]
+    for result in differing[:MOST_INPUTS_SHOWN]:
         yield from difference_lines(result)
+    if others := [result.function for result in differing[MOST_INPUTS_SHOWN:]]:
+        places = [f"{function.name} ({function.path}:{function.line})" for function in others]
+        yield f"Also different: {listed(places)}. `--format json` has the inputs."
 
 
 def difference_lines(result: Compared) -> list[str]:
