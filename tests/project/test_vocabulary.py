@@ -41,9 +41,10 @@ KEPT_IN_FILE = {
     "report.py": {"clause", "law", "laws"},
     "results.py": {"clauses"},
     "run_types.py": {"clause"},
-    "scope_types.py": {"findings"},
+    "scope_types.py": {"findings", "is_uncut"},
     "scopes.py": {"world"},
     "spec_lookup.py": {"clauses"},
+    "target_scopes.py": {"is_uncut"},
 }
 """The names that stay, by the name of their file. Those without a comment are released."""
 

@@ -21,7 +21,7 @@ def target_scope(name: str, entries: Mapping[str, Mapping[str, Any]]) -> Scope:
         show=_format_state,
         is_target=True,
         first=bounds.first,
-        is_lossy=bounds.is_lossy,
+        is_uncut=bounds.is_lossy,
         is_generated="is_generated" in entries[name],
         default_limit=None if bounds.is_lossy else bounds.most_states,
     )

@@ -44,7 +44,7 @@ def scope_rows() -> Iterator[TableRow]:
         verdict = "not searched completely" if size is None else "every invariant holds"
         verdict = (
             ("not recorded, because the scope has arbitrary message loss, delay and duplication")
-            if scope.is_lossy
+            if scope.is_uncut
             else verdict
         )
         verdict += f" except for {', '.join(scope.findings)}" if scope.findings else ""

@@ -38,7 +38,7 @@ def record(tmp_path, monkeypatch):
 
 def test_every_counted_scope_and_no_other_is_on_record():
     assert RECORD.keys() == {
-        each.name for each in ALL_SCOPES if each.is_counted and not each.is_lossy
+        each.name for each in ALL_SCOPES if each.is_counted and not each.is_uncut
     }
 
 

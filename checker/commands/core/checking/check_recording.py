@@ -76,7 +76,7 @@ def accept_rules(run: CheckState) -> None:
 def note_unrecorded_numbers(run: CheckState, scope: Scope, report: Report) -> None:
     """Note for the verdict why a scope's numbers were not written, if the user expects them."""
     numbers = f"the numbers of {short_name(scope.name)} are not recorded, because"
-    if scope.is_lossy and not run.is_named:  # such a scope never has recorded numbers
+    if scope.is_uncut and not run.is_named:  # such a scope never has recorded numbers
         return
     if report.stopped_by is not None:
         _refuse(run, f"{numbers} its search did not end")

@@ -43,7 +43,7 @@ def recorded_states(scope: Scope) -> float:
 
     A lossy scope has none. It gets a place among the others by about how long it takes.
     """
-    if scope.is_lossy and scope.is_moderate:
+    if scope.is_uncut and scope.is_moderate:
         return PLAIN_STATES if scope.is_generated else PLAIN_STATES + 1
     return scope.size.states if scope.size else math.inf
 

@@ -635,7 +635,7 @@ def test_pairwise_rows_cover_every_pair_of_values_from_two_columns():
 def test_the_default_lossy_scopes_lose_nothing_and_have_each_operation():
     """No default scope cuts a link for good with `lost`, which would leave runs out."""
     default = [
-        listed(each.name) for each in TARGET_SCOPES if each.level is Level.QUICK and each.is_lossy
+        listed(each.name) for each in TARGET_SCOPES if each.level is Level.QUICK and each.is_uncut
     ]
     asks = [ask for each in default for ask in TargetScope(each, Roles(), SAFETY).requests]
 
