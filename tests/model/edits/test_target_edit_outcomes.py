@@ -205,13 +205,18 @@ def test_a_comparison_that_fails_gives_no_pass(record_fences, capsys, monkeypatc
 def test_a_stored_refactoring_passes_unless_it_relies_on_an_invariant(copy, patch):
     """Patches named `equivalent*` agree on all inputs.
 
-    The others may differ on unreachable ones.
+    The others differ on unreachable ones, and the check has to show such an input. Their outcome is
+    `not exercised` if they also remove a branch that only such an input takes.
     """
     with patched(copy, patch):
         done = copy.run("check", "-x", "--no-proof", "--format", "json")
 
-    allowed = {"same"} if patch.stem.startswith("equivalent") else {"same", "not equivalent"}
-    assert outcome_of(done)[0] in allowed
+    if patch.stem.startswith("equivalent"):
+        assert outcome_of(done)[0] == "same"
+    else:
+        assert outcome_of(done)[0] in {"not equivalent", "not exercised"}
+        compared = json.loads(done.stdout)["edit"]["functions"]["compared"]
+        assert any(function["difference"] for function in compared)
 
 
 def test_the_first_line_of_a_pass_says_that_the_proof_no_longer_holds(
