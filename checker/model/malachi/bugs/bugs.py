@@ -51,6 +51,7 @@ class Bug:
     fix_in: str = ""
     needs_first: Mapping[str, Sequence[str]] = field(default_factory=dict)
     harm_of_fix: str = ""
+    warning: str = ""
     not_checked: str = ""
     deviating_run: str = ""
 

@@ -28,6 +28,11 @@ class FixOption:
         return tuple(self.bug.needs_first.get(self.letter, ()))
 
     @property
+    def warning(self) -> str:
+        """The harm that it is known to do in a run which the check of fixes does not try."""
+        return self.bug.warning if self.letter == "A" else ""
+
+    @property
     def alone(self) -> ChangeSet:
         """Its own changes."""
         return frozenset(self.changes)
@@ -110,12 +115,12 @@ def why_unsafe(bug: Bug) -> str:
 
 
 def recommended_option(bug: Bug, results: Results) -> FixOption | None:
-    """Return the smallest option that helps and is safe, counting what it needs first."""
+    """Return the smallest option that helps and has shown no harm, counting what it needs first."""
 
     def is_safe_and_useful(option: FixOption) -> bool:
         result = results[option.with_prerequisites]
         closed, left = closed_and_open(bug, result)
-        return not result.harms and bool(closed or not left)
+        return not (result.harms or option.warning) and bool(closed or not left)
 
     def repairs_in(option: FixOption) -> int:
         # A local fix has the name of its bug, so the other changes are repairs.

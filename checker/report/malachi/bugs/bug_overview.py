@@ -67,12 +67,11 @@ def assumed_counterexamples() -> dict[str, Assumption]:
 
 def bug_count_sentence() -> str:
     """Return a sentence that counts Malachi's bugs."""
-    flaws = sum(each.protocol_bug is not None for each in BUGS.values())
     hiding = sum(each.hides for each in BUGS.values())
     unrepaired = sum(bool(each.unrepaired) for each in BUGS.values())
     return (
-        f"The Malachi source that we read has {len(BUGS)} known bugs: {flaws} are design flaws,"
-        f" {hiding} can lose or hide records, {unrepaired} have no repair."
+        f"The Malachi source that we read has {len(BUGS)} known bugs, of which {hiding} can lose"
+        f" or hide records. {unrepaired} of the {len(BUGS)} have no repair."
     )
 
 
@@ -164,7 +163,8 @@ def model_commands(bug: Bug) -> list[str]:
 def smallest_fix(bug: Bug) -> str:
     """Return the smallest change that we know against a bug. It may leave a part of the bug."""
     # `instead` is a smaller alternative to the repairs, and `fix` a local fix that needs none.
-    return bug.instead or bug.fix or " ".join(PLAN[name].change for name in bug.repairs)
+    fix = bug.instead or bug.fix or " ".join(PLAN[name].change for name in bug.repairs)
+    return f"{fix} WARNING: {bug.warning}" if bug.warning else fix
 
 
 def larger_fix(bug: Bug) -> str:

@@ -71,11 +71,11 @@ def _contents_sentence(option: FixOption) -> str:
 
 
 def _result_sentences(bug: Bug, result: FixResult, *, has_ids: bool) -> Iterator[str]:
-    """Yield whether some changes are safe, what they close and leave, and what they cost."""
+    """Yield whether some changes do harm, what they close and leave, and what they cost."""
     if result.harms:
         yield f"UNSAFE. In some run {harms_in_words(result.harms)}, but not without the change."
     else:
-        yield "safe in all that we tried."
+        yield "this check found no added harm."
     closed, left = closed_and_open(bug, result)
     if closed:
         yield f"It closes {', '.join(_case_name(bug, it, has_ids=has_ids) for it in closed)}."
@@ -99,6 +99,8 @@ def option_verdict(option: FixOption, results: Results, *, has_ids: bool = True)
         sentences.append(f"Before it or with it, adopt {_changes_in_words(option.needs_first)}.")
         sentences.append("Checked with that:")
         sentences += _result_sentences(bug, results[option.with_prerequisites], has_ids=has_ids)
+    if option.warning:
+        sentences.append("But it is UNSAFE in a run outside this check, as its warning says.")
     return " ".join(sentences)
 
 
@@ -107,12 +109,14 @@ def recommendation(bug: Bug, results: Results) -> str:
     option = recommended_option(bug, results)
     if option is None:
         if change_sets_of([bug]):
-            return "None, because no option both helps and is safe in our model."
+            return "None, because each checked option does harm or does not help in our model."
         return "None that we have checked. Option A rests on our reading of the source."
     first = (
         f", but not before {_changes_in_words(option.needs_first)}" if option.needs_first else ""
     )
-    said = f"{option.letter}{first}. That is the smallest fix that helps and is safe in our model."
+    said = (
+        f"{option.letter}{first}. That is the smallest fix that helps and has shown no harm so far."
+    )
     closed, left = closed_and_open(bug, results[option.with_prerequisites])
     if left:
         said += f" It closes only {len(closed)} of the bug's {len(closed) + len(left)} cases."
@@ -143,8 +147,9 @@ def what_was_tried(bug: Bug, results: Results, *, has_ids: bool = True) -> str:
         "We compared our model of today's Malachi with and without each checked option: in every"
         " interleaving of the known bugs' scripts (their cases), in a search of two operations on"
         " four small clusters, in the runs that any fix has made worse, and, until one lost a"
-        f" record, in {counted(min(counts, default=0), 'random run')} or more. Safe means that the"
-        " option added no loss, wrong answer or lasting outage there, which is no proof."
+        f" record, in {counted(min(counts, default=0), 'random run')} or more. Harm means a loss,"
+        " a wrong answer or a lasting outage. Options have passed this check and done harm in other"
+        " runs."
     )
     if untried := untried_counterexamples(bug):
         said += (
@@ -183,7 +188,7 @@ def _option_json(option: FixOption, results: Results) -> dict[str, object]:
         checks.append(
             {
                 "changes": sorted(changes),
-                "is_safe": not result.harms,
+                "is_safe": not (result.harms or option.warning),
                 "closes": closed,
                 "leaves_open": left,
                 "not_tried": untried_counterexamples(option.bug),

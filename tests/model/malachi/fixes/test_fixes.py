@@ -147,7 +147,7 @@ def test_the_small_fix_of_refused_command_needs_each_of_its_prerequisites():
 
 
 def test_the_recommendation_passes_over_an_option_that_is_unsafe_or_closes_nothing():
-    bug = BUGS["low-horizon"]
+    bug = replace(BUGS["low-horizon"], warning="")
     small, large = options_of(bug)
     unsafe = replace(RESULTS[small.alone], harms={Harm.LOSS: "a run"})
     useless = replace(RESULTS[small.alone], closes=())
@@ -156,6 +156,34 @@ def test_the_recommendation_passes_over_an_option_that_is_unsafe_or_closes_nothi
     assert recommended_option(bug, {**RESULTS, small.alone: unsafe}) == large
     assert recommended_option(bug, {**RESULTS, small.alone: useless}) == large
     assert recommended_option(bug, {small.alone: unsafe, large.alone: unsafe}) is None
+
+
+WARNED = {
+    "counter-off-edge": (
+        Harm.LOSS,
+        (
+            "3: f1 rolls; 3: goes on; 4: f2 fails over from b1 at once; 3: goes on;"
+            " 5: f1 produces c0 at once"
+        ),
+    ),
+    "low-horizon": (Harm.OUTAGE, "3: b3 stops; 4: f1 restarts at once"),
+}
+"""The harm of each warning, and the steps that cause it after a batch has missed the followers."""
+
+
+@pytest.mark.parametrize("name", [name for name, bug in BUGS.items() if bug.warning])
+def test_an_option_with_a_warning_does_that_harm_and_the_recommended_one_does_not(name):
+    bug, (harm, steps) = BUGS[name], WARNED[name]
+    example = (
+        "run:callers=today,brokers=3,replicas=3,frontends=3,steps=1: f1 produces a0 at once;"
+        f" 2: f1 produces b0 at once, but it misses every follower; {steps}"
+    )
+    warned, recommended = options_of(bug)[0], recommended_option(bug, RESULTS)
+
+    assert harm not in harms_today(example)
+    assert harm in harms_in(example, todays_rules_with(warned.with_prerequisites))
+    assert harm not in harms_in(example, todays_rules_with(recommended.with_prerequisites))
+    assert bug.warning in bug_report(bug, None)
 
 
 def test_the_bug_reports_and_the_site_have_the_verdict_on_each_option():
@@ -208,7 +236,7 @@ def test_the_manual_names_the_option_that_no_prerequisite_makes_safe():
     unsafe = [it for it in OPTIONS if it.changes and RESULTS[it.alone].harms]
     (option,) = (it for it in unsafe if not it.needs_first)
 
-    assert f"Only option {option.letter} of `{option.bug.name}` stays unsafe" in page
+    assert f"Option {option.letter} of `{option.bug.name}` stays unsafe" in page
 
 
 @pytest.fixture
