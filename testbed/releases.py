@@ -9,7 +9,16 @@ from typing import Any
 from testbed.checkouts import ROOT
 
 DATA = ROOT / "tests/data/released"
-RELEASES = ("b3ba119", "9734c5a", "2ce192f1", "b6ed3c8d", "0434f99f", "b518dc47", "8c3ac871")
+RELEASES = (
+    "b3ba119",
+    "9734c5a",
+    "2ce192f1",
+    "b6ed3c8d",
+    "0434f99f",
+    "b518dc47",
+    "8c3ac871",
+    "317a1a99",
+)
 
 
 def released(release: str, name: str) -> Any:  # noqa: ANN401 - JSON
