@@ -17,7 +17,7 @@ from hypothesis import HealthCheck, settings
 
 from malachi_model.checker.versions import edits
 from tests.support.harness.ordering import rank_by_changes
-from tests.support.harness.plain_rules import import_rules_as_written
+from tests.support.harness.plain_imports import import_product_as_written
 from tests.support.harness.sampling import mark_cases
 
 pytest_plugins = [
@@ -26,7 +26,7 @@ pytest_plugins = [
     "tests.support.harness.golden_files",
 ]
 
-import_rules_as_written()
+import_product_as_written()
 settings.register_profile(
     "steady",
     derandomize=True,

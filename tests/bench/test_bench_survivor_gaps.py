@@ -13,8 +13,8 @@ from malachi_model.checker.conform.roles.trials import play_saved
 from malachi_model.checker.model.target.playing.stage import Stage, small_layout
 from malachi_model.checker.model.target.random.random_runs import Run
 from malachi_model.checker.model.target.simulator.actions import Stop
-from malachi_model.checker.tools.mutants.mutants import mutants_of
 from testbed.mutants.role_mutants import FOLDER, MutatedRole
+from tests.support.harness.named_mutants import mutant_named
 
 pytestmark = pytest.mark.slow
 
@@ -22,8 +22,7 @@ pytestmark = pytest.mark.slow
 @pytest.fixture(scope="module")
 def mutant():
     """A coordinator that raises an error when a replica of an active segment has not reported."""
-    name = "coordinator:must_close:comparison_changed:5"
-    return next(each for each in mutants_of(FOLDER) if each.name == name)
+    return mutant_named("coordinator:must_close:comparison_changed:5", FOLDER)
 
 
 def stage_after_writes():

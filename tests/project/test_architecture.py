@@ -19,11 +19,13 @@ DEVELOPMENT = ("bench", "testbed", "tests")
 FORBIDDEN_NAMES = {"utils", "helpers", "common", "types", "runs", "running"}
 
 
+@cache
 def modules() -> list[Path]:
     """The path of every module in the source folders."""
     return sorted(path for floor in SOURCE_FOLDERS for path in (ROOT / floor).rglob("*.py"))
 
 
+@cache
 def dotted(path: Path) -> str:
     """The import name of a module."""
     parts = path.relative_to(ROOT).with_suffix("").parts
@@ -33,11 +35,19 @@ def dotted(path: Path) -> str:
 KNOWN = {dotted(path) for path in modules()}
 
 
+def statements_in(node: ast.AST):
+    """Yield the statements below a node. Unlike `ast.walk`, it spends no time on expressions."""
+    for block in ("body", "orelse", "finalbody", "handlers", "cases"):
+        for statement in getattr(node, block, ()):
+            yield statement
+            yield from statements_in(statement)
+
+
 @cache
-def imports(path: Path, packages: tuple[str, ...] = SOURCE_FOLDERS) -> list[str]:
-    """The modules of some packages that a module imports, wherever in it."""
+def all_imports(path: Path) -> list[str]:
+    """The modules that a module imports, wherever in it."""
     found = []
-    for node in ast.walk(ast.parse(path.read_text("utf-8"))):
+    for node in statements_in(ast.parse(path.read_text("utf-8"))):
         names: list[str] = []
         if isinstance(node, ast.Import):
             names = [alias.name.removeprefix("malachi_model.") for alias in node.names]
@@ -46,7 +56,12 @@ def imports(path: Path, packages: tuple[str, ...] = SOURCE_FOLDERS) -> list[str]
             names = [f"{module}{alias.name}" for alias in node.names]
             names = [name if name in KNOWN else module[:-1] for name in names]
         found += names
-    return [name for name in found if name.split(".")[0] in packages]
+    return found
+
+
+def imports(path: Path, packages: tuple[str, ...] = SOURCE_FOLDERS) -> list[str]:
+    """The modules of some packages that a module imports."""
+    return [name for name in all_imports(path) if name.split(".")[0] in packages]
 
 
 def name_of(path: Path) -> str:

@@ -27,7 +27,7 @@ from malachi_model.checker.tools.mutants.mutant_worker import (
     run_in_fork,
     scope_failure,
 )
-from malachi_model.checker.tools.mutants.mutants import Mutant, mutants_of
+from malachi_model.checker.tools.mutants.mutants import Mutant
 from malachi_model.checker.tools.mutants.mutation_run import (
     ROOT,
     Answer,
@@ -43,8 +43,8 @@ from malachi_model.checker.tools.mutants.patches import CoverageProbes, mutated,
 from malachi_model.reference import hashing, rolling, store, vnodes
 from malachi_model.reference.target import values
 from malachi_model.spec.vocabulary import Offset
+from tests.support.harness.named_mutants import mutant_named
 
-ALL = {mutant.name: mutant for mutant in mutants_of(ROOT / "reference")}
 FENCES = "tests/reference/rolling/test_rolling_fences.py"
 
 
@@ -122,7 +122,7 @@ def test_a_mutant_changes_only_the_default_that_it_is_about(patience: int) -> No
 
 @pytest.mark.slow
 def test_probes_say_which_statements_ran() -> None:
-    mutant = ALL["store:fence:operand_dropped:1"]
+    mutant = mutant_named("store:fence:operand_dropped:1")
 
     def reached(_: object) -> Answer:
         probing = CoverageProbes(modules_in(ROOT / "reference"))
@@ -150,14 +150,14 @@ def tried(pool: Pool, mutant: Mutant, scopes: list[tuple[str, float]]) -> Answer
 
 
 def test_a_test_that_judges_kills_a_mutant(pool: Pool) -> None:
-    answer = tried(pool, ALL["rolling:_is_open:comparison_changed:1"], [])
+    answer = tried(pool, mutant_named("rolling:_is_open:comparison_changed:1"), [])
 
     assert (answer["verdict"], answer["how"]) == ("killed", "assertion")
     assert answer["by"].startswith(FENCES)
 
 
 def test_a_mutant_that_only_raises_is_not_killed(pool: Pool) -> None:
-    mutant = ALL["rolling:_clear_fencing:guard_dropped:1"]
+    mutant = mutant_named("rolling:_clear_fencing:guard_dropped:1")
     raising = replace(mutant, edit=replace(mutant.edit, text="raise KeyError"))
 
     answer = tried(pool, raising, [])
@@ -167,7 +167,7 @@ def test_a_mutant_that_only_raises_is_not_killed(pool: Pool) -> None:
 
 def endless_mutant_tried(pool: Pool, seconds: float) -> Answer:
     """Run the tests on a mutant that loops forever, with a time limit for each test."""
-    mutant = ALL["rolling:_clear_fencing:guard_dropped:1"]
+    mutant = mutant_named("rolling:_clear_fencing:guard_dropped:1")
     endless = replace(mutant, edit=replace(mutant.edit, text="while True: pass"))
     request: dict[str, Any] = {"name": "", "module": "rolling", "source": endless.source}
     request |= {"tests": [(name, seconds) for name in pool.tests], "scopes": []}
@@ -189,14 +189,14 @@ def test_a_timeout_that_interrupts_pytest_itself_kills_no_mutant(pool: Pool) -> 
 
 def test_a_mutant_survives_if_no_test_is_run_against_it(pool: Pool) -> None:
     """The pool has only the tests of fences, which do not notice a wrong size of a record."""
-    mutant = ALL["producing:encoded_size:sum_changed:1"]
+    mutant = mutant_named("producing:encoded_size:sum_changed:1")
 
     assert tried(pool, mutant, [])["verdict"] == "survived"
 
 
 def test_an_invariant_kills_what_no_test_notices(pool: Pool) -> None:
     """The search of "settling" notices the mutant by an invariant ("law") or its state count."""
-    mutant = ALL["producing:_reserve:sum_changed:2"]
+    mutant = mutant_named("producing:_reserve:sum_changed:2")
 
     answer = tried(pool, mutant, [("settling", 60.0)])
 
@@ -225,7 +225,7 @@ def run_with_tests(monkeypatch, tmp_path, text):
     monkeypatch.setattr(running, "relevant_test_files", lambda _: [FENCES, str(tests)])
     journal = Journal(None, "", resume=False)
     journal.append_line("refused", [])
-    mutant = ALL["rolling:_is_open:comparison_changed:1"]
+    mutant = mutant_named("rolling:_is_open:comparison_changed:1")
     run = MutationRun(Plan(by="tests", workers=1), [mutant], journal, None)
     run.try_mutants()
     return run
@@ -257,7 +257,7 @@ def test_a_pool_that_closes_leaves_no_mutant_running() -> None:
 
     Both processes have to end.
     """
-    mutant = ALL["rolling:_clear_fencing:guard_dropped:1"]
+    mutant = mutant_named("rolling:_clear_fencing:guard_dropped:1")
     endless = replace(mutant, edit=replace(mutant.edit, text="while True: pass"))
     with Pool(ROOT, [FENCES], 1) as served:
         tests = [(name, 3600.0) for name in served.tests]
@@ -314,7 +314,7 @@ def test_a_forked_process_that_dies_gets_the_verdict_raised() -> None:
 def test_a_run_tries_only_the_mutants_missing_from_its_journal(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    chosen = [ALL[f"rolling:_is_open:comparison_changed:{number}"] for number in (1, 2)]
+    chosen = [mutant_named(f"rolling:_is_open:comparison_changed:{number}") for number in (1, 2)]
     monkeypatch.setattr(running, "relevant_test_files", lambda _: [FENCES])
     journal = Journal(tmp_path / "journal", "these", resume=False)
     journal.append_line("refused", [])
@@ -342,11 +342,11 @@ def test_failed_assertions_are_distinguished_from_other_exceptions() -> None:
     failures = FailureRecorder(ROOT)
 
     def wrong() -> None:
-        assert ALL == {}
+        assert UNCHANGED == {}
 
     assert failures.classify(raised(wrong)) == "assertion"
     assert failures.classify(raised(lambda: pytest.fail("did not raise"))) == "assertion"
-    assert failures.classify(raised(lambda: ALL["a"])) == "exception"
+    assert failures.classify(raised(lambda: UNCHANGED["a"])) == "exception"
     # An `assert` in the checker's own code is an exception. Here the scope lacks a recorded size.
     assert (
         failures.classify(raised(lambda: scope_failure(fencecore_scope(1, 1, 1), 1.0)))
@@ -368,7 +368,7 @@ def test_a_timeout_stays_a_timeout_whatever_a_test_or_a_plugin_makes_of_it(tmp_p
     """Two tests of `HIDE_A_TIMEOUT` swallow the timeout, and in the third a plugin wraps it."""
     (tmp_path / "conftest.py").write_text(WRAPS_A_TIMEOUT, "utf-8")
     (tmp_path / "test_own.py").write_text(HIDE_A_TIMEOUT, "utf-8")
-    mutant = ALL["rolling:_is_open:comparison_changed:1"]
+    mutant = mutant_named("rolling:_is_open:comparison_changed:1")
     request = {"name": "", "module": "rolling", "source": mutant.source, "scopes": []}
 
     with Pool(ROOT, [FENCES, str(tmp_path)], 1) as served:
