@@ -274,7 +274,7 @@ def test_an_entrant_that_leaves_states_out_may_count_fewer(tmp_path: Path) -> No
     assert race.row(lanes[1], 1.0)["states"] == 1_500
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_our_search_up_to_symmetry_races_too(tmp_path: Path) -> None:
     lanes = _race(tmp_path, pythons.ours_symmetric(race.COMMAND))
 

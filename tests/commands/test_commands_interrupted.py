@@ -41,6 +41,7 @@ def test_a_time_that_is_no_number_is_refused(capsys: pytest.CaptureFixture[str],
     golden("check", one_line(capsys.readouterr().err), "'nan'")
 
 
+@pytest.mark.long_except(every=3)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("line", "code"),

@@ -49,7 +49,7 @@ def test_an_example_runs_from_the_wheel_and_prints_what_is_shown(number, folder,
     assert is_shown(shown, done.stdout), done.stdout
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_examples_pass_mypy_against_the_wheel(folder, tmp_path_factory):
     installed = environment(tmp_path_factory, "hypothesis")
     mypy = [sys.executable, "-m", "mypy", "--strict", "--python-executable"]

@@ -288,7 +288,7 @@ def test_actionlint_finds_nothing_in_the_action_and_in_the_workflows_of_the_manu
     assert (done.returncode, done.stdout) == (0, "")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_what_the_container_file_runs_installs_the_command(tmp_path: Path) -> None:
     """No Docker is needed: the RUN lines and the ENTRYPOINT are run in an empty virtual
     environment.

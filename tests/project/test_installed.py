@@ -147,6 +147,7 @@ def test_a_module_imports_only_what_is_installed_with_it(extra, there):
     assert [it for it in done.stdout.split() if not re.fullmatch(lacking, it)] == ["done"], done
 
 
+@pytest.mark.long
 def test_a_scheduler_needs_the_extra_dask_and_no_other(there):
     check = ("malachi-model", "check", SMALL)
 
@@ -155,6 +156,7 @@ def test_a_scheduler_needs_the_extra_dask_and_no_other(there):
     assert done.returncode == Exit.OK, done
 
 
+@pytest.mark.long
 def test_the_extra_pytest_makes_a_test_of_a_scenario(there, tmp_path):
     settings = 'program = ["malachi-model", "conform", "serve"]\nwalks = 0\n'
     (tmp_path / "malachi-conform.toml").write_text(settings)

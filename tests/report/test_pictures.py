@@ -100,7 +100,7 @@ FAULTS_OF_LAYOUT = """() => [...document.querySelectorAll("svg")].flatMap((svg) 
 })"""
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_no_text_of_a_diagram_leaves_its_box_or_lies_on_another_text_or_an_arrow() -> None:
     """Lay out the five worst bugs and a diagram of overlong texts, at desktop and phone width."""
     if (chromium := shutil.which("chromium")) is None:

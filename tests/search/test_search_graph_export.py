@@ -367,7 +367,7 @@ def test_dot_needs_no_heavy_library() -> None:
     assert (done.returncode, done.stderr) == (0, b"")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_graph_is_the_same_under_every_hash_seed() -> None:
     probe = (
         "from malachi_model.checker.commands.main import run;"

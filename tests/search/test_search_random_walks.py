@@ -222,7 +222,7 @@ print(format_trace(report.trace))
 """
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_seed_walks_the_same_way_under_every_hash_seed() -> None:
     told = {
         subprocess.run(

@@ -58,6 +58,7 @@ def put(folder: Path, content: bytes) -> Path:
     return path
 
 
+@pytest.mark.long_except(every=3)
 @pytest.mark.slow
 @pytest.mark.parametrize("spelling", SPELLINGS)
 @anywhere

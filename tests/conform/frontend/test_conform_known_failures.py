@@ -107,7 +107,7 @@ def test_what_else_a_mistake_shows_is_listed_whole(also: str, tmp_path: Path, go
         read_known(path)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_reason_that_is_written_during_a_run_is_kept(tmp_path):
     """The adapter's wrapper edits the file after the run has started, as a user might."""
     path = tmp_path / "known.toml"

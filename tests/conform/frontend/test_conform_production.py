@@ -173,7 +173,7 @@ def test_a_run_tells_of_open_bugs_and_does_not_fail_for_them(capsys, golden) -> 
     golden("conform run", said)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_list_without_the_selected_walks_covers_its_causes_there_and_says_what_to_do(tmp_path):
     """Known failures are written from the scenarios in `FAULTS`, and applied to the stored walks.
 

@@ -421,7 +421,7 @@ def test_each_claim_that_the_releases_stored_is_put_in_words(claim, words):
     assert claim_in_words(claim) == words
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_profile_that_stays_at_l0_names_a_scenario_that_fails_at_l1(capsys):
     """The seeded defect D09 first shows in the state.
 

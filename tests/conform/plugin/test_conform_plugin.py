@@ -95,7 +95,7 @@ def test_the_scenarios_of_a_file_are_items_with_their_claim(pytester: pytest.Pyt
     assert len([each for each in listed.outlines if each.startswith(f"{CONFIG}::")]) == 11
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_plugin_prints_a_failure_like_the_terminal_report(
     pytester: pytest.Pytester, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
@@ -115,7 +115,7 @@ def test_the_plugin_prints_a_failure_like_the_terminal_report(
     assert report in failed.stdout.str()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_run_stops_at_the_first_failure_and_runs_the_last_ones_again(
     pytester: pytest.Pytester,
 ) -> None:
@@ -131,7 +131,7 @@ def test_a_run_stops_at_the_first_failure_and_runs_the_last_ones_again(
     assert "passed" not in again.parseoutcomes()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_several_processes_share_the_scenarios(pytester: pytest.Pytester) -> None:
     configured(pytester, WRONG, OTHER, ONE)
 

@@ -84,7 +84,7 @@ def test_the_server_answers_a_transcript_as_it_did_and_names_a_bad_line(tmp_path
     assert out.getvalue() == b"".join(answered)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_failure_of_a_process_is_saved_and_played_again(tmp_path, capsys):
     """The frontend has the seeded defect T22.
 

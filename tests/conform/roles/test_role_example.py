@@ -18,6 +18,7 @@ PROGRAM = ["node", str(files("malachi_model.checker.conform.adapters") / "store.
 STORE = ["conform", "run", "--role", "store", "--turn-ms", "30000"]
 
 
+@pytest.mark.long_except(every=4)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "only", ["plain-*", "every-operation", "restart-with-all-kinds-of-copies", "random-5"]

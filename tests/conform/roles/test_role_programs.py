@@ -68,6 +68,7 @@ def edited(file, folder, *edits):
     return folder / file.name
 
 
+@pytest.mark.long_except(every=4)
 @pytest.mark.parametrize("race", VARIANTS)
 def test_a_wrong_coordinator_of_revision_1_fails(race, released, tmp_path):
     wrong = edited(released / "programs/coordinator.js", tmp_path, VARIANTS[race])
@@ -95,6 +96,7 @@ def test_a_coordinator_that_rotates_its_healing_sources_passes_with_a_note(
     assert "Not tested: 1 run for later revisions" in said
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("role", "file"), [("store", STORE), ("coordinator", COORDINATOR)])
 def test_an_example_passes_the_runs_that_are_stored_for_mutants(role, file):
     """Each `mutant-*` run was stored because it catches a small automatic edit of the reference."""
@@ -151,6 +153,7 @@ def test_a_broken_promise_is_blamed_on_the_program_that_breaks_it_alone(tmp_path
     assert blame(failure, partial(play, name="idle-head"), programs).roles == ("coordinator",)
 
 
+@pytest.mark.long
 def test_the_examples_survive_three_lost_disks_and_a_new_broker_in_a_cluster():
     """Each disk is lost and healed in turn. Then a new broker replaces b1, and serves all alone."""
     both = {"store": ["node", STORE], "coordinator": ["node", COORDINATOR]}

@@ -107,7 +107,7 @@ for behaviour, turn_ms in json.loads(sys.argv[2]):
 """
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.linux("the peak memory in /proc")
 def test_a_run_survives_every_hostile_adapter_with_its_exit_code_in_little_memory(golden) -> None:
     """One process runs `conform run` on each adapter, so its peak memory bounds them all."""

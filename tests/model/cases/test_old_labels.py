@@ -32,6 +32,7 @@ def walked(scope, batches):
             yield path[-1], stage, setup.records
 
 
+@pytest.mark.long_except(every=4)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("scope", "batches", "wording"),

@@ -309,7 +309,7 @@ print(json.dumps(replay_paths(sys.argv[1:]).as_json()))
 """
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_report_is_the_same_whatever_the_hash_seed(tmp_path: Path) -> None:
     """Six made-up topics give many differences, whose order must not depend on hashing."""
     lines = lines_of(ROLL)

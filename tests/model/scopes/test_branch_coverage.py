@@ -61,6 +61,7 @@ def test_a_sample_of_runs_reaches_no_branch_that_is_listed_as_unreached(tmp_path
     assert reached == []
 
 
+@pytest.mark.long
 def test_random_runs_soon_reach_each_act_message_and_fault():
     """Play 20 seeds at a time, and at most 600, until nothing is missing."""
     missing = {name for name, each in ACTS.items() if each.kind} | {*UNRELIABLE}

@@ -176,6 +176,7 @@ def test_each_node_may_have_its_own_file(tmp_path):
     assert run(["judge", *map(str, tmp_path.iterdir())]) == Exit.OK
 
 
+@pytest.mark.long_except(every=4)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("unfinished", "end", "encoding"),
@@ -295,6 +296,7 @@ def test_damaged_events_are_reported_and_never_cause_a_crash(seed):
     assert any("cannot be read" in line for line in report.report_lines(1000))
 
 
+@pytest.mark.long_except(every=4)
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(8))
 def test_reading_ahead_changes_no_report(seed):

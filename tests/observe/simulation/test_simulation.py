@@ -98,7 +98,7 @@ def scripted(*lines, replicas=3):
     return cluster.run
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_every_kind_of_action_occurs_in_some_seed(monkeypatch):
     missing, step = {name for name, act in ACTS.items() if act.kind}, simulator.Simulation.step
 
@@ -145,7 +145,7 @@ def test_the_log_of_a_deleted_topic_with_a_retired_range_has_no_impossible_event
     assert judged(event_log_lines(scripted(*lines))).impossible == []
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_seed_gives_the_same_bytes_in_another_process(tmp_path, capsys):
     given = ["cluster", "--seed", "5.3", "--actions", "40", "--skew-ms", "9", "--events"]
     other = {**os.environ, "PYTHONHASHSEED": "7"}
@@ -219,7 +219,7 @@ def test_harm_among_correct_frontends_is_a_protocol_bug_and_fails_only_with_stri
     assert run(["run", bug["case"]]) == Exit.BROKEN
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_violation_without_harm_to_clients_is_reported_as_a_protocol_bug(capsys):
     def is_only_broken(seed):
         played = run_of(seed, actions=30, faults=())
@@ -284,7 +284,7 @@ def test_a_violation_is_attributed_to_its_known_bug(lines, invariant, counterexa
     assert "".join(re.findall(r"F\d+", found.text)) == counterexample
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(("seed", "bug"), [(1009, "moved-head"), (1102, "unread-vnode")])
 def test_a_rare_violation_is_not_attributed_to_another_known_bug(seed, bug, capsys):
     _, report = reported(capsys, "--seed", seed)
@@ -316,7 +316,7 @@ def test_a_futile_retry_does_not_hide_a_later_violation():
     assert played.reported.keys() == {"futile retry", "a_group_resumes_where_it_committed"}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_futile_retry_and_a_loss_in_one_run_are_both_reported(capsys):
     campaign, kinds = Campaign([LocalMember()] * 3, Shape()), {"futile retry", "lost"}
     played = next(each for each in campaign.play_seeds("1", 99) if each.reported.keys() == kinds)
@@ -365,7 +365,7 @@ def test_shrinking_shows_its_progress(capsys, monkeypatch):
     assert re.search(r"shrinking seed 3: \d+ actions? after 2 trials", capsys.readouterr().err)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_worse_service_is_shrunk_although_the_run_also_breaks_a_promise_by_chance():
     def is_by_chance(failure):
         return (
@@ -396,7 +396,7 @@ def test_a_loss_is_reported_with_the_record_that_is_lost(capsys):
     assert f"  Harm, lost [ROL-32]: {lost}\n" in capsys.readouterr().out
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_report_says_if_a_saved_case_does_not_reproduce_its_harm(tmp_path, capsys, golden):
     runs = (run_of(n, actions=40, faults=("migrate",)) for n in range(500))
     seed = next(e.schedule.seed for e in runs if harm_kinds(e) == {"position"})
@@ -481,7 +481,7 @@ def test_an_adapter_that_shows_no_state_is_judged_by_replies_and_effects():
     assert play(schedule, [LocalMember(faulty)]).mismatch.op == "adopt_offsets"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("mode", ["raft", "authoritative"])
 def test_a_correct_adapter_that_shows_no_state_plays_the_run_of_the_reference(mode):
     for seed in range(3):
@@ -539,7 +539,7 @@ def test_runs_in_which_no_record_arrives_are_undecided(module, name, monkeypatch
     golden("cluster", report["unjudged"])
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_false_skip_of_a_stored_record_is_reported_as_a_loss(capsys):
     """It takes no fault: a frontend rolls a segment that its view lacks, and opens the next."""
     name, runs = "no_loss_is_told_that_did_not_happen", (run_of(n, faults=()) for n in range(200))
@@ -554,7 +554,7 @@ def test_a_false_skip_of_a_stored_record_is_reported_as_a_loss(capsys):
     assert not any("delete_segment" in line for line in bug["story"])
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_long_run_judges_less_often_and_still_finds_harm_that_lasts(monkeypatch):
     def is_lasting(each):
         return each.invariant == "no_loss_is_told_that_did_not_happen"

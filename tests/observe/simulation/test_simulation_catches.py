@@ -24,8 +24,8 @@ def departs(broker, first, seeds):
     return any(campaign.mismatches for _ in campaign.play_seeds(first, seeds))
 
 
+@pytest.mark.long_except(every=40)
 @pytest.mark.slow_except("D10")
-@pytest.mark.long_except(every=10)
 @pytest.mark.parametrize("name", CAUGHT)
 def test_each_defective_broker_is_caught_within_a_generous_number_of_seeds(name):
     """The run behind a seed belongs to one release, so the limit is far above what was needed."""

@@ -196,7 +196,7 @@ def test_the_traced_log_of_a_correct_node_is_complete_and_passes(
     assert not any(each in text for each in ("private", "key 1", COOKIE))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_suggested_command_passes_on_a_correct_node(otp, environment, modules, tmp_path):
     works = {
         '{Work.create("all"), Work.everything("all")}': set(RECOMMENDED),
@@ -269,7 +269,7 @@ def test_a_full_queue_ends_the_log_with_a_gap(node, environment, tmp_path, golde
     assert judged(lines_in(path.read_text())).exit(["refresh"]) == Exit.UNDETERMINED
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.usefixtures("command")
 def test_the_tracer_detaches_from_a_reader_that_is_stuck(node, monkeypatch):
     monkeypatch.setattr(attaching, "DELAY_SECONDS", 1)
@@ -282,7 +282,7 @@ def test_the_tracer_detaches_from_a_reader_that_is_stuck(node, monkeypatch):
     assert attaching.trace_node(node.name, COOKIE.encode(), settings, write).word == "late"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_node_is_refused_until_its_broker_runs_and_leaves_a_gap_when_it_dies(
     otp, environment, modules, command, tmp_path, golden
 ):

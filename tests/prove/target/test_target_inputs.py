@@ -163,8 +163,7 @@ def test_a_sample_with_wider_bounds_refutes_what_needs_a_third_vnode():
     assert not sample["taken"]
 
 
-@pytest.mark.slow
-@pytest.mark.long_except("a vnode gets Forward", "a frontend gets View")
+@pytest.mark.long
 @pytest.mark.parametrize("name", list(steps_of_roles()))
 def test_a_sample_with_wider_bounds_finds_nothing_in_the_reference(name):
     result = prove_obligation(name, sampler=Sampler(150))
@@ -260,7 +259,7 @@ def test_a_quorum_that_is_right_only_for_three_replicas_is_refuted():
     assert "b1 b2 b3 b4" in invariant["refuted"]["before"][0]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_number_of_paths_does_not_depend_on_the_hash_seed(monkeypatch):
     def paths_with(seed):
         monkeypatch.setenv("PYTHONHASHSEED", seed)

@@ -97,6 +97,7 @@ def outcomes(checkout, mix_test):
     return found
 
 
+@pytest.mark.long
 @needs_elixir
 def test_mix_test_runs_them_all_without_a_warning(mix_test):
     assert f"{len(TESTED)} tests, {len(TESTED)} failures" in mix_test.stdout

@@ -32,6 +32,7 @@ def hashes(seed: str) -> str:
     ).stdout
 
 
+@pytest.mark.long
 def test_the_rules_of_every_scope_have_one_hash_in_every_process() -> None:
     assert hashes("1") == hashes("2")
 
@@ -68,6 +69,7 @@ def run_and_kill(folder: Path, scope: str, draw: random.Random) -> str:
         return (said + running.stdout.read()).splitlines()[-1]
 
 
+@pytest.mark.long
 @sample_and_sweep("kills", 3, 20)
 def test_a_scope_that_is_killed_again_and_again_counts_the_same(kills, tmp_path: Path) -> None:
     """Kill a search soon after a checkpoint, at which it prints "kept", and resume it.

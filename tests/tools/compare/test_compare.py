@@ -78,7 +78,7 @@ def test_a_refactoring_since_a_commit_changes_no_behaviour(copy, monkeypatch, ca
     golden("compare", capsys.readouterr().out)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_difference_that_a_repair_makes_is_shown_under_its_rule(compared):
     _, report = compared("--repairs=keep-edge", "--scope=open-single:acts=1", *SCOPES_ONLY)
 
@@ -189,7 +189,7 @@ def test_the_small_scopes_of_the_target_are_compared_only_if_a_role_has_changed(
     assert target_scopes_for(["reference/store.py"]) == []
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_each_of_several_changes_is_told_once_with_its_function(copy, compared, tmp_path):
     """Four functions are edited: one changes the state, two raise, and one no longer offers a step.
 
@@ -275,7 +275,7 @@ def test_a_remedy_closes_its_counterexample_and_taking_it_away_opens_it(compared
     assert {"name": title, "old": "closed", "new": "open"} in back["findings"]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_counterexample_that_left_the_list_is_still_searched(copy, compared):
     """The copy lists no counterexamples, and disables F26's invariant.
 
@@ -366,7 +366,7 @@ def test_a_defect_that_shows_no_difference_outside_its_scope_is_not_called_the_s
     assert "add --scope roll" in report["not_compared"][0]["reason"]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_an_edit_is_blamed_once_with_the_invariants_that_it_breaks_in_any_scope(copy, compared):
     """The edit seals one record short. Three scopes are searched, and give a single difference."""
     edit(copy / "reference/rolling.py", "record_seal", "end_offset -= end_offset > 0")

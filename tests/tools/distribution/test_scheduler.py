@@ -158,6 +158,7 @@ def reported(copy, command, *arguments):
     return done.returncode, timeless
 
 
+@pytest.mark.long
 def test_workers_play_the_seeds_that_the_caller_would(dask, copy):
     arguments = ("--runs", "4", "--parts", "2", "--actions", "10", "--faults", "none")
 
@@ -168,6 +169,7 @@ def test_workers_play_the_seeds_that_the_caller_would(dask, copy):
     assert report["holes"] or report["departures"]  # without faults, only the edit does harm
 
 
+@pytest.mark.long
 def test_workers_play_the_targets_random_runs_as_the_caller_would(dask, copy):
     arguments = ("--protocol", "target", "--walks", "3")
 
@@ -177,6 +179,7 @@ def test_workers_play_the_targets_random_runs_as_the_caller_would(dask, copy):
     assert report["sampled"]["runs"] == 3
 
 
+@pytest.mark.long
 def test_a_worker_searches_a_generated_scope_as_the_caller_would(dask, copy):
     code, report = reported(copy, "check", "target-cached-stale-crash", *dask.with_two_workers())
 
@@ -256,6 +259,7 @@ def hanging_check(dask, copy, patience):
             dask.process.send_signal(signal.SIGCONT)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("patience", "said"), [("6s", "work is missing"), ("300s", "interrupted")])
 def test_the_wait_for_a_frozen_scheduler_ends_at_its_limit_or_a_signal(patience, said, dask, copy):
     with hanging_check(dask, copy, patience) as process:
@@ -271,6 +275,7 @@ def test_the_wait_for_a_frozen_scheduler_ends_at_its_limit_or_a_signal(patience,
     assert out.splitlines()[0] == f"{BROKEN}: not searched"
 
 
+@pytest.mark.long
 def test_a_worker_of_another_python_is_refused_though_it_joins_late(dask, copy):
     (script := dask.folder / "other_python.py").write_text(OTHER_PYTHON)
     (own := dask.folder / "late").mkdir()

@@ -61,6 +61,7 @@ def assert_all_is_in_view(page):
     )
 
 
+@pytest.mark.long
 def test_a_failover_and_a_healing_play_with_the_cluster_and_its_controls_in_view(page, server):
     """The user produces, crashes the primary, wipes a follower's disk, and produces again.
 
@@ -94,6 +95,7 @@ def test_a_failover_and_a_healing_play_with_the_cluster_and_its_controls_in_view
     assert page.locator(".flight").evaluate(END_OF_FLIGHT) == pytest.approx(port, abs=2)
 
 
+@pytest.mark.long
 def test_the_sandbox_plays_by_itself_and_goes_on_after_a_crash(page, server):
     page.emulate_media(reduced_motion="no-preference")
     page.goto(f"{server.address}#sandbox")
@@ -111,7 +113,7 @@ def test_the_sandbox_plays_by_itself_and_goes_on_after_a_crash(page, server):
     assert page.evaluate("playing") is None
 
 
-@pytest.mark.long_except("target-lesson-2")
+@pytest.mark.long
 @pytest.mark.parametrize("name", target_lessons())
 def test_a_lesson_is_done_by_clicking_what_it_marks(page, server, name):
     lesson = target_lessons()[name]
@@ -133,6 +135,7 @@ def test_a_lesson_is_done_by_clicking_what_it_marks(page, server, name):
         assert text(page, ".why").startswith("Right.")
 
 
+@pytest.mark.long
 def test_the_keyboard_asks_holds_drops_and_moves_through_the_run(page, server):
     """With keys alone, the user produces, holds back the copy for b4, drops it, and rewinds."""
 
@@ -192,6 +195,7 @@ def test_only_a_cluster_that_keeps_its_promises_gets_a_green_verdict(page, serve
     assert page.evaluate("document.documentElement.scrollWidth") <= 390
 
 
+@pytest.mark.long
 def test_the_first_page_moves_unless_it_is_paused_or_the_reader_prefers_that(page, server):
     """The preview starts paused with reduced motion, and otherwise plays until it is paused.
 

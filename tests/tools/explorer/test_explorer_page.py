@@ -28,7 +28,7 @@ def text(page, selector):
     return page.inner_text(selector)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_bug_opens_from_the_catalog_and_each_protocol_has_its_own_words(page, server):
     page.goto(server.address)
     page.fill("#filter", "gap-before-empty")
@@ -106,8 +106,7 @@ def tap(page, element):
     page.evaluate("queue")
 
 
-@pytest.mark.slow
-@pytest.mark.long_except(every=2)
+@pytest.mark.long
 @PHONES
 def test_on_a_phone_every_lesson_is_done_without_scrolling(page, server, width, height):
     page.set_viewport_size({"width": width, "height": height})
@@ -121,8 +120,7 @@ def test_on_a_phone_every_lesson_is_done_without_scrolling(page, server, width, 
             assert text(page, "#now").endswith(task.step)
 
 
-@pytest.mark.slow
-@pytest.mark.long_except(every=2)
+@pytest.mark.long
 @PHONES
 def test_on_a_phone_the_next_steps_stay_in_reach_in_a_long_run(page, server, width, height):
     page.set_viewport_size({"width": width, "height": height})
@@ -145,7 +143,7 @@ def test_on_a_phone_the_next_steps_stay_in_reach_in_a_long_run(page, server, wid
     assert is_in_reach(choices.last)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_site_answers_from_the_disk_what_the_command_answers(page, tmp_path):
     """Without Pyodide, the page names the command to run.
 

@@ -231,7 +231,7 @@ def run_with_tests(monkeypatch, tmp_path, text):
     return run
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_test_that_only_the_probes_disturb_is_left_out(monkeypatch, tmp_path):
     """Probes replace a function's code object, so this test fails under them without any mutant."""
     text = """
@@ -310,7 +310,7 @@ def test_a_forked_process_that_dies_gets_the_verdict_raised() -> None:
     assert (answer["verdict"], answer["how"]) == ("raised", "exception")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_run_tries_only_the_mutants_missing_from_its_journal(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
@@ -363,7 +363,7 @@ def test_an_endless_loop_is_stopped_by_the_timeout() -> None:
     assert isinstance(raised(endless).value, Overtime)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_timeout_stays_a_timeout_whatever_a_test_or_a_plugin_makes_of_it(tmp_path):
     """Two tests of `HIDE_A_TIMEOUT` swallow the timeout, and in the third a plugin wraps it."""
     (tmp_path / "conftest.py").write_text(WRAPS_A_TIMEOUT, "utf-8")

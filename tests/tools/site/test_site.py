@@ -292,6 +292,7 @@ def test_no_link_of_the_manual_or_of_a_generated_page_is_broken(of_checkout):
     assert broken_links(of_checkout) == []
 
 
+@pytest.mark.long
 @slow
 def test_an_installed_package_builds_all_but_the_tests_and_says_so(
     whole, of_checkout, tmp_path_factory
@@ -370,6 +371,7 @@ def test_the_sidebar_follows_the_index_of_the_manual(whole):
     assert len(wanted) == (ROOT / manual.INDEX).read_text().count("\n- [")
 
 
+@pytest.mark.long
 @slow
 def test_the_sidebar_opens_with_few_links_and_unfolds_the_others(page):
     page.set_viewport_size({"width": 1400, "height": 900})
@@ -404,6 +406,7 @@ def test_results_have_a_page_only_if_they_are_given(whole, of_checkout):
     assert not (whole / "results.html").exists()
 
 
+@pytest.mark.long
 @slow
 def test_results_of_implementations_are_listed_rule_by_rule(tmp_path):
     run = ["conform", "run", "--walks", "0", "--only", "roll-*"]
@@ -459,6 +462,7 @@ def results(page, query, site=""):
     return [each.get_attribute("href") for each in page.locator("ul.search > li > a").all()]
 
 
+@pytest.mark.long
 @slow
 def test_the_search_finds_the_page_about_a_word_first(page, whole):
     assert results(page, "junit")[0] == "docs/reference/ci.html"
@@ -481,6 +485,7 @@ def test_the_search_finds_the_page_about_a_word_first(page, whole):
     assert results(page, "zebra <script>") == []
 
 
+@pytest.mark.long
 @slow
 def test_the_search_and_old_addresses_work_from_a_disk(page, whole):
     assert results(page, "fence", f"{whole.as_uri()}/")[0] == "rolling.html"
@@ -515,6 +520,7 @@ def test_a_rule_leads_to_its_code_its_invariant_and_its_counterexample(page):
     page.wait_for_url("**/explorer/index.html#*D02*")
 
 
+@pytest.mark.long
 @slow
 @sample_and_sweep("every", 5, 1)
 def test_no_page_of_the_sidebar_is_wider_than_a_phone(page, every):

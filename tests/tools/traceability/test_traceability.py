@@ -170,7 +170,7 @@ def recheck_mutants(chosen):
         yield each, seen.get(each.rule_id) == "killed"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_listed_mutant_makes_the_test_of_its_rule_fail() -> None:
     """To save time, only every sixth of the mutants that test_ranges.py catches is run."""
     quick = [each for each in breaking.listed_mutants() if "test_ranges.py" in each.test][::6]

@@ -200,7 +200,7 @@ def test_a_bug_to_fix_first_has_a_whole_test_file_in_its_report(name):
     assert test in bug_report(BUGS[name], None)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.skipif(shutil.which("mix") is None, reason="elixir is not installed")
 def test_the_tests_against_malachis_servers_are_well_formed_elixir(tmp_path):
     """Only their formatting is checked, because running them needs a checkout of Malachi."""

@@ -128,7 +128,7 @@ def test_fetching_the_topic_only_after_a_refusal_is_not_enough(start):
     assert strictly(name, unwatched, HARMS).trace is not None
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_every_script_passes_with_the_repairs_that_do_not_refuse_it(capsys, golden):
     """A script may do on purpose what one repair forbids, and names that repair as `refused_by`.
 

@@ -54,6 +54,7 @@ LEADING = change_sets_of(BUGS[name] for name in FIRST)
 RUNS_IN_CI = 5
 
 
+@pytest.mark.long_except(every=7)
 @pytest.mark.slow
 @pytest.mark.parametrize("changes", LEADING, ids=name_of)
 def test_a_fix_of_a_leading_bug_does_what_its_report_says(changes):

@@ -153,8 +153,7 @@ def test_a_run_breaks_a_promise_without_its_repair_and_holds_with_it(repair, pro
     assert (broken(script, without=repair), broken(script)) == (promise, None)
 
 
-@pytest.mark.slow
-@pytest.mark.long_except(every=2)
+@pytest.mark.long
 @pytest.mark.parametrize(("repair", "promise"), [("write-back", STUCK), ("confirm-end", CAUGHT_UP)])
 def test_the_audit_with_a_dead_broker_finds_a_short_tail(repair, promise):
     """Try any three produces, rolls or broker stops, with one batch that may miss followers.

@@ -299,7 +299,7 @@ def test_a_scope_counts_the_same_whatever_the_hash_seed() -> None:
     assert all(invariant["cases"] for invariant in found["laws"])
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_counterexample_is_the_same_whatever_the_hash_seed() -> None:
     command = [
         sys.executable,
