@@ -6,7 +6,6 @@ import shutil
 import subprocess
 import sys
 from collections import defaultdict
-from concurrent.futures import ThreadPoolExecutor
 from functools import cache, partial
 from html.parser import HTMLParser
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
@@ -34,14 +33,13 @@ from malachi_model.checker.tools.site.table_rows import read_runs, result_rows
 from malachi_model.spec.clauses import clauses
 from testbed.releases import DATA
 from tests.support.harness.installs import environment, once, run_there
-from tests.support.harness.sampling import sample_and_sweep
 
 COLOURS = re.compile(r'<span class="[\w -]*">|</span>')
 """The tags that highlight code. They have no anchor or link, and are most of the site's tags."""
 
 
 def slow(test):
-    """Mark a test as slow. The first one builds the sites, so it must not come late in a run."""
+    """Mark a test as slow. The first one builds the site, so it must not come late in a run."""
     return pytest.mark.early(pytest.mark.slow(test))
 
 
@@ -240,81 +238,53 @@ def run_in(folder, *arguments):
     (folder / "stderr").write_text(done.stderr)
 
 
-def from_the_checkout(folder):
-    """Build the site with one counterexample, and with the results of a conformance run."""
-    folder.mkdir(exist_ok=True)
-    events = str(folder / "run.jsonl")
-    conform = ["conform", "run", "--walks", "0", "--only", "roll-*", "--reference"]
-    run_in(folder, "-m", "malachi_model.checker", *conform, "--events", events)
-    program = """
-from pathlib import Path
-from malachi_model.checker.tools.explain.by_name import explanation_of
-from malachi_model.checker.tools.site import build
-build(Path("site"), [explanation_of("D02")], results=[Path("run.jsonl")])
-"""
-    run_in(folder, "-c", program)
-
-
 @pytest.fixture(scope="module")
-def sites(tmp_path_factory):
-    """The folders of both sites. They are built side by side, as each worker waits for both."""
+def whole(tmp_path_factory):
+    """The whole site as the checkout builds it, with the results of a conformance run."""
 
-    def from_the_wheel(folder):
+    def build(folder):
         folder.mkdir(exist_ok=True)
-        done = run_there(
-            environment(tmp_path_factory, "site"), folder, "malachi-model", "site", "site"
-        )
-        assert done.returncode == 0, done.stderr
-        (folder / "stderr").write_text(done.stderr)
+        command = ["-m", "malachi_model.checker"]
+        conform = ["conform", "run", "--walks", "0", "--only", "roll-*", "--reference"]
+        run_in(folder, *command, *conform, "--events", "run.jsonl")
+        run_in(folder, *command, "site", "site", "--results", "run.jsonl")
 
-    tmp_path_factory.getbasetemp()  # two threads must not both make it
-    with ThreadPoolExecutor() as threads:
-        of_wheel = threads.submit(once, tmp_path_factory, "whole-site", from_the_wheel)
-        checkout = once(tmp_path_factory, "checkout-site", from_the_checkout)
-        return {"wheel": of_wheel.result(), "checkout": checkout}
-
-
-@pytest.fixture(scope="module")
-def whole(sites):
-    """The whole site, as the wheel builds it with the extra `site` alone."""
-    return sites["wheel"] / "site"
-
-
-@pytest.fixture(scope="module")
-def of_checkout(sites):
-    """A site that shows the tests too, as only a checkout can."""
-    return sites["checkout"] / "site"
+    return once(tmp_path_factory, "whole-site", build) / "site"
 
 
 @slow
-def test_no_link_of_the_manual_or_of_a_generated_page_is_broken(of_checkout):
-    assert (of_checkout.parent / "stderr").read_text() == ""
-    assert broken_links(of_checkout) == []
+def test_no_link_of_the_manual_or_of_a_generated_page_is_broken(whole):
+    assert (whole.parent / "stderr").read_text() == ""
+    assert broken_links(whole) == []
 
 
 @pytest.mark.long
-@slow
 def test_an_installed_package_builds_all_but_the_tests_and_says_so(
-    whole, of_checkout, tmp_path_factory
+    whole, tmp_path, tmp_path_factory
 ):
-    said = (whole.parent / "stderr").read_text()
+    installed, of_wheel = environment(tmp_path_factory, "site"), tmp_path / "site"
 
+    done = run_there(installed, tmp_path, "malachi-model", "site", "site")
+
+    said = done.stderr
+    assert done.returncode == 0, said
+    assert not (of_wheel / "results.html").exists()
     assert "tests of each rule are left out" in said
     assert "links to" not in said
     assert "WARNING" not in said
-    assert broken_links(whole) == []
-    assert not (whole / "source" / "tests").exists()
-    assert list(environment(tmp_path_factory, "site").glob("lib/*/site-packages/*.md")) == []
+    assert broken_links(of_wheel) == []
+    assert not (of_wheel / "source" / "tests").exists()
+    assert list(installed.glob("lib/*/site-packages/*.md")) == []
     pages = [
         *map(manual.page_name, manual.manual_files(ROOT)),
         *(each.name for each in all_explanations()),
     ]
-    assert [each for each in pages if not (whole / f"{each}.html").is_file()] == []
+    assert [each for each in pages if not (of_wheel / f"{each}.html").is_file()] == []
     for name in (f"{manual.page_name(each)}.html" for each in manual.manual_files(ROOT)):
-        one, other = (parsed(each / name).tags["img"] for each in (whole, of_checkout))
+        one, other = (parsed(each / name).tags["img"] for each in (of_wheel, whole))
         # Sphinx numbers a picture whose file name another one has, so `src` may differ.
         assert [it | {"src": ""} for it in one] == [it | {"src": ""} for it in other], name
-    assert "only in a checkout)" not in parsed(whole / "docs" / "index.html").words
+    assert "only in a checkout)" not in parsed(of_wheel / "docs" / "index.html").words
 
 
 @slow
@@ -372,7 +342,6 @@ def test_the_sidebar_follows_the_index_of_the_manual(whole):
 
 
 @pytest.mark.long
-@slow
 def test_the_sidebar_opens_with_few_links_and_unfolds_the_others(page):
     page.set_viewport_size({"width": 1400, "height": 900})
     page.goto("index.html")
@@ -391,8 +360,8 @@ def test_the_lessons_are_one_link_from_the_front_page(whole):
 
 
 @slow
-def test_the_tests_of_its_chapter_are_first_beside_a_rule(of_checkout):
-    beside = (of_checkout / "rolling.html").read_text().partition('id="ROL-6"')[2]
+def test_the_tests_of_its_chapter_are_first_beside_a_rule(whole):
+    beside = (whole / "rolling.html").read_text().partition('id="ROL-6"')[2]
 
     assert beside.partition('href="source/tests/')[2].startswith(
         "reference/rolling/test_rolling.py.html#L-"
@@ -400,14 +369,12 @@ def test_the_tests_of_its_chapter_are_first_beside_a_rule(of_checkout):
 
 
 @slow
-def test_results_have_a_page_only_if_they_are_given(whole, of_checkout):
-    assert "passes in" in parsed(of_checkout / "results.html").words
-    assert "results.html" in parsed(of_checkout / "index.html").links
-    assert not (whole / "results.html").exists()
+def test_results_that_are_given_have_a_page(whole):
+    assert "passes in" in parsed(whole / "results.html").words
+    assert "results.html" in parsed(whole / "index.html").links
 
 
 @pytest.mark.long
-@slow
 def test_results_of_implementations_are_listed_rule_by_rule(tmp_path):
     run = ["conform", "run", "--walks", "0", "--only", "roll-*"]
     good, bad = tmp_path / "good.jsonl", tmp_path / "bad.jsonl"
@@ -463,7 +430,6 @@ def results(page, query, site=""):
 
 
 @pytest.mark.long
-@slow
 def test_the_search_finds_the_page_about_a_word_first(page, whole):
     assert results(page, "junit")[0] == "docs/reference/ci.html"
     assert "junit" in page.locator("ul.search .context").first.inner_text().lower()
@@ -486,7 +452,6 @@ def test_the_search_finds_the_page_about_a_word_first(page, whole):
 
 
 @pytest.mark.long
-@slow
 def test_the_search_and_old_addresses_work_from_a_disk(page, whole):
     assert results(page, "fence", f"{whole.as_uri()}/")[0] == "rolling.html"
 
@@ -521,15 +486,13 @@ def test_a_rule_leads_to_its_code_its_invariant_and_its_counterexample(page):
 
 
 @pytest.mark.long
-@slow
-@sample_and_sweep("every", 5, 1)
-def test_no_page_of_the_sidebar_is_wider_than_a_phone(page, every):
+def test_no_page_of_the_sidebar_is_wider_than_a_phone(page):
     page.set_viewport_size({"width": 390, "height": 800})
     page.goto("index.html")
     listed = [each.get_attribute("href") for each in page.locator(".sidebar-tree a").all()]
     too_wide = []
 
-    for address in ["index.html", "F6.html", "source/reference/rolling.py.html", *listed[::every]]:
+    for address in ["index.html", "F6.html", "source/reference/rolling.py.html", *listed]:
         page.goto(address)
         too_wide += [address] * page.evaluate(
             "[document.documentElement, ...document.querySelectorAll('article, .table-wrapper')]"
