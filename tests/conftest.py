@@ -40,6 +40,8 @@ for name in ("CI", "BUILD_NUMBER", "GITHUB_ACTIONS", "FORCE_COLOR", "PY_COLORS",
     os.environ.pop(name, None)
 os.environ["MALACHI_MODEL_NO_CACHE"] = "1"  # tests search, whatever earlier runs have stored
 os.environ["MALACHI_MODEL_NO_PROGRESS"] = "1"  # what it prints depends on the speed of the machine
+# An idle Erlang node would spin, and take the cores from the other tests.
+os.environ["ERL_FLAGS"] = "+sbwt none +sbwtdcpu none +sbwtdio none"
 gc.set_threshold(200_000, 20)  # imports and searches make many objects, and few cycles
 
 
