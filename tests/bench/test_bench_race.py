@@ -168,6 +168,7 @@ def test_every_known_size_is_listed_with_more_transitions_than_states() -> None:
     assert all(known.transitions > known.states for known in FIGURES.values())
 
 
+@pytest.mark.slow
 def test_a_run_tells_its_time_and_the_memory_it_held(tmp_path: Path) -> None:
     held = "import time; block = bytearray(64_000_000); time.sleep(0.05); print('done')"
 
@@ -241,6 +242,7 @@ def test_an_entrant_with_wrong_counts_is_named(tmp_path: Path) -> None:
     assert not any(line.startswith("one") for line in said)
 
 
+@pytest.mark.slow
 def test_checkers_are_compared_with_each_other_when_the_true_counts_are_unknown(
     tmp_path: Path,
 ) -> None:
@@ -265,6 +267,7 @@ def test_the_first_run_of_our_checker_is_reported_separately(tmp_path: Path) -> 
     assert lanes[1].counts == Counts(1, 1)
 
 
+@pytest.mark.slow
 def test_an_entrant_that_leaves_states_out_may_count_fewer(tmp_path: Path) -> None:
     whole, fewer = _saying("one", 2_857, 12_612), _saying("fewer", 1_500, 6_000)
 

@@ -72,6 +72,7 @@ def test_an_unwritable_output_stream_gives_one_error_line_and_the_right_exit_cod
     golden(line.split(), done.stderr)
 
 
+@pytest.mark.slow
 def test_python_with_docstrings_stripped_is_refused() -> None:
     command = [sys.executable, "-OO", "-m", "malachi_model.checker", "check", SMALL]
 

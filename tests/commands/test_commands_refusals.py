@@ -16,7 +16,7 @@ LONG = "x" * 5_000
 CASE = Path(suites.__file__).parent / "core-a-keyspace-has-1-to-32-bits.toml"
 
 
-@pytest.mark.slow_except(every=4)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "arguments",
     [
@@ -98,6 +98,7 @@ def test_flags_and_program_arguments_may_be_given_twice_but_a_setting_may_not(
     assert noted.read_text().split() == seeds
 
 
+@pytest.mark.slow
 def test_the_error_names_a_missing_program_and_ignores_its_repeated_options(
     capsys: pytest.CaptureFixture[str], golden
 ) -> None:

@@ -111,6 +111,7 @@ def moves_in_a_quarrel(roles):
     return moves_in(cluster)
 
 
+@pytest.mark.slow
 def test_two_coordinators_that_disagree_move_nothing():
     assert moves_in_a_quarrel(Roles()) == 0
     assert moves_in_a_quarrel(roles_with({"brokers.count_absences": count_for_each_alone})) > 8

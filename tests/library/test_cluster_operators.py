@@ -66,6 +66,7 @@ class Clients:
         pytest.fail(f"healing does not finish: {cluster.health()}")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", ["dies first", "dies while it drains", "is drained"])
 def test_each_broker_is_replaced_twice_and_nothing_is_lost(way):
     """An operator replaces b1 to b3 by b4 to b6, and those by b7 to b9, waiting for health each

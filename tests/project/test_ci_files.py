@@ -118,6 +118,7 @@ def test_the_action_marks_a_broken_invariant_at_its_place(source: Path, tmp_path
         if name.startswith(("PIP_", "SSL_", "LANG", "LC_")) or name.lower().endswith("_proxy")
     } | {
         "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
+        "PIP_COMPILE": "0",  # Python compiles the few modules that the command imports
         "HOME": str(home),
         "RUNNER_TEMP": str(temporary),
         "GITHUB_ACTIONS": "true",

@@ -70,6 +70,7 @@ def test_without_arguments_every_listed_part_runs_with_the_commands_of_the_readm
     assert targets.keys().isdisjoint({"test-long", "mutants"})
 
 
+@pytest.mark.slow
 def test_one_run_names_the_faults_of_several_parts_and_how_to_repeat_each(ci):
     """One command fails in each of three parts, and all other commands still run.
 
@@ -179,6 +180,7 @@ def is_selected(selection, file, marks):
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("marks", KINDS)
 def test_every_test_is_in_exactly_one_part_even_in_a_new_folder(marks, ci):
     """For each folder, count the pytest calls that would select a test with these marks.

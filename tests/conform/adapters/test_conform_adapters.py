@@ -162,7 +162,7 @@ TEXTS = {
 }
 
 
-@pytest.mark.slow_except(every=5)
+@pytest.mark.slow
 @pytest.mark.parametrize("text", TEXTS.values(), ids=TEXTS)
 @pytest.mark.parametrize("language", REFUSING)
 def test_a_skeleton_reads_and_writes_arbitrary_text(

@@ -170,6 +170,7 @@ def test_without_load_a_state_is_reached_by_its_shortest_run() -> None:
     assert failing(bench, cases) == []
 
 
+@pytest.mark.slow
 def test_unplayable_transitions_are_counted_by_reason(golden) -> None:
     welcome = bench_of(reference_adapter()).welcome()
     modest = replace(welcome.capabilities, load=False)

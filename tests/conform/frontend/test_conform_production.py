@@ -104,6 +104,7 @@ def test_each_defect_of_the_production_like_broker_is_reported_once(played, gold
     golden("conform run", [f"{each.title}: {len(each.shown)}" for each in causes])
 
 
+@pytest.mark.slow
 def test_no_failure_names_only_how_much_a_store_was_asked_for(played) -> None:
     """The number of records in a request to a store (`effect.max`) is never a failure's cause."""
     mismatches = [each.mismatch for each in played.values() if each.mismatch is not None]

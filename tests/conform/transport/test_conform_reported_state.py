@@ -258,7 +258,7 @@ def test_the_reference_passes_every_scenario_whichever_way_it_shows_its_state() 
     assert {outcome for _, outcome, *_ in asked} == {"pass"}
 
 
-@pytest.mark.slow_except("D13")
+@pytest.mark.slow
 @pytest.mark.long_except(every=5)
 @pytest.mark.parametrize("wrong", FAULTY_BROKERS[::12], ids=lambda each: each.name)
 def test_a_wrong_broker_is_caught_alike_whichever_way_it_shows_its_state(

@@ -70,6 +70,7 @@ def test_the_reference_conforms_over_a_socket_that_it_listens_on_itself() -> Non
     assert fits
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("behaviour", "outcome"),
     [
@@ -89,6 +90,7 @@ def test_a_socket_that_misbehaves_says_how(behaviour: str, outcome: str, golden)
     golden("conform run", raised.value)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("behaviour", "code"),
     [

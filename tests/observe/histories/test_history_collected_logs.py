@@ -243,6 +243,7 @@ def test_a_damaged_event_is_refused_in_any_envelope(judge, envelope, line):
     assert (code, f"1.log, line {len(log.splitlines())}" in output) == (2, True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("spelled", [edn, json.dumps])
 @pytest.mark.parametrize("envelope", ["compose in CI", "journald", "none"])
 def test_a_damaged_operation_in_a_log_is_refused(judge, envelope, spelled):

@@ -33,7 +33,11 @@ def printed(*arguments):
         return run(arguments), out.getvalue()
 
 
-@pytest.fixture(scope="module", params=[BROKER / TODAY.name, TODAY], ids=["document", "today"])
+@pytest.fixture(
+    scope="module",
+    params=[pytest.param(BROKER / TODAY.name, marks=pytest.mark.long), TODAY],
+    ids=["document", "today"],
+)
 def played(request, tmp_path_factory):
     """The folder with the recorder's logs, and what `cluster` ended with, for each signature."""
     folder = tmp_path_factory.mktemp("recorded")
@@ -57,7 +61,6 @@ def lines_of(path):
     return [json.loads(line) for line in path.read_text("utf-8").splitlines()]
 
 
-@pytest.mark.long_except("today")
 def test_three_frontends_in_elixir_keep_the_protocol_beside_the_reference(played):
     _, code, said = played
 

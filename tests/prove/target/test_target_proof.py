@@ -239,6 +239,7 @@ def test_a_role_and_an_event_choose_that_event_at_that_role():
     assert chosen("") == list(obligations())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "arguments",
     [

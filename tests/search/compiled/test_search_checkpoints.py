@@ -134,6 +134,7 @@ def test_a_checkpoint_of_other_rules_is_refused_by_name(tmp_path: Path, golden) 
         search(counters(81), options=options(tmp_path, plain_states=50, resume=True))
 
 
+@pytest.mark.slow
 def test_a_checkpoint_is_refused_if_the_rules_behave_differently_despite_an_equal_hash(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
@@ -145,7 +146,7 @@ def test_a_checkpoint_is_refused_if_the_rules_behave_differently_despite_an_equa
         search(counters(12), options=options(tmp_path, plain_states=50, resume=True))
 
 
-@pytest.mark.slow_except(every=3)
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["rows-0-0", "rows-0-1", "calls"])
 def test_a_damaged_checkpoint_is_refused(tmp_path: Path, name: str, golden) -> None:
     """Flip one bit near the end of a file of states, or of recorded rule calls."""
@@ -172,7 +173,7 @@ def test_a_checkpoint_of_another_version_or_no_checkpoint_at_all_is_refused(
             read_checkpoint(tmp_path, counters(), is_reduced=False)
 
 
-@pytest.mark.slow_except(every=5)
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["firsts", "ends", "counts", "transitions", "plain_states"])
 def test_a_checkpoint_that_says_other_numbers_than_were_kept_is_refused(
     tmp_path: Path, name: str, golden

@@ -240,6 +240,7 @@ def test_rows_widen_when_one_step_yields_more_new_values_than_fit() -> None:
     assert report.states >= 1 + 21 + 21 * 40
 
 
+@pytest.mark.slow
 def test_rows_of_three_words_are_searched_as_well() -> None:
     # 140 counters of one bit need three words. Only the last eight rise, to keep the search small.
     model = wide(140, 1)

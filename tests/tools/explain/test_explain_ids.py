@@ -99,7 +99,7 @@ IDS = {
 """Every id, taken from where the commands take it, under the kinds that it may be explained as."""
 
 
-@pytest.mark.slow_except(every=4)
+@pytest.mark.slow
 @pytest.mark.parametrize("kinds", IDS)
 def test_every_id_resolves_in_any_letter_case(kinds):
     assert IDS[kinds]

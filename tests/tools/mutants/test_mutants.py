@@ -158,6 +158,7 @@ def test_no_annotation_decorator_or_docstring_changes(tmp_path: Path) -> None:
     assert mutants_of(page(tmp_path, source).path.parent) == ()
 
 
+@pytest.mark.slow
 def test_names_are_unique_and_each_is_another_program() -> None:
     every = mutants_of(REFERENCE)
 
@@ -175,6 +176,7 @@ def test_a_mutant_is_named_from_the_folder_that_was_asked_for(tmp_path: Path) ->
         assert {it.name.partition(":")[0] for it in mutants_of(folder)} == {module}
 
 
+@pytest.mark.slow
 def test_removing_one_mutant_keeps_the_rest_of_the_sample() -> None:
     every = mutants_of(REFERENCE)
     some = sample_mutants(every, 300, seed=0)
@@ -230,6 +232,7 @@ def test_a_constant_that_breaks_its_module_does_not_import(tmp_path: Path) -> No
     }
 
 
+@pytest.mark.slow
 def test_each_listed_survivor_is_a_mutant_of_the_reference_with_a_reason() -> None:
     assert outdated_survivors(survivors(), mutants_of(REFERENCE)) == []
     assert [each.name for each in survivors() if len(each.reason) < 20] == []
@@ -348,6 +351,7 @@ def test_the_json_of_a_run_keeps_to_its_schema() -> None:
     assert (report["killed"], report["survived"], report["raised"]) == (1, 1, 1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "arguments",
     [
@@ -423,6 +427,7 @@ def test_only_test_files_about_the_reference_are_run_against_mutants() -> None:
     assert rolling.__name__ == "malachi_model.reference.rolling"
 
 
+@pytest.mark.slow
 def test_the_mutants_of_a_function_are_listed_with_their_changes(
     capsys: pytest.CaptureFixture[str],
 ) -> None:

@@ -149,6 +149,7 @@ def tried(pool: Pool, mutant: Mutant, scopes: list[tuple[str, float]]) -> Answer
     return answer
 
 
+@pytest.mark.slow
 def test_a_test_that_judges_kills_a_mutant(pool: Pool) -> None:
     answer = tried(pool, mutant_named("rolling:_is_open:comparison_changed:1"), [])
 
@@ -156,6 +157,7 @@ def test_a_test_that_judges_kills_a_mutant(pool: Pool) -> None:
     assert answer["by"].startswith(FENCES)
 
 
+@pytest.mark.slow
 def test_a_mutant_that_only_raises_is_not_killed(pool: Pool) -> None:
     mutant = mutant_named("rolling:_clear_fencing:guard_dropped:1")
     raising = replace(mutant, edit=replace(mutant.edit, text="raise KeyError"))
@@ -176,17 +178,20 @@ def endless_mutant_tried(pool: Pool, seconds: float) -> Answer:
     return answer
 
 
+@pytest.mark.slow
 def test_a_mutant_that_never_ends_is_not_killed(pool: Pool) -> None:
     answer = endless_mutant_tried(pool, 0.2)
 
     assert (answer["verdict"], answer["how"]) == ("raised", "time")
 
 
+@pytest.mark.slow
 def test_a_timeout_that_interrupts_pytest_itself_kills_no_mutant(pool: Pool) -> None:
     """The limit of 2 ms is so short that it can expire in pytest's own code, outside the test."""
     assert endless_mutant_tried(pool, 0.002)["verdict"] == "raised"
 
 
+@pytest.mark.slow
 def test_a_mutant_survives_if_no_test_is_run_against_it(pool: Pool) -> None:
     """The pool has only the tests of fences, which do not notice a wrong size of a record."""
     mutant = mutant_named("producing:encoded_size:sum_changed:1")
@@ -194,6 +199,7 @@ def test_a_mutant_survives_if_no_test_is_run_against_it(pool: Pool) -> None:
     assert tried(pool, mutant, [])["verdict"] == "survived"
 
 
+@pytest.mark.slow
 def test_an_invariant_kills_what_no_test_notices(pool: Pool) -> None:
     """The search of "settling" notices the mutant by an invariant ("law") or its state count."""
     mutant = mutant_named("producing:_reserve:sum_changed:2")
@@ -213,6 +219,7 @@ def test_a_server_that_cannot_collect_says_so(tmp_path: Path) -> None:
         pass
 
 
+@pytest.mark.slow
 def test_an_invalid_request_to_a_worker_raises_a_pool_error(pool: Pool, golden) -> None:
     with golden.raises("mutants", PoolError):
         list(pool.run_requests([{"probe": ["no such test"]}]))

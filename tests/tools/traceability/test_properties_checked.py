@@ -30,6 +30,7 @@ def test_every_property_is_covered_by_checks(kept: tuple[Guarantee, ...]) -> Non
     assert [gap for each in kept for gap in each.coverage_gaps()] == []
 
 
+@pytest.mark.slow
 def test_the_liveness_properties_have_inevitability_checks(kept: tuple[Guarantee, ...]) -> None:
     """[ROL-38, ROL-39, RFR-30, RDG-32, RFR-32, ROL-42, RFR-15] These properties have such a check.
 

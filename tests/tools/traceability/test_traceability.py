@@ -52,6 +52,7 @@ def test_every_rule_has_code_a_test_and_a_change_that_breaks_it(
     assert not missing, "\n".join(missing)
 
 
+@pytest.mark.slow
 def test_a_rule_that_loses_its_code_its_tests_or_its_breakers_is_named(
     table: tuple[SpecRuleRow, ...], golden
 ) -> None:
@@ -202,6 +203,7 @@ def test_traceability_options_are_refused_for_a_chapter(capsys: pytest.CaptureFi
     assert "--trace" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_the_traceability_table_has_no_gaps(capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["spec", "--trace"]) == Exit.OK
     assert "; 0 gaps" in capsys.readouterr().out

@@ -1,5 +1,6 @@
 """Without faults, clients get the same from the target protocol as from the documented one."""
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -79,6 +80,7 @@ steps = st.lists(
 )
 
 
+@pytest.mark.slow
 @sample_and_sweep("examples", 25, 600)
 def test_consumers_get_the_same_records_order_and_skips(examples):
     """Both protocols get the same random produces, rolls, splits and merges, under retention.

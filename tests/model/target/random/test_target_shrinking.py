@@ -98,6 +98,7 @@ def test_checkpoints_do_not_change_the_shrunk_run(monkeypatch):
     assert resumed.player.played == from_the_start.player.played
 
 
+@pytest.mark.slow
 def test_a_long_run_loses_the_requests_that_are_interleaved_with_the_harmful_one(monkeypatch):
     """Forty producers take turns, and the first acknowledgement comes too early.
 

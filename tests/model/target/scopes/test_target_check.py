@@ -46,6 +46,7 @@ def reported(capsys, *arguments):
     return code, report
 
 
+@pytest.mark.long_except(every=2)
 @pytest.mark.usefixtures("small_check")
 @pytest.mark.parametrize(
     ("options", "scopes", "runs"),
