@@ -50,6 +50,7 @@ Unsearched = Mapping[str, Sequence[str]]
 """The names of the `scopes`, `defects` and `findings` for which a check has no result."""
 STOPPED = "the search ended before every state was checked"
 AS_RECORDED = "its size and goals are as recorded"
+RUNS = "random runs"
 NOT_AS_RECORDED = "The results differ from the recorded ones."
 LEFT_OUT = "The rest is left out, because GitHub shows no longer summary."
 
@@ -69,6 +70,8 @@ class Results(NamedTuple):
     shard: Shard | None = None
     failure: Sequence[str] = ()
     """The most harmful counterexample as the terminal shows it, unless an error came first."""
+    bugs_of_runs: Sequence[tuple[str, Sequence[str]]] = ()
+    """Each protocol whose random runs had known violations, with their bugs."""
 
 
 def results_of(run: CheckState) -> Results:
@@ -85,6 +88,7 @@ def results_of(run: CheckState) -> Results:
         run.edit_check,
         run.shard,
         run.failure or (),
+        [(it.adjective, sorted(it.tally.bugs)) for it in run.campaigns.results if it.tally.bugs],
     )
 
 
@@ -149,9 +153,14 @@ def junit_report(results: Results) -> str:
         suites[kind] = []
         for each in searched.caught:
             changes = [junit_failure(each.problem, "changed", edited)] if each.problem else []
+            if not changes and check_report.bugs_behind([each.record.name]):
+                changes = [_expected_failure([each.record.name])]
             suites[kind].append(
                 junit_case(f"{each.record.name} {each.record.title}", kind, *changes)
             )
+    for protocol, bugs in results.bugs_of_runs:
+        name = f"no run of the {protocol} protocol violates an invariant"
+        suites.setdefault(RUNS, []).append(junit_case(name, RUNS, _expected_failure(bugs)))
     for played in results.target_defects:
         name, kind = f"{played.defect.name} {played.defect.title}", "defects of the target"
         changes = [junit_failure(played.problem, "changed", edited)] if played.problem else []
@@ -162,6 +171,11 @@ def junit_report(results: Results) -> str:
         reason = "not searched: the check did not finish"
         suites[f"{kind} not searched"] = [junit_case(each, kind, Skipped(reason)) for each in names]
     return ci_formats.junit_xml(suites | ci_formats.junit_verdict_suite(results.conclusion))
+
+
+def _expected_failure(causes: Sequence[str]) -> Skipped:
+    """Return the result for a known violation. JUnit has no expected failures, so it is a skip."""
+    return Skipped(f"expected failure: violated by {check_report.causes_text(causes)}")
 
 
 def _edit_test(check: EditCheck) -> TestCase:
@@ -193,12 +207,14 @@ def _invariant_test(
             text = _run_text(scope, trace, results.searched, results.failure)
         text = f"{text}\n{_edits_text(results.edits)}".strip()
         case.result = [junit_failure(invariant.sentence, invariant.clause, text)]
+    elif invariant.but_for:
+        case.result = [_expected_failure(invariant.but_for)]
     elif invariant.verdict == "unfinished":
         case.result = [Skipped(STOPPED)]
     elif (reason := check_report.why_undetermined(report)) is not None:
         case.result = [Skipped(f"the scope shows nothing: {reason}")]
-    elif invariant.but_for:
-        case.system_out = f"holds except for {', '.join(invariant.but_for)}"
+    elif invariant.name not in check_report.applied_invariants(report):
+        case.result = [Skipped("not tested: it never applies in this scope")]
     return case
 
 
@@ -238,10 +254,9 @@ def markdown_summary(results: Results) -> Iterator[str]:
     if unreached := [*_unreached_lines(searched)]:
         yield from ("", "Goals of the listed scopes that these bounds do not reach:", "")
         yield from unreached
-    known = [(scope, ", ".join(report.but_for)) for scope, report in searched if report.but_for]
-    if known:
-        yield from ("", "These known counterexamples occurred, which does not fail the check:", "")
-        yield from (f"- {escape(scope.name)} (mode {scope.mode}): {said}" for scope, said in known)
+    if known := [*_expected_failure_lines(searched), *_other_expected_failure_lines(results)]:
+        yield from ("", "### Expected failures", "", "Known bugs do not fail the check.", "")
+        yield from (f"- {escape(each)}" for each in known)
     for broken in check_report.broken_invariants(searched):
         yield from _violation_section(broken, results)
     changed = [
@@ -254,6 +269,24 @@ def markdown_summary(results: Results) -> Iterator[str]:
         for found in (expected.defects, expected.counterexamples):
             yield from (f"- {escape(each.problem)}" for each in found.caught if each.problem)
     yield from (f"- {escape(each.problem)}" for each in results.target_defects if each.problem)
+
+
+def _expected_failure_lines(searched: Searched) -> Iterator[str]:
+    """Yield a line for each invariant that known bugs have violated in a scope."""
+    for scope, report in searched:
+        for invariant in report.laws:
+            if invariant.but_for:
+                causes = check_report.causes_text(invariant.but_for)
+                yield f"{scope.name}: {invariant.name} is violated by {causes}"
+
+
+def _other_expected_failure_lines(results: Results) -> Iterator[str]:
+    """Yield the known bugs that the known counterexamples and the random runs have shown."""
+    caught = results.expected.counterexamples.caught if results.expected else ()
+    if shown := [each.record.name for each in caught if each.caught_by]:
+        yield f"known counterexamples: {check_report.causes_text(shown)}"
+    for protocol, bugs in results.bugs_of_runs:
+        yield f"{RUNS} of the {protocol} protocol: {', '.join(bugs)}"
 
 
 def _violation_section(broken: check_report.BrokenInvariant, results: Results) -> Iterator[str]:
@@ -292,7 +325,8 @@ def annotations(
 ) -> Iterator[str]:
     """Yield GitHub annotations: errors for what failed, and warnings for work without a verdict.
 
-    GitHub shows only the first few of each kind, so the last of those counts the others.
+    GitHub shows only the first few of each kind, so the last of those counts the others, and all
+    expected failures share one notice.
     """
     left = (*undecided_lines(searched), *not_searched_lines(unsearched))
     warnings = [] if edit_check is None else list(_edit_warnings(edit_check))
@@ -305,6 +339,8 @@ def annotations(
             more = len(found) - ANNOTATIONS if number == ANNOTATIONS else 0
             rest = f"\n{more:,} more follow in the log" if more > 0 else ""
             yield github_annotation(level, said + rest, **properties)
+    if known := "\n".join(_expected_failure_lines(searched)):
+        yield github_annotation("notice", known, title="Expected failures")
 
 
 def _edit_warnings(check: EditCheck) -> Iterator[tuple[str, dict[str, Any]]]:

@@ -151,14 +151,23 @@ def invariant_lines(scope: Scope, report: Report) -> Iterator[str]:
 
 
 def with_counterexamples(verdict: str, counterexamples: Sequence[str]) -> str:
-    """Return the verdict; `holds` also names any known counterexamples,
-    as in `holds except for F6`.
-    """
-    return (
-        f"holds except for {', '.join(counterexamples)}"
-        if counterexamples and verdict == "holds"
-        else verdict
-    )
+    """Return the verdict, with any known violations: `holds except for F6 (refused-command)`."""
+    if counterexamples and verdict == "holds":
+        return f"holds except for {causes_text(counterexamples)}"
+    return verdict
+
+
+def bugs_behind(causes: Sequence[str]) -> list[str]:
+    """Return the known bugs behind some names, each of a counterexample or of a bug."""
+    from malachi_model.checker.model.malachi.bugs.bugs import bug_name_of  # noqa: PLC0415 - slow to import
+
+    return list(dict.fromkeys(bug for cause in causes if (bug := bug_name_of(cause))))
+
+
+def causes_text(causes: Sequence[str]) -> str:
+    """Return the causes of known violations with their bugs, as in `F7, F8 (refused-command)`."""
+    bugs = ", ".join(bug for bug in bugs_behind(causes) if bug not in causes)
+    return ", ".join(causes) + (f" ({bugs})" if bugs else "")
 
 
 def cases_note(invariant: InvariantReport) -> str:
@@ -258,6 +267,7 @@ def invariant_json(scope: Scope, invariant: InvariantReport) -> dict[str, object
     }
     if invariant.but_for:
         content["but_for"] = list(invariant.but_for)
+        content["expected_failure"] = bugs_behind(invariant.but_for)
     if invariant.cases is not None:
         content["cases"] = invariant.cases
     if invariant.met is not None:
@@ -643,7 +653,7 @@ def symbolic_lines(
     result = seen.symbolic
     assert result is not None, f"{scope.name} was searched with unknown integers"
     let_pass = (
-        f", except for any of {', '.join(known)}"
+        f", except for any of {causes_text(known)}"
         if (known := tolerated_counterexamples(scope.name))
         else ""
     )

@@ -103,6 +103,13 @@ def bug_shown_by(counterexample: str) -> Bug | None:
     )
 
 
+def bug_name_of(cause: str) -> str | None:
+    """Return the name of the known bug behind a counterexample's id, or behind a bug's own name."""
+    bug = _PROTOCOL_BUGS.get(cause) or BUGS.get(cause) or protocol_bug_of(cause)
+    bug = bug or bug_shown_by(cause)
+    return bug.name if bug else None
+
+
 def source_of(place: str) -> tuple[str, str]:
     """Return the file of a place such as `Broker.put_cache/3`, and the Malachi commit we read."""
     file, commit = LISTED["modules"][place.partition(".")[0]]
