@@ -21,6 +21,7 @@ from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTE
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
 from malachi_model.checker.model.malachi.defects.seeding import build_without_invariants
 from malachi_model.checker.model.parallel.parallel_searches import Job, Searches
+from malachi_model.checker.model.scopes.counts import recorded_counts
 from malachi_model.checker.model.scopes.scope_types import SMALL_STATES
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES, BEYOND, OPEN, scope_named
 from malachi_model.checker.prove.target.last_proof import LastProof
@@ -30,6 +31,7 @@ from malachi_model.checker.support.processes import cores
 from malachi_model.checker.tools.mutants.mutants import mutants_of, outdated_survivors, survivors
 from malachi_model.checker.tools.traceability.necessity import UNCOUNTED, read_entries
 from malachi_model.checker.versions import recorded_rules
+from tests.support.pages import files as pages_of_results
 from tests.support.target.target_chapter import derived_files
 
 ROOT = Path(__file__).resolve().parents[1]
@@ -207,6 +209,10 @@ def main(limit: int | None = None) -> str | None:
         record_proof()
     except RefusedError as error:
         return f"the sizes are recorded, but {error}: see docs/guides/prove-a-change.md"
+    finally:
+        # Also after a failed proof, so that the table stops saying "proved".
+        recorded_counts.cache_clear()
+        pages_of_results.write_all()
     return None
 
 

@@ -8,17 +8,16 @@ and to record its seal. A produce returns `Placement(range, first_offset, last_o
 import pickle
 from dataclasses import replace
 from inspect import signature
-from pathlib import Path
 
 import pytest
 
 from malachi_model import Backend, Broker, Record, RequestError
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
+from malachi_model.checker.tools.traceability.broker_map import FUNCTIONS
 from malachi_model.spec.commands import CreateTopic, DeleteTopic, SealTopic, SetSegmentReplicas
 from malachi_model.spec.replies import Appended, Failed, Records, Sealed
 from malachi_model.spec.vocabulary import Cursor, Placement, RangeId, SegmentId
 
-LISTED = Path(__file__).parents[1] / "data" / "source_functions.txt"
 ROOT = RangeId("t", 0)
 HEAD = SegmentId(ROOT, 0)
 A, B = Record(b"a", b"A"), Record(b"b", b"B")
@@ -42,11 +41,8 @@ def values(records):
 
 
 def test_broker_has_each_function_of_malachi_with_the_same_arity():
-    """After a header, `LISTED` has a line such as `active_roll/2` for each function of Malachi.
-
-    `bind` raises if the method cannot take that many arguments, counting `self`.
-    """
-    listed = [line.split("/") for line in LISTED.read_text("utf-8").splitlines()[1:]]
+    """`bind` raises if the method cannot take that many arguments, counting `self`."""
+    listed = [function.signature.split("/") for function in FUNCTIONS]
     methods = {name for name in dir(Broker) if name[0] != "_" and callable(getattr(Broker, name))}
 
     assert len(listed) == 43

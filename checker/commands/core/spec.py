@@ -35,7 +35,7 @@ WIDEST = 100
     "--properties",
     "is_kept",
     is_flag=True,
-    help="Show which invariants, liveness goals or tests check each property.",
+    help="Show whether each property holds in each protocol, and what checks it.",
 )
 @click.option(
     "--break",

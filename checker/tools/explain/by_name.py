@@ -13,6 +13,7 @@ from malachi_model.checker.model.malachi.defects.defects import DEFECTS, defect_
 from malachi_model.checker.model.scopes.defect_harms import HARMS, witness_defects
 from malachi_model.checker.model.scopes.vacuity import why_vacuous
 from malachi_model.checker.report.lookup.citations import spec_invariant_names
+from malachi_model.checker.report.lookup.guarantees import verdict_facts
 from malachi_model.checker.report.malachi.bugs import explanations
 from malachi_model.checker.report.malachi.bugs.explanations import (
     KnownInvariant,
@@ -87,7 +88,7 @@ def explain_invariant(invariant: KnownInvariant) -> explanations.Explanation:
     breakers = defects + [each for each in COUNTEREXAMPLES if each.invariant == invariant.name]
     searched = format_scopes(invariant.scopes) or "counterexamples only"
     facts = [*precondition_facts(invariant), ("searched in", searched)]
-    facts += [proof_fact(invariant.name)]
+    facts += [*verdict_facts(invariant.name)] or [proof_fact(invariant.name)]
     facts += [("violated by", explanations.heading_of(each.name, each.title)) for each in breakers]
     return explanations.Explanation(
         kind="law",

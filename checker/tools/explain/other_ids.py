@@ -43,6 +43,7 @@ from malachi_model.checker.observe.logs.formats.log_format import KIND_OF
 from malachi_model.checker.observe.logs.results.log_report import INVARIANTS
 from malachi_model.checker.report.lookup import glossary
 from malachi_model.checker.report.lookup.citations import CITED, ID, first_paragraph, implementers
+from malachi_model.checker.report.lookup.guarantees import verdict_facts
 from malachi_model.checker.report.lookup.manual_search import search_manual, subject_of
 from malachi_model.checker.report.lookup.spec_lookup import PAGES, find, properties
 from malachi_model.checker.report.malachi.bugs.bug_overview import (
@@ -58,6 +59,8 @@ from malachi_model.checker.report.target.target_stories import counterexample_li
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.tools.explain.by_name import invariants_of_spec_rule
 from malachi_model.checker.tools.explorer.stepping.lessons import all_lessons
+from malachi_model.checker.tools.traceability import broker_map
+from malachi_model.checker.tools.traceability.properties import checks_by_property
 from malachi_model.reference.target.messages import Message
 from malachi_model.spec.clauses import TARGET, Clause, clauses, page, sentence_of
 from malachi_model.spec.freedoms import FREEDOMS
@@ -186,8 +189,10 @@ def facts_and_story(entry: IdEntry) -> tuple[tuple[tuple[str, str], ...], list[s
 def describe_property(name: str) -> Facts:
     """Describe a high-level property, which several rules guarantee together."""
     yield "property", properties()[name]
+    yield from verdict_facts(name)
     yield from spec_rule_titles(find(name).clauses)
-    yield "invariants", ", ".join(invariants_of_spec_rule(name))
+    checks = checks_by_property().get(name, {}).values()
+    yield "invariants", ", ".join(invariant for names in checks for invariant in names)
     yield "more", f"malachi-model spec {name}"
 
 
@@ -374,6 +379,8 @@ def describe_call(name: str) -> Facts:
     """Describe a call of the wire protocol, of a recording or of a case."""
     call, recorded = CALLS.get(name), RECORDED_CALLS.get(name)
     yield from docstring_facts(call.function if call else RECORDED_CALLS[name].function)
+    if function := broker_map.function_named(name):
+        yield from broker_map.function_facts(function)
     if call:
         yield "arguments", ", ".join(call.arguments) or "none"
         yield "effects", ", ".join(call.effects) or "none"
@@ -491,6 +498,7 @@ OTHERS = (
     Catalogue("chapter", lambda: PAGES, describe_chapter),
     Catalogue("lesson", all_lessons, describe_lesson),
     Catalogue("call", lambda: {**CALLS, **RECORDED_CALLS}, describe_call),
+    Catalogue("issue of Malachi", broker_map.ISSUES.keys, broker_map.issue_facts),
     *map(mention_catalogue, ("functions", "commands", "replies")),
     Catalogue(
         "conformance scenario",

@@ -25,7 +25,7 @@ NAMED_IN: tuple[tuple[Collection[str], str, str], ...] = (
     (CALLS, "docs/reference/calls.md", "a row"),
     (CALLS.keys() - {"domain_violations_over"}, "checker/conform/suites/*.toml", "a scenario"),
     (CALLS, "checker/conform/adapters/malachi.exs", "a handler"),
-    (INVARIANTS, "docs/reference/promises.md", "a row"),
+    (INVARIANTS, "tests/support/pages/guarantee_rows.toml", "a row"),
     (INVARIANTS, "tests/support/invariants/cases_harm.py", "answers for which it holds and fails"),
     (
         INVARIANTS,

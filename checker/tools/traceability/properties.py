@@ -13,11 +13,13 @@ from pathlib import Path
 from typing import Literal
 
 from malachi_model.checker.model.malachi.defects.seeding import all_checks
+from malachi_model.checker.model.malachi.invariants.bindings import all_invariants
 from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.report.common.endings import (
     exit_code_for_gaps,
 )
-from malachi_model.checker.report.lookup.citations import ROOT, python_files, require_checkout
+from malachi_model.checker.report.lookup.citations import ROOT, is_checkout, python_files
+from malachi_model.checker.report.lookup.guarantees import verdict_facts
 from malachi_model.checker.report.lookup.spec_lookup import properties
 from malachi_model.checker.search.model import Law, ProgressGoal
 from malachi_model.checker.support.exits import CommandError, Exit
@@ -58,9 +60,8 @@ class Guarantee:
 
 
 def properties_with_checks(root: Path = ROOT) -> tuple[Guarantee, ...]:
-    """Return each property with its checks. Raises `NoCheckoutError` if the tests are missing."""
-    require_checkout("spec --properties", root)
-    pinned = tests_by_property(python_files(root, "tests"))
+    """Return each property with its checks. Only a checkout has the tests among them."""
+    pinned = tests_by_property(python_files(root, "tests") if is_checkout(root) else ())
     return tuple(
         Guarantee(
             name, sentence, {**checks_by_property().get(name, {}), "pinned": pinned.get(name, ())}
@@ -71,22 +72,26 @@ def properties_with_checks(root: Path = ROOT) -> tuple[Guarantee, ...]:
 
 @cache
 def checks_by_property() -> Mapping[str, Mapping[Kind, tuple[str, ...]]]:
-    """Return, for each property of the specification, the invariants and goals that check it.
-
-    An invariant checks the properties whose ids, such as `S6`, its description cites. If it cites
-    none, it checks those that its rule cites.
-    """
-    follows = {each.id: each.properties for each in clauses()}
+    """Return, for each property of the specification, the invariants and goals that check it."""
     found: defaultdict[str, defaultdict[Kind, list[str]]] = defaultdict(lambda: defaultdict(list))
     for scope in SCOPES:
         for invariant in all_checks(scope.build()):
-            for name in NAMED.findall(invariant.sentence) or follows.get(invariant.clause, ()):
+            for name in properties_checked_by(invariant.name, invariant.clause, invariant.sentence):
                 known = found[name][kind_of(invariant)]
                 known += [] if invariant.name in known else [invariant.name]
     return {
         name: {kind: tuple(sorted(invariants)) for kind, invariants in kinds.items()}
         for name, kinds in found.items()
     }
+
+
+@cache
+def properties_checked_by(invariant: str, rule_id: str, sentence: str) -> tuple[str, ...]:
+    """Return the properties that an invariant's description cites, or else those of its rule."""
+    function = all_invariants().get(invariant)
+    if cited := NAMED.findall(f"{sentence} {function.__doc__ if function else ''}"):
+        return tuple(cited)
+    return next((each.properties for each in clauses() if each.id == rule_id), ())
 
 
 def kind_of(invariant: object) -> Kind:
@@ -109,10 +114,14 @@ def tests_by_property(pages: Iterable[Path]) -> Mapping[str, tuple[str, ...]]:
 
 
 def as_text(kept: Iterable[Guarantee]) -> str:
-    """Format the properties for a terminal, each followed by the checks that cover it."""
+    """Format the properties for a terminal, each followed by its verdicts and its checks."""
     lines: list[str] = []
     for each in kept:
         lines.append(f"{each.name} {each.sentence}")
+        for protocol, text in verdict_facts(each.name):
+            verdict, *details = text.splitlines()
+            lines.append(f"  {protocol:<11}{verdict}")
+            lines += [f"  {'':<11}{detail}" for detail in details]
         lines += [
             f"  {kind:<11}{name}" for kind in each.kinds for name in displayed_checks(each, kind)
         ]

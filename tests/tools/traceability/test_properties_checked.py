@@ -49,11 +49,18 @@ def test_a_property_that_loses_its_checks_is_named(kept: tuple[Guarantee, ...], 
     golden("spec", list(replace(progress, by={"pinned": ("a test",)}).coverage_gaps()), "P10")
 
 
+def test_no_property_needs_the_tests_that_a_wheel_lacks(kept, tmp_path):
+    installed = properties_with_checks(tmp_path)
+
+    assert installed == tuple(replace(each, by={**each.by, "pinned": ()}) for each in kept)
+    assert [gap for each in installed for gap in each.coverage_gaps()] == []
+
+
 def test_the_table_names_each_check(kept: tuple[Guarantee, ...]) -> None:
-    """[RDG-4] The property that reads skip gaps is checked only by tests, and its row names one."""
+    """[RDG-4] The property that reads skip gaps has an invariant that cites it, and tests."""
     (guarantee,) = (each for each in kept if each.name == "S19")
 
-    assert guarantee.kinds == ("pinned",)
+    assert "a_read_answers_the_next_listed_record" in as_text([guarantee])
     assert guarantee.by["pinned"][0] in as_text([guarantee])
 
 

@@ -41,7 +41,7 @@ from tests.support.outputs.schemas import validator
 
 DOCS = Path(__file__).parents[4] / "docs"
 MANUAL = "".join(
-    (DOCS / each).read_text("utf-8") for each in ("scripts.md", "reference/promises.md")
+    (DOCS / each).read_text("utf-8") for each in ("scripts.md", "reference/guarantees.md")
 )
 HARMFUL = [each for each in DEFECTS if not why_harmless(each)]
 

@@ -1,0 +1,65 @@
+"""Reads the verdict on each guarantee and property, which `make record` derives from results."""
+
+import json
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import cache
+from typing import Literal
+
+from malachi_model.checker.support.checkouts import GENERATED
+
+PATH = GENERATED / "guarantees.json"
+Verdict = Literal[
+    "proved", "searched", "sampled", "violated", "undecided", "no result", "not applicable"
+]
+
+
+@dataclass(frozen=True, slots=True)
+class Cell:
+    """What is known of one guarantee or property in one protocol."""
+
+    verdict: Verdict
+    limit: str = ""
+    """Words that narrow the verdict, such as `in part`."""
+    bugs: Sequence[str] = field(default_factory=list)
+    """The known bugs that violate it in a recorded run, the worst first."""
+    suspects: Sequence[str] = field(default_factory=list)
+    """The other known bugs that may violate it."""
+    command: str = ""
+    """The arguments of `malachi-model` that repeat a result behind the verdict."""
+
+    def text(self, most_bugs: int | None = None) -> str:
+        """Return the verdict in words, with all its bugs or with the first few."""
+        bugs = self.bugs or self.suspects
+        names = ", ".join(bugs[:most_bugs])
+        if most_bugs is not None and len(bugs) > most_bugs:
+            names += f" and {len(bugs) - most_bugs} more"
+        if self.bugs:
+            return f"violated by {names}"
+        if self.suspects:
+            return f"undecided because of {names}"
+        return f"{self.verdict} {self.limit}".strip()
+
+
+Table = Mapping[str, Mapping[str, Cell]]
+"""The cells by a guarantee's invariant or a property's id, and then by protocol."""
+
+
+@cache
+def recorded_table() -> Table:
+    """Return the table of `docs/reference/guarantees.md`."""
+    return {
+        name: {protocol: Cell(**fields) for protocol, fields in row.items()}
+        for name, row in json.loads(PATH.read_bytes()).items()
+    }
+
+
+def verdict_facts(name: str) -> Iterator[tuple[str, str]]:
+    """Yield each protocol with the lines of its verdict; nothing if the table has no such row."""
+    for protocol, cell in recorded_table().get(name, {}).items():
+        lines = [cell.text()]
+        if cell.bugs and cell.suspects:
+            lines.append(f"perhaps also by {', '.join(cell.suspects)}")
+        if cell.command:
+            lines.append(f"see: malachi-model {cell.command}")
+        yield protocol, "\n".join(lines)

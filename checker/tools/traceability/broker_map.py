@@ -1,0 +1,125 @@
+"""Leads from the API document of `Malachi.Broker` to our code, rules and races."""
+
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from malachi_model.checker.model.malachi.bugs.bugs import bug_name_of
+from malachi_model.checker.model.malachi.calls.calls import CALL_OF_RULE, CALLS, Call
+from malachi_model.checker.model.malachi.calls.rules import Rules
+from malachi_model.checker.model.malachi.defects.defects import DEFECTS
+from malachi_model.checker.report.lookup.citations import ID, SourcePlace
+from malachi_model.checker.report.malachi.bugs.explanations import place_of
+from malachi_model.checker.support.inputs import shipped_toml
+from malachi_model.reference import frontend
+from malachi_model.spec.clauses import Clause, clauses
+
+_LISTED = shipped_toml("malachi_model.spec", "statements.toml")
+ISSUES: Mapping[str, Mapping[str, str]] = _LISTED["issues"]
+"""The issues of Malachi that the document describes, by a name such as `#41`."""
+OVERLOADS = {"domain_violations/2": "domain_violations_over"}
+"""The calls that have another name here, because Python does not tell functions apart by arity."""
+
+
+@dataclass(frozen=True, slots=True)
+class DocumentedFunction:
+    """One function of the document."""
+
+    signature: str
+    """Its name and arity in Elixir, such as `awaiting_fence?/5`."""
+
+    @property
+    def name(self) -> str:
+        """Its name without the arity and without a question mark."""
+        return self.signature.partition("/")[0].removesuffix("?")
+
+    @property
+    def name_in_spec(self) -> str:
+        """The name under which rules and statements list it."""
+        return f"is_{self.name}" if "?" in self.signature else self.name
+
+    @property
+    def call(self) -> Call:
+        """The call of the reference that implements it."""
+        return CALLS[OVERLOADS.get(self.signature, self.name)]
+
+    def place(self) -> SourcePlace:
+        """Return where the reference defines it."""
+        # The function of a call may only adapt its arguments for the wire.
+        rule = next(rule for rule, call in CALL_OF_RULE.items() if call.name == self.name)
+        # The checker reaches `open` only through the restart of a frontend.
+        place = place_of(frontend.open if self.name == "open" else getattr(Rules(), rule))
+        assert place is not None, "the reference ships as source"
+        return place
+
+    def spec_rules(self) -> list[Clause]:
+        """Return the rules that concern it."""
+        return [each for each in clauses() if self.name_in_spec in each.functions]
+
+    def races(self) -> dict[str, list[str]]:
+        """Return the seeded defects of it or of its rules, by the scope that catches them."""
+        rule_ids = {each.id for each in self.spec_rules()}
+        found: dict[str, list[str]] = {}
+        for defect in DEFECTS:
+            replaces_it = any(CALL_OF_RULE.get(rule) is self.call for rule in defect.rule.split())
+            if replaces_it or rule_ids.intersection(ID.findall(defect.function.__doc__ or "")):
+                found.setdefault(defect.scope, []).append(defect.name)
+        return found
+
+    def false_statements(self) -> list[Mapping[str, Any]]:
+        """Return the entries of `statements.toml` on it that a counterexample refutes."""
+        return [
+            statement
+            for statement in _LISTED["statement"]
+            if statement["function"] == self.name_in_spec and statement["decision"] == "bug"
+        ]
+
+
+FUNCTIONS = tuple(map(DocumentedFunction, _LISTED["functions"]))
+"""All functions, in the order of the document."""
+
+
+def function_named(name: str) -> DocumentedFunction | None:
+    """Return the function with a name such as `record_seal` or `Malachi.Broker.record_seal/5`."""
+    plain = re.sub(r"^(malachi\.)?broker\.", "", name.lower())
+    for function in FUNCTIONS:
+        if plain in {function.call.name, function.signature, function.signature.partition("/")[0]}:
+            return function
+    return None
+
+
+def issue_named(name: str) -> str | None:
+    """Return the key in `ISSUES` for `#41`, `issue #41` or `issue 41`; None for other words."""
+    key = re.sub(r"^issue +#?", "#", name.lower())
+    return key if key in ISSUES else None
+
+
+def function_facts(function: DocumentedFunction) -> Iterator[tuple[str, str]]:
+    """Yield a function's part of the map, as pairs of a label and a text."""
+    yield "in Malachi", f"Malachi.Broker.{function.signature}"
+    yield "code", function.place().text()
+    yield from (("rule", f"{each.id}: {each.sentence}") for each in function.spec_rules())
+    for scope, defects in function.races().items():
+        yield (
+            "race",
+            f"`malachi-model check {scope}`, which catches {', '.join(defects)}",
+        )
+    for statement in function.false_statements():
+        run = statement["counterexamples"][0]
+        shown = f"The bug {bug_name_of(run)}: malachi-model explain {run}"
+        yield "false", f"The document: {statement['says']}\nIn fact: {statement['why']}\n{shown}"
+    for name, issue in ISSUES.items():
+        if issue["function"] == function.signature:
+            yield "issue", f"malachi-model explain '{name}'"
+
+
+def issue_facts(name: str) -> Iterator[tuple[str, str]]:
+    """Yield an issue's part of the map, as pairs of a label and a text."""
+    issue = ISSUES[name]
+    yield "function", issue["function"]
+    yield "the bug", issue["bug"]
+    yield "the race", f"malachi-model explain {issue['defect']}"
+    yield "the guard", issue["guard"]
+    yield "with it", f"malachi-model defects {issue['defect']} --harm"
+    yield "without it", f"malachi-model defects {issue['unguarded']} --harm"

@@ -1,0 +1,1 @@
+"""Derives pages of the manual from recorded results."""

@@ -1,0 +1,19 @@
+"""The files that are derived from recorded results."""
+
+from pathlib import Path
+
+from malachi_model.checker.support.output import write_file
+from tests.support.pages import broker_page, guarantee_table
+
+ROOT = Path(__file__).resolve().parents[3]
+FILES = {
+    "checker/generated/guarantees.json": guarantee_table.record,
+    "docs/reference/guarantees.md": guarantee_table.page,
+    "docs/reference/broker-map.md": broker_page.page,
+}
+
+
+def write_all():
+    """Write each file again."""
+    for name, text in FILES.items():
+        write_file(ROOT / name, text())
