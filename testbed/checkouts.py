@@ -77,3 +77,9 @@ def commit_all(root: Path) -> None:
     settings = "-c user.name=test -c user.email=test@example.org -c commit.gpgsign=false"
     for command in ("init -q", "add -- . :!*.pyc", f"{settings} commit -qm sources"):
         subprocess.run(["git", *command.split()], cwd=root, check=True)
+
+
+def cpu_seconds_of_children() -> float:
+    """Return the CPU time of all commands that have ended."""
+    times = os.times()
+    return times.children_user + times.children_system

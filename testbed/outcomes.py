@@ -99,16 +99,16 @@ PATIENT = ("--start-ms", "120000", "--turn-ms", "30000")
 """A busy machine must not catch a defect."""
 
 
-def failures_of(copy: Checkout, checker_root: Path = ROOT) -> list[dict[str, Any]]:
+def failures_of(copy: Checkout, *options: str) -> list[dict[str, Any]]:
     """Serve a copy of the source to the default `conform run`, and return the failing results."""
     variables = [f"{name}={value}" for name, value in copy.variables.items()]
     adapter = ["env", *variables, sys.executable, "-m", "malachi_model.checker.conform"]
     events = copy.root / "events.jsonl"
-    options = [*PATIENT, "--no-shrink", "--events", str(events)]
+    command = ["conform", "run", *PATIENT, "--no-shrink", "--events", str(events)]
     done = subprocess.run(
-        [*COMMAND, "conform", "run", *options, "--", *adapter],
+        [*COMMAND, *command, *options, "--", *adapter],
         cwd=copy.root.parent,
-        env=os.environ | {"PYTHONPATH": str(checker_root / "src")},
+        env=os.environ | {"PYTHONPATH": str(ROOT / "src")},
         capture_output=True,
         text=True,
         check=False,

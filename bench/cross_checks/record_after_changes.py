@@ -21,8 +21,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from bench.arguments import new_parser
-from bench.detection.blind_defects import cpu_seconds_of_children
-from testbed.checkouts import ROOT
+from testbed.checkouts import ROOT, cpu_seconds_of_children
 from testbed.pinned_patches import PatchError, change_rules
 
 CHANGES = (

@@ -26,7 +26,6 @@ import resource
 import signal
 import subprocess
 import sys
-import tomllib
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext
@@ -37,7 +36,6 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from bench.arguments import new_parser, one_of
-from bench.detection.blind_defects import cpu_seconds_of_children
 from malachi_model.checker.commands.core.checking.check_campaigns import Campaign, campaigns_for
 from malachi_model.checker.commands.core.checking.check_edit import EditCheck
 from malachi_model.checker.commands.core.checking.check_searches import job_of, recorded_states
@@ -60,25 +58,17 @@ from malachi_model.checker.model.scopes.scopes import ALL_SCOPES
 from malachi_model.checker.search.report import collector_paused
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.versions.rule_edits import rule_edit
-from testbed.checkouts import ROOT, Checkout, reported_faults
+from testbed.checkouts import ROOT, Checkout, cpu_seconds_of_children, reported_faults
 from testbed.defects import blind_defects, large_defects
 from testbed.defects.interactions import HARMFUL
-from testbed.pinned_patches import LOSSY_EDITS, patched
 from testbed.releases import released
+from testbed.stored_edits import DATA, Edit, edits_in, listed_edits
 
 RELEASE = "b518dc47"
-DATA = ROOT / "tests/data"
 RUNS_OF_THE_RELEASE = {"documented": 850, "repaired": 850, "target": 1_000}
 FIRST_SEEDS = 40
 """Most bugs show within so many runs, which cost less than the small scopes together."""
 SMALL_STATES = 1_000
-CHANGES = (
-    "blind_changes",
-    "earlier_changes",
-    "design_changes",
-    "published_changes",
-    "plausible_changes",
-)
 MALACHI = (DOCUMENTED, REPAIRED)
 
 Part = tuple[str, Callable[[], bool]]
@@ -128,18 +118,14 @@ def blind() -> Iterator[Bug]:
 
 def blind_in_target() -> Iterator[Bug]:
     """Yield the blind defects of the target's roles."""
-    for each in tomllib.loads(blind_defects.OF_THE_TARGET.read_text("utf-8"))["defect"]:
-        yield Bug(each["name"], (TARGET,), edit=partial(_with_blind_defect, each))
+    return map(_bug_of, edits_in(blind_defects.OF_THE_TARGET))
 
 
 def harmful_changes() -> Iterator[Bug]:
     """Yield the harmful changes of a design, each for the protocols whose rules it edits."""
-    for folder in CHANGES:
-        for patch in sorted((DATA / folder).glob("*.patch")):
-            if "correct" not in patch.stem.split("-"):
-                edits_target = "+++ b/reference/target/" in patch.read_text("utf-8")
-                protocols = (TARGET,) if edits_target else MALACHI
-                yield Bug(f"{folder}/{patch.stem}", protocols, edit=partial(patched, patch=patch))
+    harmful = (edit for edit in listed_edits() if "broken" in edit.expected)
+    # The release did not check today's Malachi.
+    return (_bug_of(edit) for edit in harmful if edit.protocol != "today")
 
 
 def large_numbers() -> Iterator[Bug]:
@@ -151,18 +137,17 @@ def large_numbers() -> Iterator[Bug]:
 
 def lossy_edits() -> Iterator[Bug]:
     """Yield the edits of the target that lose records, with which the proof is tested."""
-    return _patches_of_the_target(LOSSY_EDITS.rglob("*.patch"))
+    return (_bug_of(edit) for edit in listed_edits() if edit.name.startswith("lossy_edits/"))
 
 
 def role_changes() -> Iterator[Bug]:
     """Yield the mistakes in one role, with which `conform run --role` is tested."""
-    return _patches_of_the_target((DATA / "role_changes").glob("harmful-*.patch"))
+    return (_bug_of(edit) for edit in edits_in(DATA / "role_changes") if "harmful" in edit.name)
 
 
 def frontend_mistakes() -> Iterator[Bug]:
     """Yield the mistakes in the documented frontend, with which `conform run` is tested."""
-    for each in tomllib.loads((DATA / "frontend_defects.toml").read_text("utf-8"))["defect"]:
-        yield Bug(each["name"], MALACHI, edit=partial(_with_blind_defect, each))
+    return map(_bug_of, edits_in(DATA / "frontend_defects.toml"))
 
 
 KINDS = {
@@ -179,10 +164,8 @@ KINDS = {
 }
 
 
-def _patches_of_the_target(patches: Iterable[Path]) -> Iterator[Bug]:
-    for patch in sorted(patches):
-        name = patch.relative_to(DATA).with_suffix("").as_posix()
-        yield Bug(name, (TARGET,), edit=partial(patched, patch=patch))
+def _bug_of(edit: Edit) -> Bug:
+    return Bug(edit.name, (TARGET,) if edit.is_of_target else MALACHI, edit=edit.applied_to)
 
 
 def _with_blind_defect(defect: dict[str, str], copy: Checkout) -> AbstractContextManager[None]:

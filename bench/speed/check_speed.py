@@ -13,10 +13,9 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from bench.arguments import new_parser
-from bench.detection.blind_defects import cpu_seconds_of_children
 from malachi_model.checker.support.checkouts import has_sources
 from malachi_model.checker.versions.recorded_rules import are_rules_edited
-from testbed.checkouts import ROOT, Checkout
+from testbed.checkouts import ROOT, Checkout, cpu_seconds_of_children
 from testbed.outcomes import outcome_of
 from testbed.pinned_patches import change_rules
 

@@ -1,14 +1,16 @@
 """The benchmarks still understand the stored bugs, and the reports of today's commands."""
 
 import sys
+from dataclasses import replace
 
 import pytest
 
-from bench.detection import default_catches
+from bench.detection import default_catches, edits
 from bench.peers import ours, pythons
 from bench.peers.measuring import run
 from bench.speed import release
 from testbed.checkouts import COMMAND, ROOT
+from testbed.stored_edits import DATA, edits_in
 
 pytestmark = pytest.mark.slow
 
@@ -22,6 +24,15 @@ def test_only_harmful_changes_are_tried_and_each_on_the_protocols_that_it_edits(
     assert protocols["harmful-malachi-compact-journal"] == ["documented", "repaired"]
     assert protocols["harmful-late-move"] == ["target"]
     assert "documented-correct-ranges-in-arrival-order" not in protocols
+
+
+def test_the_runner_fails_if_a_patch_has_another_outcome_than_is_expected(capsys):
+    """One scripted run shows the store's mistake, while we claim that it should pass."""
+    (edit,) = edits_in(DATA / "role_changes/harmful-store-locate-at-seal.patch")
+
+    assert (edit.method, edit.expected) == ("role", ("fails",))
+    assert not edits.judge_all([replace(edit, expected=("passes",))], [])
+    assert "EXPECTED passes; FAIL" in capsys.readouterr().out
 
 
 def test_the_number_of_runs_is_read_from_the_report_on_a_role():

@@ -2,6 +2,7 @@
 
 import ast
 import subprocess
+import tomllib
 from zipfile import ZipFile
 
 import pytest
@@ -10,6 +11,7 @@ from malachi_model.checker.versions import recorded_rules
 from malachi_model.checker.versions.record_format import decode_record
 from testbed.checkouts import ROOT, Checkout
 from testbed.pinned_patches import BASES, PatchError, commit_of, patched, rules_at, with_additions
+from testbed.stored_edits import TABLE, listed_edits
 
 EXAMPLES = ("idempotent_producers", "new_request")
 """Readers of the guide apply these to today's rules, and so do the tests of the guide."""
@@ -18,6 +20,12 @@ PATCHES = sorted(
 )
 STORE = "reference/target/store.py"
 RECORD = recorded_rules.FILE
+
+
+def test_the_table_lists_each_stored_patch_with_the_source_of_its_outcome():
+    assert {edit.patch for edit in listed_edits()} == {*PATCHES}
+    for group in tomllib.loads(TABLE.read_text("utf-8"))["group"]:
+        assert group["source"].startswith(("measured: ", "required: ", "label"))
 
 
 def test_each_stored_patch_names_a_commit_and_each_stored_commit_is_named():

@@ -19,8 +19,6 @@ from malachi_model.checker.support.exits import Exit
 from testbed.checkouts import ROOT, Checkout
 from testbed.pinned_patches import patched
 
-MISTAKES = sorted((ROOT / "tests/data/todays_mistakes").glob("*.patch"))
-
 
 def test_a_random_run_has_todays_callers_and_a_frontend_on_each_node():
     script = script_of(TODAY.sampler().sample(range(1), None).sampler.play(1))
@@ -119,12 +117,10 @@ def test_a_failover_must_put_the_holder_first_although_its_commands_are_sent_apa
 
 
 @pytest.mark.slow
-@pytest.mark.long_except("foreign-append")
-@pytest.mark.parametrize("patch", MISTAKES, ids=lambda patch: patch.stem)
-def test_check_fails_after_a_harmful_edit_of_todays_rules(tmp_path, patch):
+def test_check_fails_after_a_harmful_edit_of_todays_rules(tmp_path):
     copy = Checkout(tmp_path)
 
-    with patched(copy, patch):
+    with patched(copy, ROOT / "tests/data/todays_mistakes/foreign-append.patch"):
         done = copy.run("check", "-x", "--protocol", "today", "--format", "json")
 
     assert (done.returncode, json.loads(done.stdout)["edit"]["outcome"]) == (Exit.BROKEN, "broken")

@@ -30,7 +30,7 @@ from malachi_model.checker.versions.rule_edits import rule_edit
 from malachi_model.reference.target.messages import Fence
 from testbed.checkouts import Checkout
 from testbed.outcomes import outcome_of
-from testbed.pinned_patches import DESIGN_CHANGES, REFACTORINGS, patched
+from testbed.pinned_patches import DESIGN_CHANGES, patched
 from tests.support.outputs.schemas import validator
 from tests.support.outputs.verdict_blocks import verdict_block
 
@@ -200,25 +200,6 @@ def test_a_comparison_that_fails_gives_no_pass(record_fences, capsys, monkeypatc
     assert recorded_rules.edited_files() == ["target/closing.py"]
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("patch", sorted(REFACTORINGS.glob("*.patch")), ids=lambda it: it.stem)
-def test_a_stored_refactoring_passes_unless_it_relies_on_an_invariant(copy, patch):
-    """Patches named `equivalent*` agree on all inputs.
-
-    The others differ on unreachable ones, and the check has to show such an input. Their outcome is
-    `not exercised` if they also remove a branch that only such an input takes.
-    """
-    with patched(copy, patch):
-        done = copy.run("check", "-x", "--no-proof", "--format", "json")
-
-    if patch.stem.startswith("equivalent"):
-        assert outcome_of(done)[0] == "same"
-    else:
-        assert outcome_of(done)[0] in {"not equivalent", "not exercised"}
-        compared = json.loads(done.stdout)["edit"]["functions"]["compared"]
-        assert any(function["difference"] for function in compared)
-
-
 def test_the_first_line_of_a_pass_says_that_the_proof_no_longer_holds(
     record_fences, capsys, monkeypatch
 ):
@@ -320,30 +301,6 @@ def test_a_new_message_or_field_needs_no_edit_of_the_checker(copy, name):
         done = small_check(copy, *CHECK)
 
     assert outcome_of(done)[0] == "changed", done.stderr
-
-
-@pytest.mark.long  # the guide on design changes has a broken edit in each run of CI
-@pytest.mark.parametrize(
-    "name",
-    [*sorted(it.stem for it in DESIGN_CHANGES.glob("harmful-*")), "hard-to-read"],
-)
-def test_a_harmful_change_is_broken_and_its_run_plays_again(copy, name, tmp_path):
-    with patched(copy, DESIGN_CHANGES / f"{name}.patch"):
-        done = copy.run(*CHECK, "-x", "--format", "json", "--out", str(tmp_path))
-        again = copy.run("run", str(tmp_path))
-
-    validator("check").validate(json.loads(done.stdout))
-    assert (outcome_of(done)[0], done.returncode) == ("broken", Exit.BROKEN)
-    assert again.returncode == Exit.OK  # the case expects the violation
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("patch", sorted(DESIGN_CHANGES.glob("correct-*")), ids=lambda it: it.stem)
-def test_a_correct_change_is_not_broken(copy, patch):
-    with patched(copy, patch):
-        done = copy.run(*CHECK, "-x", "--format", "json")
-
-    assert outcome_of(done)[0] == "changed"
 
 
 def test_acknowledging_at_all_replicas_is_a_change(copy):

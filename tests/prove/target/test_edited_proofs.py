@@ -43,35 +43,18 @@ def news_after_edit(copy):
     return json.loads(subprocess.check_output([sys.executable, "-c", program], env=variables))
 
 
-@pytest.mark.long_except("leader-only-field")
-@pytest.mark.parametrize(
-    "patch",
-    [*sorted(LOSSY_EDITS.glob("*.patch")), DESIGN_CHANGES / "harmful-seal-by-two.patch"],
-    ids=lambda patch: patch.stem,
-)
-def test_an_edit_that_loses_records_is_refuted(copy, patch):
-    with patched(copy, patch):
+def test_an_edit_that_loses_records_is_refuted(copy):
+    with patched(copy, LOSSY_EDITS / "leader-only-field.patch"):
         verdict, reason = verdict_of(copy.run(*PROVE, "--edited"))
 
     assert verdict == "refuted", reason
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(
-    "patch", sorted(LOSSY_EDITS.glob("undecided/*")), ids=lambda patch: patch.stem
-)
-def test_an_edit_that_loses_records_only_beyond_the_bounds_is_not_proved(copy, patch):
-    with patched(copy, patch):
-        verdict, reason = verdict_of(copy.run(*PROVE, "--edited"), patch)
-
-    assert verdict in {"unknown", "refuted"}, reason
-
-
-@pytest.mark.long
 def test_a_correct_new_message_is_proved_with_no_edit_of_the_checker(copy):
-    """This is also the control of the two tests above, whose patches are for the same rules.
+    """This is also the control for the patches in `LOSSY_EDITS`, which are for the same rules.
 
-    If the prover refuted or doubted those rules without any harmful patch, the two tests would show
+    If the prover refuted or doubted those rules without any harmful patch, their tests would show
     nothing.
     """
     patch = DESIGN_CHANGES / "correct-new-message.patch"

@@ -28,7 +28,7 @@ from malachi_model.checker.model.malachi.random.mixes import Mix, Theme
 from malachi_model.checker.model.malachi.random.player import Player
 
 # Each value below has beside it what it balances, but the exact numbers are guesses, and are not
-# derived from anything. `python -m bench.detection.blind_defects` shows what a change does to the
+# derived from anything. `python -m bench.detection.edits` shows what a change does to the
 # bugs found. An entry that is listed twice in a tuple is picked twice as often.
 
 MOST_ACTS = 30

@@ -40,7 +40,7 @@ EPOCH = 1_700_000_000_000
 """A real clock's time in milliseconds, which needs more than 32 bits."""
 
 # Each value below has beside it what it balances, but the exact numbers are guesses, and are not
-# derived from anything. `python -m bench.detection.blind_defects` shows what a change does to the
+# derived from anything. `python -m bench.detection.edits` shows what a change does to the
 # bugs found.
 
 # Offsets and positions. Each is small in some runs, so that a bug of only the other one can show.

@@ -29,7 +29,7 @@ from malachi_model.checker.model.malachi.random.player import Player
 # Each value below has beside it what it balances, but the exact numbers are guesses, and are not
 # derived from anything. They decide how soon a bug is found, and never whether a run is correct.
 # A change gives seeds other runs, so `check` may miss what it caught: run
-# `python -m bench.detection.blind_defects` after it. An entry that is listed twice is picked twice
+# `python -m bench.detection.edits` after it. An entry that is listed twice is picked twice
 # as often.
 
 # How a run begins, and how long it is.

@@ -14,7 +14,7 @@ These values are fixed, each for a reason:
 - Records differ in size only by their key. Limits of size are drawn in bytes instead.
 
 A change here gives seeds other runs, so `check` may miss what it caught: run
-`python -m bench.detection.blind_defects` after it.
+`python -m bench.detection.edits` after it.
 """
 
 from enum import Enum, auto

@@ -24,7 +24,7 @@ BLOCK = 200_000
 """So many seeds in a row stand for mixed runs, then as many for swarm runs, and so on."""
 
 # The weights and chances are guesses. They decide how soon a bug is found, and never whether a run
-# is correct. `python -m bench.detection.blind_defects` shows what a change does to the bugs found.
+# is correct. `python -m bench.detection.edits` shows what a change does to the bugs found.
 CENTRAL = 4  # what a cluster does all day, and with which everything else has to race
 MINOR = 0.3  # it changes no state, or every run ends with it anyway
 KINDS_IN_A_RUN = (2, 3, 3, 4, 5)

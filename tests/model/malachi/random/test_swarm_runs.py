@@ -3,7 +3,6 @@
 A *swarm* run draws a few kinds of acts and faults from the table `KINDS`, and uses only those.
 """
 
-import json
 import re
 from dataclasses import fields
 from pathlib import Path
@@ -35,8 +34,6 @@ from malachi_model.checker.model.malachi.scopes.naming import (
 )
 from malachi_model.checker.model.parallel.campaign import ClusterSampler
 from malachi_model.checker.search.explore import search
-from testbed.checkouts import Checkout
-from testbed.pinned_patches import DESIGN_CHANGES, patched
 
 KIND_NAMES = {kind.name for kind in KINDS}
 SETTING_NAMES = {setting.name for setting in SETTINGS}
@@ -137,21 +134,3 @@ def test_a_saved_swarm_run_plays_again_and_a_search_agrees(protocol, seed):
 
     assert (again.variables, again.unmet) == (player.variables, {})
     assert bool(search(model_named(name)).trace) == bool(player.broken)
-
-
-@pytest.mark.long
-@pytest.mark.parametrize(
-    ("name", "outcome"), [("last-commit-only", "broken"), ("ranges-in-arrival-order", "changed")]
-)
-def test_a_check_tells_a_rare_harm_from_a_reordering(name, outcome, tmp_path):
-    """Apply a stored patch to a copy of the project.
-
-    The first does harm, and the second only reorders.
-    """
-    copy = Checkout(tmp_path)
-    (patch,) = DESIGN_CHANGES.glob(f"*-{name}.patch")
-
-    with patched(copy, patch):
-        done = copy.run("check", "--protocol", "documented", "--format", "json")
-
-    assert json.loads(done.stdout)["edit"]["outcome"] == outcome
