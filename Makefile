@@ -44,7 +44,7 @@ test-slow: $(READY) ## run only the slow tests: samples of the sweeps, other lan
 	$(PYTEST) -m "slow and not long" $(TESTS)
 
 test-long: $(READY) ## run the rest of the sweeps: every defect, scope and seed
-	$(PYTEST) -m long --verbose --durations=20 -o faulthandler_timeout=10800 $(TESTS)
+	$(PYTEST) -m "long and not longest" --verbose --durations=20 -o faulthandler_timeout=10800 $(TESTS)
 
 test-all: $(READY) ## run the quick tests, then the slow ones
 	$(MAKE) --no-print-directory test

@@ -24,6 +24,7 @@ pytest_plugins = [
     "pytester",
     "tests.support.harness.ci_options",
     "tests.support.harness.golden_files",
+    "tests.support.harness.long_parts",
 ]
 
 import_product_as_written()

@@ -1,4 +1,4 @@
-# Runs each part of .ci/run as a job of its own. The parts of `long` run once a week, or by hand.
+# Runs each part of .ci/run as a job of its own. `long` runs once a week, and `longest` once a month.
 name: ci
 
 on:
@@ -7,12 +7,12 @@ on:
   pull_request:
   schedule:
     - cron: "17 3 * * 0"
+    - cron: "17 9 1 * *"
   workflow_dispatch:
     inputs:
-      long:
-        description: Run the parts of `long`, which take hours
-        type: boolean
-        default: false
+      tier:
+        description: Enter `long` or `longest` to run that tier instead of the default parts
+        type: string
 
 permissions:
   contents: read
@@ -34,7 +34,11 @@ jobs:
       - id: list
         shell: bash
         env:
-          WHICH: ${{ (github.event_name == 'schedule' || inputs.long) && 'long' || '' }}
+          WHICH: >-
+            ${{ inputs.tier
+            || (github.event.schedule == '17 9 1 * *' && 'longest')
+            || (github.event.schedule && 'long')
+            || '' }}
         run: |
           parts=$(.ci/run --list ${WHICH:+"$WHICH"} | sed 's/.*/"&"/' | paste -sd , -)
           echo "parts=[$parts]" >>"$GITHUB_OUTPUT"
@@ -43,7 +47,7 @@ jobs:
     name: ${{ matrix.part }}
     needs: list
     runs-on: ubuntu-latest
-    timeout-minutes: ${{ startsWith(matrix.part, 'long-') && 360 || 30 }}
+    timeout-minutes: ${{ startsWith(matrix.part, 'longest-') && 360 || 45 }}
     strategy:
       fail-fast: false
       matrix:

@@ -4,6 +4,7 @@ It runs here in a folder where `make` and the other programs only note how they 
 """
 
 import os
+import re
 import shlex
 import shutil
 import subprocess
@@ -13,6 +14,8 @@ from pathlib import Path
 
 import pytest
 import yaml
+
+from testbed.checkouts import commit_all
 
 ROOT = Path(__file__).resolve().parents[2]
 WORKFLOW = ROOT / ".github" / "workflows" / "ci.yml"
@@ -25,7 +28,7 @@ if printf '%s\\n' "$line" | grep -qFf faults; then
     exit 2
 fi
 """
-KINDS = ("", "slow", "slow after_check", "slow long")
+KINDS = ("", "slow", "slow after_check", "slow long", "slow longest", "slow long longest")
 """The marks that a test can have."""
 
 
@@ -104,12 +107,57 @@ def test_standalone_runs_once_beside_lint_and_keeps_its_own_faults(parts, ci):
     assert "FAILED lint" not in done.stdout
 
 
-def test_long_is_its_listed_parts_and_has_the_deep_check_and_the_mutants(ci):
-    done = ci("long")
+@pytest.mark.parametrize("tier", ["long", "longest"])
+def test_a_tier_is_its_listed_parts_and_only_the_last_has_the_deep_check_and_the_mutants(tier, ci):
+    done = ci(tier)
 
     begun = [line[3:] for line in done.stdout.splitlines() if line.startswith("== ")]
-    assert begun == [*ci("--list", "long").stdout.split(), "summary"]
-    assert {"make check CHECK=--deep", "make mutants"} <= {*done.called}
+    assert begun == [*ci("--list", tier).stdout.split(), "summary"]
+    for command in ("make check CHECK=--deep", "make mutants"):
+        assert (command in done.called) == (tier == "longest")
+
+
+def long_parts_in(done):
+    """The values of `--part` with which a run has started pytest."""
+    return re.findall(r"--part=(\S+)", " ".join(done.called))
+
+
+@pytest.mark.slow
+def test_long_resumes_with_the_parts_that_have_not_passed_on_the_same_files(ci, tmp_path):
+    (tmp_path / ".gitignore").write_text("called\nfaults\n.cache\n")
+    commit_all(tmp_path)
+
+    every = long_parts_in(ci("long", faults=["--part=2/"]))
+    resumed = ci("long")
+
+    assert every == [f"{number}/{len(every)}" for number in range(1, len(every) + 1)]
+    assert (resumed.returncode, long_parts_in(resumed)) == (0, [every[1]])
+    assert "long-1 has passed before" in resumed.stdout
+
+    # A named part always runs, and its failure outweighs the earlier pass.
+    assert ci("long-1", faults=["--part=1/"]).returncode == 1
+    assert long_parts_in(ci("long")) == [every[0]]
+
+    (tmp_path / "committed").touch()
+    commit_all(tmp_path)
+    assert long_parts_in(ci("long")) == every
+    (tmp_path / "uncommitted").touch()
+    assert long_parts_in(ci("long")) == long_parts_in(ci("long")) == every
+
+
+@pytest.mark.slow
+def test_the_parts_share_the_chosen_cases_of_a_test_evenly(pytester, monkeypatch):
+    monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
+    pytester.makepyfile(
+        test_a="import pytest\n@pytest.mark.parametrize('it', range(6))\ndef test_a(it): pass"
+    )
+
+    def cases_of(part):
+        options = ("-p", "tests.support.harness.long_parts", "-k", "not [1] and not [3]")
+        passed, _, _ = pytester.inline_run(*options, part).listoutcomes()
+        return [report.nodeid[-2] for report in passed]
+
+    assert sorted([cases_of("--part=1/2"), cases_of("--part=2/2")]) == [["0", "4"], ["2", "5"]]
 
 
 def test_the_newest_python_runs_a_sample_by_default_and_all_quick_tests_in_long(ci):
@@ -172,7 +220,7 @@ def selections(called):
 
 def is_selected(selection, file, marks):
     """Whether a pytest selection includes a test with this file and these marks."""
-    values = {name: name in marks.split() for name in ("slow", "long", "after_check")}
+    values = {name: name in marks.split() for name in ("slow", "long", "longest", "after_check")}
     return (
         any(map(file.is_relative_to, selection.paths))
         and not any(map(file.is_relative_to, selection.ignore))
@@ -185,21 +233,23 @@ def is_selected(selection, file, marks):
 def test_every_test_is_in_exactly_one_part_even_in_a_new_folder(marks, ci):
     """For each folder, count the pytest calls that would select a test with these marks.
 
-    The three counts are for a plain run, for all listed parts, and for `long`.
+    The counts are for a plain run, for all listed parts, for `long` and for `longest`. One part
+    stands for `long`, since the others differ only in `--part`.
     """
     folders = {each.parent.relative_to(ROOT) for each in ROOT.glob("tests/**/test_*.py")}
     folders |= {Path("tests"), Path("tests/new"), Path("tests/model/new"), Path("tests/models")}
     if "after_check" in marks:
         folders = {Path("tests/project")}  # the mark is refused anywhere else
-    ways = {"default": (), "listed": ci("--list").stdout.split(), "long": ("long",)}
-    runs = [list(selections(ci(*words).called)) for words in ways.values()]
+    ways = [(), ci("--list").stdout.split(), ("long-1",), ("longest",)]
+    runs = [list(selections(ci(*words).called)) for words in ways]
 
     counts = {
         tuple(sum(is_selected(it, folder, marks) for it in parts) for parts in runs)
         for folder in folders
     }
 
-    assert counts == {(0, 0, 1) if "long" in marks else (1, 1, 0)}
+    beyond_ci = {"slow long": (0, 0, 1, 0), "slow long longest": (0, 0, 0, 1)}
+    assert counts == {beyond_ci.get(marks, (1, 1, 0, 0))}
     assert all((ROOT / path).is_dir() for parts in runs for each in parts for path in each.paths)
 
 
@@ -217,7 +267,7 @@ def test_pytest_lists_its_failures_so_that_a_shell_can_repeat_them(pytester, mon
     assert listed == ["test_a.py::test_errs", "test_a.py::test_fails[a - $b]"]
 
 
-@pytest.mark.parametrize("which", ["", "long"])
+@pytest.mark.parametrize("which", ["", "long", "longest"])
 def test_the_matrix_of_the_workflow_is_the_list_of_parts(which, ci, tmp_path):
     step = yaml.safe_load(WORKFLOW.read_text("utf-8"))["jobs"]["list"]["steps"][-1]
     variables = os.environ | {"WHICH": which, "GITHUB_OUTPUT": "output"}
@@ -247,4 +297,4 @@ def test_a_list_of_something_unknown_is_refused(ci):
     done = ci("--list", "nonsense")
 
     assert done.returncode == 2
-    assert "--list takes 'long' or nothing, not 'nonsense'" in done.stderr
+    assert "--list takes 'long', 'longest' or nothing, not 'nonsense'" in done.stderr

@@ -66,6 +66,7 @@ def test_the_target_is_proved_and_each_guaranteeing_message_is_sent_on_a_possibl
     assert last_proof.LastProof().touched(obligations()) == []
 
 
+@pytest.mark.longest
 @pytest.mark.long_except("a vnode gets Expire")
 @pytest.mark.slow
 @pytest.mark.parametrize("name", obligations())
