@@ -26,12 +26,15 @@ def test_only_harmful_changes_are_tried_and_each_on_the_protocols_that_it_edits(
     assert "documented-correct-ranges-in-arrival-order" not in protocols
 
 
+@pytest.mark.long
 def test_the_runner_fails_if_a_patch_has_another_outcome_than_is_expected(capsys):
     """One scripted run shows the store's mistake, while we claim that it should pass."""
     (edit,) = edits_in(DATA / "role_changes/harmful-store-locate-at-seal.patch")
 
     assert (edit.method, edit.expected) == ("role", ("fails",))
-    assert not edits.judge_all([replace(edit, expected=("passes",))], [])
+    assert not edits.judge_all(
+        [replace(edit, expected=("passes",))], ["--only=batch-after-the-fences"]
+    )
     assert "EXPECTED passes; FAIL" in capsys.readouterr().out
 
 

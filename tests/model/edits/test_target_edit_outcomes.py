@@ -146,6 +146,7 @@ def test_a_false_guarantee_is_a_warning_and_no_violation(record_fences, capsys, 
     assert "a message breaks its guarantee" in verdict_block(said).splitlines()[0]
 
 
+@pytest.mark.long
 def test_a_refactoring_holds_whatever_the_proof_says(record_fences, capsys, monkeypatch):
     """The edit only renames a variable. A faked failure of the proof is reported, but passes."""
     record_fences(SAME_FENCES)
@@ -241,6 +242,7 @@ def test_a_pass_says_that_only_mutated_arguments_reached_part_of_the_edit(
     assert "part of the edit in a run" in verdict_block(capsys.readouterr().out)
 
 
+@pytest.mark.long
 def test_edit_guided_runs_are_the_same_on_any_number_of_cores(record_fences, monkeypatch):
     record_fences(FEWER_FENCES)
     monkeypatch.setattr(near_edit, "ROUND", 4)
@@ -292,7 +294,7 @@ def test_edit_guided_runs_include_the_scripted_run_of_each_defect(record_fences)
     assert len(played) == len({each.shown_in for each in TARGET_DEFECTS})
 
 
-@pytest.mark.long_except("design_changes/correct-new-message")
+@pytest.mark.long
 @pytest.mark.parametrize(
     "name", ["design_changes/correct-new-message", "earlier_changes/correct-settled-primary-seals"]
 )
@@ -303,6 +305,7 @@ def test_a_new_message_or_field_needs_no_edit_of_the_checker(copy, name):
     assert outcome_of(done)[0] == "changed", done.stderr
 
 
+@pytest.mark.long
 def test_acknowledging_at_all_replicas_is_a_change(copy):
     """Waiting for all replicas instead of a majority is safe, so it is "changed", not "broken"."""
     name = "reference/target/store.py"

@@ -162,6 +162,7 @@ def test_follow_ups_turn_a_false_message_into_harm_that_plays_again(early_acknow
 
 
 @pytest.mark.slow
+@pytest.mark.long_except("0")
 @pytest.mark.parametrize("seed", range(3))
 def test_no_follow_up_harms_the_reference(seed):
     """The edit changes the text of a rule, but not its value, so no violation may be reported.
@@ -187,8 +188,7 @@ def test_a_scripted_run_demands_no_more_than_the_revision_promises():
     assert not earlier.play_for_harm(roles_in(2)).broken
 
 
-@pytest.mark.slow
-@pytest.mark.long_except("design_changes/harmful-capped-read")
+@pytest.mark.long
 @pytest.mark.parametrize(
     "name",
     [

@@ -54,8 +54,7 @@ def test_an_example_changes_no_file_of_the_checker(example):
     assert set(re.findall(r"(?m)^\+\+\+ b/(\w+)/", text)) == {"reference", "spec"}
 
 
-@pytest.mark.slow
-@pytest.mark.long_except("split-drops-receipts")
+@pytest.mark.long
 @pytest.mark.parametrize("mistake", ["no-stale-guard", "split-drops-receipts"])
 def test_the_default_random_runs_find_a_mistake_in_the_receipts(tmp_path, mistake):
     """One mistake accepts a batch older than the receipt, and one drops the receipts at a split."""
@@ -67,7 +66,7 @@ def test_the_default_random_runs_find_a_mistake_in_the_receipts(tmp_path, mistak
     assert re.search("stored (twice|more than once)", " ".join(done.stdout.split()))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_mistake_in_a_new_request_is_found_told_saved_and_searched(tmp_path):
     """The faulty vnode does not remember a `Forget`, so a duplicate deletes a later commit.
 
@@ -89,7 +88,7 @@ def test_a_mistake_in_a_new_request_is_found_told_saved_and_searched(tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("lines", ["", "most_segments = 1"], ids=["plain", "covering"])
-@pytest.mark.parametrize("is_wrong", [False, True])
+@pytest.mark.parametrize("is_wrong", [pytest.param(False, marks=pytest.mark.long), True])
 def test_a_search_checks_a_change_with_the_replies_of_that_moment(tmp_path, lines, is_wrong):
     """A user's invariant forbids a change by a request that already has its reply.
 
@@ -136,7 +135,7 @@ def test_a_new_field_counts_only_if_it_differs_from_its_default(monkeypatch):
     assert list(new_requests.exercised_by(Roll(tags=("a",)))) == ["Roll", "Roll.tags"]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_run_without_a_marked_step_shows_the_edited_lines_of_all_steps(tmp_path):
     """The faulty vnode ignores a reset to offset 0, just as the code before the edit does."""
     copy = checkout_with(tmp_path, "new_request/reset-ignored-at-zero")

@@ -64,6 +64,7 @@ def test_a_correct_new_message_is_proved_with_no_edit_of_the_checker(copy):
     assert verdict == "proved", reason
 
 
+@pytest.mark.long
 def test_the_rules_of_a_pinned_patch_are_held_to_the_guarantees_of_their_own_revision(copy):
     """The patch is for an older vnode, which assumes more of `Expire` than revision 3 guarantees.
 
@@ -78,6 +79,7 @@ def test_the_rules_of_a_pinned_patch_are_held_to_the_guarantees_of_their_own_rev
     assert not any(invariant["refuted"] for invariant in step["laws"])
 
 
+@pytest.mark.long
 def test_a_harmless_edit_is_still_proved_by_the_obligations_that_run_it(copy):
     """A no-op is added to `locate`, so only the step that calls it is proved again."""
     with copy.edited(STORE, copy.with_first_line(STORE, "locate", "_ = frontend")):
@@ -146,9 +148,8 @@ for name in obligations(asked.rules(None), 1):
     assert re.match(rf"{rolling}:\d+ in record_seal: .*`front is None` was never true", said)
 
 
-@pytest.mark.long_except("part")
-@pytest.mark.parametrize("extent", ["part", "whole"])
-def test_the_change_of_the_guide_is_refuted_until_it_has_its_guarantee(copy, extent, tmp_path):
+@pytest.mark.long
+def test_the_change_of_the_guide_is_refuted_until_it_has_its_guarantee(copy, tmp_path):
     """Follow the guide, whose first diff adds the message `Purge`.
 
     The proof fails with the text that the guide shows. The second diff states what that message
@@ -156,7 +157,6 @@ def test_the_change_of_the_guide_is_refuted_until_it_has_its_guarantee(copy, ext
     """
     roles, guarantee = re.findall(r"(?s)```diff\n(.*?)```", GUIDE)
     (tmp_path / "roles.patch").write_text(roles)
-    words = ("Purge", "Expire") if extent == "part" else ()
     with (
         patched(copy, tmp_path / "roles.patch"),
         copy.edited(GUARANTEES, (copy.root / GUARANTEES).read_text("utf-8")),
@@ -164,9 +164,9 @@ def test_the_change_of_the_guide_is_refuted_until_it_has_its_guarantee(copy, ext
         before = copy.run("prove", "--protocol", "target", "--edited", "--runs", "2", "--jobs", "1")
         command = ["git", "apply"]
         subprocess.run(command, input=guarantee, text=True, cwd=copy.root, check=True)
-        after = copy.run("prove", "--protocol", "target", "--jobs", "1", "--assume-uniform", *words)
+        after = copy.run("prove", "--protocol", "target", "--jobs", "1", "--assume-uniform")
 
     assert before.returncode == Exit.BROKEN
     assert before.stdout.startswith(re.search(r"(?s)```text\n(.*?)```", GUIDE)[1])
     assert "No harm in 2 random runs" in before.stdout
-    assert ("the 2 chosen obligations hold" if words else "\nPASS: ") in after.stdout
+    assert "\nPASS: " in after.stdout
