@@ -282,6 +282,7 @@ def test_a_scripted_run_fails_only_for_harm_and_not_for_costs_or_its_own_errors(
     assert (cut_short.broken, cut_short.was_due) == (frozenset(), True)
 
 
+@pytest.mark.long
 def test_edit_guided_runs_include_the_scripted_run_of_each_defect(record_fences):
     """A trial's `arranged` is the number of a scripted run, and `shown_in` is a
     seeded bug's run.

@@ -183,7 +183,7 @@ def test_only_the_edited_lines_that_ran_are_shown():
     assert edited_code_lines([edit], Ran(place, place))[-2] == "-     return 0"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_an_edit_that_blanks_a_log_in_a_view_explains_itself(tmp_path):
     """The patch omits a split range's log from views once its records have expired.
 
