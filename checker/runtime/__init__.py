@@ -6,11 +6,12 @@ do is specified in `spec/target/deployment.md`. To see it done, read these modul
 1. `node` is one process: it turns lines and a timer into events, and sends the role's messages.
 2. `machine` gives the events to the role, and syncs the new state before any message leaves.
    `programs` does the same for a role that is somebody's program.
-3. `storage` finds the rows that a step has changed, and `database` keeps them in SQLite.
-4. `links` carries messages to other nodes, and `clients` names and admits the requests of clients.
-   Both use the lines of `wire`.
-5. `folders` forms a cluster, and `supervisor` runs its processes for `malachi-model serve`.
+3. `storage` finds the rows that have changed, with the help of `containers`, and `database` keeps
+   them in SQLite.
+4. `links` carries messages to other nodes, in the lines of `wire`. `listeners`, `clients` and
+   `pages` limit the connections, the requests and the replies of clients.
+5. `folders` forms a cluster, and `supervisor` runs the processes of a `deployment`.
 
-Two modules are for the users of a cluster: `connection` talks to a node, and `served_cluster`
-starts a cluster for a test and injects faults.
+The rest is for the users of a cluster: `logs` and `status` show what happens, `connection` talks to
+a node, and `served_cluster` starts a cluster for a test and injects faults.
 """

@@ -13,7 +13,8 @@ import sqlite3
 import weakref
 import zlib
 from collections.abc import Iterator
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, contextmanager, suppress
+from itertools import count
 from pathlib import Path
 from typing import Any
 
@@ -21,6 +22,8 @@ from malachi_model.checker.support.exits import CommandError
 
 FORMAT = 1
 DATABASE, LOG, COMMITS = "db", "db-wal", "commits"
+SET_ASIDE = "damaged-"
+"""Begins the names of the files that a store has given up."""
 SCHEMA = f"""
     BEGIN;
     CREATE TABLE state (key BLOB PRIMARY KEY, value BLOB) WITHOUT ROWID;
@@ -31,12 +34,29 @@ SCHEMA = f"""
 SUMMARY = b"#summary"
 """The key of the row with the number of commits, and the sum of the other rows' checksums."""
 CHECKSUM_BYTES = 4
+LOG_BYTES = 8 * 2**20
+"""The log is cut back to this size after a large transaction."""
+SPARE_PAGES, PAGES_PER_SHRINK = 16, 2_048
+"""Shrinking moves pages through the log. In small steps, it needs little time and space."""
 DAMAGE_CODES = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_ERROR)
 """Other errors, such as a full disk, are no reason to give up any data."""
 
 
 class DamageError(Exception):
     """A file does not hold what was written to it."""
+
+
+@contextmanager
+def recognising_damage() -> Iterator[None]:
+    """Raise DamageError where SQLite meets a damaged file, whether in a read or in a write."""
+    try:
+        yield
+    except UnicodeDecodeError:  # SQLite's complaint quotes a damaged schema.
+        raise DamageError from None
+    except sqlite3.Error as error:
+        if error.sqlite_errorcode & 0xFF in DAMAGE_CODES:
+            raise DamageError from None
+        raise
 
 
 def with_checksum(data: bytes, place: bytes = b"") -> bytes:
@@ -77,8 +97,11 @@ class Database:
         # A killed process may have left writes that are not synced, and SQLite would trust them.
         if found := [path for path in self._folder.glob("*") if path.is_file()]:
             self._sync(*found, self._folder)
+        sizes = {path.name: path.stat().st_size for path in found}
+        if sizes.get(LOG) and not sizes.get(DATABASE):
+            raise DamageError  # SQLite would delete this log.
         rows = {}
-        if (self._folder / DATABASE).exists():
+        if DATABASE in sizes:
             rows = dict(self._select("SELECT key, value FROM state"))
         if rows:
             self._commits, self._sum = map(int, verified(rows.pop(SUMMARY, None)).split())
@@ -125,18 +148,36 @@ class Database:
         # This needs no sync, because a number that is too low or torn accuses nobody.
         os.pwrite(self._commits_file, with_checksum(b"%020d" % self._commits), 0)
 
-    def erase(self) -> None:
-        """Delete the files, and go on empty."""
-        self.close()
+    def shrink(self) -> None:
+        """After a commit, give some of the space of deleted rows back to the file system."""
+        if self._connection is None or (free := self._pragma("freelist_count")) <= SPARE_PAGES:
+            return
+        if self._pragma("auto_vacuum"):
+            self._sql.executescript(f"PRAGMA incremental_vacuum({PAGES_PER_SHRINK})")
+        elif 2 * free > self._pragma("page_count"):
+            # A file that was created without this option gets it only by being rewritten.
+            self._sql.executescript("PRAGMA auto_vacuum = INCREMENTAL; VACUUM")
+        else:
+            return
+        self._pragma("wal_checkpoint(TRUNCATE)")
+
+    def set_aside(self, *other_files: str) -> Path:
+        """Rename the files, and go on empty. Return the pattern of their new names."""
+        prefixes = (f"{SET_ASIDE}{number}." for number in count(1))
+        prefix = next(it for it in prefixes if not any(self._folder.glob(f"{it}*")))
         # In another order, a crash could leave a database that has gone back in time unnoticed.
-        for name in (DATABASE, LOG, COMMITS):
-            (self._folder / name).unlink(missing_ok=True)
-            self._sync(self._folder)
+        for name in (*other_files, DATABASE, LOG, COMMITS):
+            with suppress(FileNotFoundError):
+                (self._folder / name).rename(self._folder / f"{prefix}{name}")
+                self._sync(self._folder)
+        # Before the renaming, this would delete the log, with all that follows the damage in it.
+        self.close()
         self._checksums = {}
         self._sum = self._commits = 0
+        return self._folder / f"{prefix}*"
 
     def close(self) -> None:
-        """Release the files and their lock. Writes without a commit are lost."""
+        """Move the log into the main file, and release it. Writes without a commit are lost."""
         self._open_files.close()
         self._connection = None
 
@@ -152,7 +193,12 @@ class Database:
         connection.text_factory = bytes  # A flipped bit can turn a blob into invalid text.
         connection.execute("PRAGMA locking_mode = EXCLUSIVE")
         connection.execute(f"PRAGMA synchronous = {'EXTRA' if self._syncs else 'OFF'}")
+        # Some builds overwrite deleted rows, so that a deletion needs as much space as it frees.
+        connection.execute("PRAGMA secure_delete = OFF")
+        if connection.execute("PRAGMA page_count").fetchone() == (0,):
+            connection.execute("PRAGMA auto_vacuum = INCREMENTAL")
         connection.execute("PRAGMA journal_mode = WAL")
+        connection.execute(f"PRAGMA journal_size_limit = {LOG_BYTES}")
         (version,) = connection.execute("PRAGMA user_version").fetchone()
         if version == 0:
             connection.executescript(SCHEMA)
@@ -164,16 +210,15 @@ class Database:
         self._sync(self._folder)
         return connection
 
+    def _pragma(self, name: str) -> int:
+        return int(self._sql.execute(f"PRAGMA {name}").fetchone()[0])
+
     def _select(self, query: str, *values: object) -> Iterator[tuple[Any, Any]]:
         try:
-            yield from self._sql.execute(query, values)
-        except UnicodeDecodeError:  # SQLite's complaint quotes a damaged schema.
-            raise DamageError from None
+            with recognising_damage():
+                yield from self._sql.execute(query, values)
         except sqlite3.Error as error:
-            code = error.sqlite_errorcode & 0xFF
-            if code in DAMAGE_CODES:
-                raise DamageError from None
-            if code == sqlite3.SQLITE_BUSY:
+            if error.sqlite_errorcode & 0xFF == sqlite3.SQLITE_BUSY:
                 raise CommandError(f"another node uses {self._folder}: stop it first") from None
             raise
 

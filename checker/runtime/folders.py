@@ -8,7 +8,7 @@ import fcntl
 import os
 import secrets
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Literal, TypeVar
@@ -17,7 +17,7 @@ import orjson
 
 from malachi_model.checker.model.common import terms
 from malachi_model.checker.model.common.terms import MalformedError
-from malachi_model.checker.runtime.database import sync
+from malachi_model.checker.runtime.database import DATABASE, LOG, SET_ASIDE, sync
 from malachi_model.checker.runtime.wire import FULL_CODECS, parse_object
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.output import write_file
@@ -26,6 +26,8 @@ from malachi_model.spec.vocabulary import Broker
 
 FORMAT = 1
 FORMATION, LABEL, DATA = "cluster.json", "node.json", "data"
+FORMING = "cluster.json.forming"
+"""The first file of a new cluster. Renaming it is the last step of forming."""
 PLACEHOLDER_DISK = 0
 """No store draws this id. The vnode learns the real ids as it does after the loss of a disk."""
 BROKERS, SEGMENT_BYTES = 3, 4 * 2**20
@@ -95,29 +97,51 @@ def locked_folder(root: Path) -> Iterator[None]:
         os.close(descriptor)
 
 
+def is_running(root: Path) -> bool:
+    """Whether a cluster runs in a folder. A killed or copied one has its addresses too."""
+    if not (root / f"{FRONTENDS[-1]}.address").exists():
+        return False
+    descriptor = os.open(root, os.O_RDONLY)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_SH | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return True
+    finally:
+        os.close(descriptor)
+    return False
+
+
+def damaged_files(root: Path, node: Address = "*") -> list[Path]:
+    """Return the files that a store, or any store, has set aside."""
+    return sorted(root.glob(f"{node}/{DATA}/{SET_ASIDE}*"))
+
+
 def read_formation(root: Path) -> Formation | None:
-    """Return the cluster in a folder, or None if the folder is empty. Raises CommandError."""
+    """Return the cluster in a folder, or None if one can be formed there. Raises CommandError."""
     if (root / FORMATION).exists():
         return _read(root / FORMATION, Formation)
-    if any(root.iterdir()):
+    if any(root.iterdir()) and not (root / FORMING).exists():
         said = f"{root} is not empty, and has no {FORMATION}"
         raise CommandError(f"{said}: give the folder of a cluster, or an empty one to form one")
     return None
 
 
 def form(root: Path, formation: Formation) -> None:
-    """Form a cluster in an empty folder."""
+    """Form a cluster in an empty folder, or in one where that was interrupted."""
+    (root / FORMING).touch()
+    sync(root)
     for name in formation.roles:
         _create(root / name, Label(formation.cluster, name))
-    _write(root / FORMATION, formation)
-    sync(root.resolve().parent)
+    _write(root / FORMING, formation)
+    (root / FORMING).rename(root / FORMATION)
+    sync(root, root.resolve().parent)
 
 
 class NodeFolder:
     """The folder that stands for a node's disk. The role keeps its files in `data`."""
 
     def __init__(self, root: Path, formation: Formation, name: Address, writer: Writer) -> None:
-        """Raise CommandError unless the node may start on what is in its folder."""
+        """Raise CommandError unless the node may start on its folder. This changes nothing."""
         self._folder = folder = root / name
         self.data = folder / DATA
         self._writer = writer
@@ -135,7 +159,6 @@ class NodeFolder:
                     " put them back, or form a new cluster in an empty folder"
                 )
             label = Label(formation.cluster, name)
-            _create(folder, label)
         elif label is None:
             raise CommandError(f"{folder} has data, and no {LABEL} says whose: put that file back")
         elif label.written_by not in {None, writer} and name in {VNODE, *formation.brokers}:
@@ -146,6 +169,26 @@ class NodeFolder:
                 f" use --program for {name} as you did before{advice}"
             )
         self._label = label
+        self._inodes: dict[Path, int] = {}
+
+    def create(self) -> None:
+        """Make and label the folder, unless it has data."""
+        if not self._has_data():
+            _create(self._folder, self._label)
+
+    def has_lost_files(self) -> bool:
+        """Whether the node's files were deleted or replaced. Writing to them would still work."""
+        if self._label.written_by is None:
+            return False
+        if self._writer == "a program":
+            return not self._has_data()  # It may replace its own files.
+        with suppress(FileNotFoundError):
+            if not self._inodes:
+                self._inodes = {
+                    it: it.stat().st_ino for it in (self.data / DATABASE, self.data / LOG)
+                }
+            return any(path.stat().st_ino != inode for path, inode in self._inodes.items())
+        return True
 
     def note_first_write(self) -> None:
         """Once the role has saved something, record that an empty `data` would be a loss."""
@@ -179,5 +222,5 @@ def _read(path: Path, kind: type[Saved]) -> Saved:
             raise CommandError(f"{said}: upgrade malachi-model")
         saved: Saved = FULL_CODECS.of(kind).decode(fields, path.stem)
     except MalformedError as error:
-        raise CommandError(f"{path} is damaged: {error}") from None
+        raise CommandError(f"{path} is damaged ({error}): put an intact one back") from None
     return saved

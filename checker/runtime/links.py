@@ -5,6 +5,7 @@ again: it drops what it cannot deliver.
 """
 
 import asyncio
+import time
 from contextlib import closing, suppress
 
 from malachi_model.checker.runtime.wire import HOST, Envelope
@@ -22,6 +23,8 @@ class Link:
         self._queued = bytearray()
         self._has_queued = asyncio.Event()
         self.unanswered_pings = 0
+        self.broken_at = 0.0
+        """When the connection last broke, in milliseconds."""
 
     @property
     def is_suspected(self) -> bool:
@@ -43,6 +46,7 @@ class Link:
             self._take_queued()
             # A broken connection reveals a crash sooner than pings do.
             self.unanswered_pings = SUSPECT_AFTER
+            self.broken_at = time.time() * 1000
 
     async def _send_until_closed(self) -> None:
         reader, writer = await asyncio.open_connection(HOST, self._port)

@@ -1,10 +1,11 @@
 """A role together with its storage. Both a real node and `conform serve --role` run one."""
 
 import sqlite3
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 
 from malachi_model.checker.model.target.simulator.nodes import Event, Node
+from malachi_model.checker.runtime.database import DamageError, recognising_damage
 from malachi_model.checker.runtime.storage import DamagedCopyError, Storage
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.reference.target import store, vnode
@@ -16,6 +17,10 @@ from malachi_model.reference.target.values import Address, Settings
 from malachi_model.spec.vocabulary import Broker, VnodeId
 
 Step = Callable[[Node, Event], tuple[Node, Sends]]
+
+
+class NewDiskError(CommandError):
+    """A running store has set its damaged files aside, and has to start again as a new disk."""
 
 
 def first_state(role: str, name: Address, settings: Settings) -> Node:
@@ -43,12 +48,13 @@ class Machine:
             self.close()
             raise
 
-    def run(self, events: Iterable[Event]) -> Sends:
+    def run(self, events: Sequence[Event]) -> Sends:
         """Take a step for each event, sync once, and return the messages. Raises CommandError."""
         with _stop_at_disk_errors():
+            before = self.state
             sends = tuple(send for event in events for send in self._take(event))
             if self._storage is not None:
-                self._storage.commit()
+                self._save(self._storage, before, events)
         return sends
 
     def close(self) -> None:
@@ -58,17 +64,22 @@ class Machine:
 
     def _take(self, event: Event) -> Sends:
         try:
-            state, sends = self._step(self.state, event)
+            self.state, sends = self._step(self.state, event)
         except DamagedCopyError as error:
             # A step is a pure function, so the failed one has changed nothing.
             return self._take(Damage(error.segment_id)) + self._take(event)
-        if self._storage is not None:
-            self._storage.write(self.state, state)
-            # This waits for a tick, because a copy is often read right after its fence.
-            if isinstance(event, Tick) and isinstance(state, store.Store):
-                state = self._storage.without_closed_records(state)
-        self.state = state
         return sends
+
+    def _save(self, storage: Storage, before: Node, events: Sequence[Event]) -> None:
+        try:
+            with recognising_damage():
+                self.state = storage.save(before, self.state)
+                # This waits for a tick, because a copy is often read right after its fence.
+                if any(isinstance(event, Tick) for event in events):
+                    self.state = storage.free_space(self.state)
+        except DamageError:
+            storage.give_up(self.state)
+            raise NewDiskError("the store has set its damaged files aside: restart it") from None
 
 
 @contextmanager

@@ -7,77 +7,87 @@ node is, the more events share one sync.
 
 import asyncio
 import secrets
-import socket
+import signal
 import time
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import closing, suppress
-from dataclasses import dataclass
-from pathlib import Path
+from functools import partial
 
 from malachi_model.checker.model.common.terms import MalformedError
 from malachi_model.checker.model.target.formats.envelopes import RECEIVED
-from malachi_model.checker.model.target.simulator.nodes import Event, Roles
+from malachi_model.checker.model.target.simulator.nodes import Event, Node, Roles
 from malachi_model.checker.model.target.simulator.revisions import LATEST
-from malachi_model.checker.runtime import clients, wire
-from malachi_model.checker.runtime.folders import PLACEHOLDER_DISK, Formation, NodeFolder
+from malachi_model.checker.runtime import clients, logs, pages, wire
+from malachi_model.checker.runtime.deployment import Deployment
+from malachi_model.checker.runtime.folders import (
+    PLACEHOLDER_DISK,
+)
 from malachi_model.checker.runtime.links import Link
+from malachi_model.checker.runtime.listeners import Listeners, accept_all, port_of
 from malachi_model.checker.runtime.machine import Machine, first_state
 from malachi_model.checker.runtime.programs import Program
 from malachi_model.checker.runtime.storage import Storage
-from malachi_model.checker.runtime.wire import Body, Envelope, HostError
-from malachi_model.checker.support.wording import cut_middle
+from malachi_model.checker.runtime.wire import Body, Envelope, HostError, Inspected
+from malachi_model.checker.support.exits import CommandError
+from malachi_model.reference.target import messages as m
 from malachi_model.reference.target.events import Delivery, Start, Tick
-from malachi_model.reference.target.messages import Audit, Message, Request
+from malachi_model.reference.target.messages import Audit, Message, Request, Sends
+from malachi_model.reference.target.store import Store
 from malachi_model.reference.target.values import Address, RequestId
+from malachi_model.reference.target.vnode import Vnode
+from malachi_model.spec.maps import Map
+from malachi_model.spec.values import replace
 
+ROLES = Roles()
 DISK_ID_BITS = 52
 """Any JSON parser reads an integer of this size exactly."""
 LONGEST_PEER_LINE = 2**30
 """A `Tail` carries a whole segment."""
-LONGEST_ERROR = 500
-BACKLOG = 1_024
-
-
-@dataclass(frozen=True, slots=True)
-class Deployment:
-    """A cluster, and how it runs this time."""
-
-    root: Path
-    formation: Formation
-    tick_seconds: float
-    programs: Mapping[Address, Sequence[str]]
+INSPECTOR = "status"
+"""The sender of the questions that the host itself asks its role."""
 
 
 class Host:
     """Runs one node. Raises CommandError if the node cannot start or go on."""
 
-    def __init__(self, name: Address, deployment: Deployment, ports: Mapping[Address, int]) -> None:
-        self._name, self._ports, self._tick_seconds = name, ports, deployment.tick_seconds
+    def __init__(
+        self, name: Address, deployment: Deployment, listeners: Mapping[Address, Listeners]
+    ) -> None:
+        self._name, self._tick_seconds = name, deployment.tick_seconds
+        self._listeners, self._directory = listeners[name], deployment.directory(listeners)
         self._formation = formation = deployment.formation
         self._role = role = formation.roles[name]
+        # A frontend needs no disk, because no client's name outlives its connection.
+        self._has_disk = role in {"store", "vnode"}
+        self._folder = deployment.checked_folder(name)
+        self._folder.create()
+        self._log = partial(logs.log, deployment.root, name)
+        self._news: list[str] = []
         command, settings = deployment.programs.get(name), formation.settings
-        self._folder = NodeFolder(
-            deployment.root, formation, name, "a program" if command else "the reference"
-        )
         self._machine: Machine | Program
         if command:
             self._machine = Program(command, role, name, settings, self._folder.data)
         else:
-            # A frontend needs no disk, because no client's name outlives its connection.
-            storage = Storage(self._folder.data) if role in {"store", "vnode"} else None
-            self._machine = Machine(Roles().step, first_state(role, name, settings), storage)
+            storage = Storage(self._folder.data, log=self._log) if self._has_disk else None
+            self._machine = Machine(self._step_role, first_state(role, name, settings), storage)
         self._inbox: asyncio.Queue[Event] = asyncio.Queue()
+        self._inspections: list[asyncio.Future[list[Message]]] = []
         hello = {"type": wire.HELLO, "cluster": formation.cluster, "node": name}
-        self._links = {to: Link(Envelope(name, to, hello), port) for to, port in ports.items()}
+        self._links = {
+            to: Link(Envelope(name, to, hello), port_of(its.for_nodes))
+            for to, its in listeners.items()
+        }
         self._clients = clients.Clients(self._deliver, settings.timeout * self._tick_seconds)
 
-    async def run(self, listener: socket.socket, on_ready: Callable[[], None]) -> None:
+    async def run(self, on_ready: Callable[[], None]) -> None:
         """Serve until the process is killed."""
         # An id from the configuration would let a wiped disk pass for the one that was lost.
         self._step([Start(PLACEHOLDER_DISK + 1 + secrets.randbits(DISK_ID_BITS))])
-        await asyncio.start_server(self._accept, sock=listener, backlog=BACKLOG)
+        if isinstance(self._machine, Machine):
+            asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, _stop, self._machine)
         on_ready()
-        await asyncio.gather(self._work(), self._tick(), *map(Link.run, self._links.values()))
+        accepting = (accept_all(self._name, it, self._serve) for it in self._listeners)
+        sending = map(Link.run, self._links.values())
+        await asyncio.gather(self._work(), self._tick(), *accepting, *sending)
 
     # Events in, messages out.
 
@@ -88,18 +98,42 @@ class Host:
 
     def _step(self, events: Sequence[Event]) -> None:
         sends = self._machine.run(events)
-        self._folder.note_first_write()
+        if self._has_disk:
+            self._check_files()
+        while self._news:
+            self._log(self._news.pop(0))
         for to, message in sends:
-            if to in self._links:
-                self._send(to, wire.encode(message))
-            else:
+            if to not in self._links:
                 self._clients.hear(message)
+            elif isinstance(message, m.Served):
+                self._send(to, wire.encode(pages.shortened(message)))
+            else:
+                self._send(to, wire.encode(message))
+        while self._inspections:
+            self._inspections.pop().set_result([it for to, it in sends if to == INSPECTOR])
+
+    def _step_role(self, before: Node, event: Event) -> tuple[Node, Sends]:
+        if isinstance(event, Delivery) and isinstance(event.message, m.Read):
+            assert isinstance(before, Store)
+            event = replace(event, message=pages.narrowed(event.message, before))
+        after, sends = ROLES.step(before, event)
+        if self._has_disk and (news := logs.news_of(before, event, after, self._links)):
+            self._news.append(news)  # It is not true until the step is durable.
+        return after, sends
+
+    def _check_files(self) -> None:
+        self._folder.note_first_write()
+        if self._folder.has_lost_files():
+            if isinstance(self._machine, Machine):
+                self._machine.close()  # If only the log is gone, this saves what was in it.
+            raise CommandError(f"its files in {self._folder.data} were deleted or replaced")
 
     async def _tick(self) -> None:
-        watched = self._formation.brokers if self._role in {"frontend", "coordinator"} else []
+        watched = [] if self._role == "store" else self._formation.brokers
         while True:
             suspects = frozenset(broker for broker in watched if self._links[broker].is_suspected)
-            self._inbox.put_nowait(Tick(_now(), suspects))
+            # The vnode's host watches only to tell a failover from other seals, in its log.
+            self._inbox.put_nowait(Tick(_now(), frozenset() if self._role == "vnode" else suspects))
             for broker in watched:
                 self._links[broker].unanswered_pings += 1
                 self._send(broker, {"type": wire.PING})
@@ -114,40 +148,58 @@ class Host:
 
     # Connections.
 
-    async def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Serve one connection. It is a client's, unless it says hello as a node."""
         sender, own_id = "", clients.first_request_id()
-        with closing(writer), suppress(OSError, EOFError):
-            while True:
-                try:
-                    line = await _read_line(reader, clients.LONGEST_LINE)
-                    envelope = wire.parse_envelope(line)
-                    sender, own_id = envelope.src, own_id._replace(number=own_id.number + 1)
-                    if envelope.body["type"] != wire.HELLO:
-                        reply = await self._answer(envelope, own_id, len(line))
-                    else:
-                        reply = self._welcome(envelope.body)
-                        if "node" in envelope.body:
-                            await self._listen_to_node(str(envelope.body["node"]), reader)
-                except MalformedError as error:
-                    reply = _error(wire.MALFORMED, error)
-                except HostError as error:
-                    reply = _error(error.code, error)
-                writer.write(Envelope(self._name, sender, reply).line())
-                await writer.drain()
-                if reply.get("code") in {wire.MALFORMED, wire.WRONG_CLUSTER}:
-                    return
+        while True:
+            try:
+                line = await _read_line(reader, clients.LONGEST_LINE)
+                envelope = wire.parse_envelope(line)
+                sender, own_id = envelope.src, RequestId(own_id.client, own_id.number + 1)
+                if envelope.body["type"] == wire.HELLO:
+                    reply = self._welcome(envelope.body)
+                    if "node" in envelope.body:
+                        await self._listen_to_node(str(envelope.body["node"]), reader)
+                elif envelope.body["type"] == wire.INSPECT:
+                    state = wire.CODECS.of(Inspected).encode(await self._inspect())
+                    reply = {"type": wire.INSPECTED, "state": state}
+                else:
+                    reply = await self._answer(envelope, own_id, len(line))
+            except MalformedError as error:
+                reply = wire.error(wire.MALFORMED, str(error))
+            except HostError as error:
+                reply = wire.error(error.code, str(error))
+            writer.write(Envelope(self._name, sender, reply).line())
+            await writer.drain()
+            if reply.get("code") in {wire.MALFORMED, wire.WRONG_CLUSTER}:
+                return
 
     def _welcome(self, hello: Body) -> Body:
         own = self._formation.cluster
         if ("node" in hello or "cluster" in hello) and hello.get("cluster") != own:
             said = f"this is {self._name} of the cluster {own}, and not of {hello.get('cluster')}"
             raise HostError(wire.WRONG_CLUSTER, f"{said}: check the address")
-        nodes = {
-            name: {"role": role, "address": f"{wire.HOST}:{self._ports[name]}"}
-            for name, role in self._formation.roles.items()
-        }
-        return {"type": wire.WELCOME, "cluster": own, "revision": LATEST, "nodes": nodes}
+        return {"type": wire.WELCOME, "revision": LATEST, **self._directory}
+
+    async def _inspect(self) -> Inspected:
+        """Ask the role what a coordinator would, so that a program can answer too."""
+        if not self._has_disk:
+            return Inspected()
+        if not self._inspections:
+            list_topics = m.ListTopics(self._formation.settings.first_ring, is_between_ticks=True)
+            self._deliver(INSPECTOR, m.ListCopies() if self._role == "store" else list_topics)
+        self._inspections.append(asyncio.get_running_loop().create_future())
+        answers = await self._inspections[-1]
+        positions = None
+        if isinstance(self._machine, Machine) and isinstance(vnode := self._machine.state, Vnode):
+            positions = Map(
+                it for entry in vnode.entries.values() for it in entry.positions.items()
+            )
+        return Inspected(
+            next((it for it in answers if isinstance(it, m.Inventory)), None),
+            tuple(it.topic for it in answers if isinstance(it, m.View)),
+            positions,
+        )
 
     async def _answer(self, envelope: Envelope, own_id: RequestId, size: int) -> Body:
         asked = envelope.message()
@@ -186,8 +238,10 @@ async def _read_line(reader: asyncio.StreamReader, longest: int) -> bytes:
     return b"".join(parts)
 
 
-def _error(code: str, error: Exception) -> Body:
-    return {"type": wire.ERROR, "code": code, "text": cut_middle(str(error), LONGEST_ERROR)}
+def _stop(machine: Machine) -> None:
+    """Between two steps, leave the database complete in its main file, and end."""
+    machine.close()
+    signal.raise_signal(signal.SIGKILL)
 
 
 def _now() -> int:

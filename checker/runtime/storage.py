@@ -6,13 +6,13 @@ only the row `copies / SEGMENT / status`. To find such rows, `Storage` walks the
 tree together, and skips each branch that is the same object in both.
 
 The records of a copy, and their request ids, are *long lists*. The row of a long list holds only
-its length, and its items are appended in chunks. A `StoredList` takes the place of a long list in
-the state, so that the items need not stay in memory.
+its length, and its items are appended in chunks. In the state, a `LongList` takes its place.
 """
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import MISSING, replace
-from functools import cache
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import MISSING
+from functools import cache, partial
 from pathlib import Path
 from typing import Any, get_args, get_origin
 
@@ -20,6 +20,7 @@ import orjson
 
 from malachi_model.checker.model.target.formats.codecs import field_types
 from malachi_model.checker.model.target.simulator.nodes import Node
+from malachi_model.checker.runtime.containers import Backing, LongList, TrackedMap, changed_keys
 from malachi_model.checker.runtime.database import DamageError, Database, sync, verified
 from malachi_model.checker.runtime.wire import CODECS
 from malachi_model.checker.support.exits import CommandError
@@ -27,6 +28,7 @@ from malachi_model.reference.target.messages import Entry, Status
 from malachi_model.reference.target.store import Copy, Store
 from malachi_model.reference.target.values import Log, RequestId, Segment, Span, Topic
 from malachi_model.spec.maps import Map
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Record, SegmentId
 
 DIVIDED_CLASSES = frozenset({Copy, Span, Entry, Topic, Log})
@@ -48,7 +50,7 @@ Tree = Mapping[bytes, Mapping[bytes, bytes]]
 """For each path, the rows directly below it, by the last step of their own paths."""
 
 
-class DamagedCopyError(Exception):
+class DamagedCopyError(DamageError):
     """The stored records of a copy fail their checksums."""
 
     def __init__(self, segment_id: SegmentId) -> None:
@@ -56,62 +58,13 @@ class DamagedCopyError(Exception):
         self.segment_id = segment_id
 
 
-class StoredList(Sequence[Any]):
-    """Acts like a tuple, and reads only the items that are asked for. Raises DamagedCopyError."""
-
-    def __init__(self, database: Database, path: bytes, kind: Kind, length: int) -> None:
-        self._database, self._path, self._kind, self._length = database, path, kind, length
-
-    def __len__(self) -> int:
-        return self._length
-
-    def __getitem__(self, part: int | slice) -> Value:
-        if isinstance(part, int) or part.step is not None:
-            return self[:][part]
-        start, stop, _ = part.indices(self._length)
-        try:
-            return self._read(start, stop) if start < stop else ()
-        except DamageError:
-            raise DamagedCopyError(_decode(SegmentId, self._path.split(SEPARATOR)[1])) from None
-
-    def __iter__(self) -> Iterator[Any]:
-        return iter(self[:])
-
-    def __add__(self, more: Sequence[Any]) -> Sequence[Any]:
-        return (*self, *more) if more else self
-
-    def __radd__(self, earlier: Sequence[Any]) -> Sequence[Any]:
-        return (*earlier, *self)
-
-    def __eq__(self, other: object) -> bool:
-        return isinstance(other, Sequence) and tuple(self) == tuple(other)
-
-    def __hash__(self) -> int:
-        return hash(tuple(self))
-
-    def index(self, value: object, *bounds: int) -> int:
-        """Return the index of the first item that equals a value."""
-        return tuple(self).index(value, *bounds)
-
-    def _read(self, start: int, stop: int) -> Value:
-        terms = []
-        for chunk_stop, data in self._database.chunks(self._path, start):
-            chunk = orjson.loads(data)
-            chunk_start = chunk_stop - len(chunk)
-            if not chunk_start <= start < chunk_stop:
-                break  # A chunk is missing.
-            terms += chunk[start - chunk_start : stop - chunk_start]
-            if chunk_stop >= stop:
-                return CODECS.of(self._kind).decode(terms, "a chunk")
-            start = chunk_stop
-        raise DamageError
-
-
 class Storage:
     """The durable state of one node."""
 
-    def __init__(self, folder: Path, *, syncs: bool = True) -> None:
-        self._folder = folder
+    def __init__(
+        self, folder: Path, *, syncs: bool = True, log: Callable[[str], None] = lambda _: None
+    ) -> None:
+        self._folder, self._log = folder, log
         self._database = Database(folder, syncs=syncs)
         self._is_empty = True
 
@@ -120,42 +73,66 @@ class Storage:
         try:
             return self._load(first)
         except DamageError:
-            if not isinstance(first, Store):
-                role = type(first).__name__.lower()
-                said = f"the files in {self._folder} are damaged, so this {role} cannot start"
-                raise CommandError(said) from None
-        # A store comes back as a new disk, and the cluster heals that.
-        self._delete_single_file()
-        self._database.erase()
+            self.give_up(first)
         return first
 
-    def write(self, before: Node, after: Node) -> None:
-        """Write what one step has changed. It is durable only after `commit`."""
-        if any(getattr(before, name) is not getattr(after, name) for name in after.DURABLE):
-            self._write_fields(None if self._is_empty else before, after)
+    def give_up(self, node: Node) -> None:
+        """Give a store with damaged files a new disk. For other roles, raise CommandError."""
+        if not isinstance(node, Store):
+            role = type(node).__name__.lower()
+            said = f"the files in {self._folder} are damaged, so this {role} cannot start"
+            raise CommandError(f"{said}: put back any that are missing, such as db-wal")
+        kept = self._database.set_aside(SINGLE_FILE)
+        self._log(f"damage: the database is damaged, and its files are set aside as {kept}")
 
-    def commit(self) -> None:
-        """Make all steps that were written durable, with one sync."""
+    def save(self, before: Node, after: Node) -> Node:
+        """Make some steps durable, with one sync. Return an equal state to go on with."""
+        if all(getattr(before, name) is getattr(after, name) for name in after.DURABLE):
+            return after
+        self._write_fields(None if self._is_empty else before, after)
         self._database.commit()
+        if not isinstance(before, Store) or not isinstance(after, Store):
+            return after
+        plain = [
+            segment_id
+            for segment_id in changed_keys(before.copies, after.copies)
+            if segment_id in after.copies and _backing_of(after.copies[segment_id]) is None
+        ]
+        return self._with_long_lists(after, plain, in_memory=True)
 
-    def without_closed_records(self, store: Store) -> Store:
-        """Return an equal store in which only the open copies have their records in memory."""
-        copies = store.copies
-        for segment_id, copy in store.copies.items():
-            records: Sequence[Record] = copy.span.records
-            if copy.status is Status.OPEN or not records or isinstance(records, StoredList):
-                continue
-            lists: dict[str, Any] = {}
-            for name, kind in LONG_LISTS.items():
-                steps = (b"copies", _encode(SegmentId, segment_id), b"span", name.encode())
-                length = len(getattr(copy.span, name))
-                lists[name] = StoredList(self._database, SEPARATOR.join(steps), kind, length)
-            copies = copies.set(segment_id, replace(copy, span=replace(copy.span, **lists)))
-        return replace(store, copies=copies)
+    def free_space(self, saved: Node) -> Node:
+        """Shrink the files, and return an equal state with only the open copies in memory."""
+        self._database.shrink()
+        if not isinstance(saved, Store):
+            return saved
+        closed = []
+        for segment_id, copy in saved.copies.items():
+            if copy.status is not Status.OPEN:
+                backing = _backing_of(copy)
+                if backing is None or backing.in_memory:
+                    closed.append(segment_id)
+        return self._with_long_lists(saved, closed, in_memory=False)
 
     def close(self) -> None:
         """Release the folder."""
         self._database.close()
+
+    def _with_long_lists(self, store: Store, ids: Iterable[SegmentId], *, in_memory: bool) -> Store:
+        """Give some saved copies new long lists, and track the changes of all from now on."""
+        copies: Value = store.copies
+        if isinstance(copies, TrackedMap):
+            copies = copies.entries
+        for segment_id in ids:
+            copy, lists = copies[segment_id], {}
+            for name, kind in LONG_LISTS.items():
+                steps = (b"copies", _encode(SegmentId, segment_id), b"span", name.encode())
+                read = partial(_read_items, self._database, SEPARATOR.join(steps), kind)
+                items = getattr(copy.span, name)
+                kept = list(items) if in_memory else []
+                lists[name] = LongList(Backing(read, len(items) - len(kept), kept))
+            copies = copies.set(segment_id, replace(copy, span=replace(copy.span, **lists)))
+        tracked: Value = TrackedMap(copies, origin=copies)
+        return replace(store, copies=tracked)
 
     # Writing.
 
@@ -179,8 +156,7 @@ class Storage:
         if old is MISSING or new is MISSING:
             self._database.put(path, None if new is MISSING else b"")
         before, after = _parts(kind, old), _parts(kind, new)
-        changed = [key for key, part in after.items() if before.get(key, MISSING) is not part]
-        for key in changed + [key for key in before if key not in after]:
+        for key in changed_keys(before, after):
             if kind in DIVIDED_CLASSES:
                 step, part_kind = key.encode(), _field_types(kind)[key]
             else:
@@ -190,11 +166,12 @@ class Storage:
             self._write(path + SEPARATOR + step, part_kind, old_part, new_part)
 
     def _write_list(self, path: bytes, kind: Kind, old: Value, new: Value) -> None:
-        items = () if new is MISSING else tuple(new)
-        kept = 0 if old is MISSING else len(old)
-        if kept and (len(items) < kept or items[:kept] != old):
+        items: Sequence[Value]
+        if isinstance(new, LongList) and new.extends(old):
+            items, kept = new, len(old)
+        else:
+            items, kept = (() if new is MISSING else tuple(new)), 0
             self._database.delete_chunks(path)
-            kept = 0
         for start in range(kept, len(items), CHUNK_ITEMS):
             chunk = items[start : start + CHUNK_ITEMS]
             self._database.add_chunk(path, start + len(chunk), _encode(kind, chunk))
@@ -217,14 +194,15 @@ class Storage:
             fields = {name: CODECS.of(types[name]).decode(saved[name], name) for name in saved}
             node = replace(first, **fields)
             self._write_fields(None, node)
-            self.commit()
+            self._database.commit()
         self._delete_single_file()
         return node
 
     def _read(self, parent: bytes, step: bytes, kind: Kind, below: Tree) -> Value:
         path = parent + SEPARATOR + step if parent else step
         if _is_long_list(path, kind):
-            return StoredList(self._database, path, kind, int(below[parent][step]))
+            read = partial(_read_items, self._database, path, kind)
+            return LongList(Backing(read, int(below[parent][step]), []))
         if not _is_divided(kind):
             return _decode(kind, below[parent][step])
         if kind in DIVIDED_CLASSES:
@@ -250,6 +228,27 @@ class Storage:
 
 
 _field_types: Callable[[Kind], dict[str, Kind]] = cache(field_types)
+
+
+def _read_items(database: Database, path: bytes, kind: Kind, start: int, stop: int) -> Value:
+    """Return a part of a long list. Raises DamagedCopyError."""
+    terms = []
+    with suppress(DamageError):
+        for chunk_stop, data in database.chunks(path, start):
+            chunk = orjson.loads(data)
+            chunk_start = chunk_stop - len(chunk)
+            if not chunk_start <= start < chunk_stop:
+                break  # A chunk is missing.
+            terms += chunk[start - chunk_start : stop - chunk_start]
+            if chunk_stop >= stop:
+                return CODECS.of(kind).decode(terms, "a chunk")
+            start = chunk_stop
+    raise DamagedCopyError(_decode(SegmentId, path.split(SEPARATOR)[1]))
+
+
+def _backing_of(copy: Copy) -> Backing | None:
+    records: Sequence[Record] = copy.span.records
+    return records.backing if isinstance(records, LongList) else None
 
 
 def _is_long_list(path: bytes, kind: Kind) -> bool:

@@ -4,6 +4,7 @@ Besides the protocol's messages, a body can be one of the host's own, which no r
 `docs/reference/serve.md` describes them.
 """
 
+from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 import orjson
@@ -11,11 +12,17 @@ import orjson
 from malachi_model.checker.model.common import terms
 from malachi_model.checker.model.common.terms import MalformedError
 from malachi_model.checker.model.target.formats.cached_codecs import CachedCodecs
-from malachi_model.reference.target.messages import Message
-from malachi_model.reference.target.values import Address
+from malachi_model.checker.support.wording import cut_middle
+from malachi_model.reference.target.messages import Inventory, Message
+from malachi_model.reference.target.values import Address, Topic
+from malachi_model.spec.maps import Map
+from malachi_model.spec.vocabulary import Cursor, Group, RangeId
 
 HOST = "127.0.0.1"
 HELLO, WELCOME, PING, PONG, ERROR = "Hello", "Welcome", "Ping", "Pong", "Error"
+INSPECT, INSPECTED = "Inspect", "Inspected"
+DOWN, TOO_MANY_CONNECTIONS = "down", "too_many_connections"
+"""The codes of the errors that refuse a connection."""
 MALFORMED, WRONG_CLUSTER = "malformed", "wrong_cluster"
 """The codes of the errors that close a connection."""
 TOO_LARGE, OVERLOADED = "too_large", "overloaded"
@@ -24,16 +31,29 @@ CODECS = CachedCodecs(caches_records=False, is_brief=True)
 """For files and between nodes. It leaves out each field that has its default."""
 FULL_CODECS = CachedCodecs(caches_records=False)
 """For clients, which should not have to know the defaults."""
+LONGEST_ERROR = 500
 
 Body = dict[str, Any]
+Positions = Map[tuple[Group, RangeId], Cursor]
 
 
 class HostError(Exception):
     """A host has refused a line, before any role has seen it."""
 
-    def __init__(self, code: str, text: str) -> None:
+    def __init__(self, code: str, text: str, body: Body | None = None) -> None:
         super().__init__(text)
         self.code = code
+        self.body = body or {}
+
+
+@dataclass(frozen=True, slots=True)
+class Inspected:
+    """What a node shows of its state."""
+
+    inventory: Inventory | None = None
+    topics: tuple[Topic, ...] = ()
+    positions: Positions | None = None
+    """No message lists them, so they are unknown if the vnode is a program."""
 
 
 class Envelope(NamedTuple):
@@ -73,3 +93,8 @@ def parse_envelope(line: bytes) -> Envelope:
 def encode(message: Message, codecs: CachedCodecs = CODECS) -> Body:
     """Return a message as the body of an envelope."""
     return terms.fields(codecs.of(type(message)).encode(message), "body")
+
+
+def error(code: str, text: str) -> Body:
+    """Return the body of a refusal."""
+    return {"type": ERROR, "code": code, "text": cut_middle(text, LONGEST_ERROR)}

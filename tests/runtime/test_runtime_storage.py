@@ -18,11 +18,11 @@ from malachi_model.checker.model.target.formats.codecs import BRIEF, field_types
 from malachi_model.checker.model.target.simulator.nodes import Roles, crashed
 from malachi_model.checker.runtime import database
 from malachi_model.checker.runtime.machine import Machine, first_state
-from malachi_model.checker.runtime.storage import Storage, StoredList
+from malachi_model.checker.runtime.storage import Storage
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target.events import Delivery, Start, Tick
-from malachi_model.reference.target.values import Disk, RequestId, Seal, Segment, Settings
+from malachi_model.reference.target.values import Disk, RequestId, Seal, Segment, Settings, Span
 from malachi_model.spec.commands import CreateTopic
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import RangeId, Record, SegmentId
@@ -122,7 +122,7 @@ def test_a_group_of_steps_has_one_commit_and_a_read_has_none(tmp_path):
 
 @pytest.mark.parametrize(("start", "count"), [(0, 1), (255, 2), (256, 256), (100, 1000)])
 def test_a_closed_copy_leaves_the_memory_and_is_read_from_the_disk(start, count, tmp_path):
-    """After a fence and a tick, the records are a `StoredList`, which reads from the database.
+    """After a fence and a tick, the records are read from the database.
 
     They are stored in chunks of 256, so the reads lie in, across and exactly on a chunk, and past
     the end.
@@ -135,7 +135,7 @@ def test_a_closed_copy_leaves_the_memory_and_is_read_from_the_disk(start, count,
             store, m.Read(REQUEST, SEALED, start, count), m.Locate(REQUEST, SEALED)
         )
 
-    assert isinstance(store.state.copies[HEAD.id].span.records, StoredList)
+    assert store.state.copies[HEAD.id].span.records.backing.in_memory == []
     assert served.span.records == RECORDS[start : start + count]
     assert found == m.Stored(REQUEST, HEAD.id, 0)
 
@@ -170,11 +170,60 @@ def test_a_store_whose_log_has_lost_a_commit_starts_as_a_new_disk(tmp_path):
         fill(store)
         killed = shutil.copytree(tmp_path / "own", tmp_path / "killed")
     alter(killed / "db-wal", b"value 300;", b"value 301;")
+    files = {file.name: file.read_bytes() for file in killed.iterdir()}
 
     with opened(killed) as store:
         store.run([Start(8)])
 
     assert (store.state.disk.id, len(store.state.copies)) == (8, 0)
+    assert {name: (killed / f"damaged-1.{name}").read_bytes() for name in files} == files
+
+
+def test_a_log_without_its_database_is_set_aside_each_time(tmp_path):
+    for content in (b"first", b"second"):
+        (tmp_path / "db").write_bytes(b"")
+        (tmp_path / "db-wal").write_bytes(content)
+        with opened(tmp_path) as store:
+            fill(store)
+
+    assert [it.read_bytes() for it in sorted(tmp_path.glob("*.db-wal"))] == [b"first", b"second"]
+
+
+def test_a_tail_extends_a_copy_that_has_left_the_memory(tmp_path):
+    longer = replace(HEAD, seal=Seal(601, 0, 0))
+    with opened(tmp_path) as store:
+        fill(store)
+    with opened(tmp_path) as store:
+        tell(store, m.Tail(longer, Span(600, RECORDS[:1], (REQUEST,)), "c1"))
+    with opened(tmp_path) as store:
+        (served,) = tell(store, m.Read(REQUEST, longer, 0, 1000))
+
+    assert served.span.records == RECORDS + RECORDS[:1]
+
+
+@pytest.mark.parametrize("auto_vacuum", [None, "NONE"], ids=["new", "released"])
+def test_expired_records_give_their_space_back(auto_vacuum, tmp_path):
+    """The records of another topic lie behind them in the file, and stay."""
+
+    def size():
+        return sum(file.stat().st_size for file in tmp_path.iterdir())
+
+    large = replace(HEAD, id=SegmentId(RangeId("large", 0), 0))
+    with opened(tmp_path) as store:
+        store.run([Start(DISK.id)])
+        tell(store, m.Append(REQUEST, large, (Record(None, b"x" * 2_000_000),)))
+        fill(store)
+    if auto_vacuum:
+        with closing(sqlite3.connect(tmp_path / "db")) as connection:
+            connection.executescript(f"PRAGMA auto_vacuum = {auto_vacuum}; VACUUM")
+
+    with opened(tmp_path) as store:
+        tell(store, m.Remove(large.id, None))
+        assert 2_000_000 < size() < 2_200_000
+        store.run([Tick(0)])
+        assert size() < 100_000
+    with opened(tmp_path) as store:
+        assert store.state.copies[HEAD.id].span.records == RECORDS
 
 
 @pytest.mark.parametrize("is_deleted", [False, True])

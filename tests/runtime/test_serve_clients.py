@@ -3,17 +3,21 @@
 import asyncio
 import json
 import re
+import resource
 import select
 import socket
+import subprocess
+import sys
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 from itertools import count
 from pathlib import Path
 
 import pytest
 
 from malachi_model import Cursor, Record, RequestError, connect
-from malachi_model.checker.runtime import clients
+from malachi_model.checker.runtime import clients, listeners
+from malachi_model.checker.runtime.connection import Connection
 from malachi_model.checker.runtime.served_cluster import PATIENCE_SECONDS, ServedCluster
 from malachi_model.checker.runtime.wire import HostError
 from malachi_model.reference.target import messages as m
@@ -25,11 +29,11 @@ NUMBERS = count()
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
-    """A cluster of real processes, which must exit cleanly and log nothing."""
+    """A cluster of real processes, which must exit cleanly and log no traceback."""
     with ServedCluster(tmp_path_factory.mktemp("cluster")) as served:
         yield served
     assert (served.process.returncode, served.complaints()) == (0, [])
-    assert {log.read_text() for log in served.root.glob("*.log")} == {""}
+    assert [log for log in served.root.glob("*.log") if "Traceback" in log.read_text()] == []
 
 
 @pytest.fixture
@@ -114,6 +118,7 @@ def test_a_client_that_uses_its_name_and_number_again_loses_no_record(cluster, c
         told += replies(cluster.address(frontend), produce_line(topic, value))
     cluster.kill("f1")
     assert len(values(client, topic)) == 3  # The client has moved to f2.
+    assert len(values(connect(cluster.address("f1")), topic)) == 3  # A new one finds f2 too.
     cluster.start("f1")
     told += replies(cluster.address(), produce_line(topic, "d") + produce_line(topic, "e"))
 
@@ -197,6 +202,158 @@ def test_a_request_that_gets_no_turn_is_refused_and_never_reaches_the_role():
     with pytest.raises(HostError, match="no turn"):
         asyncio.run(ask_twice())
     assert delivered == ["a"]
+
+
+def test_waiting_reads_take_no_turn_from_a_write():
+    delivered = []
+    read = m.Request(RequestId("p", 1), m.Consume(("t", 0), "start", 1))
+    write = m.Request(RequestId("p", 1), m.Produce("t", (Record(None, b""),)))
+
+    async def ask_all():
+        gate = clients.Clients(lambda _, it: delivered.append(it.operation), patience=0.01)
+        asked = enumerate([*[read] * clients.MOST_OPEN, write])
+        await asyncio.gather(*(gate.ask(it, RequestId("p", number), 0) for number, it in asked))
+
+    with pytest.raises(HostError, match="no turn"):
+        asyncio.run(ask_all())
+    assert delivered == [*[read.operation] * clients.READS_AT_ONCE, write.operation]
+
+
+@pytest.mark.slow
+def test_a_page_of_large_records_is_smaller_but_never_empty(client, topic):
+    written = [b"a" * 600_000, b"b" * 1_000_000, *[b"c"] * 50]
+    whole = client.produce(topic, written[0]).range_id
+    client.produce(topic, *written[1:])
+
+    assert len(client.read(whole).records) == 1
+    client.roll(topic)
+    assert len(client.read(whole).records) == 1
+    assert values(client, topic) == written
+
+
+@pytest.mark.slow
+@pytest.mark.linux("prlimit")
+def test_too_many_connections_are_refused_and_harm_nobody_else(tmp_path):
+    """The frontend has fewer descriptors than clients. The other nodes connect to it only later."""
+    with ServedCluster(tmp_path) as cluster, connect(cluster.address()) as client:
+        resource.prlimit(cluster.pid("f1"), resource.RLIMIT_NOFILE, (128, 128))
+        with ExitStack() as stack:
+            for _ in range(140):
+                stack.enter_context(socket.create_connection(cluster.address().split(":")))
+            with pytest.raises(HostError, match="32 connections already"):
+                Connection(cluster.address(), PATIENCE_SECONDS)
+            client.create_topic("t", frontend="f1")
+
+        assert connect(cluster.address()).produce("t", b"x", frontend="f1").first == 0
+
+
+def test_a_reply_does_not_wait_for_the_acknowledgement_of_the_last():
+    """Without TCP_NODELAY, the second of two pipelined requests takes 40 ms."""
+
+    async def option_of_accepted(listener):
+        found = asyncio.get_running_loop().create_future()
+
+        async def serve(_reader, writer):
+            accepted = writer.get_extra_info("socket")
+            found.set_result(accepted.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY))
+
+        accepting = asyncio.create_task(listeners.accept_all("f1", listener, serve))
+        await found
+        accepting.cancel()
+        return found.result()
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.settimeout(0)
+        with socket.create_connection(listener.getsockname()):
+            assert asyncio.run(option_of_accepted(listener))
+
+
+THREADS_AND_FORKS = """
+import os, signal, sys, threading
+from concurrent.futures import ThreadPoolExecutor
+from malachi_model import RequestError, connect
+
+address, topic = sys.argv[1:]
+clients = [connect(address) for _ in range(8)]
+sys.setswitchinterval(1e-5)
+with ThreadPoolExecutor(16) as pool:
+    list(pool.map(lambda client: client.produce(topic, b"x"), clients * 2))
+
+def outcome(client, name):
+    try:
+        return client.produce(name, b"x").range_id.topic
+    except RequestError as error:
+        return error.reason
+
+def keep_busy():
+    while True:
+        busy.ranges(topic)
+
+idle, busy = clients[:2]
+threading.Thread(target=keep_busy, daemon=True).start()
+for name in (topic, "no_such_topic") * 2:
+    if os.fork() == 0:
+        signal.alarm(90)
+        os._exit({outcome(client, name) for client in (idle, busy) * 5} != {name})
+os._exit([os.wait()[1] for _ in range(4)] != [0] * 4 or outcome(idle, topic) != topic)
+"""
+
+
+@pytest.mark.slow
+def test_threads_and_forks_each_get_their_own_replies(cluster, client, topic):
+    """Threads send a new process's first requests at once. It then forks while a client is busy."""
+    subprocess.run([sys.executable, "-c", THREADS_AND_FORKS, cluster.address(), topic], check=True)
+
+    assert len(values(client, topic)) == 16 + 2 * 10 + 1
+
+
+@contextmanager
+def frontends_that_answer(*offsets):
+    """Yield the address of fake frontends, and the requests that they get.
+
+    Each connection answers one request, and adds the next offset to that request's number. With the
+    offset None, it closes instead.
+    """
+    asked = []
+
+    def serve():
+        nodes = dict.fromkeys(("f1", "f2"), {"role": "frontend", "address": address})  # noqa: RUF024 - only read
+        for offset in offsets:
+            with listener.accept()[0] as connection, connection.makefile("rb") as lines:
+                lines.readline()
+                welcome = line_of(type="Welcome", cluster="c", nodes=nodes)
+                connection.sendall(welcome.replace(b"app", b"f1"))
+                body = json.loads(lines.readline())["body"]
+                asked.append(body["operation"]["type"])
+                if offset is not None:
+                    body["request"]["number"] += offset
+                    reply = line_of(type="Response", request=body["request"], result={"type": "Ok"})
+                    connection.sendall(reply)
+
+    with socket.create_server(("127.0.0.1", 0)) as listener, ThreadPoolExecutor() as pool:
+        listener.settimeout(PATIENCE_SECONDS)
+        address = f"127.0.0.1:{listener.getsockname()[1]}"
+        pool.submit(serve)
+        yield address, asked
+
+
+@pytest.mark.parametrize("fault", [None, 1], ids=["no-reply", "reply-to-another"])
+def test_without_its_own_reply_a_read_is_repeated_and_a_write_is_not(fault, monkeypatch):
+    monkeypatch.setattr("malachi_model.checker.library.client.GREETING_SECONDS", PATIENCE_SECONDS)
+    with frontends_that_answer(fault, fault, 0) as (address, asked), connect(address) as client:
+        with pytest.raises(RequestError, match="may have taken effect"):
+            client.produce("t", b"x")
+        client.request(m.Describe("t"))
+
+    assert asked == ["Produce", "Describe", "Describe"]
+
+
+def test_a_client_sends_any_operation(client, topic):
+    assert client.request(m.Describe(topic)).ranges[0][0] == (topic, 0)
+    with pytest.raises(RequestError, match="fixed"):
+        client.request(m.RetireBroker("b1"))
+    with pytest.raises(TypeError, match="such as Produce"):
+        client.request("Describe")
 
 
 BAD_LINES = {

@@ -52,4 +52,7 @@ def test_the_record_of_the_readme_survives_a_kill_of_all_nodes_and_a_restart(she
 
 
 def test_the_guide_works(shell):
-    assert shell(script_of("docs/guides/run-a-cluster.md")) == "[b'placed', b'paid']\nhealed\n"
+    printed = shell(script_of("docs/guides/run-a-cluster.md"))
+
+    assert printed.startswith("b'placed'\nb'paid'\nhealed\nThe cluster ")
+    assert printed.count("the group billing lags by 0 records") == 3

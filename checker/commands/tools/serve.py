@@ -8,11 +8,13 @@ from contextlib import closing
 from pathlib import Path
 
 import click
+from click.core import ParameterSource
 
-from malachi_model.checker.commands.options import FOLDER, int_option
+from malachi_model.checker.commands.options import FOLDER, Format, format_option_for, int_option
+from malachi_model.checker.commands.tools.serve_status import show_status
 from malachi_model.checker.runtime import folders
+from malachi_model.checker.runtime.deployment import Deployment
 from malachi_model.checker.runtime.folders import FRONTENDS, VNODE, Formation
-from malachi_model.checker.runtime.node import Deployment
 from malachi_model.checker.runtime.supervisor import Supervisor
 from malachi_model.checker.runtime.wire import HOST
 from malachi_model.checker.support.exits import CommandError, Exit
@@ -57,6 +59,13 @@ from malachi_model.checker.support.wording import printable
     is_flag=True,
     help="Also stop when standard input is closed, so that the cluster cannot outlive a test.",
 )
+@click.option(
+    "--status",
+    is_flag=True,
+    help="Start nothing, and show the nodes, topics, ranges, copies and consumer groups of the"
+    " cluster that runs in DIR.",
+)
+@format_option_for("text", "json", said="With --status: print text for people, or one JSON object.")
 def serve(
     root: Path,
     *,
@@ -66,6 +75,8 @@ def serve(
     segment_bytes: int | None,
     tick_ms: int,
     until_stdin_ends: bool,
+    status: bool,
+    form: Format,
 ) -> Exit:
     """Run a real cluster of the target protocol on this machine, until you press Ctrl-C.
 
@@ -75,7 +86,10 @@ def serve(
     The cluster is for development and tests. It listens only on the loopback, and its metadata is
     not replicated. See docs/guides/run-a-cluster.md.
     """
+    _refuse_unused_options(status=status)
     try:
+        if status:
+            return show_status(root, form)
         with REQUEST, folders.locked_folder(root):
             found = folders.read_formation(root)
             formation = found or folders.new_formation(
@@ -114,6 +128,16 @@ def read_programs(programs: Iterable[str], nodes: Collection[str]) -> dict[str, 
     return commands
 
 
+def _refuse_unused_options(*, status: bool) -> None:
+    context = click.get_current_context()
+    for option in context.command.params:
+        if context.get_parameter_source(option.name or "") is ParameterSource.COMMANDLINE:
+            if option.name == "form" and not status:
+                raise CommandError("--format is only for --status: add that, or leave it out")
+            if status and option.name not in {"root", "status", "form"}:
+                raise CommandError(f"{option.opts[0]} is not for --status: leave one of them out")
+
+
 def _refuse_changes(
     root: Path, formation: Formation, brokers: int | None, segment_bytes: int | None
 ) -> None:
@@ -131,6 +155,8 @@ def _announce(deployment: Deployment, supervisor: Supervisor, verb: str) -> None
     for name, role in deployment.formation.roles.items():
         program = shlex.join(deployment.programs.get(name, ()))
         say(printable(f"  {name}  {role:<11}  {HOST}:{supervisor.ports[name]}  {program}".rstrip()))
+    for file in folders.damaged_files(deployment.root):
+        say(printable(f"A damaged file was set aside: {file}"))
     say(f"It is for development and tests: its metadata, on {VNODE}, is not replicated.")
     say(f"Ready for clients at {HOST}:{supervisor.ports[FRONTENDS[0]]}. Press Ctrl-C to stop.")
     flush_stdout()

@@ -53,7 +53,7 @@ class SqliteStore(WholeState):
             raise ValueError("damaged")
         return rows
 
-    def save(self, saved):
+    def write(self, saved):
         rows = {json.dumps(pair[0]): json.dumps(pair) for pair in saved.pop("copies")}
         rows |= {key: json.dumps(value) for key, value in saved.items()}
         rows["count"] = self.rows.get("count", 0) + 1

@@ -18,7 +18,7 @@ class Slots(WholeState):
                 self.number, newest = number, saved
         return newest
 
-    def save(self, saved):
+    def write(self, saved):
         self.number += 1
         slot = self.folder / f"slot-{self.number % 2}"
         slot.write_text(json.dumps([self.number, saved]))

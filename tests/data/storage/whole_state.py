@@ -11,7 +11,7 @@ CODECS = CachedCodecs(is_brief=True)
 
 
 class WholeState:
-    """A subclass has `read`, which returns the saved fields or None, and `save`."""
+    """A subclass has `read`, which returns the saved fields or None, and `write`."""
 
     def __init__(self, folder):
         self.folder = folder
@@ -22,15 +22,13 @@ class WholeState:
         saved = self.read() or {}
         return replace(first, **{key: self.codecs[key].decode(saved[key], key) for key in saved})
 
-    def write(self, before, after):
+    def save(self, before, after):
         if any(getattr(before, name) is not getattr(after, name) for name in self.codecs):
-            self.save({name: it.encode(getattr(after, name)) for name, it in self.codecs.items()})
+            self.write({name: it.encode(getattr(after, name)) for name, it in self.codecs.items()})
+        return after
 
-    def without_closed_records(self, store):
-        return store
-
-    def commit(self):
-        pass
+    def free_space(self, saved):
+        return saved
 
     def close(self):
         pass

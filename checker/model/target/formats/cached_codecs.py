@@ -51,11 +51,13 @@ class CachedCodecs(Codecs):
                 text = orjson.dumps(term)
             except TypeError:
                 return codec.decode(term, path)  # It says what is wrong.
-            if text not in decoded:
+            # Another thread may clear the cache at any time, so it is read only once.
+            value = decoded.get(text)
+            if value is None:
                 if len(decoded) >= MOST_VALUES:
                     decoded.clear()
-                decoded[text] = codec.decode(term, path)
-            return decoded[text]
+                value = decoded[text] = codec.decode(term, path)
+            return value
 
         return Codec(memoize(codec.encode, MOST_VALUES), decode, codec.schema)
 
