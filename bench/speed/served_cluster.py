@@ -3,7 +3,7 @@
 Producers send batches of 100 records of 100 bytes to one range, through one frontend. It fails if
 64 producers get less than 0.8 times the throughput of 8, or if any request fails. It also fails if,
 with ten times the stored records, a write takes over 1.5 times as long or a store over twice the
-memory. A write costs more as its segment fills, so each sample of writes covers one whole segment.
+memory. Each sample of writes covers one whole segment.
 It needs Linux, and an otherwise idle machine.
 """
 
