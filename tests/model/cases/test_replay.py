@@ -14,6 +14,7 @@ from malachi_model.spec.clauses import clause_of
 from tests.support.cases.recordings import exit_code_of
 
 TRACES = Path(__file__).parents[2] / "data" / "traces"
+PAGE = Path(__file__).parents[3] / "docs/reference/compared.md"
 NOTHING_KNOWN = Deviations("", {}, ())
 MOST_KINDS = 12
 
@@ -30,6 +31,7 @@ def test_every_recorded_call_agrees_or_is_a_known_deviation(whole: ReplayResult)
     assert (whole.files, whole.calls) == (202, 6945)
     assert (whole.agree, whole.known_deviations) == (6884, 61)
     assert (whole.verdict, exit_code_of(whole)) == ("agrees", 0)
+    assert f"{whole.agree:,} of {whole.calls:,} recorded calls agree" in PAGE.read_text("utf-8")
 
 
 @pytest.mark.slow

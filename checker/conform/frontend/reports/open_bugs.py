@@ -133,8 +133,8 @@ def bug_lines(results: ProbeResults) -> Iterator[str]:
     every = bug_verdicts(results)
     counts = Counter(each.status for each in every)
     yield (
-        f"known bugs of the documented protocol: {counts['open']} open, {counts['closed']} closed,"
-        f" {counts['not visible']} not visible from here"
+        f"design flaws of the documented protocol: {counts['open']} open,"
+        f" {counts['closed']} closed, {counts['not visible']} not visible from here"
     )
     width = max(len(each.protocol_bug) for each in every)
     unreachable = next(

@@ -384,7 +384,7 @@ def test_the_plan_as_json_has_what_the_text_has_in_the_same_order(capsys):
 @pytest.mark.parametrize("name", [name for name, bug in BUGS.items() if bug.on_nodes])
 def test_a_bug_that_showed_on_running_nodes_is_named_so_by_the_table_and_the_manual(name):
     docs = Path(__file__).parents[4] / "docs"
-    results = (docs / "performance.md").read_text("utf-8").partition("## On real Malachi")[2]
+    results = (docs / "reference/compared.md").read_text("utf-8").partition("## Running nodes")[2]
     summary = (docs / "reference" / "holes.md").read_text("utf-8").partition("ran as a cluster")[2]
 
     assert name in LEGEND
