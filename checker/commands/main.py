@@ -61,28 +61,30 @@ PLACES = {
 
 GROUPS = MappingProxyType(
     {
-        "Learn a protocol": {
-            "explore": "Take a lesson, or step through a protocol in a browser.",
-            "explain": "Explain a term, or the id of a rule, invariant, bug or scope.",
-            "spec": "Read or search the specification.",
-            "site": "Build the specification and the manual as a web site.",
-        },
-        "Check a change to a protocol": {
+        "Check the invariants": {
             "check": "Look for invariant violations, by exhaustive search and random runs.",
             "compare": "Show how two versions of the specification differ.",
             "prove": "Prove invariants for every offset and size, with Z3.",
             "simulate": "Check the invariants in random runs of a simulated cluster.",
             "scopes": "List the small clusters (scopes) that `check` can search.",
         },
+        "Read the specification": {
+            "explain": "Explain a function, term, rule, invariant, bug or scope.",
+            "spec": "Read or search the specification.",
+            "explore": "Take a lesson, or step through a protocol in a browser.",
+            "site": "Build the specification and the manual as a web site.",
+        },
         "Test an implementation": {
             "conform": "Test your own node or running cluster against the specification.",
-            "serve": "Run a real cluster of the target protocol on this machine.",
+            "cluster": "Test a frontend in a simulated cluster with random faults.",
             "judge": "Check a saved run, a client history or an event log.",
         },
-        "For Malachi only": {
+        "See what we found": {
             "findings": "List the bugs that Malachi has today, and the five to fix first.",
             "assumptions": "Show what breaks if a disk, a network or an operator fails.",
-            "cluster": "Test a frontend in a simulated cluster with random faults.",
+        },
+        "Try our redesign": {
+            "serve": "Run a real cluster of the target protocol on this machine.",
         },
         "For other tools": {
             "graph": "Write the states of a scope as DOT, GraphML or JSON.",
@@ -110,23 +112,26 @@ OF_ANY_CHECKOUT = frozenset({"compare", "schema"})
 `compare` loads the checkout's own rules, and `schema` uses none.
 """
 
-INTRODUCTION = """An executable specification of the Malachi log broker, with a model checker.
+INTRODUCTION = """The model-checked reference of Malachi.Broker, the frontend of the Malachi log.
 
 \b
-To learn, change or implement the target protocol, which is our new design:
-  malachi-model explore
-  malachi-model check --protocol target
-  malachi-model conform run --role store -- PROGRAM
+Check its invariants, read its specification, or test your implementation:
+  malachi-model check --protocol documented --junit report.xml
+  malachi-model explain record_seal
+  malachi-model conform init --lang python my-frontend
 
 \b
-To check Malachi as it is, with its documented protocol:
+Check one race in seconds, and see the bugs that we found:
+  malachi-model check split-raft
   malachi-model findings
-  malachi-model conform live --demo
-  malachi-model conform run -- ADAPTER
 
-By default, `check` covers both protocols, and also Malachi's protocol with our repairs. To use
-`prove` or `simulate` on the target protocol, pass --protocol target. Each command has its own
---help.
+\b
+Try our answers, the repairs and a redesign:
+  malachi-model findings --plan
+  malachi-model explore --protocol target
+
+A plain `check` covers four protocols: Malachi as `documented`, as it is built `today`, `repaired`,
+and the redesign, `target`. Each command has its own --help.
 """
 
 

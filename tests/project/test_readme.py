@@ -1,37 +1,40 @@
 """The README's examples work, and its numbers and those of the bugs' page are the program's."""
 
-import inspect
 import os
 import re
 import subprocess
+import sys
 import sysconfig
 from collections import Counter
 from pathlib import Path
 
 import pytest
+from malachi_model.checker.report.lookup.guarantees import recorded_table
 
-from malachi_model.checker.commands.core.checking import check_table
-from malachi_model.checker.commands.core.checking.check_progress import plan_line
-from malachi_model.checker.commands.core.checking.check_selection import scopes_named
 from malachi_model.checker.commands.core.checking.check_summary import LOSSES, bugs_causing
-from malachi_model.checker.commands.core.shared.protocols import DOCUMENTED, PROTOCOLS, TARGET
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS, RANKED_PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.counterexamples.assumptions import ASSUMPTIONS
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.scopes import counts
-from malachi_model.checker.model.target.invariants import copy_invariants
 from malachi_model.checker.report.malachi.bugs.checklist import PARTS
-from malachi_model.reference.target import store
+from malachi_model.checker.support.exits import Exit
 
 ROOT = Path(__file__).resolve().parents[2]
 README = (ROOT / "README.md").read_text("utf-8")
-RULE, INVARIANT, EXAMPLE = re.findall(r"```python\n(.*?)```", README, re.DOTALL)
 PAGE_OF_BUGS = (ROOT / "docs" / "reference" / "holes.md").read_text("utf-8")
-RUNS = {protocol: len(protocol.seeds(Level.QUICK)) for protocol in PROTOCOLS}
-"""The default numbers of random runs, which a fixture later sets to zero."""
+USES = dict(re.findall(r"(?m)^\| \[(.+?)\]\S+ \| `malachi-model (.+?)`", README))
+"""The arguments for each use in the first table. `test_docs.py` runs the console blocks."""
+GUARANTEES = {
+    "no_acknowledged_record_is_lost": "An acknowledged record is kept.",
+    "no_acknowledged_record_is_hidden": "An acknowledged record can be read.",
+    "a_producer_is_told_where_its_records_are": "An acknowledgement has the right offsets.",
+    "the_records_of_a_key_are_delivered_in_order": "A key's records arrive in order.",
+    "a_consumer_is_never_stuck": "A consumer never gets stuck.",
+    "no_request_fails_without_a_cause": "A valid request fails only because of a fault.",
+}
+"""The rows of the table of guarantees that the README shows, in its words."""
 
 
 @pytest.mark.slow
@@ -55,60 +58,60 @@ def test_the_readme_installs_the_command(tmp_path: Path) -> None:
     assert done.stdout.splitlines()[-1].startswith(str(tmp_path / "malachi-env"))
 
 
-def test_the_python_of_the_readme_runs() -> None:
-    exec(EXAMPLE, {})  # noqa: S102 - it is our own, and ends with an assertion
+def test_the_command_for_reading_leads_to_the_code_and_the_rules(capsys) -> None:
+    assert run(USES["read the specification"].split()) == Exit.OK
+
+    printed = capsys.readouterr().out
+    assert "reference/rolling.py" in printed
+    assert "ROL-6" in printed
 
 
-def test_the_rule_and_the_invariant_of_the_readme_are_the_real_ones() -> None:
-    assert inspect.getsource(store.committed_end) == RULE
-    assert inspect.getsource(copy_invariants.no_acknowledged_record_is_lost) == INVARIANT
+def test_the_command_for_testing_writes_an_adapter(tmp_path, monkeypatch, capsys) -> None:
+    monkeypatch.chdir(tmp_path)
+
+    assert run(USES["test an implementation"].split()) == Exit.OK
+
+    assert (tmp_path / "my-frontend/adapter.py").is_file()
+    assert "malachi-model conform run" in capsys.readouterr().out
+
+
+@pytest.mark.slow
+@pytest.mark.after_check
+def test_the_command_for_ci_passes_and_writes_its_report(tmp_path, with_cache_of_check) -> None:
+    arguments = USES["check the invariants in CI"].split()
+
+    done = subprocess.run(
+        [sys.executable, "-m", "malachi_model.checker", *arguments],
+        cwd=tmp_path,
+        env=with_cache_of_check,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+
+    assert done.returncode == Exit.OK, done.stdout + done.stderr
+    assert "no_acknowledged_record_is_lost" in (tmp_path / "report.xml").read_text("utf-8")
+
+
+def test_the_guarantees_of_the_readme_have_the_verdicts_of_the_whole_table() -> None:
+    header, _, *shown = re.search(r"(?m)^\| guarantee .*\n(?:.+\n)+", README)[0].splitlines()
+    protocols = re.findall(r"\w+", header)[1:]
+
+    rows = []
+    for name, words in GUARANTEES.items():
+        cells = (recorded_table()[name][protocol] for protocol in protocols)
+        verdicts = (f"{cell.verdict} {cell.limit}".strip() for cell in cells)
+        rows.append(f"| {words} | {' | '.join(verdicts)} |")
+
+    assert shown == rows, "put these rows into README.md:\n" + "\n".join(rows)
 
 
 def test_the_readme_counts_the_bugs_as_they_are_listed() -> None:
-    """`evidence` says how we know of a bug, and `hides` whether it can lose records."""
-    reproduced = sum(each.evidence == "run" for each in BUGS.values())
-    read = sum(each.evidence == "read" for each in BUGS.values())
-    hiding = Counter(each.evidence for each in BUGS.values() if each.hides)
+    evidence = Counter(each.evidence for each in BUGS.values())
 
-    assert f"has {len(BUGS)} known bugs" in README
-    assert f"{sum(each.hides for each in BUGS.values())} of them can lose records" in README
-    assert f"We reproduced {reproduced} of the bugs, among them {hiding['run']} of those" in README
-    assert f"found another {read} by reading the source, and {hiding['modelled']} of the" in README
-
-
-def test_the_readme_shows_whole_output() -> None:
-    assert not any("..." in it for it in re.findall(r"```console\n(.*?)```", README, re.DOTALL))
-
-
-def test_the_check_in_the_readme_has_the_default_scopes_and_runs(golden, request) -> None:
-    """Rebuild the numbers in the README's `check` output from the defaults, without running a
-    check.
-
-    The page must come out unchanged; `--update-golden` rewrites it. The column of results is copied
-    from the page, as `test_docs.py` verifies it.
-    """
-    scopes = Counter(check_table.row_protocol(each, PROTOCOLS) for each in scopes_named([]))
-    plan = plan_line(PROTOCOLS, scopes.total(), sum(RUNS.values()))
-    shown = re.search(r"(?m)^protocol  .*\n((?:.+\n)+)", README)
-    results = [re.split("  +", line)[1] for line in shown[1].splitlines()]
-    rows = [
-        check_table.Row(protocol, result, scopes[protocol], RUNS[protocol])
-        for protocol, result in zip(check_table.LABELS, results, strict=True)
-    ]
-
-    page = README.replace(shown[0], "\n".join(check_table.table_lines(rows)) + "\n")
-    page = re.sub(r"(?m)^Checking \d protocols.*", plan, page)
-    self_tests = len(DOCUMENTED.expected_searches()) + len(TARGET.defects())
-    tried = (
-        f"{scopes.total()} scopes, {sum(RUNS.values()):,} random runs and {self_tests} self-tests"
-    )
-    page = re.sub(r"\d+ scopes, [\d,]+ random runs and \d+ self-tests", tried, page)
-
-    golden("check", plan)
-    if request.config.getoption("update_golden"):
-        (ROOT / "README.md").write_text(page, "utf-8")
-    else:
-        assert page == README, "run `pytest tests/project/test_readme.py --update-golden`"
+    assert f"[{len(BUGS)} bugs]" in README
+    assert f"We reproduced {evidence['run']} on" in README
+    assert f"another {evidence['read']} by reading the source, and {evidence['modelled']}" in README
 
 
 def test_the_manual_counts_bugs_protocol_bugs_and_repairs_as_they_are_listed() -> None:

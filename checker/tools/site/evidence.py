@@ -179,8 +179,8 @@ def explorer_page() -> nodes.section:
     of_lessons = section(
         "Lessons",
         paragraph("Each lesson asks a question, which you answer in a small cluster."),
-        _lesson_list("The target protocol", target_lessons()),
         _lesson_list("Malachi as it is documented", lessons()),
+        _lesson_list("The target protocol", target_lessons()),
     )
     return section("Lessons and explorer", intro, of_lessons, own)
 
@@ -242,7 +242,9 @@ def scopes_page() -> nodes.section:
 def deviations_page() -> nodes.section:
     """Return the page of the known differences between Malachi's frontend and the specification."""
     labels = ("rule", "why", "call")
-    intro = "Where a recorded run of Malachi's broker differs from the specification."
+    intro = (
+        "Where a copy of Malachi's modules, run without a server, differs from the specification."
+    )
     parts = (
         section(each.title, definition_list(zip(labels, each.cells, strict=True)))
         for each in table_rows.deviation_rows()

@@ -2,6 +2,7 @@
 
 import json
 import random
+import re
 import shutil
 from base64 import b64encode
 from http.client import HTTPConnection
@@ -26,6 +27,17 @@ def text(page, selector):
     """What an element says once every request is answered."""
     page.evaluate("queue")
     return page.inner_text(selector)
+
+
+@pytest.mark.slow
+def test_the_links_of_the_first_page_open_and_its_bug_offers_the_repairs():
+    html = (Path(bundle.__file__).parent / "web/index.html").read_text("utf-8")
+    names = re.findall(r'href="#([\w-]+)"', html)
+
+    answers = {name: json.loads(answer(json.dumps({"link": name}))) for name in names}
+
+    assert [name for name in names if not answers[name].get("screen")] == []
+    assert "repaired" in [name for _, name, _ in answers["refused-command"]["screen"]["switches"]]
 
 
 @pytest.mark.long

@@ -242,8 +242,6 @@ def rule_menu(scope: str, rule: str) -> list[MenuEntry]:
 def catalog() -> Iterator[MenuEntry]:
     """Yield a menu entry for each scope, lesson or other item that the explorer opens by name."""
     yield from (MenuEntry("Lessons", name, each.title) for name, each in lessons().items())
-    for name, lesson in target_lessons().items():
-        yield MenuEntry("Target lessons", name, lesson.title)
     yield from (MenuEntry("Scopes", each.name, each.sentence) for each in SCOPES)
     yield from (MenuEntry("Bugs", it.name, it.title) for it in BUGS.values() if not it.no_run)
     yield from (
@@ -255,6 +253,8 @@ def catalog() -> Iterator[MenuEntry]:
 
     from malachi_model.checker.model.target.defects.catalogue import TARGET_DEFECTS  # noqa: PLC0415 - slow to import
 
+    for name, lesson in target_lessons().items():
+        yield MenuEntry("Target lessons", name, lesson.title)
     yield MenuEntry("Target protocol", SANDBOX, "A small cluster with a producer and a consumer.")
     yield MenuEntry("Target protocol", TARGET, "A large, idle cluster. You make each request.")
     yield from (MenuEntry("Target protocol", each.name, each.sentence) for each in TARGET_SCOPES)

@@ -113,7 +113,7 @@ function showPage(title, about, part) {
 }
 
 function showCatalog({ catalog, questions }) {
-  showPage("Step through the protocol", "Choose what happens next in a small cluster of Malachi, and see " +
+  showPage("Step through Malachi.Broker", "Choose what happens next in a small cluster of Malachi, and see " +
     "what each participant knows. Every step runs the functions that the model checker searches.", "home");
   notify([]);
   for (const [list, wanted] of [["lessons", "Lessons"], ["target-lessons", "Target lessons"]]) {
