@@ -1,7 +1,7 @@
 """Keeps the report files of an earlier run from passing for those of a command that fails."""
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from itertools import pairwise, takewhile
 from pathlib import Path
@@ -20,10 +20,13 @@ REPORTS = {
 """For each option that names a report file, how such a report begins."""
 BEGINNING = 1_000
 UNFINISHED = "the command has not finished, or was killed"
+CONFIGURATION = Path("malachi-conform.toml")
+SETTING = re.compile(r"""(?m)^[ \t"']*(\w+)[ \t"']*[=:][ \t\["']*([^"'\r\n\0]+)""")
+"""Matches a key and its text in a configuration file, even if that file is not valid TOML."""
 
 
 class ReportFiles:
-    """The report files that a command line names.
+    """The report files that a command line names, itself or through a configuration file.
 
     They are found without the command's parser, since the error may be in the command line. So a
     file that holds anything but a report is left alone.
@@ -32,7 +35,9 @@ class ReportFiles:
     def __init__(self, arguments: Sequence[str]) -> None:
         own = list(takewhile(lambda each: each != "--", arguments))
         is_reporting = own[:1] in (["check"], ["conform"]) and not {"-h", "--help"} & {*own}
-        self._files = list(_named_files(own)) if is_reporting else []
+        self._files = list(_named_files(own, REPORTS)) if is_reporting else []
+        if is_reporting and own[:2] == ["conform", "run"]:
+            self._files += _configured_reports(own)
         self._notices: dict[Path, bytes] = {}
 
     def outdate(self) -> None:
@@ -89,19 +94,39 @@ def _is_report(option: str, path: Path) -> bool:
     return re.match(REPORTS[option], _beginning_of(path)) is not None
 
 
-def _named_files(arguments: Sequence[str]) -> Iterator[tuple[str, Path]]:
-    """Yield each option of `REPORTS` among the arguments, with its file."""
+def _configured_reports(arguments: Sequence[str]) -> Iterator[tuple[str, Path]]:
+    """Yield each existing report that the configuration of `conform run` names, with its option."""
+    from malachi_model.checker.support import inputs  # noqa: PLC0415 - slow to import
+
+    given = {word.partition("=")[0] for word in arguments}
+    if given & {"--role", "--program"}:
+        return  # The test of a role reads no configuration.
+    configuration = dict(_named_files(arguments, ["--config"])).get("--config", CONFIGURATION)
+    if not _beginning_of(configuration):
+        return  # A pipe can be read only once.
+    try:
+        text = inputs.read_text(configuration)
+    except inputs.UnreadableError:
+        text = _beginning_of(configuration, inputs.FILE_BYTES).decode(errors="replace")
+    for key, name in SETTING.findall(text):
+        option, path = f"--{key}", configuration.parent / name
+        if option in REPORTS.keys() - given and _is_report(option, path):
+            yield option, path
+
+
+def _named_files(arguments: Sequence[str], options: Collection[str]) -> Iterator[tuple[str, Path]]:
+    """Yield each of some options that is among the arguments, with its file."""
     for word, following in pairwise([*arguments, ""]):
         option, equals, value = word.partition("=")
         name = value if equals else following
-        if option in REPORTS and name and not name.startswith("-"):
+        if option in options and name and not name.startswith("-"):
             yield option, Path(name)
 
 
-def _beginning_of(path: Path) -> bytes:
+def _beginning_of(path: Path, size: int = BEGINNING) -> bytes:
     """Return the first bytes of a regular file; none for anything else, such as a pipe."""
     with suppress(OSError):
         if path.is_file():
             with path.open("rb") as file:
-                return file.read(BEGINNING)
+                return file.read(size)
     return b""

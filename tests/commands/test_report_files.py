@@ -44,6 +44,30 @@ def test_an_error_replaces_the_reports_of_an_earlier_run(green, command):
     assert "holds" not in page.read_text()
 
 
+@pytest.mark.parametrize(
+    ("line", "options", "is_its_report"),
+    [
+        (b"sede = 3", "", True),
+        (b"seed = 'three'", "", True),
+        (b"seed = [", "", True),
+        (b"# \xff", "", True),
+        (b"", "--config=malachi-conform.toml --seed=three", True),
+        (b"sede = 3", "--junit other.xml", False),
+        (b"", "--role store --seed=three", False),
+        (b"", "--config other.toml", False),
+    ],
+)
+def test_a_failed_start_replaces_the_report_that_its_configuration_names(
+    green, line, options, is_its_report, tmp_path, monkeypatch
+):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "malachi-conform.toml").write_bytes(line + b'\njunit = "junit.xml" # for CI')
+
+    assert run(["conform", "run", *options.split()]) == Exit.USAGE
+
+    assert is_red(green[0]) == is_its_report
+
+
 def test_a_command_that_is_killed_leaves_no_earlier_report(green):
     """A command calls `outdate` as it starts.
 

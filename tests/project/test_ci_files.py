@@ -348,3 +348,11 @@ def test_make_check_installs_the_tools_for_development_only_when_tests_need_them
     assert found == [["constraint"], [], ["requirement"], [], []]
     shutil.rmtree(tmp_path / ".venv")
     assert [installed_by("test"), installed_by("check")] == [["constraint", "requirement"], []]
+
+
+def test_no_workflow_of_the_manual_is_green_without_a_pass():
+    page = (ROOT / "docs/reference/ci.md").read_text("utf-8")
+    workflows = re.findall(r"(?s)```yaml\n(.*?)```", page)
+
+    assert workflows
+    assert not re.search("accept:|continue-on-error", "".join(workflows))

@@ -6,7 +6,6 @@ It also works out which of them the command that replays a failure has to repeat
 import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Any
 
 import click
@@ -26,6 +25,7 @@ from malachi_model.checker.conform.frontend.selection import (
 )
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.support.exits import Exit, unknown_name
+from malachi_model.checker.support.report_files import CONFIGURATION
 from malachi_model.checker.support.verdicts import (
     Untested,
 )
@@ -55,15 +55,12 @@ def collect_options(given: dict[str, Any]) -> RunOptions:
     return RunOptions(adapter=adapter, reports=ReportPaths(**written), rerun=rerun, **left)
 
 
-DEFAULT = Path("malachi-conform.toml")
-
-
 def with_configured_options(given: dict[str, Any]) -> dict[str, Any]:
     """Return the options, with those that the user left out read from the configuration file.
 
     `config` is the file that applies, and `folder` is the working directory of its program.
     """
-    path = given["config"] or (DEFAULT if DEFAULT.exists() else None)
+    path = given["config"] or (CONFIGURATION if CONFIGURATION.exists() else None)
     merged = {**given, "config": path, "folder": None, "configured": frozenset()}
     if path is None:
         return merged
