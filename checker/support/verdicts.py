@@ -12,22 +12,23 @@ A command does not decide what a pass is. It lists what the user asked to have c
         ],
     )
 
-gives exit code 0, and these lines:
+gives exit code 0, and this line:
 
-    PASS: the store follows the rules (target protocol; 40 runs). Not tested: durability.
-    Not checked: durability (strace is not installed).
+    PASS: the store follows the rules (target protocol; 40 runs). Not tested: durability (strace
+      is not installed).
 
 Without `is_optional`, or with 0 runs, the verdict would be UNDECIDED.
 """
 
 from collections import Counter
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from shutil import get_terminal_size
 from typing import Literal
 
 from malachi_model.checker.support.exits import Exit, worst
-from malachi_model.checker.support.output import say
-from malachi_model.checker.support.wording import counted, cut_middle, listed, printable
+from malachi_model.checker.support.output import is_terminal, say
+from malachi_model.checker.support.wording import counted, cut_middle, listed, printable, wrapped
 
 Verdict = Literal["PASS", "FAIL", "UNDECIDED"]
 
@@ -106,10 +107,16 @@ class Conclusion:
     lines: tuple[str, ...]
     """The verdict block: a line that begins with the verdict, and up to three more."""
 
+    def text(self) -> str:
+        """Return the block for standard output. In a pipe, each line stays whole for grep."""
+        if not is_terminal():
+            return "\n".join(self.lines)
+        width = get_terminal_size().columns
+        return "\n".join(part for line in self.lines for part in wrapped(line, "  ", width))
+
     def show(self) -> Exit:
         """Print the verdict block, and return the exit code."""
-        for line in self.lines:
-            say(line)
+        say(self.text())
         return self.exit_code
 
     def as_json(self) -> dict[str, object]:
@@ -134,21 +141,21 @@ def conclude(checklist: Checklist) -> Conclusion:
     """Derive the verdict, the exit code and the last lines of a report from a checklist."""
     items = _with_evidence_checked(checklist.items)
     exit_code = worst(map(_exit_code_of, items))
-    untested = [item for item in items if isinstance(item, Untested)]
 
     verdict: Verdict
     if exit_code is Exit.OK:
-        verdict, headline = "PASS", _pass_line(checklist, items)
+        verdict, lines = "PASS", [_pass_line(checklist, items)]
     else:
         verdict = "FAIL" if exit_code is Exit.BROKEN else "UNDECIDED"
         problems = [item for item in items if not isinstance(item, Passed)]
         decisive = next(item for item in problems if _exit_code_of(item) is exit_code)
-        headline = _problem_line(verdict, decisive, checklist)
-        untested = [item for item in untested if item is not decisive]
+        untested = _untested_reasons([decisive, *items])
+        if isinstance(decisive, Untested):
+            decisive = replace(decisive, reason=untested.pop(decisive.name))
+        lines = [_problem_line(verdict, decisive, checklist)]
+        if untested:
+            lines.append(f"Not checked: {_some_names_with_reasons(untested)}.")
 
-    lines = [headline]
-    if untested:
-        lines.append(f"Not checked: {_names_with_reasons(untested)}.")
     if checklist.limits:
         lines.append(f"Limits: {checklist.limits}")
     if checklist.next_step:
@@ -191,8 +198,9 @@ def _pass_line(checklist: Checklist, items: Sequence[Item]) -> str:
             totals[item.unit] += item.count
     evidence = listed([counted(total, unit) for unit, total in totals.items()])
     line = f"PASS: {checklist.claim} ({checklist.protocol}; {evidence})."
-    if left_out := [item.name for item in items if isinstance(item, Untested)]:
-        line += f" Not tested: {listed(left_out)}."
+    if groups := _names_by_reason(_untested_reasons(items)):
+        phrases = (f"{listed(names)} ({reason})" for reason, names in groups)
+        line += f" Not tested: {'; '.join(phrases)}."
     return line
 
 
@@ -206,12 +214,28 @@ def _problem_line(verdict: Verdict, decisive: Failed | Untested, checklist: Chec
     return line
 
 
-def _names_with_reasons(untested: Sequence[Untested]) -> str:
+def _untested_reasons(items: Sequence[Item]) -> dict[str, str]:
+    """Return each untested name once, with the first few of its reasons."""
+    reasons_by_name: dict[str, list[str]] = {}
+    for item in dict.fromkeys(items):
+        if isinstance(item, Untested):
+            reasons_by_name.setdefault(item.name, []).append(item.reason.removesuffix("."))
+    for reasons in reasons_by_name.values():
+        if len(reasons) > MOST_NAMED:
+            reasons[MOST_NAMED:] = [f"and {len(reasons) - MOST_NAMED:,} more"]
+    return {name: "; ".join(reasons) for name, reasons in reasons_by_name.items()}
+
+
+def _names_by_reason(untested: Mapping[str, str]) -> list[tuple[str, list[str]]]:
+    groups: dict[str, list[str]] = {}
+    for name, reason in untested.items():
+        groups.setdefault(reason, []).append(name)
+    return list(groups.items())
+
+
+def _some_names_with_reasons(untested: Mapping[str, str]) -> str:
     """Return a phrase such as `race and roll (the time ran out); kill (nothing confirmed it)`."""
-    names_by_reason: dict[str, list[str]] = {}
-    for item in untested:
-        names_by_reason.setdefault(item.reason.removesuffix("."), []).append(item.name)
-    groups = list(names_by_reason.items())
+    groups = _names_by_reason(untested)
     phrases = [f"{_some_names(names)} ({reason})" for reason, names in groups[:MOST_NAMED]]
     if rest := sum(len(names) for _, names in groups[MOST_NAMED:]):
         phrases.append(f"and {rest:,} more")

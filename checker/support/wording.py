@@ -71,10 +71,10 @@ def listed(words: Sequence[str]) -> str:
     return " and ".join(filter(None, [", ".join(words[:-1]), *words[-1:]]))
 
 
-def wrapped(paragraph: str, indent: str = "") -> list[str]:
+def wrapped(paragraph: str, indent: str = "", width: int = 100) -> list[str]:
     """Break a paragraph into lines of a report. All but the first are indented."""
     return wrap(
-        paragraph, 100, subsequent_indent=indent, break_long_words=False, break_on_hyphens=False
+        paragraph, width, subsequent_indent=indent, break_long_words=False, break_on_hyphens=False
     )
 
 

@@ -46,9 +46,32 @@ def test_the_most_severe_item_gives_the_exit_code(items, code):
 
 def test_the_first_line_of_a_pass_has_its_evidence_and_names_what_was_optional():
     assert conclusion_of(TRIED, TRIED, OPTIONAL).lines == (
-        "PASS: the store follows the rules (target protocol; 80 runs). Not tested: durability.",
-        "Not checked: durability (strace is not installed).",
+        (
+            "PASS: the store follows the rules (target protocol; 80 runs). Not tested: durability"
+            " (strace is not installed)."
+        ),
     )
+
+
+@pytest.mark.parametrize("first", [TRIED, FAILED, STOPPED])
+@pytest.mark.parametrize("is_optional", [False, True])
+def test_an_untested_thing_is_named_once_with_all_its_reasons(first, is_optional):
+    gaps = [Untested("the log", why, is_optional=is_optional) for why in ("torn", "late", "torn")]
+
+    block = conclusion_of(first, *gaps).text()
+
+    assert [block.count(word) for word in ("the log", "torn", "late")] == [1, 1, 1]
+
+
+def test_a_terminal_gets_lines_that_wrap_at_words(monkeypatch):
+    conclusion = conclusion_of(TRIED, OPTIONAL)
+    monkeypatch.setenv("COLUMNS", "40")
+    monkeypatch.setattr("malachi_model.checker.support.verdicts.is_terminal", lambda: True)
+
+    text = conclusion.text()
+
+    assert max(map(len, text.splitlines())) <= 40
+    assert text.replace("\n  ", " ") == conclusion.lines[0]
 
 
 def test_no_name_and_no_number_of_items_makes_the_block_longer_than_four_lines():

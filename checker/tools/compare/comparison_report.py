@@ -89,7 +89,7 @@ class ComparisonReport:
         """Return the report as text for a terminal."""
         before = {"heading": "\n", "line": "", "list": "  ", "run": "  "}
         lines = (before[kind] + printable(x) for kind, lines in self._blocks() for x in lines)
-        return "\n".join([*lines, "", *self.conclusion.lines])
+        return "\n".join([*lines, "", self.conclusion.text()])
 
     def markdown(self) -> str:
         """Return the report as Markdown; unless verbose, cut it to fit a pull request comment."""

@@ -86,7 +86,7 @@ def test_a_stored_record_with_an_unknown_result_is_no_anomaly(against):
 
     assert code == 0, out
     assert re.search(r"produce calls: .* 1 unknown", out)
-    assert re.search(r"\nPASS: .* Not tested: .* and faults\.\n", out)
+    assert re.search(r"\nPASS: .* Not tested: .*; faults \(no --faults", out)
 
 
 @pytest.mark.slow

@@ -402,7 +402,7 @@ def test_a_pass_names_the_fault_that_nothing_confirmed(written, with_commands):
     (code, out, _), _ = with_commands(written(*ROLES))
 
     assert code == Exit.OK
-    assert re.search(r"\nPASS: .* Not tested: the fault touch\.\n", out)
+    assert re.search(r"\nPASS: .* Not tested: the fault touch \(", out)
 
 
 def test_the_oldest_protocol_needs_a_command_that_names_the_primary(written, with_commands):

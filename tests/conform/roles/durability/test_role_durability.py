@@ -420,7 +420,7 @@ def test_a_store_passes_over_tcp_without_a_test_of_power_losses(conform):
     code, said = conform(STORE, "read-after-a-restart", POWER, options=["--tcp"])
 
     assert code == Exit.OK
-    assert re.search("Not checked: .* against power losses .* over TCP", said)
+    assert re.search("Not tested: .* against power losses .* over TCP", said)
 
 
 def test_a_program_that_never_connects_is_not_tested(conform):
