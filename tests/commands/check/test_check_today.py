@@ -11,11 +11,14 @@ import pytest
 
 from malachi_model.checker.commands.core.shared.protocols import DOCUMENTED, TODAY
 from malachi_model.checker.commands.main import run
+from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.calls.rules import with_changes
+from malachi_model.checker.model.malachi.calls.todays_rules import rules_for_callers
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.random.rule_invariants import TracedPlayer
 from malachi_model.checker.model.malachi.random.shrinking import script_of
 from malachi_model.checker.support.exits import Exit
+from malachi_model.reference.vnodes import merged
 from testbed.checkouts import ROOT, Checkout
 from testbed.pinned_patches import patched
 
@@ -114,6 +117,25 @@ def test_a_failover_must_put_the_holder_first_although_its_commands_are_sent_apa
 
     assert not TracedPlayer(script, rules).play_script().broken
     assert TracedPlayer(script, wrong).play_script().broken == {"a_failover_puts_the_holder_first"}
+
+
+def test_a_late_failover_undoes_no_move_although_its_commands_are_sent_apart():
+    """[REP-15] While f2 fails over, f1 seals the segment and moves a replica from b1 to b3."""
+    steps = (
+        "1: f1 produces a0 at once",
+        "2: f2 fails over from b1",
+        "3: b1 stops and f1 fails over at once",
+        "4: f1 heals at once",
+        "2: goes on",
+    )
+    script = Script(callers="today", frontends=3, brokers=3, replicas=2, steps=steps)
+
+    player = TracedPlayer(script, rules_for_callers("today", frozenset(REPAIRS))).play_script()
+
+    _, first = min(merged(player.control).segments.items())
+    assert sorted(first.replica_set) == ["b2", "b3"]
+    assert not player.broken
+    assert not player.unmet
 
 
 @pytest.mark.slow

@@ -26,6 +26,8 @@ SCOPES = (*CLIENT_SCOPES, "race", "read-overrun-raft", *(f"open-{it}-repaired" f
 """Some scopes of `check --deep`, of the open ones two acts. They reach all that is not listed."""
 SEEDS = range(850)
 """The first random runs of `check --deep` add the faults and the third acts."""
+FEW_SEEDS = range(40)
+"""Enough for a failover, the only step that a repair changes just for today's callers."""
 RARE_MIXES = (
     ((), ("restart", "produce", "reshape", "refresh_view", "consume"), {"recoveries"}),
     ((), ("move_segment", "produce", "refresh", "reshape"), set()),
@@ -84,6 +86,7 @@ def test_each_branch_is_reached_by_a_search_or_listed(tmp_path):
             assert search(scope_named(fewer).build()).verdict == "holds"
         assert Sample(frozenset(REPAIRS), SEEDS).play().failing is None
         assert Sample(frozenset(), SEEDS, callers="today").play().failing is None
+        assert Sample(frozenset(REPAIRS), FEW_SEEDS, callers="today").play().failing is None
 
 
 @pytest.mark.long
@@ -99,6 +102,7 @@ def test_random_runs_alone_reach_each_branch(tmp_path, monkeypatch):
         repaired = Sample(frozenset(REPAIRS), SEEDS).play()
         documented = Sample(frozenset(), SEEDS).play()
         assert Sample(frozenset(), SEEDS, callers="today").play().failing is None
+        assert Sample(frozenset(REPAIRS), FEW_SEEDS, callers="today").play().failing is None
         for repairs, names, faults in RARE_MIXES:
             mix = {"acts": [ACTS[it] for it in names], "faults": faults, "fault_rate": 0.5}
             mix["troubled"] = {ACTS[names[0]].kind}
