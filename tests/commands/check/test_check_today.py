@@ -6,17 +6,23 @@ on".
 """
 
 import json
+from collections import Counter
 
 import pytest
 
-from malachi_model.checker.commands.core.shared.protocols import DOCUMENTED, TODAY
+from malachi_model.checker.commands.core.checking import check_selection
+from malachi_model.checker.commands.core.shared.protocols import DOCUMENTED, RUNS, TODAY
 from malachi_model.checker.commands.main import run
+from malachi_model.checker.model.common.scope_levels import Level
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.calls.rules import with_changes
 from malachi_model.checker.model.malachi.calls.todays_rules import rules_for_callers
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.random.rule_invariants import TracedPlayer
 from malachi_model.checker.model.malachi.random.shrinking import script_of
+from malachi_model.checker.model.parallel.campaign import Sample, Tally
+from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.vnodes import merged
 from testbed.checkouts import ROOT, Checkout
@@ -60,6 +66,24 @@ def test_a_bug_that_malachi_has_fixed_excuses_nothing():
 )
 def test_the_option_is_refused_where_it_would_not_check_todays_rules(command, code):
     assert run(command.split()) == code
+
+
+@pytest.mark.slow
+def test_the_table_counts_each_bug_of_malachi_that_this_check_has_reproduced(monkeypatch, capsys):
+    """The scope shows expired-range and refused-command, and the runs add only low-horizon.
+
+    No client can trigger recreated-topic, so it is not among Malachi's bugs.
+    """
+    in_runs = Counter(["expired-range", "low-horizon", "recreated-topic"])
+    monkeypatch.setattr(
+        check_selection, "SCOPES", [scope_named("open-expired:acts=2,callers=today")]
+    )
+    monkeypatch.setattr(Sample, "play", lambda it: Tally(runs=len(it.seeds), bugs=in_runs))
+    monkeypatch.setitem(RUNS, Level.QUICK, 1)
+
+    assert run(["check", "--protocol", "today", "--jobs", "1", "--no-cache"]) == Exit.OK
+
+    assert f"3 of {len(BUGS)} known bugs" in capsys.readouterr().out
 
 
 def test_a_produce_may_fail_if_its_topic_is_sealed_while_it_waits_for_a_fence():

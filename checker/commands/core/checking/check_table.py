@@ -86,17 +86,18 @@ def rows_of(run: CheckState) -> Iterator[Row]:
             continue
         tallies = [tally for campaign in campaigns for tally in campaign.ended_tallies()]
         runs = sum(tally.runs for tally in tallies)
+        bugs_in_runs = {bug for tally in tallies for bug in tally.bugs}
         result = result_of(
             searched,
             are_runs_whole=not is_cut_short and runs == sum(len(it.seeds) for it in campaigns),
-            has_known_bugs=any(tally.bugs for tally in tallies),
+            has_known_bugs=bool(bugs_in_runs),
         )
         if any(tally.failing is not None for tally in tallies):
             result = VIOLATED
         elif result in {KNOWN_BUGS, CLEAN}:
             result = _result_of_other_checks(run, protocol) or result
         if protocol in {DOCUMENTED, TODAY} and result in {KNOWN_BUGS, CLEAN}:
-            result = _with_harm(run, protocol, searched, result)
+            result = _loss_result(run, protocol, searched, bugs_in_runs) or result
         whole = sum(not (it.stopped_by or it.trace) for _, it in searched)
         guided = run.edit_check.runs if run.edit_check else ()
         guided_runs = sum(it.near.tally.runs for it in guided if it.protocol == protocol)
@@ -116,17 +117,21 @@ def _result_of_other_checks(run: CheckState, protocol: Protocol) -> str | None:
     return None
 
 
-def _with_harm(run: CheckState, protocol: Protocol, searched: Searched, result: str) -> str:
-    """Return a protocol's result, which says so if its known bugs lost a record."""
+def _loss_result(
+    run: CheckState, protocol: Protocol, searched: Searched, bugs_in_runs: set[str]
+) -> str | None:
+    """Return a protocol's result if its known bugs have lost a record, and otherwise None."""
     expected = run.expected if protocol.has_expected_searches else None
-    if not check_summary.losses(check_summary.known_violations(searched, expected)):
-        return result
+    violations = check_summary.known_violations(searched, expected)
+    if not check_summary.losses(violations):
+        return None
     # We count the bugs of Malachi's code, which has fixed some design flaws and added others.
     if protocol != TODAY:
         return "loses records: known bugs, none new"
     from malachi_model.checker.model.malachi.bugs.bugs import BUGS  # noqa: PLC0415 - slow to import
 
-    return f"loses records: {len(BUGS)} known bugs, none new"
+    reproduced = BUGS.keys() & (bugs_in_runs | {bug for _, bug in violations})
+    return f"loses records: {len(reproduced)} of {len(BUGS)} known bugs, none new"
 
 
 def table_lines(rows: Sequence[Row]) -> Iterator[str]:
