@@ -19,7 +19,7 @@ from malachi_model.checker.commands.core.known_bugs import findings_fixes
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS, FIRST
 from malachi_model.checker.model.malachi.cluster.search.model import scripted_model
-from malachi_model.checker.model.malachi.fixes import fix_check
+from malachi_model.checker.model.malachi.fixes import fix_check, local_fixes
 from malachi_model.checker.model.malachi.fixes.fix_check import (
     CASES,
     check_fix,
@@ -36,7 +36,13 @@ from malachi_model.checker.model.malachi.fixes.fix_options import (
     untried_counterexamples,
     why_unsafe,
 )
-from malachi_model.checker.model.malachi.fixes.fix_results import FixResult, Harm, name_of, recorded
+from malachi_model.checker.model.malachi.fixes.fix_results import (
+    UNSAFE,
+    FixResult,
+    Harm,
+    name_of,
+    recorded,
+)
 from malachi_model.checker.model.malachi.fixes.local_fixes import CHANGES, todays_rules_with
 from malachi_model.checker.model.malachi.fixes.paired_runs import KINDS, added_harms, harms_of
 from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
@@ -45,6 +51,7 @@ from malachi_model.checker.report.malachi.bugs.bug_reports import bug_report
 from malachi_model.checker.report.malachi.bugs.fix_reports import option_verdict
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.tools.site.evidence import known_bugs_page
+from malachi_model.reference.controlplane import sealed_edge
 from testbed.checkouts import ROOT
 from tests.support.outputs.schemas import validator
 
@@ -112,6 +119,23 @@ def test_a_script_that_the_check_never_sees_confirms_the_prerequisites(option):
     assert not is_harmful(())
     assert is_harmful(option.alone)
     assert not is_harmful(option.with_prerequisites)
+
+
+def test_the_fix_of_counter_off_edge_needs_and_states_its_guard_for_a_range_without_segments(
+    monkeypatch,
+):
+    """Node f2 seals a segment that its view lacks. Malachi's sealed end of no segments is 0."""
+    blind_roll = (
+        "run:callers=today,brokers=2,vnodes=2,leaders=alternating,"
+        "steps=1: f1 produces a0 at once; 2: f2 rolls at once; 3: f2 produces c0 at once"
+    )
+    rules = todays_rules_with({"counter-off-edge", "expired-range"})
+    guarded = harms_in(blind_roll, rules)
+
+    monkeypatch.setattr(local_fixes, "sealed_edge", lambda *given: sealed_edge(*given) or 0)
+
+    assert (harms_in(blind_roll, rules) - guarded) & UNSAFE
+    assert "if the range lists no segment" in BUGS["counter-off-edge"].instead
 
 
 def test_a_lesser_harm_without_the_fix_does_not_excuse_a_loss_with_it():
