@@ -98,7 +98,7 @@ class LongList(Sequence[Value]):
         return other.backing is self.backing and len(other) <= len(self)
 
 
-@dataclass(frozen=True, slots=True, eq=False)
+@dataclass(slots=True, eq=False)
 class TrackedMap(Mapping[Value, Value]):
     """A map that knows at which keys it may differ from the one that it was made of."""
 

@@ -21,7 +21,8 @@ class Link:
     def __init__(self, hello: Envelope, port: int) -> None:
         self._hello, self._port = hello, port
         self._queued = bytearray()
-        self._has_queued = asyncio.Event()
+        self._writer: asyncio.StreamWriter | None = None
+        self._is_needed = asyncio.Event()
         self.unanswered_pings = 0
         self.broken_at = 0.0
         """When the connection last broke, in milliseconds."""
@@ -33,38 +34,35 @@ class Link:
 
     def send(self, line: bytes) -> None:
         """Queue a line, unless the other node is too far behind."""
-        if len(self._queued) < MOST_QUEUED_BYTES:
+        unsent = 0 if self._writer is None else self._writer.transport.get_write_buffer_size()
+        if len(self._queued) + unsent < MOST_QUEUED_BYTES:
             self._queued += line
-            self._has_queued.set()
+
+    def flush(self) -> None:
+        """Send the queued lines in one write, or ask for a connection."""
+        if not self._queued:
+            return
+        if self._writer is None:
+            self._is_needed.set()
+        elif not self._writer.is_closing():
+            self._writer.write(self._queued)
+            self._queued = bytearray()
 
     async def run(self) -> None:
         """Connect whenever there is something to send."""
         while True:
-            await self._has_queued.wait()
+            await self._is_needed.wait()
             with suppress(OSError):
                 await self._send_until_closed()
-            self._take_queued()
+            self._writer, self._queued = None, bytearray()
+            self._is_needed.clear()
             # A broken connection reveals a crash sooner than pings do.
             self.unanswered_pings = SUSPECT_AFTER
             self.broken_at = time.time() * 1000
 
     async def _send_until_closed(self) -> None:
-        reader, writer = await asyncio.open_connection(HOST, self._port)
-        with closing(writer):
-            writer.write(self._hello.line())
-            writing = asyncio.create_task(self._write_queued(writer))
-            try:
-                await reader.read()
-            finally:
-                writing.cancel()
-
-    async def _write_queued(self, writer: asyncio.StreamWriter) -> None:
-        with suppress(OSError):
-            while await self._has_queued.wait():
-                writer.write(self._take_queued())
-                await writer.drain()
-
-    def _take_queued(self) -> bytearray:
-        taken, self._queued = self._queued, bytearray()
-        self._has_queued.clear()
-        return taken
+        reader, self._writer = await asyncio.open_connection(HOST, self._port)
+        with closing(self._writer):
+            self._writer.write(self._hello.line())
+            self.flush()
+            await reader.read()

@@ -57,9 +57,24 @@ def refuse(node: Address, connection: socket.socket, error: Body) -> None:
         connection.send(Envelope(node, "", error).line())
 
 
+class _Receiver(asyncio.StreamReaderProtocol, asyncio.BufferedProtocol):
+    """Receives into one buffer. By default, asyncio allocates 256 KiB for each small message."""
+
+    _buffer = memoryview(bytearray(2**18))
+
+    def get_buffer(self, sizehint: int) -> memoryview:
+        del sizehint
+        return self._buffer
+
+    def buffer_updated(self, nbytes: int) -> None:
+        self.data_received(bytes(self._buffer[:nbytes]))
+
+
 async def _serve(connection: socket.socket, serve: Serve) -> None:
     with suppress(OSError, EOFError):
-        reader, writer = await asyncio.open_connection(sock=connection)
+        loop, reader = asyncio.get_running_loop(), asyncio.StreamReader()
+        accepted = await loop.connect_accepted_socket(lambda: _Receiver(reader), connection)
+        writer = asyncio.StreamWriter(*accepted, reader, loop)
         with closing(writer):
             # Otherwise the second of two replies waits for the client's delayed ACK of the first.
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

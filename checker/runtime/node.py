@@ -109,6 +109,8 @@ class Host:
                 self._send(to, wire.encode(pages.shortened(message)))
             else:
                 self._send(to, wire.encode(message))
+        for link in self._links.values():
+            link.flush()
         while self._inspections:
             self._inspections.pop().set_result([it for to, it in sends if to == INSPECTOR])
 
@@ -137,6 +139,7 @@ class Host:
             for broker in watched:
                 self._links[broker].unanswered_pings += 1
                 self._send(broker, {"type": wire.PING})
+                self._links[broker].flush()
             # Missed ticks are not made up for. A burst of them would time out every request.
             await asyncio.sleep(self._tick_seconds)
 
@@ -216,6 +219,7 @@ class Host:
             self._links[peer].unanswered_pings = 0
             if envelope.body["type"] == wire.PING:
                 self._send(peer, {"type": wire.PONG})
+                self._links[peer].flush()
             elif envelope.body["type"] != wire.PONG:
                 message = envelope.message()
                 if isinstance(message, RECEIVED[self._role]):

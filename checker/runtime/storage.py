@@ -171,7 +171,8 @@ class Storage:
             items, kept = new, len(old)
         else:
             items, kept = (() if new is MISSING else tuple(new)), 0
-            self._database.delete_chunks(path)
+            if old is not MISSING:
+                self._database.delete_chunks(path)
         for start in range(kept, len(items), CHUNK_ITEMS):
             chunk = items[start : start + CHUNK_ITEMS]
             self._database.add_chunk(path, start + len(chunk), _encode(kind, chunk))
@@ -255,11 +256,13 @@ def _is_long_list(path: bytes, kind: Kind) -> bool:
     return kind in LONG_LISTS.values() and path.startswith(b"copies" + SEPARATOR)
 
 
+@cache
 def _is_divided(kind: Kind) -> bool:
     origin: object = get_origin(kind)
     return kind in DIVIDED_CLASSES or kind == SEGMENTS or origin is Map
 
 
+@cache
 def _entry_types(kind: Kind) -> tuple[Kind, ...]:
     """Return the types of the keys and of the values of a map, or of a log's segments."""
     return (int, Segment) if kind == SEGMENTS else get_args(kind)

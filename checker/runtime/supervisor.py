@@ -8,6 +8,7 @@ has failed, and each side learns at once when the other has ended.
 """
 
 import asyncio
+import gc
 import os
 import select
 import signal
@@ -214,6 +215,7 @@ class Supervisor:
 
     def _be_node(self, name: Address, channel: socket.socket) -> NoReturn:
         try:
+            gc.freeze()  # Otherwise each full collection walks, and so copies, the parent's memory.
             for number in SIGNALS:
                 signal.signal(number, signal.SIG_DFL)
             for child in self._children.values():

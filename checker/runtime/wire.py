@@ -5,12 +5,14 @@ Besides the protocol's messages, a body can be one of the host's own, which no r
 """
 
 from dataclasses import dataclass
+from functools import cache
 from typing import Any, NamedTuple
 
 import orjson
 
 from malachi_model.checker.model.common import terms
 from malachi_model.checker.model.common.terms import MalformedError
+from malachi_model.checker.model.common.wire_codecs import Codec
 from malachi_model.checker.model.target.formats.cached_codecs import CachedCodecs
 from malachi_model.checker.support.wording import cut_middle
 from malachi_model.reference.target.messages import Inventory, Message
@@ -65,12 +67,19 @@ class Envelope(NamedTuple):
 
     def line(self) -> bytes:
         """Return the bytes to send."""
-        return orjson.dumps(self._asdict(), option=orjson.OPT_APPEND_NEWLINE)
+        fields = {"src": self.src, "dest": self.dest, "body": self.body}
+        return orjson.dumps(fields, option=orjson.OPT_APPEND_NEWLINE)
 
     def message(self) -> Message:
         """Return the body as a message of the protocol. Raises MalformedError."""
-        message: Message = CODECS.of(Message).decode(self.body, "body")
+        message: Message = _message_codec().decode(self.body, "body")
         return message
+
+
+@cache
+def _message_codec() -> Codec[Any]:
+    """Look the codec up only once, because a union of many classes is slow to hash."""
+    return CODECS.of(Message)
 
 
 def parse_object(line: bytes, name: str = "the line") -> Body:
@@ -84,7 +93,8 @@ def parse_object(line: bytes, name: str = "the line") -> Body:
 def parse_envelope(line: bytes) -> Envelope:
     """Return the envelope on a line. Its body has a `type`. Raises MalformedError."""
     given = parse_object(line)
-    src, dest = (terms.text(terms.field(given, name, ""), name) for name in ("src", "dest"))
+    src = terms.text(terms.field(given, "src", ""), "src")
+    dest = terms.text(terms.field(given, "dest", ""), "dest")
     body = terms.fields(terms.field(given, "body", ""), "body")
     terms.text(terms.field(body, "type", "body"), "body.type")
     return Envelope(src, dest, body)

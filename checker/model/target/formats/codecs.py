@@ -16,7 +16,7 @@ use inside another: a `$ref` if the codec has a name, and otherwise the schema i
 import re
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from dataclasses import MISSING, fields, is_dataclass
+from dataclasses import MISSING, fields, is_dataclass, replace
 from enum import Enum
 from types import NoneType, UnionType
 from typing import Any, Literal, NewType, Union, get_args, get_origin, get_type_hints
@@ -119,7 +119,7 @@ class Codecs:
         """The schemas that have a name."""
         self._known: dict[object, Codec[Any]] = {
             int: wire_codecs.integer_codec(int),
-            str: wire_codecs.string_codec(str),
+            str: replace(wire_codecs.string_codec(str), decode=terms.text),
             float: NUMBER,
             bool: wire_codecs.boolean,
             bytes: wire_codecs.named_codec("Bytes", BYTES, self.book),
@@ -183,7 +183,7 @@ class Codecs:
             schemas.any_of(codec.used(), *map(schemas.constant, constants)),
         )
 
-    def _record(self, kind: type) -> Codec[Any]:
+    def _record(self, kind: type) -> Codec[Any]:  # noqa: C901 - it holds an encoder and a decoder
         """Return the codec of a class. A field that has a default or may be None is optional."""
         codecs = {name: self.of(each) for name, each in field_types(kind, self.revision).items()}
         implied = _nulls(kind) | IMPLIED.get(kind, {})
@@ -196,11 +196,12 @@ class Codecs:
 
         def encode(value: object) -> Term:
             """Return the JSON object of an instance, with its tag if the class has one."""
-            return tag | {
-                name: codec.encode(getattr(value, name))
-                for name, codec in codecs.items()
-                if getattr(value, name) != omitted.get(name, MISSING)
-            }
+            term = tag.copy()
+            for name, codec in codecs.items():
+                part = getattr(value, name)
+                if name not in omitted or part != omitted[name]:
+                    term[name] = codec.encode(part)
+            return term
 
         def decode(term: Term, path: str) -> object:
             given = terms.fields(term, path)
@@ -212,13 +213,14 @@ class Codecs:
                     raise MalformedError(unknown(f"field of {path} called", name, codecs))
             if tag and terms.field(given, TAG, path) != kind.__name__:
                 raise terms.wrong_value(f"{path}.{TAG}", f'"{kind.__name__}"', given[TAG])
-            values = {
-                name: codec.decode(terms.field(given, name, path), f"{path}.{name}")
-                for name, codec in codecs.items()
-                if name in given or name not in defaults
-            }
+            values = implied.copy()
+            for name, codec in codecs.items():
+                if name in given:
+                    values[name] = codec.decode(given[name], f"{path}.{name}")
+                elif name not in defaults:
+                    terms.field(given, name, path)  # It says that the field is missing.
             try:
-                return kind(**(implied | values))
+                return kind(**values)
             except ValueError as error:
                 raise MalformedError(f"{path}: {error}") from None
 
