@@ -70,6 +70,7 @@ class Host:
             storage = Storage(self._folder.data, log=self._log) if self._has_disk else None
             self._machine = Machine(self._step_role, first_state(role, name, settings), storage)
         self._inbox: asyncio.Queue[Event] = asyncio.Queue()
+        self._sent_pages = pages.SentPages(settings.timeout // 2)
         self._inspections: list[asyncio.Future[list[Message]]] = []
         hello = {"type": wire.HELLO, "cluster": formation.cluster, "node": name}
         self._links = {
@@ -106,6 +107,7 @@ class Host:
             if to not in self._links:
                 self._clients.hear(message)
             elif isinstance(message, m.Served):
+                self._sent_pages.add(message)
                 self._send(to, wire.encode(pages.shortened(message)))
             else:
                 self._send(to, wire.encode(message))
@@ -140,6 +142,7 @@ class Host:
                 self._links[broker].unanswered_pings += 1
                 self._send(broker, {"type": wire.PING})
                 self._links[broker].flush()
+            self._sent_pages.tick()
             # Missed ticks are not made up for. A burst of them would time out every request.
             await asyncio.sleep(self._tick_seconds)
 
@@ -222,7 +225,8 @@ class Host:
                 self._links[peer].flush()
             elif envelope.body["type"] != wire.PONG:
                 message = envelope.message()
-                if isinstance(message, RECEIVED[self._role]):
+                is_repeat = isinstance(message, m.Read) and self._sent_pages.has_answered(message)
+                if isinstance(message, RECEIVED[self._role]) and not is_repeat:
                     self._deliver(peer, message)
 
 

@@ -16,12 +16,12 @@ from pathlib import Path
 import pytest
 
 from malachi_model import Cursor, Record, RequestError, connect
-from malachi_model.checker.runtime import clients, listeners
+from malachi_model.checker.runtime import clients, listeners, pages
 from malachi_model.checker.runtime.connection import Connection
 from malachi_model.checker.runtime.served_cluster import PATIENCE_SECONDS, ServedCluster
 from malachi_model.checker.runtime.wire import HostError
 from malachi_model.reference.target import messages as m
-from malachi_model.reference.target.values import RequestId
+from malachi_model.reference.target.values import RequestId, Segment, Span
 
 PAGE = Path(__file__).parents[2] / "docs/reference/serve.md"
 NUMBERS = count()
@@ -202,6 +202,18 @@ def test_a_request_that_gets_no_turn_is_refused_and_never_reaches_the_role():
     with pytest.raises(HostError, match="no turn"):
         asyncio.run(ask_twice())
     assert delivered == ["a"]
+
+
+@pytest.mark.parametrize(("size", "ignored_ticks"), [(1, 0), (pages.LARGE_PAGE_BYTES, 2)])
+def test_only_a_large_page_is_not_sent_again_and_only_for_a_while(size, ignored_ticks):
+    sent, request = pages.SentPages(ticks=2), RequestId("p", 1)
+    segment = Segment((("t", 0), 0), 0, (), 0)
+    sent.add(m.Served(request, segment.id, Span(0, (Record(None, b"x" * size),), (request,))))
+
+    assert not sent.has_answered(m.Read(request, segment, 1, 10))
+    for tick in range(3):
+        assert sent.has_answered(m.Read(request, segment, 0, 10)) == (tick < ignored_ticks)
+        sent.tick()
 
 
 def test_waiting_reads_take_no_turn_from_a_write():
