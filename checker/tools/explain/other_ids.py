@@ -378,9 +378,11 @@ def docstring_facts(function: Callable[..., object]) -> Facts:
 def describe_call(name: str) -> Facts:
     """Describe a call of the wire protocol, of a recording or of a case."""
     call, recorded = CALLS.get(name), RECORDED_CALLS.get(name)
-    yield from docstring_facts(call.function if call else RECORDED_CALLS[name].function)
+    about, *cited = docstring_facts(call.function if call else RECORDED_CALLS[name].function)
+    yield about
     if function := broker_map.function_named(name):
         yield from broker_map.function_facts(function)
+    yield from cited
     if call:
         yield "arguments", ", ".join(call.arguments) or "none"
         yield "effects", ", ".join(call.effects) or "none"
