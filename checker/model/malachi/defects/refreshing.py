@@ -121,9 +121,11 @@ def replay_stops(_: object, front: Frontend, commands: Iterable[Command]) -> Fro
     is_told_again=True,
 )
 def replay_writes(
-    _: object, front: Frontend, commands: Iterable[Command], tell: CommandFun
+    original: Moving, front: Frontend, commands: Iterable[Command], tell: CommandFun | None = None
 ) -> Frontend:
     """[RFR-8] A refresh sends the commands in its journal to the control plane again."""
+    if tell is None:  # In some scopes, a refresh has no way to send a command.
+        return original(front, commands)
     for command in commands:
         front = replace(front, view=tell(front.view, command)[0])
     return front
@@ -192,19 +194,23 @@ def journal_replayed_twice(original: Moving, front: Frontend, *given: object) ->
 
 @change(rule="install", scope="refresh", invariant=UNREAD)
 def blank_while_journaled(
-    original: Moving, front: Frontend, read: PendingRead, *given: object
+    original: Moving, front: Frontend, read: View | PendingRead, *given: object
 ) -> Frontend:
     """If the journal has commands, a refresh treats a vnode that did not answer as empty."""
-    blank = replace(read, unread=frozenset[VnodeId]())
-    return original(front, blank if front.journal else read, *given)
+    if front.journal and isinstance(read, PendingRead):
+        read = replace(read, unread=frozenset[VnodeId]())
+    return original(front, read, *given)
 
 
 @change(
     rule="install", scope="roll", invariant="a_refresh_moves_the_counter_only_behind_a_sealed_head"
 )
-def refresh_moves_the_counter(original: Moving, front: Frontend, view: View) -> Frontend:
+def refresh_moves_the_counter(
+    original: Moving, front: Frontend, read: View | PendingRead, *given: object
+) -> Frontend:
     """A refresh raises the offset counter to the end of the last sealed segment that it reads."""
-    installed = original(front, view)
+    installed = original(front, read, *given)
+    view = read.view if isinstance(read, PendingRead) else read
     for metadata in view.vnodes.values():
         for _, segment in sorted(metadata.segments.items()):
             edge = edge_of(segment)
@@ -214,14 +220,14 @@ def refresh_moves_the_counter(original: Moving, front: Frontend, view: View) -> 
 
 
 @change(rule="install", scope="renewing", invariant="f2_leaves_a_stale_head_at_last")
-def read_thrown_away(original: Moving, front: Frontend, view: View) -> Frontend:
+def read_thrown_away(original: Moving, front: Frontend, *given: object) -> Frontend:
     """A refresh keeps the old view as long as the frontend caches an active segment."""
     # `take_journal(front)[1]` is the frontend with an empty journal and its old view.
-    return refreshing.take_journal(front)[1] if front.heads else original(front, view)
+    return refreshing.take_journal(front)[1] if front.heads else original(front, *given)
 
 
 @change(rule="install", scope="split-again", invariant="a_refused_reshape_can_be_tried_again")
-def read_never(_: object, front: Frontend, _view: View) -> Frontend:
+def read_never(_: object, front: Frontend, *_given: object) -> Frontend:
     """A frontend reads the control plane, but never updates its view with the result."""
     # Only empty the journal: `take_journal` returns its commands and the frontend without them.
     return refreshing.take_journal(front)[1]

@@ -61,10 +61,12 @@ def blank_store_votes(node: Store, event: Delivery[m.Fence]) -> Stepped | None:
 
 
 @seeded(2, Start, runs.roll_after_a_lost_disk, copies.no_acknowledged_record_is_lost)
-def blank_disk_has_an_old_id(node: Store, event: Start) -> Stepped:
+def blank_disk_has_an_old_id(node: Store, event: Start) -> Stepped | None:
     """[TGT-1] An empty disk is formatted with the id of its broker's first disk."""
-    first = next(disk for disk in node.settings.first_disks if disk.broker == node.disk.broker)
-    return store.step(node, replace(event, fresh_id=first.id))
+    for first in node.settings.first_disks:
+        if first.broker == node.disk.broker:
+            return store.step(node, replace(event, fresh_id=first.id))
+    return None  # The settings have no disk of a broker that has joined later.
 
 
 @seeded(

@@ -6,8 +6,9 @@ A *defect* is a mistake that is seeded into one rule on purpose, to test the che
 import pytest
 
 from malachi_model.checker.model.cases.case_types import Setup
-from malachi_model.checker.model.malachi.defects.defects import DEFECTS, defect_named
-from malachi_model.checker.model.malachi.defects.seeding import Defect
+from malachi_model.checker.model.malachi.defects.defects import DEFECTS, UNNUMBERED, defect_named
+from malachi_model.checker.model.malachi.defects.seeding import Defect, judged_by
+from malachi_model.checker.search.breadth_first import search
 from malachi_model.spec.clauses import clause_of
 from tests.support.cases.written_cases import verdict_of
 from tests.support.searches.shared_searches import report_of
@@ -24,6 +25,20 @@ def test_a_named_defect_is_caught_by_its_invariant_at_its_known_length(defect: D
     assert (trace.law.name, len(trace.moves)) == (defect.caught_by, defect.steps)
     assert clause_of(trace.law.clause).sentence
     assert verdict_of(trace, Setup(defect.scope, defect=defect.name)) == "as expected"
+
+
+@pytest.mark.slow
+@pytest.mark.long_except("install", "replay_journal")
+@pytest.mark.parametrize("rule", sorted({defect.rule for defect in (*DEFECTS, *UNNUMBERED)}))
+def test_a_defect_raises_no_error_in_the_scope_of_another_defect_of_its_rule(rule):
+    """Scopes call a rule in different ways, for example with or without an optional argument."""
+    defects = [defect for defect in (*DEFECTS, *UNNUMBERED) if defect.rule == rule]
+
+    for scope in sorted({defect.scope for defect in defects}):
+        for defect in defects:
+            report = search(judged_by(defect.put_into(scope), ()), max_states=100)
+
+            assert report.transitions > 0 or report.verdict == "broken"
 
 
 def test_a_defect_is_found_by_its_name_and_by_its_title() -> None:
