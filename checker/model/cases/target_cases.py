@@ -29,7 +29,12 @@ from malachi_model.checker.model.target.invariants.truth import request_name, se
 from malachi_model.checker.model.target.playing import wording
 from malachi_model.checker.model.target.playing.liveness import CLIENTS, LivenessPhase, Serve
 from malachi_model.checker.model.target.playing.liveness_driver import READER, WRITER
-from malachi_model.checker.model.target.playing.liveness_options import demand_beyond
+from malachi_model.checker.model.target.playing.liveness_load import CROWDS
+from malachi_model.checker.model.target.playing.liveness_options import (
+    OPTION_OF_DETAIL,
+    demand_beyond,
+    unused_details,
+)
 from malachi_model.checker.model.target.playing.player import Player
 from malachi_model.checker.model.target.playing.role_errors import playing
 from malachi_model.checker.model.target.playing.rounds import HOPS
@@ -254,11 +259,29 @@ def _why_not_served(player: Player, plan: Serve) -> str | None:
         return "names must have a topic"
     if not 0 <= plan.busy_rounds <= MOST_BUSY_ROUNDS:
         return f"busy_rounds must be from 0 to {MOST_BUSY_ROUNDS}"
+    for kind in plan.kinds:
+        if kind not in KINDS:
+            return unknown("kind", kind, KINDS)
+    return _why_not_as_detailed(player, plan)
+
+
+def _why_not_as_detailed(player: Player, plan: Serve) -> str | None:
+    """Say what is wrong with the choices that a plan makes in the seed's place, if anything."""
+    if unused := unused_details(plan):
+        return f"{unused[0]} needs {OPTION_OF_DETAIL[unused[0]]} = true"
     if plan.crowd_pause is not None and not 0 <= plan.crowd_pause <= HOPS:
         return f"crowd_pause must be from 0 to {HOPS}"
-    if plan.crowd_pause is not None and not plan.serves_a_crowd:
-        return "crowd_pause needs serves_a_crowd = true"
-    return next((unknown("kind", each, KINDS) for each in plan.kinds if each not in KINDS), None)
+    if plan.crowd is not None and len(plan.crowd) not in CROWDS:
+        return f"crowd must have from {min(CROWDS)} to {max(CROWDS)} producers"
+    crowd = plan.crowd or ()
+    slow = plan.slow_frontends or ()
+    if not all(0 <= producer.start <= HOPS for producer in crowd):
+        return f"the start of each producer in crowd must be from 0 to {HOPS}"
+    running = [it for it in player.network.layout.frontends if it not in player.network.stopped]
+    for frontend in (*slow, plan.mistaken_frontend, *(it.frontend for it in crowd)):
+        if frontend is not None and frontend not in running:
+            return unknown("running frontend", frontend, running)
+    return None
 
 
 def why_not_read(player: Player) -> str:

@@ -66,6 +66,12 @@ def test_the_stored_run_of_a_released_defect_breaks_at_its_last_step(name):
     assert ask(f"open={name}&steps={','.join(['next'] * steps)}").breaking == [steps]
 
 
+@pytest.mark.slow
+def test_a_released_link_to_the_end_of_a_longer_stored_run_still_shows_the_violation():
+    """The released run of T136 has two steps, and today's has one."""
+    assert ask("open=T136&revision=4&steps=next,next&at=2").sides[0].violations
+
+
 def test_a_run_keeps_its_revision_in_its_link_and_in_its_case():
     # A link with steps and no revision is of revision 1, in which a vnode sends no probes.
     for opened, is_probed in (("target", True), ("open=target&steps=none", False)):

@@ -19,7 +19,7 @@ from dataclasses import replace
 from malachi_model.checker.model.target.defects.arrangements import BIND
 from malachi_model.checker.model.target.defects.seeding import LIGHT_LOAD, Arrangement, arranged
 from malachi_model.checker.model.target.playing.stage import TOPIC, Stage, kind, small_layout
-from malachi_model.checker.model.target.simulator.actions import Elapse, Stop
+from malachi_model.checker.model.target.simulator.actions import Elapse, Producer, Serve, Stop
 from malachi_model.reference.coordinating import RetentionPolicy
 from malachi_model.reference.target.messages import RetireBroker
 from malachi_model.reference.target.values import Policy
@@ -32,6 +32,8 @@ QUIET_TOPIC = TopicName("u")
 THREE_RACKS = Policy("rack", 3)
 HIGH_PATIENCE = 8
 """As long as the default `timeout`, so that whatever waits for `patience` comes too late."""
+SCRIPTED = replace(LIGHT_LOAD, busy_rounds=0, is_random=False)
+"""A liveness phase that draws nothing, for the defects that only some seeds would show."""
 
 
 @arranged(
@@ -93,69 +95,84 @@ def vnode_joins_during_a_grace_period(stage: Stage) -> None:
     stage.do(Stop(stage.brokers()[0], is_final=True))
 
 
-@arranged(replace(LIGHT_LOAD, serves_a_crowd=True), segment_max_bytes=100)
+def _crowd_of(*producers: tuple[str, int], pause: int = 0) -> Serve:
+    """Plan a crowd. Each producer is a frontend, and the number of message delays until it starts.
+
+    Only some rhythms starve a producer. If an edit adds or saves a round trip, try other starts.
+    """
+    crowd = tuple(Producer(frontend, start) for frontend, start in producers)
+    return replace(SCRIPTED, serves_a_crowd=True, crowd=crowd, crowd_pause=pause)
+
+
+@arranged(_crowd_of(("f1", 14), ("f1", 5), ("f1", 12), ("f1", 11)), segment_max_bytes=100)
 def crowd(stage: Stage) -> None:
     """Several producers compete for one range, and each batch fills a segment."""
     stage.produce("a")
 
 
 def _scattered(patience: int = 2) -> Callable[[Callable[[Stage], None]], Arrangement]:
-    """Arrange a crowd at five frontends."""
+    """Arrange a crowd at four frontends."""
     layout = replace(
         small_layout(replicas=1, segment_max_bytes=100, patience=patience),
-        frontends=("f1", "f2", "f3", "f4", "f5"),
+        frontends=("f1", "f2", "f3", "f4"),
         coordinators=("c1",),
     )
-    # This seed gives the producers a rhythm in which one of them is always a message late.
-    plan = replace(crowd.plan, seed=3, varies_order=True)
+    plan = _crowd_of(("f3", 4), ("f4", 17), ("f1", 19), ("f2", 19), pause=1)
+    plan = replace(plan, varies_order=True, slow_frontends=("f2",))
     return lambda arrange: Arrangement(layout, arrange, plan)
 
 
 @_scattered()
 def scattered_producers(stage: Stage) -> None:
-    """Five producers compete for one range, each through any of five frontends."""
+    """Four producers compete for one range, each through a frontend of its own."""
     stage.produce("a")
 
 
 @_scattered(patience=HIGH_PATIENCE)
 def scattered_producers_with_high_patience(stage: Stage) -> None:
-    """One of five producers is always a message late, and `patience` is as long as `timeout`."""
+    """One of four producers is always a message late, and `patience` is as long as `timeout`."""
     stage.produce("a")
 
 
 def _on_unequal_links(
-    seed: int, patience: int = 2, pause: int | None = None
+    plan: Serve, slow: tuple[str, ...] = ("f2",), patience: int = 2
 ) -> Callable[[Callable[[Stage], None]], Arrangement]:
-    """Arrange a crowd. The seed decides which links are faster, and when each producer begins."""
-    plan = replace(crowd.plan, seed=seed, varies_order=True, crowd_pause=pause)
+    """Arrange a crowd in which the messages of the `slow` frontends arrive last."""
+    plan = replace(plan, varies_order=True, slow_frontends=slow)
     return arranged(plan, replicas=1, segment_max_bytes=100, patience=patience)
 
 
-@_on_unequal_links(seed=27)
+@_on_unequal_links(_crowd_of(("f2", 0), ("f1", 7), ("f1", 8), ("f1", 9), ("f1", 0)))
 def crowd_with_a_latecomer(stage: Stage) -> None:
     """A producer at the faster frontend asks for each segment just after it has opened."""
     stage.do(Stop("c2"))
 
 
-@_on_unequal_links(seed=99)
+@_on_unequal_links(_crowd_of(("f1", 0), ("f2", 0), ("f1", 0), ("f1", 0), pause=1))
 def crowd_on_unequal_links(stage: Stage) -> None:
     """Producers compete for one range, and one frontend's messages always arrive first."""
     stage.do(Stop("c2"))
 
 
-@_on_unequal_links(seed=89, patience=HIGH_PATIENCE)
+@_on_unequal_links(
+    _crowd_of(("f1", 2), ("f2", 3), ("f1", 3), ("f2", 2), pause=1),
+    slow=("f1", "f2"),
+    patience=HIGH_PATIENCE,
+)
 def crowd_with_a_late_seal(stage: Stage) -> None:
     """A producer's seal arrives just after the next segment has opened, and `patience` is high."""
     stage.do(Stop("c2"))
 
 
-@_on_unequal_links(seed=28)
+@_on_unequal_links(
+    _crowd_of(("f1", 2), ("f2", 3), ("f1", 3), ("f2", 2), pause=1), slow=("f1", "f2")
+)
 def crowd_with_an_overdue_producer(stage: Stage) -> None:
     """An overdue producer loses the race for each new segment, unless it has a lead."""
     stage.do(Stop("c2"))
 
 
-@_on_unequal_links(seed=136, pause=7)
+@_on_unequal_links(_crowd_of(("f1", 0), ("f2", 2), ("f1", 4), ("f1", 0), ("f1", 4), pause=7))
 def crowd_that_pauses(stage: Stage) -> None:
     """After a pause, a new batch reaches a frontend just when another has been told to yield."""
     stage.do(Stop("c2"))
@@ -169,7 +186,7 @@ def retirement_beside_the_dead(stage: Stage) -> None:
 
 
 @arranged(
-    replace(LIGHT_LOAD, retires_brokers=True), brokers=5, racks="aaabc", default_policy=THREE_RACKS
+    replace(SCRIPTED, retires_brokers=True), brokers=5, racks="aaabc", default_policy=THREE_RACKS
 )
 def retirement_of_a_rack(stage: Stage) -> None:
     """An operator tries to retire the only broker of a rack that a policy needs."""
@@ -193,19 +210,21 @@ def spare_beside_a_dead_rack(stage: Stage) -> None:
     stage.do(Stop(Broker("b3"), is_final=True))
 
 
-def _with_a_false_suspicion(seed: int) -> Callable[[Callable[[Stage], None]], Arrangement]:
-    """Arrange a run on three racks. The seed decides which nodes suspect the live broker."""
-    plan = replace(LIGHT_LOAD, seed=seed, suspects_a_live_broker=True)
+def _with_a_false_suspicion(
+    frontend: str | None = None,
+) -> Callable[[Callable[[Stage], None]], Arrangement]:
+    """Arrange a run on three racks, in which a frontend or else the coordinators are mistaken."""
+    plan = replace(SCRIPTED, suspects_a_live_broker=True, mistaken_frontend=frontend)
     return arranged(plan, brokers=4, racks="aabc", grace=2, default_policy=Policy("rack"))
 
 
-@_with_a_false_suspicion(seed=0)
+@_with_a_false_suspicion("f1")
 def frontend_suspects_a_rack(stage: Stage) -> None:
     """A frontend keeps suspecting the only broker of a rack, which the coordinators reach."""
     stage.produce("a")
 
 
-@_with_a_false_suspicion(seed=3)
+@_with_a_false_suspicion()
 def coordinators_suspect_a_rack(stage: Stage) -> None:
     """The coordinators keep suspecting the only broker of a rack, which the frontends reach."""
     stage.produce("a")

@@ -1,7 +1,8 @@
 """Registers the defects of the target protocol, and plays the run that shows each.
 
 A defect is a mistake in one role's answer to one kind of event. It becomes a step function in
-`Roles`. Its run is arranged by hand, so it is short and needs no lucky seed.
+`Roles`. Its run is arranged by hand, so it is short. The liveness phase at its end has to show the
+defect with any seed, or else state its choices, as some in `load_arrangements` do.
 """
 
 from collections.abc import Callable, Mapping

@@ -46,7 +46,7 @@ from malachi_model.spec.vocabulary import (
     TopicName,
 )
 
-_CACHE_IGNORES = ("Random",)  # its draws follow from the seed
+_CACHE_IGNORES = ("Random", "FixedDice")  # their draws follow from the seed
 
 RECOVERY_ROUNDS = 3
 """A request that is made this many rounds after the last fault has to succeed."""
@@ -70,6 +70,23 @@ WRITER, READER, OPERATOR = "writer", "reader", "inspector"
 Subject = TypeVar("Subject", bound=Answered | Backlog | Starved | QuietPeriod)
 
 
+class FixedDice(Random):
+    """Dice without a state, so that one more draw does not change the later ones."""
+
+    def random(self) -> float:
+        """Return nearly 1, so that nothing happens which only has some probability."""
+        return 0.999
+
+    def getrandbits(self, _count: int, /) -> int:
+        """Return 0, so that `choice` and `randrange` give their first value."""
+        return 0
+
+
+def dice_of(plan: Serve) -> "Random":  # quoted, since the cache of verdicts follows annotations
+    """Return fresh dice for the choices that a plan leaves open."""
+    return Random(plan.seed) if plan.is_random else FixedDice()  # noqa: S311 - it has to repeat
+
+
 class Driver:
     """Plays the rounds and requests of one liveness phase, and holds its state."""
 
@@ -78,10 +95,13 @@ class Driver:
         self.plan = plan
         self.network = player.network
         self.truth = player.truth
-        self.dice = Random(plan.seed)  # noqa: S311 - it has to repeat
+        self.dice = dice_of(plan)
         self.workload = Workload(self.dice, self.truth, plan.names, plan.kinds)
         self.conditions = Conditions(player)
-        self.rounds = Rounds(player, self.dice, self.conditions, varies_order=plan.varies_order)
+        # Fixed dice give all links the same speed, so that messages keep their order.
+        has_speeds = plan.varies_order or not plan.is_random
+        self.rounds = Rounds(player, self.dice, self.conditions, varies_order=has_speeds)
+        self.rounds.slow_senders = plan.slow_frontends or ()
         self.live, self.dead = self.conditions.live, self.conditions.dead
         self.frontends = self.conditions.frontends
         self.members = self.truth.members()

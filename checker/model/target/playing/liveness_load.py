@@ -8,7 +8,6 @@ A log's `head` is the range's active segment. `play_round(())` plays a round wit
 """
 
 from functools import partial
-from random import Random
 
 from malachi_model.checker.model.target.invariants.liveness_invariants import (
     QuietPeriod,
@@ -21,12 +20,13 @@ from malachi_model.checker.model.target.playing.liveness_driver import (
     RECOVERY_ROUNDS,
     WRITER,
     Driver,
+    dice_of,
 )
 from malachi_model.checker.model.target.playing.rounds import (
     HOPS,
     PlannedLoss,
 )
-from malachi_model.checker.model.target.simulator.actions import DamageCopy
+from malachi_model.checker.model.target.simulator.actions import DamageCopy, Producer
 from malachi_model.reference.coordinating import RetentionPolicy
 from malachi_model.reference.target.messages import (
     Operation,
@@ -40,8 +40,6 @@ from malachi_model.spec.vocabulary import (
     RangeId,
     TopicName,
 )
-
-_CACHE_IGNORES = ("Random",)  # its draws follow from the seed
 
 LOADS = (1, 2)
 """How many new copies healing gets in each round. Two are more than the smallest window."""
@@ -161,21 +159,19 @@ def _serve_a_crowd(driver: Driver) -> None:
     cluster favours some producers, the others therefore wait for ever.
     """
     dice, settings = driver.dice, driver.truth.settings
-    frontends = dice.sample(driver.frontends, dice.randint(1, len(driver.frontends)))
-    # Each producer's frontend, and how many replies the producer has had.
-    crowd = {f"{WRITER}{n + 1}": dice.choice(frontends) for n in range(dice.choice(CROWDS))}
-    turns = dict.fromkeys(crowd, 0)
+    crowd = _crowd(driver)
+    turns = dict.fromkeys(crowd, 0)  # how many replies each producer has had
     pause = _crowd_pause(driver)
 
     def send(client: str) -> RequestId:
         batch = driver.batch(client, length=settings.segment_max_bytes)
-        return driver.player.ask(client, crowd[client], batch)
+        return driver.player.ask(client, crowd[client].frontend, batch)
 
     # Producers can fall into a rhythm in which one of them is always a message late. Whether
     # they do depends on when each begins, and on how the ticks fall between the messages. So
     # time passes in hops, each the delay of one message, and a round has `HOPS` of them. Each
-    # producer starts at a random hop, and each node ticks at its own hop of every round.
-    starts = {client: dice.randrange(HOPS) for client in dice.sample(sorted(crowd), len(crowd))}
+    # producer starts at its own hop, and each node ticks at its own hop of every round.
+    starts = {client: producer.start for client, producer in crowd.items()}
     phases = {node: dice.randrange(HOPS) for node in driver.network.nodes}
     waiting: list[RequestId] = []
     for hop in range(TURNS * (settings.timeout + 1) * HOPS):
@@ -199,7 +195,18 @@ def _serve_a_crowd(driver: Driver) -> None:
             break
     driver.rounds.deliver()
     for request in waiting:
-        driver.demand_success(request, crowd[request.client], has_waited=True)
+        driver.demand_success(request, crowd[request.client].frontend, has_waited=True)
+
+
+def _crowd(driver: Driver) -> dict[str, Producer]:
+    """Return the producers by name. Those that start in the same hop send in this order."""
+    if driver.plan.crowd is not None:
+        return {f"{WRITER}{n}": producer for n, producer in enumerate(driver.plan.crowd, 1)}
+    dice = driver.dice
+    frontends = dice.sample(driver.frontends, dice.randint(1, len(driver.frontends)))
+    frontend_of = {f"{WRITER}{n + 1}": dice.choice(frontends) for n in range(dice.choice(CROWDS))}
+    clients = dice.sample(sorted(frontend_of), len(frontend_of))
+    return {client: Producer(frontend_of[client], dice.randrange(HOPS)) for client in clients}
 
 
 def _crowd_pause(driver: Driver) -> int:
@@ -207,7 +214,7 @@ def _crowd_pause(driver: Driver) -> int:
     if driver.plan.crowd_pause is not None:
         return driver.plan.crowd_pause
     # With dice of its own, so that a seed has the same crowd under the terms of any revision.
-    pauses = Random(driver.plan.seed).random() < SHARE_OF_PAUSING_CROWDS  # noqa: S311 - it has to repeat
+    pauses = dice_of(driver.plan).random() < SHARE_OF_PAUSING_CROWDS
     return 1 if pauses and driver.truth.terms.is_fair_between_frontends else 0
 
 
@@ -217,7 +224,8 @@ def _come_to_rest(driver: Driver) -> None:
     The frontend and the coordinators then disagree about where segments belong. If each keeps
     undoing the other's choice, every request succeeds, but the cluster works for nothing.
     """
-    truth, frontend = driver.truth, driver.dice.choice(driver.frontends)
+    truth, plan = driver.truth, driver.plan
+    frontend = plan.mistaken_frontend or driver.dice.choice(driver.frontends)
     policy = _bind_a_spreading_policy(driver, frontend)
     segment = driver.write(frontend)
     if segment is None or not (brokers := _expendable(driver, segment)):
@@ -227,7 +235,7 @@ def _come_to_rest(driver: Driver) -> None:
     serving = driver.live & truth.in_service()
     driver.dice.shuffle(brokers)
     suspect = min(brokers, key=lambda broker: truth.domains(serving - {broker}, policy))
-    is_frontend_wrong = driver.dice.random() < SHARE_OF_FRONTENDS
+    is_frontend_wrong = bool(plan.mistaken_frontend) or driver.dice.random() < SHARE_OF_FRONTENDS
     mistaken = [frontend] if is_frontend_wrong else driver.network.layout.coordinators
     driver.rounds.false_suspects = dict.fromkeys(mistaken, frozenset({suspect}))
     driver.play_round(())

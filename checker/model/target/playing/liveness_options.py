@@ -1,6 +1,7 @@
 """Which options of a liveness phase a revision has to pass, and which a cluster may rule out."""
 
 from dataclasses import replace
+from typing import Any
 
 from malachi_model.checker.model.target.invariants.terms import Terms
 from malachi_model.checker.model.target.simulator.actions import Serve
@@ -23,6 +24,28 @@ CONDITIONAL_OPTIONS = (
     "adds_a_vnode",
 )
 """The options of `Serve` whose checks are left out if the cluster or its settings forbid them."""
+OPTION_OF_DETAIL = {
+    "crowd_pause": "serves_a_crowd",
+    "crowd": "serves_a_crowd",
+    "slow_frontends": "varies_order",
+    "mistaken_frontend": "suspects_a_live_broker",
+}
+"""The fields of `Serve` that make a choice in the seed's place, with the option that each needs."""
+
+
+def unused_details(plan: Serve) -> list[str]:
+    """Name the details that a plan gives although their options are off."""
+    return [
+        detail
+        for detail, option in OPTION_OF_DETAIL.items()
+        if getattr(plan, detail) is not None and not getattr(plan, option)
+    ]
+
+
+def without_unused_details(plan: Serve) -> Serve:
+    """Return a plan that plays like this one, and is valid in a case file."""
+    unset: dict[str, Any] = dict.fromkeys(unused_details(plan))
+    return replace(plan, **unset)
 
 
 def demand_beyond(terms: Terms, plan: Serve) -> str | None:

@@ -86,6 +86,8 @@ class Rounds:
         """It is None again once the message is lost."""
         self.false_suspects: dict[Address, frozenset[Broker]] = {}
         """The live brokers that a node suspects."""
+        self.slow_senders: tuple[Address, ...] = ()
+        """With `varies_order`, their messages are the last of each hop, in this order."""
         self._varies_order = varies_order
         self._delays: dict[Link, float] = {}
 
@@ -133,6 +135,8 @@ class Rounds:
         return sorted(in_flight, key=self._delay_of) if self._varies_order else list(in_flight)
 
     def _delay_of(self, message_id: MessageId) -> float:
+        if message_id.sender in self.slow_senders:
+            return 1 + self.slow_senders.index(message_id.sender)  # A drawn delay is below 1.
         return self._delays.setdefault((message_id.sender, message_id.to), self.dice.random())
 
     def _deliver_or_lose(self, message_id: MessageId) -> None:

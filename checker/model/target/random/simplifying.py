@@ -21,6 +21,7 @@ from typing import Any, NamedTuple, get_args
 
 from malachi_model.checker.model.target.invariants.ranking import worst_first
 from malachi_model.checker.model.target.playing.liveness import Serve
+from malachi_model.checker.model.target.playing.liveness_options import without_unused_details
 from malachi_model.checker.model.target.playing.player import Player
 from malachi_model.checker.model.target.playing.role_errors import playing
 from malachi_model.checker.model.target.random.random_runs import (
@@ -399,8 +400,7 @@ def _quieter_phases(variant: Variant) -> Iterator[Variant]:
             plans += (replace(plan, **{name: value}) for name, value in quiet.items())
             plans.append(replace(plan, busy_rounds=min(plan.busy_rounds, 1)))
             plans.append(replace(plan, names=plan.names[:1]))
-            # A case may not have a pause without a crowd.
-            plans = [it if it.serves_a_crowd else replace(it, crowd_pause=None) for it in plans]
+            plans = [without_unused_details(quieter) for quieter in plans]
             yield from (_with_step(variant, index, quieter) for quieter in dict.fromkeys(plans))
 
 

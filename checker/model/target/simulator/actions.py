@@ -128,6 +128,14 @@ A lost, late or repeated message is not among them, and neither is a wrong clock
 Action = Ask | Deliver | Drop | Fire | Fault | Elapse | SetClock
 
 
+class Producer(NamedTuple):
+    """One of the producers that compete for a range in a liveness phase."""
+
+    frontend: Address
+    start: int
+    """After how many message delays it sends its first batch."""
+
+
 @dataclass(frozen=True, slots=True)
 class Serve:
     """The plan of a liveness phase. It plays the same way whenever it begins in the same state."""
@@ -162,3 +170,11 @@ class Serve:
     """Whether a vnode joins late in the grace period, which must not put healing off."""
     crowd_pause: int | None = None
     """How many message delays a crowd's producers wait after a reply. None lets the seed decide."""
+    crowd: tuple[Producer, ...] | None = None
+    """The producers that compete. None lets the seed decide."""
+    slow_frontends: tuple[Address, ...] | None = None
+    """The frontends whose messages arrive after all simultaneous ones, the slowest last."""
+    mistaken_frontend: Address | None = None
+    """The frontend that suspects a live broker. None lets the seed decide who does."""
+    is_random: bool = True
+    """If not, the seed is unused: messages keep their order, and each open choice is the first."""

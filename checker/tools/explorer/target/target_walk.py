@@ -23,7 +23,10 @@ from malachi_model.checker.model.target.formats.codecs import Step
 from malachi_model.checker.model.target.invariants.truth import request_name
 from malachi_model.checker.model.target.playing import wording
 from malachi_model.checker.model.target.playing.liveness import LivenessPhase, Serve
-from malachi_model.checker.model.target.playing.liveness_options import LATER_OPTIONS
+from malachi_model.checker.model.target.playing.liveness_options import (
+    LATER_OPTIONS,
+    OPTION_OF_DETAIL,
+)
 from malachi_model.checker.model.target.playing.player import Player
 from malachi_model.checker.model.target.playing.role_errors import playing
 from malachi_model.checker.model.target.playing.stage import TOPIC, small_layout
@@ -254,11 +257,18 @@ class TargetWalk:
                 self.play(token_of(oldest), oldest)
             return
         step = self._recorded_step()
+        is_at_the_end = self.followed == len(self.steps) and step is None
+        if token == RECORDED and is_at_the_end and self._ends_with_a_scripted_phase():
+            return  # Released links count the steps of a longer run, which a seed needed.
         if step is None or token not in {RECORDED, token_of(step)}:
             step = next((it for it in self._linkable_steps() if token_of(it) == token), None)
         if step is None:
             raise ExplorerError(f"step {len(self.steps) + 1} of this link cannot happen")
         self.play(token, step)
+
+    def _ends_with_a_scripted_phase(self) -> bool:
+        last = self.steps[-1] if self.steps else None
+        return isinstance(last, Serve) and not last.is_random
 
     def _linkable_steps(self) -> Iterator[Step]:
         """Yield the steps that a user can choose, and the one that the workload may take."""
@@ -335,7 +345,9 @@ def token_of(step: Step) -> str:
     for default in ("is_old=False", "is_final=False", "limits_links=False", "demands_causes=True"):
         text = text.replace(f", {default}", "")
     text = text.replace(", after=None, is_retry=False", "")
-    text = text.replace(", crowd_pause=None", "")
+    text = text.replace(", is_random=True", "")
+    for detail in OPTION_OF_DETAIL:
+        text = text.replace(f", {detail}=None", "")
     for option in (*LATER_OPTIONS, "varies_order", "adds_a_vnode"):
         text = text.replace(f", {option}=False", "")
     return f"{type(step).__name__.lower()}~{checksum(text)}"

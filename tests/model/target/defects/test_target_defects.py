@@ -7,6 +7,7 @@ majority. Each has a scripted run, `shown_in`, that must violate the invariant `
 import json
 import tomllib
 from dataclasses import replace
+from random import Random
 
 import pytest
 
@@ -15,12 +16,18 @@ from malachi_model.checker.model.malachi.defects.defects import defect_named
 from malachi_model.checker.model.target.defects import catalogue
 from malachi_model.checker.model.target.defects.catalogue import TARGET_DEFECTS, target_defect_named
 from malachi_model.checker.model.target.invariants.statements import INVARIANTS
+from malachi_model.checker.model.target.playing import added_requests, liveness_driver
+from malachi_model.checker.model.target.playing.stage import Stage, small_layout
+from malachi_model.checker.model.target.random.swarm_runs import play_sampled_seed
+from malachi_model.checker.model.target.simulator.actions import LoseDisk
 from malachi_model.checker.model.target.simulator.nodes import Roles
 from malachi_model.checker.report.target.target_defects import play_defect
 from malachi_model.checker.support.exits import Exit
+from malachi_model.reference.target.messages import Consume
 from malachi_model.spec.clauses import sentence_of
 from testbed.checkouts import ROOT
 from testbed.defects.blind_defects import OF_THE_TARGET
+from tests.support.harness.sampling import sample_and_sweep
 from tests.support.outputs.schemas import validator
 
 ARRANGEMENTS = {each.shown_in.arrange.__name__: each.shown_in for each in TARGET_DEFECTS}
@@ -29,6 +36,58 @@ ARRANGEMENTS = {each.shown_in.arrange.__name__: each.shown_in for each in TARGET
 @pytest.mark.parametrize("defect", TARGET_DEFECTS, ids=lambda each: each.name)
 def test_a_defect_breaks_its_invariant(defect):
     assert play_defect(defect).problem is None
+
+
+@pytest.mark.slow
+@sample_and_sweep("seeds", range(1, 2), range(2, 12))
+def test_no_defect_needs_a_lucky_seed(seeds, monkeypatch):
+    """If this fails, give the defect's plan `is_random=False`, and state its choices."""
+    drawn = [defect for defect in TARGET_DEFECTS if defect.shown_in.plan.is_random]
+
+    for seed in seeds:
+        monkeypatch.setattr(liveness_driver, "Random", lambda _, seed=seed: Random(seed))
+
+        assert {play_defect(defect).problem for defect in drawn} == {None}, seed
+
+
+def test_a_further_draw_does_not_change_a_scripted_phase(monkeypatch):
+    """If `Consume` has a new field, then clients make one more draw before each request."""
+    scripted = target_defect_named("T129").shown_in
+
+    def actions(seed):
+        busy = replace(scripted, plan=replace(scripted.plan, seed=seed, busy_rounds=1))
+        return [played.action for played in busy.play(Roles(), "a run").player.played]
+
+    before = actions(seed=0)
+    monkeypatch.setattr(added_requests, "EXTENDED", (Consume,))
+
+    assert actions(seed=1) == before
+
+
+def test_the_defect_of_old_disk_ids_leaves_a_broker_alone_that_joins_later():
+    stage = Stage(small_layout(newcomers=1), target_defect_named("T02").roles)
+    lost = stage.network.store_of("b4").disk
+
+    stage.do(LoseDisk("b4"))
+
+    assert stage.network.store_of("b4").disk != lost
+
+
+@pytest.mark.slow
+@sample_and_sweep("seeds", range(3), range(3, 60))
+def test_no_defect_raises_an_error_in_the_states_of_random_runs(seeds):
+    """Each defect gets every state and event of its role. Most take some of those steps."""
+    runs = map(play_sampled_seed, seeds)
+    steps = (played.step for run in runs for played in run.player.played if played.step)
+    triggered = set()
+
+    for step in steps:
+        role = type(step.before).__name__.lower()
+        for defect in TARGET_DEFECTS:
+            if defect.role == role and defect.wrong_step(step.before, step.event):
+                triggered.add(defect.name)
+
+    assert len(triggered) > len(TARGET_DEFECTS) / 2
 
 
 @pytest.mark.parametrize("name", ARRANGEMENTS)

@@ -23,7 +23,7 @@ from malachi_model.checker.model.target.playing.liveness_options import (
 from malachi_model.checker.model.target.playing.player import Player
 from malachi_model.checker.model.target.playing.stage import small_layout
 from malachi_model.checker.model.target.random.random_runs import play_script, play_seed
-from malachi_model.checker.model.target.simulator.actions import Stop
+from malachi_model.checker.model.target.simulator.actions import Producer, Stop
 from malachi_model.checker.model.target.simulator.nodes import roles_in
 from malachi_model.checker.model.target.simulator.revisions import LATEST
 from malachi_model.reference.target.messages import Consume
@@ -170,6 +170,25 @@ def test_a_pause_that_cannot_be_tested_is_refused(revision, has_crowd, pause, re
     plan = Serve(0, ("t",), serves_a_crowd=has_crowd, crowd_pause=pause)
 
     assert reason in why_impossible(player, plan)
+
+
+@pytest.mark.parametrize(
+    ("details", "reason"),
+    [
+        ({"crowd": ()}, "from 3 to 5 producers"),
+        ({"crowd": (Producer("f1", 21),) * 3}, "must be from 0 to 20"),
+        ({"crowd": (Producer("f9", 0),) * 3}, "no running frontend 'f9'"),
+        ({"slow_frontends": ("f1",)}, "slow_frontends needs varies_order"),
+        ({"slow_frontends": ("b1",), "varies_order": True}, "no running frontend 'b1'"),
+        ({"mistaken_frontend": "f1"}, "mistaken_frontend needs suspects_a_live_broker"),
+        ({"mistaken_frontend": "f2", "suspects_a_live_broker": True}, "no running frontend 'f2'"),
+    ],
+)
+def test_a_choice_that_cannot_be_played_is_refused(details, reason):
+    player = Player(small_layout())
+    player.do(Stop("f2"))
+
+    assert reason in why_impossible(player, Serve(0, ("t",), serves_a_crowd=True, **details))
 
 
 def test_only_an_idle_cluster_shows_a_coordinator_that_leaves_its_failover_to_the_frontends():
