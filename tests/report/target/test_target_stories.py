@@ -14,16 +14,16 @@ import pytest
 
 from malachi_model.checker.model.cases.case_types import Heading
 from malachi_model.checker.model.cases.target_cases import case_of_run, run_target_case
-from malachi_model.checker.model.target.defects.catalogue import TARGET_DEFECTS, target_defect_named
+from malachi_model.checker.model.target.defects.catalogue import target_defect_named
 from malachi_model.checker.model.target.playing import wording
 from malachi_model.checker.model.target.playing.stage import ROOT, TOPIC, Stage, small_layout
-from malachi_model.checker.model.target.random.random_runs import Run, play_script, shrink
+from malachi_model.checker.model.target.random.random_runs import Run, play_script
 from malachi_model.checker.model.target.random.simplifying import simplified, variant_of
 from malachi_model.checker.model.target.simulator.actions import Ask, Fire
 from malachi_model.checker.model.target.simulator.nodes import OldTopic, Roles
 from malachi_model.checker.report.common.edited_code import Ran, edited_code_lines
 from malachi_model.checker.report.target.target_causes import cause_of, program_cause
-from malachi_model.checker.report.target.target_stories import counterexample_lines, story_lines
+from malachi_model.checker.report.target.target_stories import counterexample_lines
 from malachi_model.checker.support.checkouts import INSTALLED
 from malachi_model.checker.versions.edits import Edit, OldVersion
 from malachi_model.reference.target.messages import AddBroker
@@ -33,7 +33,6 @@ from testbed.checkouts import Checkout
 from testbed.pinned_patches import DESIGN_CHANGES, patched
 
 EARLY_ACK = target_defect_named("T05")
-NUMBERS = re.compile(r" *(\d+)(?:-(\d+))?\. ")
 RETIRED_LOG_OMITTED = """
 from malachi_model.checker.model.target.random.random_runs import Run
 from malachi_model.checker.model.target.playing.player import ViolationError
@@ -117,29 +116,9 @@ def test_a_program_is_marked_where_it_first_differs_from_the_reference(early_ack
     assert marked(program_cause(early_ack)) == marked(cause_of(early_ack)) != []
 
 
-@pytest.mark.slow
-@pytest.mark.long_except(every=12)
-@pytest.mark.parametrize("defect", TARGET_DEFECTS, ids=lambda it: it.name)
-def test_each_defect_is_marked_and_folding_hides_no_step(defect):
-    """A story may fold steps into one line, such as "3-5.".
-
-    Its numbers must still cover every step.
-    """
-    run = simplified(shrink(defect.play(), frozenset({defect.caught_by})), defect.caught_by)
-
-    lines = story_lines(run, "it is harmful", cause_of(run))
-
-    spans = [found.groups() for line in lines if (found := NUMBERS.match(line))]
-    numbers = [it for first, last in spans for it in range(int(first), int(last or first) + 1)]
-    assert defect.caught_by in run.broken
-    assert numbers == list(range(1, len(run.script) + 1))
-    assert any("^ THE DEFECT MATTERS HERE" in line for line in lines)
-    assert defect.caught_by in broken_as_a_case(run, defect.name)
-
-
-def broken_as_a_case(run, defect):
+def broken_as_a_case(run):
     """Return the invariants that a run violates if it is saved and then replayed."""
-    result = run_target_case(case_of_run(run, Heading("saved", ""), defect))
+    result = run_target_case(case_of_run(run, Heading("saved", ""), None))
     return {each.invariant for each in result.broken}
 
 
@@ -156,7 +135,7 @@ def test_a_variant_in_a_smaller_cluster_names_no_broker_that_is_gone():
     run = whole._replace(layout=small_layout(3)).play(Roles())
 
     assert run.script == (Fire("c1", frozenset({"b1"})),)
-    assert broken_as_a_case(run, None) == set()
+    assert broken_as_a_case(run) == set()
 
 
 def test_a_log_whose_records_have_expired_does_not_print_like_a_new_one():

@@ -10,6 +10,7 @@ from malachi_model.checker.model.malachi.defects.defects import DEFECTS
 from malachi_model.checker.model.parallel.parallel_searches import Searches
 from malachi_model.checker.report.malachi.exunit import todays_runs
 from malachi_model.checker.search.breadth_first import search
+from malachi_model.checker.tools.explorer.stepping import subjects
 from tests.support.harness.sharing import shared
 
 BUILDS = {each.name: each.build for each in (*DEFECTS, *COUNTEREXAMPLES)}
@@ -26,6 +27,11 @@ def shortest_run(scope, **options):
 def report_of(name):
     """Return the report of the search for a seeded defect, or for a known bug's counterexample."""
     return search(BUILDS[name]())
+
+
+def shared_with_the_explorer(name):
+    """Let the explorer open this defect or counterexample with the shared search."""
+    return patch.object(subjects, "search", lambda _model: report_of(name))
 
 
 @contextmanager

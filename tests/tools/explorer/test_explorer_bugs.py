@@ -19,6 +19,7 @@ from malachi_model.checker.tools.explorer.screens import handle_request
 from malachi_model.checker.tools.explorer.stepping.screen_types import ScreenRequest
 from malachi_model.checker.tools.explorer.stepping.subjects import SCENARIOS, catalog
 from tests.support.adapters.production_broker import newest
+from tests.support.searches.shared_searches import shared_with_the_explorer
 
 SHOWN = [each for each in BUGS.values() if not each.no_run]
 IN_SCENARIOS = [each for each in BUGS.values() if each.scenarios]
@@ -51,7 +52,8 @@ def test_a_bug_that_is_no_protocol_bug_opens_with_a_run_that_goes_wrong(name):
 @pytest.mark.long_except(every=9)
 @pytest.mark.parametrize("name", [each.name for each in SHOWN if each.protocol_bug])
 def test_a_protocol_bug_opens_with_a_run_that_goes_wrong(name):
-    assert_opens_with_its_run(BUGS[name])
+    with shared_with_the_explorer(status_of(BUGS[name].protocol_bug).counterexample):
+        assert_opens_with_its_run(BUGS[name])
 
 
 def test_the_catalog_offers_each_bug_unless_it_says_why_it_has_no_run():

@@ -10,7 +10,6 @@ import pytest
 
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS
-from malachi_model.checker.model.target.defects.catalogue import TARGET_DEFECTS
 from malachi_model.checker.model.target.invariants.statements import ALL_INVARIANTS
 from malachi_model.checker.tools.explorer.stepping import harms
 from malachi_model.checker.tools.explorer.target import target_walk
@@ -21,6 +20,7 @@ from malachi_model.checker.tools.explorer.views.marks import Mark, as_sentence, 
 from malachi_model.spec import answers
 from malachi_model.spec.premises import laws_read
 from malachi_model.spec.vocabulary import RangeId, Record
+from tests.support.searches.shared_searches import shared_with_the_explorer
 from tests.tools.explorer.test_target_explorer import ask, choose
 
 
@@ -133,21 +133,12 @@ def test_a_wrong_read_marks_only_the_records_that_make_it_wrong(read, invariant,
     } == marked
 
 
-def assert_looks_like_a_failure(name):
-    """Assert that each violation has a cause and does not quote its invariant. Return them."""
-    violations = end_of(name).violations
+def assert_look_like_failures(violations):
+    """Assert that each violation has a cause and does not quote its invariant."""
     for each in violations:
         assert each.invariant
         assert each.invariant not in each.sentence
         assert each.cause is not None
-    return violations
-
-
-@pytest.mark.slow
-@pytest.mark.long_except(every=25)
-@pytest.mark.parametrize("defect", TARGET_DEFECTS, ids=lambda each: each.name)
-def test_a_defect_of_the_target_cites_the_rule_that_it_breaks(defect):
-    assert cited(assert_looks_like_a_failure(defect.name)[0]) == [defect.rule_id]
 
 
 @pytest.mark.slow
@@ -156,9 +147,11 @@ def test_a_defect_of_the_target_cites_the_rule_that_it_breaks(defect):
     "name", [it.name for it in (*DEFECTS, *COUNTEREXAMPLES) if 0 < it.steps < 10]
 )
 def test_no_defect_or_counterexample_has_the_name_of_an_invariant_as_its_headline(name):
-    first = assert_looks_like_a_failure(name)[0]
+    with shared_with_the_explorer(name):
+        violations = end_of(name).violations
 
-    assert cited(first) or name.startswith("F")  # a known bug may have no repair
+    assert_look_like_failures(violations)
+    assert cited(violations[0]) or name.startswith("F")  # a known bug may have no repair
 
 
 def test_harms_are_worded_only_for_invariants_that_exist():

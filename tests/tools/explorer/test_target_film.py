@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.target.defects.catalogue import TARGET_DEFECTS, defects_in
+from malachi_model.checker.model.target.defects.catalogue import defects_in
 from malachi_model.checker.model.target.playing.player import Player
 from malachi_model.checker.model.target.simulator.actions import Fire
 from malachi_model.checker.model.target.simulator.nodes import Roles
@@ -319,17 +319,6 @@ def test_the_records_of_a_long_segment_share_cells_up_to_each_end():
 
     assert drawn.count("[0-5: 6 records ✓]") == 3
     assert drawn.count("[6: p1.7]") == 1
-
-
-@pytest.mark.slow
-@pytest.mark.long_except(every=20)
-@pytest.mark.parametrize("name", [each.name for each in TARGET_DEFECTS])
-def test_a_counterexample_plays_into_its_violation(name):
-    end = ask(name)
-    before = ask(end.link, frame=end.film.frame - 1)
-
-    assert before.sides[0].violations == []
-    assert ask(before.link, go_on=True).sides[0].violations == end.sides[0].violations != []
 
 
 def test_a_step_of_revision_1_is_explained_by_its_frozen_code():

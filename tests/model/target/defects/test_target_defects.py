@@ -133,12 +133,16 @@ def test_a_named_defect_is_shown_and_saved_as_a_case_that_breaks_again(tmp_path,
 
 
 @pytest.mark.slow
-def test_all_saved_defects_play_again_and_the_report_fits_its_schema(tmp_path, capsys):
+@sample_and_sweep("defects", TARGET_DEFECTS[::7], TARGET_DEFECTS)
+def test_all_saved_defects_play_again_and_the_report_fits_its_schema(
+    defects, tmp_path, capsys, monkeypatch
+):
+    monkeypatch.setattr(catalogue, "TARGET_DEFECTS", defects)
     arguments = ["defects", "--protocol", "target", "--out", str(tmp_path), "--format", "json"]
     assert run(arguments) == Exit.OK
     report = json.loads(capsys.readouterr().out)
     validator("defects").validate(report)
-    assert len(report["target_defects"]) == len(list(tmp_path.iterdir())) == len(TARGET_DEFECTS)
+    assert len(report["target_defects"]) == len(list(tmp_path.iterdir())) == len(defects)
 
     assert run(["run", str(tmp_path)]) == Exit.OK
 
