@@ -395,7 +395,7 @@ def reading_on_limited_links(stage: Stage) -> None:
 def no_faults(stage: Stage) -> None:
     """Clients produce for some rounds, and nothing fails."""
     # The run is only a liveness phase, with the seed 0.
-    stage.end_faults(Serve(0, (TOPIC,), busy_rounds=3))
+    stage.end_faults(Serve(0, (TOPIC,), busy_rounds=3, tries_new_requests=False))
 
 
 # Healing.

@@ -47,7 +47,8 @@ class Arrangement:
         # If these roles do not get into the race, the run ends there without a violation.
         with playing(stage.player, who), suppress(StageError):
             self.arrange(stage)
-            was_due = stage.end_faults(self.plan)
+            # A new request could take the place of the produce that shows a defect.
+            was_due = stage.end_faults(replace(self.plan, tries_new_requests=False))
         return Run(stage.player, tuple(stage.script), was_due)
 
     def play_for_harm(self, roles: Roles) -> Run:
@@ -65,7 +66,9 @@ class Arrangement:
         # A `Serve` is a liveness phase. Without `demands_causes`, it tolerates needless but
         # harmless work.
         return [
-            replace(line, demands_causes=False) if isinstance(line, Serve) else line
+            replace(line, demands_causes=False, tries_new_requests=True)
+            if isinstance(line, Serve)
+            else line
             for line in (*stage.script, plan)
         ]
 

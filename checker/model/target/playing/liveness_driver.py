@@ -140,7 +140,7 @@ class Driver:
             request = player.next_request(client)
             if client == WRITER:
                 operation: Operation = self.workload.produce(request, self.plan.names[0])
-            elif added := draw_added_kind(player, self.workload):
+            elif self.plan.tries_new_requests and (added := draw_added_kind(player, self.workload)):
                 operation = draw_by_type(added, self.workload, request)
             else:
                 operation = self.workload.draw(request)

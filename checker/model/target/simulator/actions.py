@@ -176,5 +176,7 @@ class Serve:
     """The frontends whose messages arrive after all simultaneous ones, the slowest last."""
     mistaken_frontend: Address | None = None
     """The frontend that suspects a live broker. None lets the seed decide who does."""
+    tries_new_requests: bool = True
+    """Whether clients also send the requests that an edit has added, or given a new field."""
     is_random: bool = True
     """If not, the seed is unused: messages keep their order, and each open choice is the first."""

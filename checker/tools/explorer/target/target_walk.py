@@ -345,7 +345,7 @@ def token_of(step: Step) -> str:
     for default in ("is_old=False", "is_final=False", "limits_links=False", "demands_causes=True"):
         text = text.replace(f", {default}", "")
     text = text.replace(", after=None, is_retry=False", "")
-    text = text.replace(", is_random=True", "")
+    text = text.replace(", tries_new_requests=True, is_random=True", "")
     for detail in OPTION_OF_DETAIL:
         text = text.replace(f", {detail}=None", "")
     for option in (*LATER_OPTIONS, "varies_order", "adds_a_vnode"):

@@ -18,6 +18,7 @@ from malachi_model.checker.model.target.defects.catalogue import TARGET_DEFECTS,
 from malachi_model.checker.model.target.invariants.statements import INVARIANTS
 from malachi_model.checker.model.target.playing import added_requests, liveness_driver
 from malachi_model.checker.model.target.playing.stage import Stage, small_layout
+from malachi_model.checker.model.target.random.random_runs import play_script
 from malachi_model.checker.model.target.random.swarm_runs import play_sampled_seed
 from malachi_model.checker.model.target.simulator.actions import LoseDisk
 from malachi_model.checker.model.target.simulator.nodes import Roles
@@ -41,7 +42,12 @@ def test_a_defect_breaks_its_invariant(defect):
 @pytest.mark.slow
 @sample_and_sweep("seeds", range(1, 2), range(2, 12))
 def test_no_defect_needs_a_lucky_seed(seeds, monkeypatch):
-    """If this fails, give the defect's plan `is_random=False`, and state its choices."""
+    """Each phase gets another seed, and `Consume` seems to have a new field.
+
+    If this fails, give the defect's plan `is_random=False`, and state its choices.
+    """
+    monkeypatch.setattr(added_requests, "EXTENDED", (Consume,))
+    monkeypatch.setattr(added_requests, "ADDED_REQUEST", 1)
     drawn = [defect for defect in TARGET_DEFECTS if defect.shown_in.plan.is_random]
 
     for seed in seeds:
@@ -55,8 +61,8 @@ def test_a_further_draw_does_not_change_a_scripted_phase(monkeypatch):
     scripted = target_defect_named("T129").shown_in
 
     def actions(seed):
-        busy = replace(scripted, plan=replace(scripted.plan, seed=seed, busy_rounds=1))
-        return [played.action for played in busy.play(Roles(), "a run").player.played]
+        busy = replace(scripted.plan, seed=seed, busy_rounds=1)
+        return [played.action for played in play_script(scripted.layout, [busy]).player.played]
 
     before = actions(seed=0)
     monkeypatch.setattr(added_requests, "EXTENDED", (Consume,))
