@@ -34,11 +34,11 @@ def verdict_of(variant: Variant, *, is_whole: bool) -> tuple[bool, str]:
     only = [] if is_whole else [f"--only={name}" for name in NAMES]
     command = [*TEST, *only, "--", *variant.argv]
     ended = subprocess.run(command, capture_output=True, text=True, check=False)
-    wanted = "durability: " if variant.is_correct else "At fault: "
+    wanted = "durability: " if variant.is_correct else ("This violates ", "At fault: ")
     said = [line for line in ended.stdout.splitlines() if line.startswith(wanted)]
     code = Exit.OK if variant.is_correct else Exit.BROKEN
     is_right = ended.returncode == code and bool(said) and "'s durability" not in ended.stdout
-    return is_right, said[0] if is_right else ended.stdout + ended.stderr
+    return is_right, said[-1] if is_right else ended.stdout + ended.stderr
 
 
 def cpu_seconds(checkout: Path) -> float:

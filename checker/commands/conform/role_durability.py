@@ -1,12 +1,13 @@
 """Plays the runs of durability for `conform run --role`, and words their results."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import closing
 from functools import partial
 from itertools import count
 from pathlib import Path
 
 from malachi_model.checker.conform.frontend.reports.terminal import last_lines
+from malachi_model.checker.conform.roles.durability import compactions
 from malachi_model.checker.conform.roles.durability.fault_injection import (
     DAMAGED_FILES,
     KILLS,
@@ -29,6 +30,9 @@ FAULTS = {
     DAMAGED_FILES: ("damaged file", "damaged files"),
 }
 """What each run tries, in singular and plural."""
+NO_COMPACTION = (
+    "none was seen: if it compacts its files, lower its thresholds to a few kB for this test"
+)
 COSTS = {POWER_LOSS: 35, DAMAGED_FILES: 15, KILLS: 15}
 """Each run takes about as long as so many runs of a cluster."""
 
@@ -111,6 +115,12 @@ def coverage_lines(role: str, outcomes: Sequence[Outcome]) -> Iterator[str]:
     parts += [f"has a warning for {listed(lost)}"] if lost else []
     if parts:
         yield f"durability: the {role} {', and '.join(parts)}"
+    if traces := _traces_in(own.values()):
+        yield f"files: the {role} made {compactions.summary(traces)}"
+
+
+def _traces_in(outcomes: Iterable[Outcome]) -> list[compactions.Steps]:
+    return [trace for outcome in outcomes if not outcome.untested for trace in outcome.traces]
 
 
 def durability_items(role: str, outcomes: Sequence[Outcome], *, is_strict: bool) -> Iterator[Item]:
@@ -130,6 +140,10 @@ def durability_items(role: str, outcomes: Sequence[Outcome], *, is_strict: bool)
             faults_by_reason.setdefault(reason, []).append(part)
     for reason, untried in faults_by_reason.items():
         yield Untested(f"{against} {listed(untried)}", reason, is_optional=not is_strict)
+    traces = _traces_in(outcomes)
+    if traces and not any(map(compactions.has_compaction, traces)):
+        # It is never required, because a correct program need not compact at all.
+        yield Untested(f"the {role}'s compaction", NO_COMPACTION, is_optional=True)
 
     # Whoever picks among these runs with `--only` requires just those.
     selected = {outcome.name for outcome in outcomes}

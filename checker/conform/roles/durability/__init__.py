@@ -13,5 +13,6 @@ the folders that a crash could have left, and restart the program on each. No fi
 4. `recovery` restarts the node on such a folder, and checks its answers. `damaged_stores` has the
    weaker demands on a store whose files were damaged.
 
-`fault_injection` puts these together, and words the results with the help of `stories`.
+`fault_injection` puts these together, and words the results with the help of `stories`, `causes`
+and `compactions`.
 """

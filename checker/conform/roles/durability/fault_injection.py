@@ -24,7 +24,13 @@ from pathlib import Path
 from random import Random
 
 from malachi_model.checker.conform.roles.checking.monitors import RuleViolationError
-from malachi_model.checker.conform.roles.durability import power_losses, stories, successors
+from malachi_model.checker.conform.roles.durability import (
+    causes,
+    compactions,
+    power_losses,
+    stories,
+    successors,
+)
 from malachi_model.checker.conform.roles.durability.damage import (
     FileDamage,
     choose_damage,
@@ -55,7 +61,7 @@ from malachi_model.checker.conform.roles.under_test.programs import (
 from malachi_model.checker.conform.transport.channel import Line
 from malachi_model.checker.conform.transport.messages import Limits
 from malachi_model.checker.model.target.playing.stage import small_layout
-from malachi_model.checker.support.wording import counted
+from malachi_model.checker.support.wording import counted, listed
 from malachi_model.reference.target.events import Start
 
 POWER_LOSS, DAMAGED_FILES, KILLS = "power-loss", "damaged-files", "kill-after-answers"
@@ -78,7 +84,7 @@ class Problem:
     rule: str
     harm: Harm
     fault: str = ""
-    """The file operation that is to blame, if the trace shows one."""
+    """The file operation that is to blame, if there is evidence for one."""
     excuse: str = ""
     """Why this is only a warning. It is a failure if there is no such reason."""
     folder: Image | None = None
@@ -114,6 +120,8 @@ class Outcome:
     """Why the run could not test anything."""
     untested_parts: dict[str, str] = field(default_factory=dict)
     """The faults that it had to leave out, each with the reason."""
+    traces: list[compactions.Steps] = field(default_factory=list)
+    """The changes of files in each workload in which it has cut the power."""
 
     @property
     def has_failed(self) -> bool:
@@ -262,6 +270,7 @@ class DurabilityTest:
     def _cut_power(self, workload: Workload, outcome: Outcome) -> None:
         """Try a sample of the power losses in a workload, and add the results to `outcome`."""
         recording = self._recording(workload)
+        outcome.traces.append(compactions.steps_of(recording))
         for path in recording.mapped:
             outcome.note(
                 f"{path} is mapped, and not synced while it is in use, so the test discarded its"
@@ -303,9 +312,7 @@ class DurabilityTest:
             outcome.problem = Problem([], LINES, Harm(str(error)), log=_log_of(tracer.programs))
             return
         except successors.SuccessorError as failed:
-            problem = self._crash_problem(recording, failed.crash, failed.files, failed.harm)
-            lines, log = tracer.programs.lines, _log_of(tracer.programs)
-            outcome.problem = replace(problem, transcript=lines, log=log)
+            outcome.problem = self._successor_problem(recording, failed, tracer.programs)
             return
         outcome.tried += len(restarts)
         known = {kind for kind, _ in possible}
@@ -313,6 +320,16 @@ class DurabilityTest:
             self._try_crashes(successor, power_losses.in_reading_order(crashes), outcome)
             if outcome.has_failed:
                 return
+
+    def _successor_problem(
+        self, recording: Recording, failed: successors.SuccessorError, traced: Programs
+    ) -> Problem:
+        """Describe a traced restart that has failed. It has a cause if a plain one fails too."""
+        crash, files = failed.crash, failed.files
+        if harm := self._recover(recording.history, files.image(crash.loss), crash.moment):
+            return self._shrink_crash(recording, crash, files, harm)
+        problem = self._crash_problem(recording, crash, files, failed.harm)
+        return replace(problem, fault="", transcript=traced.lines, log=_log_of(traced))
 
     def _try_crashes(
         self, recording: Recording, crashes: Sequence[Crash], outcome: Outcome
@@ -369,12 +386,23 @@ class DurabilityTest:
         """Describe a failing crash: its story, the violated rule, and the operation to blame."""
         history = recording.history
         story = [_step_line(history, crash.moment.step), *stories.story(recording, crash)]
-        rule = SYNC_RULE if crash.is_at_promise else CRASH_RULE
-        fault = stories.fault(recording, crash)
+        if recording.mapped:
+            story.append(f"That undoes all writes to the mapping of {listed(recording.mapped)}.")
         excuse = self._excuse(recording, crash)
-        return self._with_transcript(
-            Problem(story, rule, harm, fault, excuse, files.image(crash.loss))
+        # The search for the cause restarts the node, so the transcript is taken first.
+        problem = self._with_transcript(
+            Problem(story, CRASH_RULE, harm, excuse=excuse, folder=files.image(crash.loss))
         )
+
+        def recovers(folder: Image, moment: Moment) -> bool:
+            return self._recover(history, folder, moment) is None
+
+        if crash.loss.affected:
+            cause = causes.cause_of_loss(recording, crash, files)
+        else:
+            cause = causes.cause_of_kill(recording, crash, recovers)
+        rule = SYNC_RULE if cause.is_early_message else CRASH_RULE
+        return replace(problem, rule=rule, fault=cause.text)
 
     # Damaged files.
 

@@ -1,14 +1,13 @@
-"""Tells the story of a crash, and names the file operation that is to blame for its harm.
+"""Tells the story of a crash.
 
 For example, a story lists a write to the log, marked as "not synced, and lost", then the message
 that confirmed the batch, and ends with "Then the power fails." A recording has an `origin` if its
-process was started after an earlier crash. A crash is *at a promise* if it directly follows a
-message that revealed a new state.
+process was started after an earlier crash.
 """
 
 from collections.abc import Iterator
 
-from malachi_model.checker.conform.roles.durability.file_system import Change, Loss, Naming
+from malachi_model.checker.conform.roles.durability.file_system import Loss
 from malachi_model.checker.conform.roles.durability.histories import Turn
 from malachi_model.checker.conform.roles.durability.operations import Answer, Operation
 from malachi_model.checker.conform.roles.durability.recordings import Crash, Recording
@@ -73,33 +72,3 @@ def _loss_remark(loss: Loss, position: int) -> str:
             rest = ", and zeros follow" if tear.has_zeros else ""
             return f"  <- torn after {counted(tear.kept, 'byte')}{rest}"
     return "  <- not synced, and lost" if position in loss.positions else ""
-
-
-def fault(recording: Recording, crash: Crash) -> str:
-    """Name the file operation that is to blame for the harm of a crash."""
-    operations = recording.operations
-    if crash.loss.affected:
-        return _fault_of_loss(recording, crash)
-    if recording.mapped:
-        return f"perhaps a write to the mapping of {recording.mapped[0]}, which is never synced"
-    if not crash.is_at_promise:
-        return f"the {operations[crash.position]}, which leaves the step half done"
-    if recording.origin is not None:
-        return "the recovery, which leaves files that the next start reads differently"
-    later = next((it for it in operations[crash.position :] if isinstance(it, Change)), None)
-    if later is None:
-        return "a missing write; no file operation follows the message"
-    return f"a write that is missing or late; the next one is the {later}, after the message"
-
-
-def _fault_of_loss(recording: Recording, crash: Crash) -> str:
-    """Blame the first change that a crash has lost or torn, and say which sync was missing."""
-    first = min(crash.loss.affected)
-    lost = recording.operations[first]
-    if first not in crash.loss.positions:
-        return f"the recovery from a torn {lost}"
-    sync = "its directory" if isinstance(lost, Naming) else "the file"
-    if first < recording.first_position:
-        return f"the {lost}, because the new process did not sync {sync} at its start"
-    when = "the message was sent" if crash.is_at_promise else "the later operations"
-    return f"the {lost}, because {sync} was not synced before {when}"

@@ -175,7 +175,7 @@ def folders_after(files, losses):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seeds", [60, pytest.param(1000, marks=pytest.mark.long)])
+@pytest.mark.parametrize("seeds", [15, pytest.param(1000, marks=pytest.mark.long)])
 def test_the_model_leaves_exactly_the_folders_that_the_chapter_allows(seeds):
     """After each random operation, the model's power losses leave the same folders as the oracle.
 

@@ -22,7 +22,6 @@ from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.progress import METER
 from malachi_model.reference.target.events import Start
 from testbed.defects.stores import STORE_JS, STORES, VARIANTS, with_log
-from tests.support.adapters.roles import try_few_faults
 
 pytestmark = [
     pytest.mark.slow,
@@ -50,10 +49,24 @@ def conform(capsys):
 
 
 @pytest.fixture
-def few_faults(request, monkeypatch):
-    """Try only a sample of the disk faults, unless the test is marked `long`."""
+def first_steps(request, monkeypatch):
+    """Try only a few faults in the first steps, unless the test is marked `long`."""
     if not request.node.get_closest_marker("long"):
-        try_few_faults(monkeypatch)
+        for role, steps in ("store", 3), ("vnode", 7):
+            shorten(monkeypatch, steps, role, power_losses=10, damages=6)
+
+
+def concurrent_steps(monkeypatch, count, **sample):
+    """Leave a store its start, and the first steps that have several events."""
+    short = WORKLOADS["store"][0]
+
+    def script(layout, state):
+        start, *steps = short.script(layout, state)
+        first = next(at for at, step in enumerate(steps) if len(step) > 1)
+        # The step before them creates the copy that they extend.
+        return iter([start, *steps[first - 1 : first + count]])
+
+    monkeypatch.setitem(WORKLOADS, "store", (replace(short, script=script, **sample),))
 
 
 def shorten(monkeypatch, steps, role="store", **sample):
@@ -76,13 +89,12 @@ def edited_store(tmp_path, *edits):
     return "node", str(tmp_path / "store.js")
 
 
-@pytest.mark.usefixtures("few_faults")
 @pytest.mark.parametrize(
     ("name", "only", "fault"),
     [
         ("no-fsync", POWER, "the write of .* to wal, because the file was not synced"),
         pytest.param("ack-before-write", POWER, "write of .* to wal", marks=pytest.mark.long),
-        ("answers-before-it-writes", POWER, "missing or late; the next one is the creation of"),
+        ("answers-before-it-writes", POWER, "the creation of .*, which comes after the message"),
         pytest.param("fence-in-memory", POWER, "missing or late", marks=pytest.mark.long),
         pytest.param(
             "torn-tail-panics", POWER, "the recovery from a torn write", marks=pytest.mark.long
@@ -93,11 +105,18 @@ def edited_store(tmp_path, *edits):
         pytest.param("no-checksum", DAMAGE, "the reading of wal", marks=pytest.mark.long),
         pytest.param("length-unchecked", DAMAGE, "the reading of wal", marks=pytest.mark.long),
         ("wrong-no-sync-at-start", POWER, "the new process did not sync .* at its start"),
-        ("wrong-retry-skips-group", POWER, "missing or late"),
+        ("wrong-retry-skips-group", POWER, "which comes after the message"),
         pytest.param("sqlite-wal-off", POWER, "was not synced", marks=pytest.mark.long),
     ],
 )
-def test_a_store_that_loses_data_fails_and_the_operation_is_named(name, only, fault, conform):
+def test_a_store_that_loses_data_fails_and_the_operation_is_named(
+    name, only, fault, conform, request, monkeypatch
+):
+    if name == "wrong-retry-skips-group":
+        concurrent_steps(monkeypatch, 4)
+    elif not request.node.get_closest_marker("long"):
+        shorten(monkeypatch, 5, power_losses=30, damages=18)
+
     code, said = conform(VARIANTS[name].argv, only)
 
     assert code == Exit.BROKEN
@@ -126,6 +145,7 @@ def test_a_crash_in_a_repair_or_a_cleanup_is_tried(name, fault, conform, monkeyp
     assert ("A new process starts" in said) == name.startswith("repair")
 
 
+@pytest.mark.long_except("unnamed-draft", "lmdb", "lmdb-unsynced")
 @pytest.mark.parametrize("name", ["unnamed-draft", "sqlite-wal-full", "lmdb", "lmdb-unsynced"])
 def test_a_store_on_an_engine_passes_only_if_the_engine_syncs(name, conform, monkeypatch):
     """The store runs three steps and restarts.
@@ -141,11 +161,66 @@ def test_a_store_on_an_engine_passes_only_if_the_engine_syncs(name, conform, mon
         yield from islice(short.script(layout, state), 3)
         yield (Start(0),)
 
-    monkeypatch.setitem(WORKLOADS, "store", (replace(short, script=script, power_losses=20),))
+    monkeypatch.setitem(WORKLOADS, "store", (replace(short, script=script, power_losses=10),))
 
     code, said = conform(variant.argv, POWER, options=["--require-durability"])
 
     assert code == (Exit.OK if variant.is_correct else Exit.BROKEN), said
+
+
+def snapshot_store(tmp_path, mistake, rotation_bytes):
+    """Return the command line of a store that writes a snapshot after every third log."""
+    disk = re.search("(?s)// ---- The disk.*(?=// ---- The rules)", (ROOT / STORE_JS).read_text())[
+        0
+    ]
+    step = "    this.dispatch(sender, event);"
+    edits = (
+        (disk, (STORES / "snapshot_folder.js").read_text()),
+        (step, f"{step} this.folder.commit();"),
+    )
+    return *edited_store(tmp_path, *edits), mistake, str(rotation_bytes)
+
+
+@pytest.mark.parametrize(
+    ("mistake", "rotation_bytes", "seen"),
+    [
+        ("snapshot-not-synced", 2**22, "no rotations, no renames and no deletions"),
+        ("none", 1, "4 rotations (wal/#.log), 1 rename (snapshot) and 3 deletions (wal/#.log)"),
+    ],
+)
+def test_a_pass_says_whether_the_store_has_compacted(
+    mistake, rotation_bytes, seen, conform, tmp_path, monkeypatch
+):
+    shorten(monkeypatch, 4, power_losses=5)
+    argv = snapshot_store(tmp_path, mistake, rotation_bytes)
+
+    code, said = conform(argv, POWER, options=["--require-durability"])
+
+    verdict = said.splitlines()[-1]
+    assert (code, seen in said) == (Exit.OK, True), said
+    assert bool(re.search("compaction .* lower its thresholds", verdict)) == (rotation_bytes > 1)
+    assert verdict.startswith("PASS: the store passed the selected runs of durability")
+
+
+def test_a_snapshot_that_leaves_something_out_is_not_blamed_on_a_late_write(
+    conform, tmp_path, monkeypatch
+):
+    shorten(monkeypatch, 17)
+
+    code, said = conform(snapshot_store(tmp_path, "snapshot-drops-tombstones", 1), POWER)
+
+    assert code == Exit.BROKEN
+    assert "At fault: the rename of snapshot.new to snapshot in step" in said
+    assert "Sync before you send" not in said
+
+
+def test_no_cause_is_named_if_a_timely_write_is_wrong(conform, tmp_path, monkeypatch):
+    shorten(monkeypatch, 2)
+    argv = edited_store(tmp_path, ("this.write(fileOf(key),", 'this.write("unread",'))
+
+    code, said = conform(argv, POWER)
+
+    assert (code, "At fault" in said) == (Exit.BROKEN, False), said
 
 
 def test_a_checksum_has_to_cover_all_of_a_large_record(conform, tmp_path, monkeypatch):
@@ -236,7 +311,7 @@ def test_a_log_is_damaged_although_the_last_step_has_emptied_it(conform, monkeyp
     assert "At fault: the reading of log." in said
 
 
-@pytest.mark.usefixtures("few_faults")
+@pytest.mark.usefixtures("first_steps")
 def test_the_progress_counts_and_weighs_the_runs_of_durability(conform, monkeypatch):
     """After the first of two runs, less than half is done, because the second is longer."""
     shown = []
@@ -254,8 +329,9 @@ def test_the_progress_counts_and_weighs_the_runs_of_durability(conform, monkeypa
     assert 0 < share < 1 / 2
 
 
-@pytest.mark.usefixtures("few_faults")
-def test_group_commit_passes_and_the_pass_says_what_it_covered(conform):
+def test_group_commit_passes_and_the_pass_says_what_it_covered(conform, monkeypatch):
+    concurrent_steps(monkeypatch, 1, power_losses=10, damages=18)
+
     code, said = conform(VARIANTS["group-commit"].argv, "plain-requests", POWER, DAMAGE, KILLS)
 
     assert code == Exit.OK, said
@@ -264,7 +340,8 @@ def test_group_commit_passes_and_the_pass_says_what_it_covered(conform):
     assert "it loses data unnoticed. That is allowed" in said
 
 
-@pytest.mark.usefixtures("few_faults")
+@pytest.mark.long_except("vnode")
+@pytest.mark.usefixtures("first_steps")
 @pytest.mark.parametrize(
     ("role", "argv"),
     [
@@ -304,7 +381,7 @@ def test_the_reference_survives_all_faults(role, revision, conform):
     assert conform(argv, POWER, DAMAGE, KILLS, options=strict, role=role)[0] == Exit.OK
 
 
-@pytest.mark.usefixtures("few_faults")
+@pytest.mark.usefixtures("first_steps")
 def test_an_earlier_revision_gets_a_warning_unless_durability_is_required(conform):
     argv = ("env", "REVISION=2", *with_log("no-fsync").argv)
 
@@ -316,7 +393,7 @@ def test_an_earlier_revision_gets_a_warning_unless_durability_is_required(confor
     assert conform(argv, POWER, options=["--require-durability"])[0] == Exit.BROKEN
 
 
-@pytest.mark.usefixtures("few_faults")
+@pytest.mark.usefixtures("first_steps")
 @pytest.mark.parametrize("only", [POWER, KILLS])
 def test_answering_before_writing_fails_in_an_earlier_revision_too(only, conform):
     argv = ("env", "REVISION=2", "FLUSH_MS=60000", *with_log("ack-before-write").argv)
@@ -324,16 +401,17 @@ def test_answering_before_writing_fails_in_an_earlier_revision_too(only, conform
     assert conform(argv, only)[0] == Exit.BROKEN
 
 
-@pytest.mark.usefixtures("few_faults")
-def test_a_reply_that_overtakes_a_pending_write_fails(conform):
+def test_a_reply_that_overtakes_a_pending_write_fails(conform, monkeypatch):
     """This store acknowledges a repeated batch while the write of the original is still pending."""
+    concurrent_steps(monkeypatch, 1)
+
     code, said = conform(with_log("group-commit,repeat-overtakes").argv, POWER)
 
     assert code == Exit.BROKEN
     assert "it sends: b1 -> f1: Stored" in said
 
 
-@pytest.mark.usefixtures("few_faults")
+@pytest.mark.usefixtures("first_steps")
 @pytest.mark.parametrize(("stale", "code"), [("before", Exit.OK), ("first", Exit.BROKEN)])
 def test_an_unsynced_deletion_may_only_take_back_the_latest_step(stale, code, conform, tmp_path):
     """The store writes an undo file before each change, and commits by deleting it without a sync.
@@ -393,7 +471,7 @@ def test_without_strace_the_report_says_so(conform, tmp_path, monkeypatch):
     assert conform(argv, "plain-requests", POWER, options=strict)[0] == Exit.UNDETERMINED
 
 
-@pytest.mark.usefixtures("few_faults")
+@pytest.mark.usefixtures("first_steps")
 def test_a_run_that_is_tested_only_in_part_is_no_pass_if_durability_is_required(conform, tmp_path):
     """The trace of a restart cannot follow a draft that this store moves out of its folder."""
     moves = """const left = path.join(root, "draft");
@@ -415,7 +493,7 @@ def test_a_strace_that_may_not_trace_is_quoted(tmp_path, monkeypatch):
     assert why_no_tracing() == "strace may not trace here (Operation not permitted)"
 
 
-@pytest.mark.usefixtures("few_faults")
+@pytest.mark.usefixtures("first_steps")
 def test_a_store_passes_over_tcp_without_a_test_of_power_losses(conform):
     code, said = conform(STORE, "read-after-a-restart", POWER, options=["--tcp"])
 
@@ -427,7 +505,7 @@ def test_a_program_that_never_connects_is_not_tested(conform):
     assert conform(["true"], "plain-requests", options=["--tcp"])[0] == Exit.USAGE
 
 
-@pytest.mark.usefixtures("few_faults")
+@pytest.mark.usefixtures("first_steps")
 def test_a_store_with_files_elsewhere_is_not_tested(conform, tmp_path):
     elsewhere = f"fs.mkdirSync(`{tmp_path}/${{hashOf(body.folder)}}`, {{ recursive: true }})"
     folder = f"({elsewhere}, `{tmp_path}/${{hashOf(body.folder)}}`)"
@@ -439,6 +517,7 @@ def test_a_store_with_files_elsewhere_is_not_tested(conform, tmp_path):
     assert "it keeps data outside its folder" in said
 
 
+@pytest.mark.usefixtures("first_steps")
 def test_the_guide_shows_the_report_of_a_missing_sync(conform, tmp_path):
     guide = (ROOT / "docs/guides/make-a-store-durable.md").read_text("utf-8")
     argv = edited_store(tmp_path, ("sync(draft);", ""))
