@@ -1,7 +1,8 @@
 """Formats a run as a single self-contained HTML page."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
+from functools import cache
 from importlib.resources import files
 
 from malachi_model.checker.conform.frontend.checking.mismatches import format_truncated
@@ -34,6 +35,12 @@ class MessageArrow:
 
 def render_page(package: str, /, **values: object) -> str:
     """Fill the template `page.html.jinja` of a package with values, escaping all their text."""
+    return _renderer(package)(**values)
+
+
+@cache
+def _renderer(package: str) -> Callable[..., str]:
+    """Compile a package's template once, since a live scenario writes a page for each trial."""
     from jinja2 import Environment, StrictUndefined  # noqa: PLC0415 - slow to import, and rare
 
     environment = Environment(
@@ -44,7 +51,7 @@ def render_page(package: str, /, **values: object) -> str:
         finalize=lambda value: escape_text(value) if type(value) is str else value,
     )
     source = files(package).joinpath("page.html.jinja").read_text("utf-8")
-    return environment.from_string(source).render(**values)
+    return environment.from_string(source).render
 
 
 def html_report(summary: Summary) -> str:
