@@ -56,7 +56,7 @@ def age(text: str) -> float:
     "--seconds",
     type=seconds,
     help="How long the clients run. The default is 30 seconds, or 10 with --demo. With --faults,"
-    " the default is to run until each fault has been injected once.",
+    " the default is to run until each fault has hit each of its nodes.",
 )
 @int_option(
     "--rate",
@@ -122,7 +122,7 @@ def age(text: str) -> float:
     "--patience",
     type=seconds,
     help="How many seconds to wait at the end for the cluster to recover. The default is 30, or 10"
-    " with --demo.",
+    " with --demo. More than 30 also waits longer for a failover.",
 )
 @click.option(
     "--retention",

@@ -357,8 +357,9 @@ async def _run_on_served_cluster(
     root = history.with_suffix(".cluster")
     with ServedCluster(root, *options) as cluster, live_run.history_file(history) as file:
         cluster.is_interrupted = watcher.is_interrupted
-        replaced = [program.partition("=")[0] for program in asked.programs]
-        settings = replace(settings, plan=served_faults.fault_plan(cluster, replaced))
+        commands = dict(program.split("=", 1) for program in asked.programs)
+        plan, stores = served_faults.fault_plan(cluster, commands)
+        settings = replace(settings, plan=plan)
         addresses = [parse_address(cluster.address(name)) for name in FRONTENDS]
         nodes = Nodes(addresses, Access(None, "", timeout=asked.timeout))
         try:
@@ -367,6 +368,7 @@ async def _run_on_served_cluster(
             raise CommandError("; ".join([*cluster.complaints(), str(error)])) from None
     # A node that has failed also makes the later faults fail.
     ran.problems = cluster.complaints() or ran.problems
+    ran.stores = [store.item for store in stores]
     ran.broker, ran.cluster_folder = "the target protocol", root
     return ran
 

@@ -4,7 +4,8 @@
 of the two protocol generations; they write each call into a history (`history_recorder`).
 `workload` drives them, in `client_teams` that avoid silent nodes (`waiting_calls`), while
 `fault_commands` runs the user's commands. `live_run` performs one whole run, `fault_evidence`
-checks that the faults had an effect, and `live_checklist` lists what was tested.
+checks that the faults had an effect, and `live_checklist` lists what was tested. With
+`--serve`, the faults are `served_faults`, and `served_stores` checks what a user's store has kept.
 
 `live_report` and `live_page` show what the checker of histories found. `demo` serves the
 simulated cluster through the same protocol. `scenarios` plays directed steps in place of the

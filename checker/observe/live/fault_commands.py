@@ -1,8 +1,11 @@
 """Reads the user's fault commands from a TOML file, and runs them on a seeded schedule.
 
 For example, a table `[kill]` has `do = "docker kill $NODE"` and `undo = "docker start $NODE"`. The
-run waits for about `every` seconds, runs `do` for a random node, waits for about `lasts` seconds,
+run waits for about `every` seconds, runs `do` for one node, waits for about `lasts` seconds,
 and runs `undo`. Only then does the next fault begin.
+
+Many losses need a failover, and we know neither the leader nor the election timeout. So each fault
+goes through all its nodes, and can be held until writes resume.
 """
 
 import asyncio
@@ -14,17 +17,20 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
+from itertools import chain
 from pathlib import Path
 from random import Random
 from tempfile import TemporaryFile
 from typing import Any, NamedTuple
 
+from malachi_model.checker.conform.roles.durability.sampling import in_turns
 from malachi_model.checker.observe.live.clients import TopicClient
 from malachi_model.checker.observe.live.clock import wait_for_event
 from malachi_model.checker.observe.live.connections import PASSWORD, CallError
 from malachi_model.checker.observe.live.history_recorder import safe_text
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.inputs import UnreadableError, read_toml
+from malachi_model.checker.support.verdicts import Untested
 from malachi_model.checker.support.wording import unknown
 
 TIMES: Mapping[str, float] = {"every": 10, "lasts": 5, "timeout": 120}
@@ -41,7 +47,12 @@ MOST_RANGES = 8
 """The `split` fault stops at this many active ranges, the number of keys in the workload."""
 NO_NODES = '`nodes` has to list the names that $NODE takes, such as ["n1", "n2"]'
 UNDO_TRIES, RANGE_TRIES = 3, 6
+DO_TRIES = 2
+"""A run stops waiting for a fault on some node once its command has failed there this often."""
 FIRST_RECORD_SECONDS = 60
+FAILOVER_SECONDS = 30
+"""A fault is held for at most this much longer, unless the user has more patience."""
+POLL_SECONDS = 0.1
 
 Action = Callable[[Mapping[str, str]], Awaitable[object]]
 """A function that applies a fault or undoes it. Raises FaultError.
@@ -70,6 +81,17 @@ class LiveFault:
     """`nodes`, `every` and `lasts` replace those of the plan, unless they are empty or 0."""
     verify: Action | None = None
     """Runs after `do`, and fails unless the fault is in effect."""
+    hits_each_node: bool = False
+    """Whether `nodes` are the user's, so that each has to suffer it. Otherwise any one will do."""
+    tests_failover: bool = False
+    """Whether the rest of a cluster should take writes while it lasts."""
+    has_set_duration: bool = False
+    """Whether the user has chosen `lasts`, so that the fault must not be held for longer."""
+
+    @property
+    def turns(self) -> int:
+        """How often it is injected in one round."""
+        return len(self.nodes) if self.hits_each_node else 1
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,14 +120,26 @@ class ScheduledFault(NamedTuple):
     lasts: float
 
 
-def schedule_faults(plan: FaultPlan, seed: int) -> Iterator[ScheduledFault]:
-    """Yield faults endlessly, in shuffled rounds, each with a random node, delay and duration."""
+def schedule_faults(
+    plan: FaultPlan, seed: int, *, may_end_early: bool = True
+) -> Iterator[ScheduledFault]:
+    """Yield faults endlessly, in shuffled rounds, each with a random delay and duration.
+
+    If the run may end within a round, the faults take turns. Otherwise each goes through all its
+    nodes in a row, so that no other fault can move the leader to a node that it has already hit.
+    """
     random = Random(seed)  # noqa: S311 - the same seed has to give the same schedule
     while True:
+        rows = []
         for fault in random.sample(plan.faults, len(plan.faults)):
-            means = fault.every or plan.every, fault.lasts or plan.lasts
-            after, lasts = (each * random.uniform(0.5, 1.5) for each in means)
-            yield ScheduledFault(after, fault, random.choice(fault.nodes or plan.nodes), lasts)
+            nodes, row = list(fault.nodes or plan.nodes), []
+            for _ in range(fault.turns):
+                means = fault.every or plan.every, fault.lasts or plan.lasts
+                after, lasts = (each * random.uniform(0.5, 1.5) for each in means)
+                node = nodes.pop(random.randrange(len(nodes)))
+                row.append(ScheduledFault(after, fault, node, lasts))
+            rows.append(row)
+        yield from in_turns(rows) if may_end_early else chain.from_iterable(rows)
 
 
 # The file
@@ -126,11 +160,12 @@ def read_plan(path: Path) -> FaultPlan:
 def _parse_plan(content: Mapping[str, Any]) -> FaultPlan:
     """Parse the content of a fault file into a `FaultPlan`. Raises ValueError."""
     tables = {name: each for name, each in content.items() if isinstance(each, dict)}
-    shared = {**TIMES, **{name: each for name, each in content.items() if name not in tables}}
+    shared = {name: each for name, each in content.items() if name not in tables}
     _check_settings(shared, (*SETTINGS, "primary"))
     if not tables:
         raise ValueError("there is no fault: add a table such as [kill], with `do` and `undo`")
     faults = [_parse_fault(name, table, shared) for name, table in tables.items()]
+    shared = {**TIMES, **shared}
     find_primary = None
     if "primary" in shared:
         if not _is_usable_string(shared["primary"]) or "nodes" not in shared:
@@ -156,9 +191,10 @@ def _check_settings(settings: Mapping[str, Any], known: Sequence[str], where: st
 def _parse_fault(name: str, table: Mapping[str, Any], shared: Mapping[str, Any]) -> LiveFault:
     """Parse one fault's table, with `shared` as its default settings. Raises ValueError."""
     _check_settings(table, ("do", "undo", "verify", *SETTINGS), f"in [{name}], ")
-    nodes, every, lasts, timeout = (table.get(each, shared.get(each)) for each in SETTINGS)
-    if not nodes:
+    settings: dict[str, Any] = {**TIMES, **shared, **table}
+    if "nodes" not in settings:
         raise ValueError(NO_NODES)
+    nodes, every, lasts, timeout = (settings[each] for each in SETTINGS)
     is_lasting = name in LASTING or "undo" in table or "lasts" in table
     for each in ("do", "undo") if is_lasting else ("do",):
         if not _is_usable_string(table.get(each)):
@@ -171,7 +207,19 @@ def _parse_fault(name: str, table: Mapping[str, Any], shared: Mapping[str, Any])
     )
     assert do is not None, "it was checked"
     needs_range = name == "split" or bool(RANGE.search(table["do"]))
-    return LiveFault(name, do, undo, needs_range, nodes, every, lasts, verify)
+    return LiveFault(
+        name,
+        do,
+        undo,
+        needs_range,
+        nodes,
+        every,
+        lasts,
+        verify,
+        hits_each_node=True,
+        tests_failover=undo is not None,
+        has_set_duration="lasts" in table or "lasts" in shared,
+    )
 
 
 def _is_usable_string(value: object) -> bool:
@@ -245,8 +293,16 @@ class Faults:
         self._failed: dict[str, str] = {}
         """The latest error of each fault that has failed."""
         self._last_ranges: list[int] = []
-        self.is_round_over = not plan.faults
-        """Whether every fault of the plan has been tried once, including its undo."""
+        self._turns = 0
+        self._errors: dict[tuple[str, str], list[str]] = {
+            (fault.name, node): []
+            for fault in plan.faults
+            if fault.hits_each_node
+            for node in fault.nodes
+        }
+        """Each pair of a fault and a node that has yet to happen, with the errors of its tries."""
+        self._failovers: dict[tuple[str, str], str] = {}
+        """For each such pair that should show a failover, why it has not; empty once it has."""
         self.now = ""
         """The fault that is currently in effect; empty if there is none."""
         self.left = ""
@@ -279,37 +335,94 @@ class Faults:
         names = dict.fromkeys(each.name for each in self._plan.faults)
         return [each for each in names if not self.done[each] and each not in self._failed]
 
-    async def run(self, seed: int, seconds: float, stop: asyncio.Event) -> None:
-        """Inject the plan's faults one after another, until `stop` is set or an undo fails."""
+    @property
+    def is_round_over(self) -> bool:
+        """Whether every fault has had its turn on each of its nodes, including its undo."""
+        has_tries_left = any(len(errors) < DO_TRIES for errors in self._errors.values())
+        return self._turns >= sum(fault.turns for fault in self._plan.faults) and not has_tries_left
+
+    @property
+    def omissions(self) -> Iterator[Untested]:
+        """Yield the nodes that a fault has missed, and the failovers that it has not caused."""
+        for (name, node), errors in self._errors.items():
+            if self.done[name]:  # Otherwise the whole fault is reported.
+                why = f"it failed there: {errors[-1]}" if errors else "no turn came before the end"
+                # A built-in fault fails only if the cluster or the user's node is unwell.
+                yield Untested(f"{name} on {node}", why, is_optional=not self._plan.witness)
+        named = {node for fault in self._plan.faults for node in fault.nodes}
+        if not self._plan.witness and 0 < len(named) < len(self._client.nodes.in_use):
+            why = f"the fault file names {len(named)} of {len(self._client.nodes.in_use)} nodes"
+            yield Untested("faults on the other nodes", why, is_optional=True)
+        for (name, node), why in self._failovers.items():
+            if why:
+                yield Untested(f"a failover during {name} on {node}", why, is_optional=True)
+
+    async def run(self, seed: int, seconds: float, stop: asyncio.Event, patience: float) -> None:
+        """Inject the plan's faults one after another, until `stop` is set or an undo fails.
+
+        `patience` is how long a fault may wait for writes to resume; 0 in a run of fixed length.
+        """
         recorder = self._client.recorder
         while self._plan.awaits_record and not recorder.acknowledged_writes:
-            if recorder.elapsed > FIRST_RECORD_SECONDS or await wait_for_event(stop, 0.1):
+            if recorder.elapsed > FIRST_RECORD_SECONDS or await wait_for_event(stop, POLL_SECONDS):
                 break
-        for number, turn in enumerate(schedule_faults(self._plan, seed)):
+        for number, turn in enumerate(
+            schedule_faults(self._plan, seed, may_end_early=not patience)
+        ):
             # The first fault comes early enough even for a short run.
             delay = turn.after if number else min(turn.after, seconds / 3)
             if await wait_for_event(stop, delay):
                 return
-            await self._inject(turn, stop)
-            self.is_round_over = number + 1 >= len(self._plan.faults)
+            error = await self._inject(turn, stop, patience)
+            self._turns += 1
+            pair = turn.fault.name, turn.node
+            if not error:
+                self._errors.pop(pair, None)
+            elif pair in self._errors:
+                self._errors[pair].append(error)
             if self.left:
                 return
 
-    async def _inject(self, turn: ScheduledFault, stop: asyncio.Event) -> None:
-        """Inject one fault, let it last, and undo it. Skip it if it lacks a range to work on."""
+    async def _inject(self, turn: ScheduledFault, stop: asyncio.Event, patience: float) -> str:
+        """Inject one fault, let it last, and undo it; return its error, or an empty string."""
         fault, variables = turn.fault, {"NODE": turn.node, "TOPIC": self._client.topic}
         if fault.needs_range:
             ranges = await self._active_ranges()
             if not 0 < len(ranges) < MOST_RANGES:
                 self._failed[fault.name] = f"the cluster names {len(ranges)} active ranges"
-                return
+                return self._failed[fault.name]
             variables["RANGE"] = str(ranges[0])
         error = ""
         try:
             if not (error := await self.begin(fault, variables)):
-                await wait_for_event(stop, turn.lasts if fault.undo else 0)
+                await self._let_last(turn, stop, patience)
         finally:  # also after a failure, since a command may fail when half of its work is done
             await self.end(fault, variables, error)
+        return error
+
+    async def _let_last(self, turn: ScheduledFault, stop: asyncio.Event, patience: float) -> None:
+        """Wait until a fault may be undone, and note whether writes have resumed by then."""
+        fault, recorder = turn.fault, self._client.recorder
+        pair = fault.name, turn.node
+        await wait_for_event(stop, turn.lasts if fault.undo else 0)
+        is_single_node = (
+            len(self._client.nodes.in_use) == len({*self._plan.nodes, *fault.nodes}) == 1
+        )
+        if not fault.tests_failover or is_single_node:
+            return
+        since = self._done_at[pair]
+        why = "writes had not resumed at its end: set neither --seconds nor `lasts`"
+        if patience and not fault.has_set_duration:
+            why = f"writes did not resume within {patience:g} s: --patience can wait longer"
+            deadline = recorder.elapsed + patience
+            while recorder.elapsed < deadline and not recorder.have_writes_resumed(since):
+                if await wait_for_event(stop, POLL_SECONDS):
+                    why = "the run ended before writes had resumed"
+                    break
+        if recorder.have_writes_resumed(since):
+            self._failovers[pair] = ""
+        else:
+            self._failovers.setdefault(pair, why)
 
     async def begin(self, fault: LiveFault, variables: Mapping[str, str]) -> str:
         """Note a fault in the history and start it; return its error, or an empty string."""

@@ -6,7 +6,7 @@ the clients must have noticed the fault (`disturbances`), or something else must
 
 from bisect import bisect_left
 from collections import Counter, defaultdict
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from math import inf
 from pathlib import Path
@@ -34,6 +34,8 @@ class Injection(NamedTuple):
     calls_acknowledged: int
     """How many of those calls also succeeded before the fault ended."""
     writes_acknowledged: int
+    at_risk: int
+    """How many records had been acknowledged before it."""
 
 
 @dataclass(slots=True)
@@ -46,8 +48,11 @@ class FaultEvidence:
     is_required: bool
     """Whether the run cannot pass without evidence."""
     injections: list[Injection] = field(default_factory=list)
-    at_risk: int = 0
-    """How many records had been acknowledged before the last confirmed one."""
+
+    @property
+    def at_risk(self) -> int:
+        """How many records had been acknowledged before the last confirmed one."""
+        return max((each.at_risk for each in self.injections if each.is_confirmed), default=0)
 
     @property
     def confirmed(self) -> int:
@@ -70,19 +75,32 @@ class FaultEvidence:
     @property
     def gap(self) -> str:
         """Why the fault is untested; empty if the evidence is sufficient."""
-        if not self.confirmed:
-            return "nothing shows that it happened, since no failed or stalled calls stood out"
-        if not self.at_risk:
-            return "no record was acknowledged before it: give more --seconds"
-        return ""
+        return _gap_of(self.injections)
 
     @property
-    def item(self) -> Item:
-        """The fault's entry in the checklist of the run."""
-        name = f"the fault {self.name}"
+    def items(self) -> Iterator[Item]:
+        """Yield the fault's entries in the checklist of the run, one for each node that it hit."""
         if self.gap:
-            return Untested(name, self.gap, is_optional=not self.is_required)
-        return Passed(name, self.confirmed, "confirmed fault")
+            yield Untested(f"the fault {self.name}", self.gap, is_optional=not self.is_required)
+            return
+        for node in sorted({each.node for each in self.injections}):
+            name = f"{self.name} on {node}"
+            injections = [each for each in self.injections if each.node == node]
+            if gap := _gap_of(injections):
+                # The command works elsewhere, and clients need not notice the loss of a follower.
+                yield Untested(name, gap, is_optional=True)
+            else:
+                yield Passed(name, sum(each.is_confirmed for each in injections), "confirmed fault")
+
+
+def _gap_of(injections: Sequence[Injection]) -> str:
+    """Return why some injections have tested nothing, or an empty string if one of them has."""
+    confirmed = [each for each in injections if each.is_confirmed]
+    if not confirmed:
+        return "nothing shows that it happened, since no failed or stalled calls stood out"
+    if not any(each.at_risk for each in confirmed):
+        return "no record was acknowledged before it: give more --seconds"
+    return ""
 
 
 class Traffic:
@@ -128,7 +146,10 @@ class Traffic:
         last = bisect_left(self._successes, until, key=lambda call: call.ended)
         served = [call for call in self._successes[first:last] if call.began >= since]
         writes = sum(call.is_write for call in served)
-        return Injection(fault.node, since, until, is_confirmed, began, len(served), writes)
+        at_risk = bisect_left(self.acknowledged, fault.began)
+        return Injection(
+            fault.node, since, until, is_confirmed, began, len(served), writes, at_risk
+        )
 
 
 def find_evidence(
@@ -147,9 +168,7 @@ def find_evidence(
         until = effect_ends(fault, faults[at + 1].began if at + 1 < len(faults) else inf)
         is_confirmed = bool(evidence.witness) or is_noticed(fault, until, nodes, tries[fault.name])
         evidence.injections.append(traffic.injection(fault, until, is_confirmed=is_confirmed))
-        at_risk = bisect_left(traffic.acknowledged, fault.began)
-        if is_confirmed:
-            evidence.at_risk = at_risk
+        at_risk = evidence.injections[-1].at_risk
         # A one-time action, such as a change of leader, may disturb too few calls to stand out.
         is_one_time = fault.undo_began is None
         if is_one_time and at_risk and any(node.is_disturbed(fault, until) for node in nodes):

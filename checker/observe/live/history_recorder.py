@@ -32,6 +32,8 @@ class HistoryRecorder:
         self._numbers, self._events, self._began = count(), 0, monotonic()
         self.ended: Counter[Outcome] = Counter()
         self.acknowledged_writes = 0
+        self._latest_writes: dict[str, float] = {}
+        """For each key, when the latest of its acknowledged writes began."""
         self.waiting_since: dict[asyncio.Task[object] | None, float] = {}
         """When the call began that each task is waiting for."""
 
@@ -39,6 +41,15 @@ class HistoryRecorder:
     def elapsed(self) -> float:
         """Return the seconds since the history began."""
         return monotonic() - self._began
+
+    def have_writes_resumed(self, since: float) -> bool:
+        """Return whether the cluster takes writes in spite of a fault that began at `since`.
+
+        Every key needs a write, since each partition may fail over by itself. One write has to be
+        recent, since a leader that is cut off may go on for a moment before the election.
+        """
+        began = self._latest_writes.values()
+        return bool(began) and min(began) >= since and max(began) >= (since + self.elapsed) / 2
 
     def begin(self, **header: object) -> None:
         """Restart the history's clock, and write its header line."""
@@ -93,6 +104,7 @@ class HistoryRecorder:
         """
         await self.throttle()
         number, answer = next(self._numbers), Fields()
+        began = self.elapsed
         self.write_event(
             invoke=number, client=client, op=op, topic=self.topic, node=node.name, **asked
         )
@@ -107,6 +119,8 @@ class HistoryRecorder:
             self._end_call(number, outcome, {"error": safe_text(self._redact(str(error)))})
             raise
         self.acknowledged_writes += op == "produce"
+        for key in (record["key"] for record in asked.get("records", ())):
+            self._latest_writes[key] = max(began, self._latest_writes.get(key, 0))
         self._end_call(number, "ok", answer)
 
     def _end_call(self, number: int, outcome: Outcome, answer: Fields) -> None:

@@ -13,14 +13,14 @@ from malachi_model.checker.observe.live.fault_evidence import FaultEvidence
 from malachi_model.checker.observe.live.live_run import RunFacts
 from malachi_model.checker.observe.live.program_client import NOT_TESTED
 from malachi_model.checker.support.exits import Exit
-from malachi_model.checker.support.verdicts import Checklist, Item, Untested
-from malachi_model.checker.support.wording import listed
+from malachi_model.checker.support.verdicts import Checklist, Failed, Item, Untested
 
 INTERRUPTED = "the run was interrupted: the topic was not read to the end"
 CONFIRM = (
     "Try the fault's command by hand. If it works, give the fault a `verify` command, or raise"
     " `lasts` and `every` so that there are more calls to compare."
 )
+FIND_THE_WRITE = "Test that program with `conform run --role store`, which traces its writes."
 SIMULATED = "The demo is a simulation, and says nothing about a real cluster."
 
 
@@ -34,7 +34,9 @@ def run_checklist(
     results = [
         *run.gaps,
         *verdict.checklist_items("the topic"),
-        *(fault.item for fault in evidence),
+        *run.stores,
+        *(item for fault in evidence for item in fault.items),
+        *run.omissions,
     ]
     # An interrupt explains whatever the run has left open. An empty history is no empty selection.
     open_code = Exit.UNFINISHED if run.is_interrupted else Exit.UNDETERMINED
@@ -47,6 +49,8 @@ def run_checklist(
     next_step = ""
     if verdict.anomalies:
         next_step = f"Open {page}, which shows who sent and who read each record."
+    elif any(isinstance(store, Failed) for store in run.stores):
+        next_step = FIND_THE_WRITE
     elif not all(fault.confirmed for fault in evidence):
         next_step = CONFIRM
     return Checklist(protocol_of(run), HISTORY_CLAIM, items, limits, next_step)
@@ -61,7 +65,6 @@ def protocol_of(run: RunFacts) -> str:
 
 def _optional_items(run: RunFacts, verdict: HistoryVerdict) -> Iterator[Untested]:
     """Yield what a run may leave out and still pass."""
-    yield from run.omissions
     if run.generation == "program":
         for name in reversed(NOT_TESTED):
             yield Untested(name, "a client program has no requests for them", is_optional=True)
@@ -78,14 +81,4 @@ def _limits(evidence: Sequence[FaultEvidence], demo: str) -> str:
     """Return the sentences that say what a pass of this run does not show."""
     if demo:
         return SIMULATED
-    if not evidence:
-        return ""
-    limits = "A power loss is tested only if one of your faults causes one."
-    outages = [
-        fault.name
-        for fault in evidence
-        if not any(injection.writes_acknowledged for injection in fault.injections)
-    ]
-    if outages:
-        limits += f" No write was acknowledged during {listed(outages)}."
-    return limits
+    return "A power loss is tested only if one of your faults causes one." if evidence else ""

@@ -17,7 +17,7 @@ from malachi_model.checker.observe.live import connections
 from malachi_model.checker.observe.live.client_programs import ClientCommand, ProgramPool
 from malachi_model.checker.observe.live.clients import TopicClient
 from malachi_model.checker.observe.live.connections import Access, Address, LiveNode, Nodes
-from malachi_model.checker.observe.live.fault_commands import FaultPlan, Faults
+from malachi_model.checker.observe.live.fault_commands import FAILOVER_SECONDS, FaultPlan, Faults
 from malachi_model.checker.observe.live.frames import ApiKey
 from malachi_model.checker.observe.live.g1 import G1
 from malachi_model.checker.observe.live.g3 import G3
@@ -25,7 +25,7 @@ from malachi_model.checker.observe.live.history_recorder import HistoryRecorder
 from malachi_model.checker.observe.live.program_client import NOT_TESTED, ProgramClient
 from malachi_model.checker.observe.live.workload import CONSUMERS, PRODUCERS, Workload
 from malachi_model.checker.support.exits import CommandError
-from malachi_model.checker.support.verdicts import Untested
+from malachi_model.checker.support.verdicts import Item, Untested
 from malachi_model.checker.support.wording import counted
 
 Generation = Literal["G1", "G2", "G3", "program"]
@@ -56,7 +56,7 @@ class LiveSettings:
     """A text that is appended to each record's value."""
     plan: FaultPlan | None = None
     awaits_faults: bool = True
-    """Whether the clients go on after `seconds`, until each fault has been tried once."""
+    """Whether the clients go on after `seconds`, until each fault has hit each of its nodes."""
     topic: str = field(default_factory=new_topic)
     retention: float | None = None
     """The age in seconds from which the cluster may remove a record; None if it removes none."""
@@ -95,7 +95,9 @@ class RunFacts:
     notes: list[str] = field(default_factory=list)
     not_tested: list[str] = field(default_factory=list)
     omissions: list[Untested] = field(default_factory=list)
-    """Optional parts of the test that could not be carried out."""
+    """Parts of the test that could not be carried out, most of which are optional."""
+    stores: list[Item] = field(default_factory=list)
+    """Whether each of the user's stores has come back from its kills, in a cluster of our own."""
     has_fault_plan: bool = False
     allows_repeats: bool = False
     """Whether a reader may get a record again in a later read."""
@@ -251,8 +253,11 @@ async def _run_workload(
     recorder, stop = client.recorder, asyncio.Event()
     workload = Workload(client, settings.seed, settings.text, settings.patience)
     faults = Faults(settings.plan or FaultPlan((), (), 0, 0), client, watcher.complain)
+    patience = max(FAILOVER_SECONDS, settings.patience) if settings.awaits_faults else 0
     faulting = asyncio.create_task(
-        faults.run(settings.seed, settings.seconds, stop) if settings.plan else asyncio.sleep(0)
+        faults.run(settings.seed, settings.seconds, stop, patience)
+        if settings.plan
+        else asyncio.sleep(0)
     )
 
     async def run_and_finish() -> None:
@@ -274,7 +279,8 @@ async def _run_workload(
             is_waiting = settings.awaits_faults and not (faults.is_round_over or faulting.done())
             if recorder.elapsed >= settings.seconds and not is_waiting:
                 stop.set()
-            stage = f"second {recorder.elapsed:.0f} of {settings.seconds:g}"
+            end = ", until each fault has happened" if is_waiting else f" of {settings.seconds:g}"
+            stage = f"second {recorder.elapsed:.0f}{end}"
             stage = "reading to the end" if stop.is_set() else stage
             watcher.show(_progress_line(stage, recorder, faults.now))
     finally:
@@ -287,6 +293,7 @@ async def _run_workload(
     facts.seconds, facts.faults = recorder.elapsed, dict(faults.done)
     facts.problems = [*filter(None, [client.nodes.trouble]), *faults.problems]
     facts.gaps = workload.gaps
+    facts.omissions += faults.omissions
     facts.witnesses = faults.witnesses
     facts.has_fault_plan = settings.plan is not None
     if faults.untried_names and not working.cancelled():

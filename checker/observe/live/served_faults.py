@@ -1,9 +1,11 @@
 """The faults of `conform live --serve`: kills, pauses and wiped disks in a cluster of our own."""
 
 import asyncio
+import shlex
 import sys
 import time
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Mapping
+from dataclasses import replace
 from pathlib import Path
 
 from malachi_model.checker.observe.live.fault_commands import (
@@ -12,7 +14,8 @@ from malachi_model.checker.observe.live.fault_commands import (
     FaultPlan,
     LiveFault,
 )
-from malachi_model.checker.runtime.folders import read_formation
+from malachi_model.checker.observe.live.served_stores import ServedStore
+from malachi_model.checker.runtime.folders import VNODE, read_formation
 from malachi_model.checker.runtime.served_cluster import ServedCluster
 from malachi_model.checker.runtime.wire import HostError
 from malachi_model.reference.target.messages import Roll
@@ -30,12 +33,27 @@ EVERY_SECONDS, LASTS_SECONDS = 1, 1.5
 ALONE_SECONDS = 4 * TICK_SECONDS
 
 
-def fault_plan(cluster: ServedCluster, programs: Collection[str]) -> FaultPlan:
-    """Return the faults for a cluster. Each round hits every node that is a user's program."""
+def fault_plan(
+    cluster: ServedCluster, programs: Mapping[str, str]
+) -> tuple[FaultPlan, list[ServedStore]]:
+    """Return the faults for a cluster, and the user's stores, which note how they have fared.
+
+    `programs` has the command of each node that is the user's. Each round hits all of those.
+    """
     formation = read_formation(cluster.root)
     assert formation is not None
     nodes = list(formation.roles)
     brokers = [node for node in nodes if node in formation.brokers]
+    stores = {
+        node: ServedStore(cluster, node, shlex.split(command), formation.settings)
+        for node, command in programs.items()
+        if node in brokers
+    }
+
+    def kill(*victims: str) -> None:
+        for node in stores.keys() & victims:
+            stores[node].before_kill()
+        cluster.kill(*victims)
 
     def wipe(broker: str) -> None:
         cluster.wait_until_healed()  # The protocol survives one lost disk at a time.
@@ -46,6 +64,8 @@ def fault_plan(cluster: ServedCluster, programs: Collection[str]) -> FaultPlan:
 
     def recover(_node: str) -> None:
         """Undo any fault, by resuming and starting all nodes."""
+        for store in stores.values():
+            store.before_start()
         try:
             cluster.resume(*nodes)
             cluster.start(*nodes)
@@ -56,17 +76,23 @@ def fault_plan(cluster: ServedCluster, programs: Collection[str]) -> FaultPlan:
 
     faults = []
     for name, inject, victims in (
-        ("kill", cluster.kill, nodes),
+        ("kill", kill, nodes),
         ("pause", cluster.pause, nodes),
         ("wipe", wipe, brokers),
         ("failover", fail_over, brokers),
-        ("kill-all", lambda _: cluster.kill(*nodes), ["nodes"]),
+        ("kill-all", lambda _: kill(*nodes), ["nodes"]),
     ):
-        choices = [[node] for node in programs if node in victims] or [victims]
-        faults += [LiveFault(name, _action(inject), _action(recover), nodes=it) for it in choices]
-    return FaultPlan(
+        fault = LiveFault(name, _action(inject), _action(recover), nodes=victims)
+        # No other node can take the place of the only vnode.
+        faults += [
+            replace(fault, nodes=[node], hits_each_node=True, tests_failover=node != VNODE)
+            for node in programs
+            if node in victims
+        ] or [fault]
+    plan = FaultPlan(
         faults, nodes, EVERY_SECONDS, LASTS_SECONDS, witness="the test itself", awaits_record=True
     )
+    return plan, list(stores.values())
 
 
 def _fail_over(cluster: ServedCluster, primary: str, followers: list[str]) -> None:

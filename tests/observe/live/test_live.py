@@ -304,7 +304,7 @@ def test_an_error_counts_as_not_stored_only_where_that_is_certain(
     produce_with(monkeypatch, error_of)
     monkeypatch.setattr("malachi_model.checker.observe.live.workload.BATCHES", (3,))
     with demo(generation) as cluster:
-        assert against(cluster, times=("--seconds", "1", "--rate", "0"))[0] == 0
+        assert against(cluster, times=("--seconds", "0.3", "--rate", "0"))[0] == 0
     lines = history_in(tmp_path)
     sent = {each["invoke"]: each["records"] for each in lines if each.get("op") == "produce"}
     found = {
@@ -578,6 +578,7 @@ def test_a_wrong_fault_file_gets_one_line(text, capsys, tmp_path, golden):
     golden("conform live", ended[2])
 
 
+@pytest.mark.long_except("SIGQUIT SIGUSR1 SIGUSR2 SIGALRM SIGXCPU SIGABRT")
 @pytest.mark.slow
 @pytest.mark.parametrize("names", ["SIGINT", "SIGQUIT SIGUSR1 SIGUSR2 SIGALRM SIGXCPU SIGABRT"])
 def test_a_signal_undoes_the_fault_and_judges_what_was_seen(names, tmp_path):

@@ -111,6 +111,7 @@ def test_the_records_of_a_forgotten_topic_are_lost(against):
 # Evidence of faults
 
 
+@pytest.mark.long_except("refuted")
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("fault", "expected", "words"),

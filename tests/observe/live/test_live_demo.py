@@ -13,6 +13,7 @@ import subprocess
 import sys
 from itertools import combinations
 from pathlib import Path
+from tempfile import mkdtemp
 
 import pytest
 import tinyhtml5
@@ -30,6 +31,7 @@ from malachi_model.checker.observe.live.timeline import FaultSpan
 from tests.project.test_docs import BLOCK, ROOT, is_shown, typed
 from tests.support.clusters.live_clusters import MARKUP, history_in, live
 from tests.support.clusters.simulated_time import simulated_time
+from tests.support.harness.sharing import folder_in_use, shared
 from tests.support.outputs.schemas import validator
 
 FAULTS = {"kill", "pause", "cut-off", "lose-messages", "split", "merge"}
@@ -46,6 +48,7 @@ def demo(capsys, folder, *arguments):
     return code, report
 
 
+@pytest.mark.long_except("G3")
 @pytest.mark.slow_except("G3")
 @pytest.mark.parametrize("generation", ["G1", "G3"])
 def test_the_demo_passes_under_every_fault(generation, capsys, tmp_path):
@@ -59,6 +62,7 @@ def test_the_demo_passes_under_every_fault(generation, capsys, tmp_path):
     assert all(map(validator("history").is_valid, history_in(tmp_path)))
 
 
+@pytest.mark.long_except("D61-G3-duplicated")
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("defect", "generation", "kind"),
@@ -86,7 +90,9 @@ def test_a_defect_fails_the_run(defect, generation, kind, capsys, tmp_path):
 @pytest.mark.slow
 def test_a_failing_run_is_reported_in_short_lines_without_advice_on_a_header(capsys, tmp_path):
     with simulated_time():
-        code, out, _ = live(capsys, tmp_path, "--demo", "--wrong", "D02", "--seconds", "2")
+        code, out, _ = live(
+            capsys, tmp_path, "--demo", "--wrong", "D02", "--seconds", "2", "--patience", "0.5"
+        )
     *said, history, _ = out.partition("\n\nFAIL")[0].splitlines()
 
     assert code == 1
@@ -118,9 +124,14 @@ def test_in_simulated_time_a_run_is_the_same_in_every_process(action, capsys, tm
 
 
 @pytest.fixture(scope="module")
-def action(tmp_path_factory):
+def action():
     """The exit code, the output and the artefact of the action's step, for a run that fails."""
-    folder = tmp_path_factory.mktemp("runner")
+    return run_the_action()
+
+
+@shared
+def run_the_action():
+    folder = Path(mkdtemp(dir=folder_in_use()))
     program = folder / "malachi-model" / "bin" / "malachi-model"
     program.parent.mkdir(parents=True)
     simulated = shlex.join(
@@ -202,6 +213,7 @@ def test_the_names_of_crowded_faults_neither_overlap_nor_leave_the_chart(width):
         assert left.row != right.row or end(left) < right.seconds
 
 
+@pytest.mark.slow
 def test_junit_and_markdown_show_a_value_as_text(action):
     suite, _ = JUnitXml.fromfile(str(action[2] / "junit.xml"))
     (lost,) = next(each for each in suite if "lost" in each.name).result

@@ -93,6 +93,7 @@ def test_writes_that_are_lost_after_a_failover_fail_the_run(kind, against):
     assert 10 < report["losses"]["never delivered"] <= injection["writes_acknowledged"]
 
 
+@pytest.mark.long_except("_PausedLeader")
 @pytest.mark.parametrize("kind", [_Paused, _PausedLeader])
 def test_calls_begin_at_the_other_nodes_throughout_a_long_pause(kind, against, tmp_path):
     broker = kind()
@@ -114,7 +115,7 @@ def test_the_verdict_says_if_a_pause_ended_before_the_failover(against):
     code, out = against(_PausedLeader(), f"{REAL}\nlasts = 60", seconds=4, form="text")
 
     assert code == 0
-    assert out.endswith("No write was acknowledged during it.")
+    assert "a failover during it on n (" in out.partition("Not tested:")[2]
 
 
 def test_a_slow_command_neither_hides_its_pause_nor_counts_earlier_writes(against):
@@ -155,6 +156,7 @@ def on_malachi(capsys, tmp_path, monkeypatch):
     return run
 
 
+@pytest.mark.long_except("G3")
 @pytest.mark.parametrize("generation", ["G1", "G3"])
 def test_malachis_clients_write_to_the_end_of_a_pause(generation, on_malachi, tmp_path):
     code, report = on_malachi(generation, "pause", "resume", 6)
@@ -301,6 +303,7 @@ def test_the_end_markers_alone_do_not_pass(against):
 # Who is blamed
 
 
+@pytest.mark.long_except(every=4)
 @pytest.mark.parametrize("seed", [1, 2, 3, 4])
 def test_a_loss_is_reported_under_the_only_node_that_lacks_the_record(seed, against):
     class Holed(Broker):

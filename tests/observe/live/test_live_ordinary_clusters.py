@@ -28,6 +28,7 @@ def password(monkeypatch):
     monkeypatch.setenv("MALACHI_PASSWORD", SECRET)
 
 
+@pytest.mark.long_except("G1")
 @pytest.mark.slow
 @pytest.mark.parametrize("generation", ["G1", "G3"])
 def test_a_node_that_stops_gracefully_only_closes_its_connections(
@@ -100,6 +101,7 @@ def test_pages_of_the_newest_protocol_report_expiry_themselves(capsys, tmp_path)
     assert "retention" not in history_in(tmp_path)[0]
 
 
+@pytest.mark.long_except("declared1")
 @pytest.mark.slow
 @pytest.mark.parametrize("declared", [(), ("--retention", "0.5")])
 def test_a_real_loss_fails_and_is_not_blamed_on_retention(declared, capsys, tmp_path):

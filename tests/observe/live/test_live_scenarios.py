@@ -122,6 +122,7 @@ def test_the_report_explains_a_step_that_only_the_control_has(capsys, tmp_path):
     assert "  skipped   5. only in the control: " in out
 
 
+@pytest.mark.long_except(every=5)
 @pytest.mark.slow
 @pytest.mark.parametrize("generation", ["G1", "G3"])
 @pytest.mark.parametrize("name", CLOSED_BY)
@@ -134,6 +135,7 @@ def test_the_demo_shows_each_bug_and_its_control_passes(name, generation, on_dem
     assert run(["judge", control["run"]["history"]]) == Exit.OK
 
 
+@pytest.mark.long_except(every=5)
 @pytest.mark.slow
 @pytest.mark.parametrize("generation", ["G1", "G3"])
 @pytest.mark.parametrize("name", [name for name, repair in CLOSED_BY.items() if repair])
@@ -144,6 +146,7 @@ def test_the_demo_with_the_repair_does_not_show_the_bug(name, generation, on_dem
     assert len(report["runs"]) == 1 + files.load_scenario(name).tries
 
 
+@pytest.mark.long_except(every=3)
 @pytest.mark.slow
 @pytest.mark.parametrize("name", CLOSED_BY)
 def test_a_scenario_says_truly_whether_it_can_confirm_the_recommended_fix(
@@ -483,6 +486,7 @@ do = 'echo "$NODE é" > seen; echo sécret; false'
 """
 
 
+@pytest.mark.long_except("faults")
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", ["faults", "scenario"])
 def test_accents_work_under_an_ascii_locale(kind, written, tmp_path):
