@@ -12,7 +12,7 @@ from malachi_model.checker.support.output import write_file
 
 REPORTS = {
     "--junit": rb"\s*(<\?xml[^>]*>\s*)?<testsuite",
-    "--markdown": rb"## (Invariants|Conformance|Live test|Scenario|No result)",
+    "--markdown": rb"## (Invariants|Conformance|Live test|Proof|Scenario|No result)",
     "--sarif": rb'(?s)\{.*"name": "malachi-model"',
     "--html": rb"(?s)<!doctype html>.*<title>Conformance of ",
     "--events": rb'\{"event": ?"header", ?"schema": ?"malachi-model/conform-events/',
@@ -34,7 +34,8 @@ class ReportFiles:
 
     def __init__(self, arguments: Sequence[str]) -> None:
         own = list(takewhile(lambda each: each != "--", arguments))
-        is_reporting = own[:1] in (["check"], ["conform"]) and not {"-h", "--help"} & {*own}
+        wants_help = not {"-h", "--help"}.isdisjoint(own)
+        is_reporting = own[:1] in (["check"], ["conform"], ["prove"]) and not wants_help
         self._files = list(_named_files(own, REPORTS)) if is_reporting else []
         if is_reporting and own[:2] == ["conform", "run"]:
             self._files += _configured_reports(own)

@@ -39,6 +39,8 @@ class RulesRecord(NamedTuple):
     """The accepted text of each module."""
     replaced: Mapping[str, bytes]
     """The old text of each module that the last accepted edit changed; empty for a new module."""
+    unproved: str = ""
+    """The prover's hash of these rules, if they were accepted without a proof."""
 
 
 def encode_record(record: RulesRecord) -> bytes:
@@ -49,6 +51,8 @@ def encode_record(record: RulesRecord) -> bytes:
 
 def _sections(record: RulesRecord) -> Iterator[bytes]:
     """Yield a section for each module, and then one for each run of replaced lines."""
+    if record.unproved:
+        yield f"accepted without a proof: {record.unproved}\n".encode()
     for name, source in sorted(record.sources.items()):
         yield _section(f"module {name}", source.split(b"\n"))
     for name, source in sorted(record.replaced.items()):
@@ -86,7 +90,9 @@ def decode_record(text: bytes) -> RulesRecord:
     # Undo the edit from the bottom up, so that the line numbers of the other hunks stay valid.
     for name, place, lines in reversed(hunks):
         old[name][place] = lines
-    return RulesRecord(sources, {name: b"\n".join(lines) for name, lines in old.items()})
+    replaced = {name: b"\n".join(lines) for name, lines in old.items()}
+    unproved = re.match(rb"accepted without a proof: (\w+)", body)
+    return RulesRecord(sources, replaced, unproved[1].decode() if unproved else "")
 
 
 def decode_zip_record(content: bytes) -> RulesRecord:

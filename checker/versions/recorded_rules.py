@@ -11,6 +11,7 @@ The copy ships with the package, because a wheel has no git history, and in CI t
 committed.
 """
 
+import json
 import sys
 import zlib
 from collections.abc import Mapping
@@ -22,7 +23,7 @@ from importlib.util import spec_from_loader
 from zipfile import BadZipFile
 
 from malachi_model.checker.support.atomic_files import locked
-from malachi_model.checker.support.checkouts import INSTALLED
+from malachi_model.checker.support.checkouts import GENERATED, INSTALLED
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.output import write_file
 from malachi_model.checker.versions.definitions import form_of, parse_stripped
@@ -64,6 +65,17 @@ def sources_before_last_edit() -> Mapping[str, bytes]:
     """
     record = _read_record()
     return {**record.sources, **record.replaced}
+
+
+def lack_a_proof() -> bool:
+    """Return whether the recorded rules were accepted without a proof, and have none since."""
+    unproved = _read_record().unproved
+    # Every check asks this, and the prover's own reader takes seconds to import.
+    with suppress(OSError, ValueError, LookupError, TypeError):
+        proof = json.loads((GENERATED / "last_proof.json").read_bytes())
+        if proof["source"]["reference/"] == unproved:
+            return False
+    return bool(unproved)
 
 
 def _read_record() -> RulesRecord:
@@ -120,15 +132,15 @@ def _form(text: str, *, is_typed: bool = False) -> str:
     return form_of(parse_stripped(text, is_typed=is_typed))
 
 
-def record_rules(sources: Mapping[str, bytes]) -> None:
-    """Make some rules the recorded ones. Raises CommandError if that fails."""
+def record_rules(sources: Mapping[str, bytes], unproved: str = "") -> None:
+    """Make some rules the recorded ones: see `RulesRecord`. Raises CommandError if that fails."""
     with locked(PATH):
         replaced: dict[str, bytes] = {}
         with suppress(CommandError):  # a damaged record is overwritten
             if recorded_sources() == sources and not ZIP_PATH.exists():
                 return
             replaced = _replaced_by(sources)
-        write_file(PATH, encode_record(RulesRecord(sources, replaced)))
+        write_file(PATH, encode_record(RulesRecord(sources, replaced, unproved)))
         try:
             ZIP_PATH.unlink(missing_ok=True)
         except OSError as error:

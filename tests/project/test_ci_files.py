@@ -205,6 +205,19 @@ def test_the_action_tests_a_role(program, code, words, tmp_path):
     assert ("did not start" if code == 2 else 'name="plain-requests"') in junit
 
 
+@pytest.mark.slow
+def test_the_action_runs_a_proof(tmp_path):
+    """One obligation alone leaves the theorem undecided."""
+    script = f'exec {shlex.quote(sys.executable)} -m malachi_model.checker "$@"'
+    arguments = "--protocol target --jobs 1 --runs 0 Joined"
+
+    done = last_step(tmp_path, script=script, COMMAND="prove", ARGUMENTS=arguments)
+
+    assert done.returncode == 3, done.stderr
+    assert (tmp_path / "summary.md").read_text("utf-8").startswith("## Proof: UNDECIDED")
+    assert "partial proof" in (tmp_path / "malachi-reports/junit.xml").read_text("utf-8")
+
+
 @pytest.mark.parametrize(
     ("accept", "ended", "code"),
     [

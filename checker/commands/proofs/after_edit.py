@@ -13,7 +13,7 @@ from malachi_model.checker.prove.target.guards import (
     doubts_of_uniformity,
 )
 from malachi_model.checker.prove.target.induction.obligations import obligations
-from malachi_model.checker.prove.target.last_proof import LastProof
+from malachi_model.checker.prove.target.last_proof import PROVER, RULES, TYPES, LastProof
 from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.support.wording import counted
 
@@ -34,6 +34,12 @@ class ProofNews(NamedTuple):
     def as_json(self) -> dict[str, object]:
         """Return its entry in a JSON report."""
         return self._asdict()
+
+
+def unproved_hash() -> str:
+    """Return the prover's hash of today's rules; an empty string if the last proof is of them."""
+    last = LastProof()
+    return last._source[RULES] if last.edited - {PROVER, TYPES} else ""  # noqa: SLF001 - the hash that a proof would record
 
 
 def proof_after_edit(jobs: int, limit: float = LIMIT) -> ProofNews:

@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from pathlib import Path
 from typing import Any
 
 from malachi_model.checker.commands.options import Format
@@ -24,7 +25,7 @@ from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.output import say
-from malachi_model.checker.support.verdicts import conclude
+from malachi_model.checker.support.verdicts import Conclusion, conclude
 from malachi_model.checker.support.wording import counted
 
 
@@ -170,15 +171,16 @@ def _format_with_merged_batches(variables: Parts) -> Parts:
 
 def report_durability(
     results: list[Plain], asked: ProofSetup, defect: str | None, form: Format, *, is_verbose: bool
-) -> Exit:
-    """Print the result of the proof in the mode `raft`, and return the exit code."""
+) -> Conclusion:
+    """Print the result of the proof in the mode `raft`, and return its verdict."""
     outcome, repairs = ProofOutcome(results, (each.__name__ for each in PARTS)), asked.repairs or ()
     conclusion = conclude(raft_checklist(outcome, asked, defect))
     if form != "json":
         durability.print_theorem(conclusion, asked)
         print_raft_report(outcome, asked, defect, is_verbose=is_verbose)
         say("")
-        return conclusion.show()
+        conclusion.show()
+        return conclusion
     about = {
         "segments": asked.segments,
         "defect": defect,
@@ -194,4 +196,19 @@ def report_durability(
         },
     }
     output.write_json("prove", {**outcome.as_json(conclusion), **about})
+    return conclusion
+
+
+def write_ci_files(junit: Path | None, markdown: Path | None, conclusion: Conclusion) -> Exit:
+    """Write the verdict of a proof to the files that are given, and return the exit code."""
+    if junit or markdown:
+        from malachi_model.checker.support import ci_formats  # noqa: PLC0415 - slow to import
+
+        if junit:
+            output.write_file(
+                junit, ci_formats.junit_xml(ci_formats.junit_verdict_suite(conclusion))
+            )
+        if markdown:
+            block = ci_formats.markdown_verdict(conclusion)
+            output.write_file(markdown, f"## Proof: {conclusion.verdict}\n\n{block}\n")
     return conclusion.exit_code

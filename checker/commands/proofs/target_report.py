@@ -14,10 +14,10 @@ from malachi_model.checker.commands.proofs.outcome import ProofOutcome
 from malachi_model.checker.commands.proofs.reports import print_invariant_table, print_open_points
 from malachi_model.checker.prove.proof_run import ProofSetup
 from malachi_model.checker.support import output
-from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.output import say
 from malachi_model.checker.support.verdicts import (
     Checklist,
+    Conclusion,
     Item,
     Passed,
     Untested,
@@ -44,8 +44,8 @@ def report_target(
     jobs: int,
     form: Format,
     wanted: TargetOptions,
-) -> Exit:
-    """Prove the target protocol, print the result, and return the exit code."""
+) -> Conclusion:
+    """Prove the target protocol, print the result, and return its verdict."""
     changed = None if defect is None else target.defect_name(defect)
     results = target.prove_target(
         words,
@@ -65,7 +65,7 @@ def report_target(
     if form == "json":
         about = {**target.about(asked, changed), "reached": reached.as_json()}
         output.write_json("prove", {**outcome.as_json(conclusion), **about})
-        return conclusion.exit_code
+        return conclusion
 
     if conclusion.verdict == "PASS":
         target.print_theorem(asked)
@@ -83,7 +83,8 @@ def report_target(
         print_open_points([(what, why) for what, why in outcome.unknown if what != target.REST])
     paths = counted(sum(result["paths"] for result in tried), "execution path")
     say(f"tried: {counted(len(tried), 'obligation')}, {paths}\n")
-    return conclusion.show()
+    conclusion.show()
+    return conclusion
 
 
 def _checklist(

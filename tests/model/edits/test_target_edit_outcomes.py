@@ -147,16 +147,16 @@ def test_a_false_guarantee_is_a_warning_and_no_violation(record_fences, capsys, 
 
 
 @pytest.mark.long
-def test_a_refactoring_holds_whatever_the_proof_says(record_fences, capsys, monkeypatch):
-    """The edit only renames a variable. A faked failure of the proof is reported, but passes."""
+def test_a_refactoring_passes_if_the_proof_is_undecided(record_fences, capsys, monkeypatch):
+    """The edit only renames a variable."""
     record_fences(SAME_FENCES)
 
-    news = after_edit.ProofNews("refuted", ["No longer proved"], [], [])
+    news = after_edit.ProofNews("unknown", ["Out of time"], [], [])
     monkeypatch.setattr(after_edit, "proof_after_edit", lambda _: news)
 
     code, edit = reported(capsys, "--first-seed", "1000", command=CHECK[:-1])
 
-    assert edit["protocols"][0]["proof"]["verdict"] == "refuted"
+    assert edit["protocols"][0]["proof"]["verdict"] == "unknown"
     assert (code, edit["outcome"], edit["protocols"][0]["mattered"]) == (Exit.OK, "same", 0)
     assert edit["functions"]["compared"][0]["inputs"] > 100
 
@@ -201,18 +201,39 @@ def test_a_comparison_that_fails_gives_no_pass(record_fences, capsys, monkeypatc
     assert recorded_rules.edited_files() == ["target/closing.py"]
 
 
-def test_the_first_line_of_a_pass_says_that_the_proof_no_longer_holds(
-    record_fences, capsys, monkeypatch
-):
-    record_fences(SAME_FENCES)
+@pytest.fixture
+def refuted(monkeypatch):
     news = after_edit.ProofNews("refuted", ["No longer proved"], [], [])
     monkeypatch.setattr(after_edit, "proof_after_edit", lambda _: news)
+    monkeypatch.setattr(after_edit, "unproved_hash", lambda: "abc")
 
-    assert run([*CHECK[:-1], "--first-seed", "1000"]) == Exit.OK
 
-    headline = verdict_block(capsys.readouterr().out).splitlines()[0]
-    assert "but the proof no longer holds" in headline
-    assert "Not tested" not in headline
+@pytest.mark.usefixtures("refuted")
+def test_an_edit_that_refutes_the_proof_is_undecided(record_fences, capsys):
+    record_fences(SAME_FENCES)
+
+    assert run([*CHECK[:-1], "--first-seed", "1000"]) == Exit.UNDETERMINED
+    assert "may still be correct" in verdict_block(capsys.readouterr().out).splitlines()[0]
+
+
+@pytest.mark.usefixtures("refuted")
+def test_a_refuted_edit_is_recorded_only_on_request_and_is_remembered_until_it_is_proved(
+    record_fences, capsys, monkeypatch, tmp_path
+):
+    record_fences(FEWER_FENCES)
+
+    assert run([*CHECK[:-1], "--record"]) == Exit.UNDETERMINED
+    assert "--record --no-proof" in verdict_block(capsys.readouterr().out)
+    assert recorded_rules.edited_files() == ["target/closing.py"]
+
+    assert run([*CHECK, "--record"]) == Exit.OK
+    capsys.readouterr()
+    assert run(["check", SCOPE]) == Exit.OK
+    assert "does not cover these rules" in verdict_block(capsys.readouterr().out)
+
+    monkeypatch.setattr(recorded_rules, "GENERATED", tmp_path)
+    (tmp_path / "last_proof.json").write_text('{"source": {"reference/": "abc"}}')
+    assert not recorded_rules.lack_a_proof()
 
 
 def test_what_never_ran_is_named_and_not_recorded(record_fences, capsys, monkeypatch):

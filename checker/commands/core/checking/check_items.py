@@ -16,6 +16,7 @@ from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.verdicts import Failed, Item, Passed, Untested
 from malachi_model.checker.support.wording import counted
+from malachi_model.checker.versions.recorded_rules import lack_a_proof
 
 STOPS = {
     "max_states": "it reached its limit of states",
@@ -48,6 +49,11 @@ def items_of(run: CheckState) -> Iterator[Item]:
     yield from _self_test_items(run)
     yield from run.untested
     yield from _left_out_items(run)
+    if run.error is None and run.proof_verdict != "proved" and lack_a_proof():
+        reason = (
+            "it does not cover these rules: run `malachi-model prove --protocol target --record`"
+        )
+        yield Untested("the target's proof", reason, is_optional=True)
 
 
 def unfinished(name: str, reason: str) -> Untested:

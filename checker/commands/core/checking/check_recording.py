@@ -1,5 +1,8 @@
 """`check --record`: when the results and the rules may become the new baseline."""
 
+from collections.abc import Mapping
+from contextlib import suppress
+
 from malachi_model.checker.commands.core.checking import check_summary
 from malachi_model.checker.commands.core.checking.check_items import short_name
 from malachi_model.checker.commands.core.checking.check_state import CheckState
@@ -9,7 +12,7 @@ from malachi_model.checker.commands.core.shared.protocols import (
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.checkouts import CHECKED
-from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.output import complain
 from malachi_model.checker.support.processes import REQUEST
 from malachi_model.checker.support.verdicts import Untested
@@ -17,6 +20,7 @@ from malachi_model.checker.versions.recorded_rules import (
     are_rules_edited,
     current_sources,
     record_rules,
+    recorded_sources,
 )
 from malachi_model.checker.versions.snapshots import Snapshot
 
@@ -29,7 +33,20 @@ def prepare_records(run: CheckState) -> None:
     if run.is_recording:
         run.snapshot = Snapshot([f"{folder}/**/*.py" for folder in CHECKED])
     if run.records_rules:
-        record_rules(current_sources())
+        _record(current_sources(), is_proved=False)
+
+
+def _record(sources: Mapping[str, bytes], *, is_proved: bool) -> None:
+    """Record some rules, with a note for later checks unless the target's proof covers them."""
+    is_new = True
+    with suppress(CommandError):  # a damaged record is overwritten
+        is_new = sources != recorded_sources()
+    if is_new and not is_proved:
+        from malachi_model.checker.commands.proofs.after_edit import unproved_hash  # noqa: PLC0415 - slow to import
+
+        record_rules(sources, unproved_hash())
+    else:
+        record_rules(sources)
 
 
 def refuses_to_record(run: CheckState) -> bool:
@@ -44,6 +61,16 @@ def refuses_to_record(run: CheckState) -> bool:
     elif warning := [*check_summary.added_harm_lines(run.reports, is_whole=True)]:
         complain(warning[0], warning[1:])
     return bool(run.unrecorded)
+
+
+def refuses_after_proof(run: CheckState) -> bool:
+    """Return whether the edit has refuted the proof, and if so note that for the verdict."""
+    if run.edit_check is None or run.proof_verdict != "refuted":
+        return False
+    run.edit_check.is_intended = True
+    reason = "nothing is recorded, because the edit refutes the proof"
+    _refuse(run, reason, Exit.UNDETERMINED)
+    return True
 
 
 def accept_rules(run: CheckState) -> None:
@@ -68,7 +95,7 @@ def accept_rules(run: CheckState) -> None:
         advice = "To accept the edit anyway: malachi-model check --record-rules"
         _refuse(run, f"{NO_RULES} a search did not end", advice=advice)
     elif passed:
-        record_rules(run.snapshot.rules)
+        _record(run.snapshot.rules, is_proved=run.proof_verdict == "proved")
         if run.edit_check is not None:
             run.edit_check.is_recorded = True
 

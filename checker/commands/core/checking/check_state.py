@@ -139,6 +139,11 @@ class CheckState:
         return None if self.edit_check is None else self.edit_check.outcome
 
     @property
+    def proof_verdict(self) -> str | None:
+        """What became of the proof of the edit, if it was tried."""
+        return None if self.edit_check is None else self.edit_check.proof_verdict
+
+    @property
     def is_broken(self) -> bool:
         """Whether a search or a random run has broken an invariant so far."""
         reports = (*self.ahead.values(), *(report for _, report in self.reports))
@@ -157,8 +162,9 @@ class CheckState:
         return not any([*asked, self.max_states, self.max_seconds, self.is_audited])
 
     def differs_from_record(self, scope: Scope, report: Report, /) -> bool:
-        """Return whether a search has other results than those that are recorded for its scope."""
-        return check_report.recorded_mismatch(scope, report) is not None
+        """Return whether a search differs from its recorded results, unless the user meant it."""
+        is_intended = self.edit_check is not None and self.edit_check.is_intended
+        return not is_intended and check_report.recorded_mismatch(scope, report) is not None
 
     def failure_lines(self) -> list[str]:
         """Return the report on the most harmful violation, which every format shows alike."""

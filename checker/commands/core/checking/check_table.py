@@ -109,6 +109,8 @@ def _result_of_other_checks(run: CheckState, protocol: Protocol) -> str | None:
     is_edited = run.edit_check and any(it.protocol == protocol for it in run.edit_check.runs)
     if is_edited and run.edit_outcome in EDIT_RESULTS:
         return EDIT_RESULTS[run.edit_outcome]
+    if protocol == TARGET and run.proof_verdict == "refuted":
+        return UNDECIDED
     if protocol == TARGET and any(each.problem for each in run.target_defects):
         return CHANGED
     if protocol == DOCUMENTED and run.expected:

@@ -46,10 +46,6 @@ def conclusion_of(run: CheckState) -> Conclusion:
     if run.shard is not None:
         limits.insert(0, f"{run.shard.partial_warning().capitalize()}.")
     claim = check_summary.pass_claim(has_known_bugs=has_known_bugs)
-    if run.edit_check is not None and run.edit_check.is_proof_refuted:
-        claim += ", but the proof no longer holds after your edit"
-        if not is_pass:  # only a pass shows its claim
-            limits.append("The proof no longer holds after your edit.")
     return conclude(Checklist(_title(protocols), claim, items, " ".join(limits), next_step))
 
 
@@ -134,7 +130,7 @@ def _remedy(run: CheckState, items: Sequence[Item]) -> str:
     if is_only_changed(items) and (advice := _how_to_record(run)):
         return advice
     is_up_to_the_user = run.edit_outcome in {"changed", "not exercised", "not equivalent"}
-    if run.edit_check is not None and is_up_to_the_user:
+    if run.edit_check is not None and (is_up_to_the_user or run.proof_verdict == "refuted"):
         return run.edit_check.next_step
     if not (run.scopes or run.shard):
         return "`malachi-model scopes` lists the scopes."
