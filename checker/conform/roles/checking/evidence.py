@@ -14,6 +14,7 @@ from collections.abc import Collection, Iterator
 from typing import TYPE_CHECKING, NamedTuple, NoReturn
 
 from malachi_model.checker.conform.roles.checking.monitors import ProgramNode, RuleViolationError
+from malachi_model.checker.conform.roles.checking.shadows import LATER_SPEC_RULES
 from malachi_model.checker.conform.roles.under_test.programs import event_text
 from malachi_model.checker.model.target.playing.wording import envelope_text
 from malachi_model.checker.model.target.simulator.nodes import Event, Node, roles_in
@@ -137,7 +138,11 @@ class Evidence:
         """Yield the flaws of a message. Each check relies on those before it."""
         message, is_frontend = send.message, isinstance(node, Frontend)
         kinds = FROM_FRONTEND | SURVEY | m.Response if is_frontend else FROM_COORDINATOR
-        if not isinstance(message, kinds):
+        is_added_by_an_edit = isinstance(message, m.ToStore | m.ToVnode) and type(message) not in {
+            *LATER_SPEC_RULES,
+            m.Tail,
+        }
+        if not (isinstance(message, kinds) or is_added_by_an_edit):
             yield Flaw(TABLE, "its role never sends")
         if send.to not in _receivers(node.settings, self.brokers, message):
             yield Flaw(TABLE, f"is not for {send.to}")

@@ -171,6 +171,10 @@ class Shadow(ABC, Generic[State]):
         """Return the error for an answer that violates these rules."""
         return RuleViolationError(rule_ids, f"{when}, {self.name} gives a wrong answer", details)
 
+    def rule_ids_at(self, cause: object) -> str:
+        """Name the rules for a kind of event, which an edit may have added."""
+        return self.spec_rules_at.get(type(cause), f"your rule for {type(cause).__name__}")
+
     def hashes(self, _node: State, _event: Event, _sends: m.Sends) -> Iterator[str]:
         """Yield hints for the report, if a wrong hash could explain a wrong answer. Here, none."""
         yield from ()
@@ -292,7 +296,7 @@ class StoreShadow(Shadow[Store]):
             case m.Tail(segment):
                 return "TGT-11" if segment.seal is None else "TGT-12"
             case cause:
-                return self.spec_rules_at[type(cause)]
+                return self.rule_ids_at(cause)
 
     def probes(self, node: Store, event: Event) -> Iterator[m.Message]:
         """Ask for the inventory, and after a restart or a removal for records and markers."""
