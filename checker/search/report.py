@@ -8,7 +8,7 @@ import gc
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, field, fields
+from dataclasses import dataclass, field, fields, replace
 from functools import lru_cache
 from typing import Any, Literal
 
@@ -16,6 +16,7 @@ from malachi_model.checker.search.model import Accepting, Model, Parts, Progress
 from malachi_model.checker.support.errors import NoMachineCodeError
 from malachi_model.checker.support.process_memory import resident_bytes
 from malachi_model.checker.support.processes import REQUEST
+from malachi_model.checker.versions.evidence import Evidence, gathering
 
 Verdict = Literal["holds", "broken", "unfinished"]
 SAMPLED_COORDINATOR = "the coordinator"
@@ -173,6 +174,10 @@ class Report:
     """The parts of the model that were only sampled, such as `the coordinator`."""
     left_out: tuple[str, ...] = ()
     """The parts of the design that the search could not run, such as `the client`."""
+    stuck: Trace | None = None
+    """A run that gets stuck, perhaps only because of the model's bounds."""
+    evidence: Evidence = field(default_factory=Evidence, compare=False)
+    """What the user's own code has done, if the search ran `with_evidence`."""
 
     @property
     def caveat(self) -> str:
@@ -208,6 +213,13 @@ class Report:
         sentences += [f"the rule {name} never fires" for name in self.dead_rules]
         sentences += [f"the rule {name} fires, and is declared dead" for name in self.woken_rules]
         return tuple(sentences)
+
+
+def with_evidence(search: Callable[[], Report]) -> Report:
+    """Run a search, and add to its report what the user's own code has done in it."""
+    with gathering() as evidence:
+        report = search()
+    return replace(report, evidence=evidence)
 
 
 @dataclass(frozen=True, slots=True)

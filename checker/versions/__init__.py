@@ -11,6 +11,7 @@ that were last accepted, and has that code run? Each question has one answer, in
 - The loader: `rule_copies` runs another version beside the imported one. `frozen_rules` uses it for
   a released revision. `checkout_imports` imports a whole checkout instead, with its own checker.
 - The prober: `probes` makes the branches that a tool has chosen report when they are taken.
+  `watched_edits` and `probed_invariants` use it to gather `evidence` that a user's code has run.
 - The patcher: `patching` changes loaded functions for a while, and clears the caches around that.
 - The fuzzer: `function_comparison` calls both versions of a function, with arguments from
   `real_calls` and `mutated_values`. `step_counts` limits each call.

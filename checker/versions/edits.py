@@ -70,10 +70,10 @@ class Edit(NamedTuple):
 
 def edited_definitions() -> list[Edit]:
     """Return the edits of this program's sources: those of the rules first, and then the others."""
-    return [*_edits_of_rules(), *_edits_of_the_model()]
+    return [*edits_of_rules(), *_edits_of_the_model()]
 
 
-def _edits_of_rules() -> Iterator[Edit]:
+def edits_of_rules() -> Iterator[Edit]:
     """Yield the definitions in `reference` that differ from the recorded rules."""
     # The caller is reporting a failure already, which may well be a damaged record or a typo.
     with suppress(CommandError):

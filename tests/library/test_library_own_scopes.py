@@ -209,7 +209,7 @@ ticks = ["c1 ticks", "c1 ticks", "f1 ticks"]""",
 
 @pytest.mark.slow
 @pytest.mark.parametrize("cause", NEEDS_A_RETRY)
-def test_a_request_that_only_lacks_a_tick_leaves_a_scope_undecided(cause):
+def test_a_request_that_only_lacks_a_tick_leaves_a_scope_undecided(cause, capsys):
     """A frontend retries only at a tick.
 
     These scopes run out of ticks, which is no protocol bug.
@@ -217,6 +217,7 @@ def test_a_request_that_only_lacks_a_tick_leaves_a_scope_undecided(cause):
     file = written(f"{NETWORK}must_succeed = true\n{NEEDS_A_RETRY[cause]}")
 
     assert run(["check", file]) == Exit.UNDETERMINED
+    assert "The run has" in capsys.readouterr().out
     assert "not reached: a tick is left for each retry" in str(check(file))
 
 

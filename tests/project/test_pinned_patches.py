@@ -13,7 +13,7 @@ from testbed.checkouts import ROOT, Checkout
 from testbed.pinned_patches import BASES, PatchError, commit_of, patched, rules_at, with_additions
 from testbed.stored_edits import TABLE, listed_edits
 
-EXAMPLES = ("idempotent_producers", "new_request")
+EXAMPLES = ("idempotent_producers", "long_polls", "new_request")
 """Readers of the guide apply these to today's rules, and so do the tests of the guide."""
 PATCHES = sorted(
     path for path in (ROOT / "tests/data").rglob("*.patch") if path.parent.name not in EXAMPLES

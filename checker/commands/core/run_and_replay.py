@@ -36,6 +36,7 @@ from malachi_model.checker.model.malachi.bugs.protocol_bugs import protocol_bug_
 from malachi_model.checker.model.malachi.counterexamples.catalogue import counterexample_named
 from malachi_model.checker.model.malachi.defects.defects import defect_named
 from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.model.target.own_design import with_own_code
 from malachi_model.checker.report.malachi.bugs.expectations import expectation_of
 from malachi_model.checker.report.malachi.runs.counterexamples import save_exported
 from malachi_model.checker.report.malachi.runs.malachi_stories import story_of
@@ -50,6 +51,8 @@ from malachi_model.checker.support.verdicts import (
 )
 from malachi_model.checker.support.wording import counted, cut_middle, printable, wrapped
 from malachi_model.checker.versions.edits import edited_definitions
+from malachi_model.checker.versions.evidence import gathering
+from malachi_model.checker.versions.watched_edits import WatchedEdits
 
 SUFFIX = ".toml"
 SHOWN = 20
@@ -91,10 +94,13 @@ def run_cases(
     paths: Sequence[str], copies: Mapping[str, Path], *, is_told: bool, folder: Path | None
 ) -> JudgeOutcome:
     """Run the case files and return the outcome. `copies` maps each pipe to its saved content."""
-    run = CaseRunner(folder)
-    for path in find_case_files(paths, run):
-        run.run_case(path, copies.get(str(path), path))
+    run, edits = CaseRunner(folder), WatchedEdits()
+    with edits.probing(), gathering() as evidence:
+        for path in find_case_files(paths, run):
+            run.run_case(path, copies.get(str(path), path))
     checklist = cases_checklist(run.results, run.unplayed, is_told=is_told)
+    ran_target = any(isinstance(result.case, TargetCase) for _, result in run.results)
+    checklist = with_own_code(checklist, evidence, edits, ran_target=ran_target)
 
     def json_report() -> dict[str, object]:
         files = [case_json(path, result) for path, result in run.results]

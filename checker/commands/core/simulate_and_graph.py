@@ -33,6 +33,7 @@ from malachi_model.checker.commands.options import FILE, FOLDER, int_option, sec
 from malachi_model.checker.model.cases.scope_cases import NO_INVARIANT
 from malachi_model.checker.model.malachi.scopes.naming import tolerated_counterexamples
 from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.model.target.own_design import with_own_code
 from malachi_model.checker.report.malachi.runs import counterexamples
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.explore import search_failed_run
@@ -61,7 +62,6 @@ from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.shards import Shard
 from malachi_model.checker.support.verdicts import (
     Checklist,
-    Conclusion,
     Failed,
     Item,
     Passed,
@@ -72,6 +72,8 @@ from malachi_model.checker.support.verdicts import (
 from malachi_model.checker.support.watchdog import WATCHDOG
 from malachi_model.checker.support.wording import counted, unknown
 from malachi_model.checker.versions import edits
+from malachi_model.checker.versions.evidence import gathering
+from malachi_model.checker.versions.watched_edits import WatchedEdits
 
 
 @click.command("simulate")
@@ -174,20 +176,23 @@ def simulate_command(
         METER.advance(scope.name, (begun - 1) / walks)
         METER.show(f"{scope.name}: run {begun:,} of {walks:,}, {counted(taken, 'step')}")
 
-    report = simulate(
-        scope.build(),
-        walks=walks,
-        steps=steps,
-        seed=seed,
-        max_seconds=max_seconds,
-        progress=show_progress,
-    )
+    watched = WatchedEdits()
+    with watched.probing(), gathering() as evidence:
+        report = simulate(
+            scope.build(),
+            walks=walks,
+            steps=steps,
+            seed=seed,
+            max_seconds=max_seconds,
+            progress=show_progress,
+        )
     METER.skip_rest()
     if folder is not None:
         save_walk(folder, scope, report)
     again = f"malachi-model simulate {shlex.quote(scope.name)} --runs {walks}"
     again += f" --steps {steps} --seed {seed}"
-    conclusion = walk_conclusion(scope, report, repairs)
+    checklist = walk_checklist(scope, report, repairs)
+    conclusion = conclude(with_own_code(checklist, evidence, watched, ran_target=scope.is_target))
     if form == "json":
         write_json("simulate", walk_json(scope, report) | {"conclusion": conclusion.as_json()})
         return conclusion.exit_code
@@ -196,8 +201,8 @@ def simulate_command(
     return conclusion.show()
 
 
-def walk_conclusion(scope: Scope, report: WalkReport, repairs: tuple[str, ...]) -> Conclusion:
-    """Return the verdict on the random runs through a scope."""
+def walk_checklist(scope: Scope, report: WalkReport, repairs: tuple[str, ...]) -> Checklist:
+    """Return the checklist of the random runs through a scope."""
     name, protocol = short_name(scope.name), protocol_of(scope)
     known = tolerated_counterexamples(scope.name)
     limits, next_step = "", ""
@@ -219,7 +224,7 @@ def walk_conclusion(scope: Scope, report: WalkReport, repairs: tuple[str, ...]) 
         next_step = f"To search every state: {scope.command}"
     items = [item, *refused_repairs(repairs, [scope])]
     claim = pass_claim(has_known_bugs=bool(known))
-    return conclude(Checklist(protocol_title(protocol.adjective), claim, items, limits, next_step))
+    return Checklist(protocol_title(protocol.adjective), claim, items, limits, next_step)
 
 
 def refuse_misplaced_options(name: str | None, protocol: Protocol, *, is_verbose: bool) -> None:

@@ -17,7 +17,11 @@ from malachi_model.checker.commands.core.shared.random_runs import (
 )
 from malachi_model.checker.commands.options import Format
 from malachi_model.checker.model.parallel.campaign import Tally
-from malachi_model.checker.model.target.own_design import limits_of_own_design
+from malachi_model.checker.model.target.own_design import (
+    limits_of_own_design,
+    own_items,
+    with_overruled,
+)
 from malachi_model.checker.model.target.simulator.new_requests import NEW_FIELDS, NEW_REQUESTS
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.output import say, write_json
@@ -35,6 +39,7 @@ from malachi_model.checker.support.verdicts import (
     protocol_title,
 )
 from malachi_model.checker.support.wording import counted
+from malachi_model.checker.versions.watched_edits import WatchedEdits
 
 RUNS = 2_000
 """The number of runs if neither a number nor a time is given."""
@@ -57,7 +62,8 @@ class Simulating:
     def run(self, address: str | None, folder: Path | None, form: Format) -> Exit:
         """Play the runs here or on a scheduler's workers, report them, and return the exit code."""
         begun = time.monotonic()
-        with ExitStack() as stack:
+        edits = WatchedEdits(can_probe=address is None)
+        with edits.probing(), ExitStack() as stack:
             playing = random_runs.local_player(cores())
             if address is not None:
                 from malachi_model.checker.commands.core.checking.shared_check import connect_player  # noqa: PLC0415 - rarely needed
@@ -71,7 +77,7 @@ class Simulating:
         sampled = self.protocol.sampled(tally, is_complete=is_complete)
         failure = sampled.shrink_failure()
         saved = [sampled.save(failure, folder)] if failure and folder else []
-        conclusion = self._conclusion(sampled, failure)
+        conclusion = self._conclusion(sampled, failure, edits)
         if form == "json":
             content = self._as_json(sampled, failure, seconds)
             write_json("simulate", content | {"conclusion": conclusion.as_json()})
@@ -154,7 +160,9 @@ class Simulating:
         titles |= {name: f"request with a non-default {name}" for name in NEW_FIELDS}
         return {title: tally.answered[name] for name, title in titles.items()}
 
-    def _conclusion(self, sampled: Sampled, failure: ShrunkRun | None) -> Conclusion:
+    def _conclusion(
+        self, sampled: Sampled, failure: ShrunkRun | None, edits: WatchedEdits
+    ) -> Conclusion:
         """Return the verdict on the runs."""
         tally, name = sampled.tally, "the random runs"
         limits = [f"{self.shard.partial_warning().capitalize()}."] if self.shard else []
@@ -172,6 +180,12 @@ class Simulating:
         else:
             item = unfinished(name, f"they stopped early, after {counted(tally.runs, 'run')}")
         items: list[Item] = [item]
+        if isinstance(item, Passed):
+            ran_target, is_partial = self.protocol is TARGET, self.shard is not None
+            items += own_items(tally.evidence, ran_target=ran_target, is_optional=is_partial)
+            if any(isinstance(it, Untested) and not it.is_optional for it in items):
+                next_step = "check the guards of your invariant, or give more --runs."
+            items += edits.untested(tally.evidence)
         for request, replies in self._new_requests(tally).items():
             if not replies and failure is None:
                 reason = "no run got a reply to it, other than `unavailable`"
@@ -179,4 +193,5 @@ class Simulating:
                 next_step = "give more --runs, and check that the frontend handles the request."
         protocol = protocol_title(self.protocol.adjective)
         claim = pass_claim(has_known_bugs=bool(tally.bugs))
-        return conclude(Checklist(protocol, claim, items, " ".join(limits), next_step))
+        checklist = Checklist(protocol, claim, items, " ".join(limits), next_step)
+        return conclude(with_overruled(checklist, tally.evidence))

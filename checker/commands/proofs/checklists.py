@@ -16,6 +16,7 @@ from malachi_model.checker.support.verdicts import (
     protocol_title,
 )
 from malachi_model.checker.support.wording import counted
+from malachi_model.checker.versions.watched_edits import edits_of_other_protocols
 
 THEOREMS = (
     "To prove that acknowledged records are kept, run `malachi-model prove --protocol target` for"
@@ -56,7 +57,7 @@ def authoritative_checklist(
     return Checklist(
         protocol=f"{with_defect(protocol_title('documented'), defect)}, mode authoritative",
         claim=f"each step keeps {counted(len(outcome.rows), 'invariant')}",
-        items=[*obligation_items(outcome), *left_out],
+        items=[*obligation_items(outcome), *left_out, *edits_of_other_protocols(is_target=False)],
         limits=f"The proof covers one range with up to {counted(asked.segments, 'segment')}, in a"
         " mode that production does not use.",
         next_step=THEOREMS,
@@ -73,7 +74,7 @@ def raft_checklist(outcome: ProofOutcome, asked: ProofSetup, defect: str | None)
     return Checklist(
         protocol=f"{with_defect(protocol_with(asked.repairs or ()), defect)}, mode raft",
         claim="it is proved that acknowledged records are kept",
-        items=obligation_items(outcome),
+        items=[*obligation_items(outcome), *edits_of_other_protocols(is_target=False)],
         limits="The theorem allows no lost disk, and rests on the assumptions above.",
         next_step=next_step,
     )

@@ -25,6 +25,7 @@ from malachi_model.checker.support.verdicts import (
     protocol_title,
 )
 from malachi_model.checker.support.wording import counted
+from malachi_model.checker.versions.watched_edits import edits_of_other_protocols
 
 
 class TargetOptions(NamedTuple):
@@ -110,7 +111,7 @@ def _checklist(
     return Checklist(
         protocol=with_defect(protocol_title("target"), defect),
         claim="it is proved that acknowledged records are kept",
-        items=items,
+        items=[*items, *edits_of_other_protocols(is_target=True)],
         limits=limits,
         next_step=next_step,
     )

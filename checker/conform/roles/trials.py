@@ -44,6 +44,7 @@ from malachi_model.checker.model.cases.target_cases import why_impossible, why_n
 from malachi_model.checker.model.target.defects.seeding import Arrangement
 from malachi_model.checker.model.target.formats.codecs import WIRE_OF, Step
 from malachi_model.checker.model.target.invariants.harms import subject_of
+from malachi_model.checker.model.target.invariants.invariant_checker import OWN
 from malachi_model.checker.model.target.invariants.liveness_invariants import LIVENESS_INVARIANTS
 from malachi_model.checker.model.target.invariants.statements import statement_of
 from malachi_model.checker.model.target.playing import wording
@@ -71,7 +72,7 @@ from malachi_model.reference.target.values import Address, Settings
 SHRINKING_SECONDS = 20
 LINES = "the rule that each event gets one valid answer"
 """What a program breaks that hangs, dies or writes nonsense."""
-LIVENESS = frozenset(invariant.__name__ for invariant in LIVENESS_INVARIANTS)
+LIVENESS = frozenset(invariant.__name__ for invariant in (*LIVENESS_INVARIANTS, *OWN.of_liveness))
 
 
 @dataclass(frozen=True, slots=True)

@@ -31,6 +31,7 @@ from typing import Any, NamedTuple, Protocol
 from malachi_model.checker.search.report import collector_paused
 from malachi_model.checker.search.swarm import Affinities, Preferences
 from malachi_model.checker.support.processes import REQUEST, map_in_workers
+from malachi_model.checker.versions.evidence import Evidence, gathering
 
 # The shares below balance finding new places against trying the known ones further. The exact
 # numbers are guesses. `python -m bench.detection.guided_runs` helps to judge a change.
@@ -227,6 +228,8 @@ class EditTally:
     false_guarantee: str | None = None
     failing: Trial | None = None
     """The first run that breaks an invariant."""
+    evidence: Evidence = field(default_factory=Counter)
+    """What the user's invariants have done."""
 
 
 class NearEdit:
@@ -272,7 +275,8 @@ class NearEdit:
         ended: dict[int, Observation] = {}
         counted = 0
         with collector_paused():
-            for index, observation in map_in_workers(self.watcher.watch, trials, workers):
+            for index, (observation, evidence) in map_in_workers(self._watch, trials, workers):
+                self.tally.evidence += evidence
                 ended[index] = observation
                 # Results count in the order of the trials, whichever worker ends first.
                 while counted in ended:
@@ -280,6 +284,10 @@ class NearEdit:
                     counted += 1
                     if self.tally.failing is not None or REQUEST.is_made:
                         return
+
+    def _watch(self, trial: Trial) -> tuple[Observation, Evidence]:
+        with gathering() as evidence:
+            return self.watcher.watch(trial), evidence
 
     def next_trial(self) -> Trial:
         """Draw a run: an arranged one, one that goes back to a place, or that of the next seed."""

@@ -1,14 +1,30 @@
-"""Says in a verdict how a user's invariants and requests have changed what was checked."""
+"""Says in a verdict what became of a user's invariants, and how they changed what was checked."""
 
-from collections.abc import Iterator
+# ruff: noqa: PLC0415 - the target's invariants are slow to import, and most users have none
+
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from typing import TYPE_CHECKING
 
 from malachi_model.checker.model.target.simulator.new_requests import NEW_REQUESTS
-from malachi_model.checker.support.wording import listed
+from malachi_model.checker.support.verdicts import Checklist, Item, Passed, Untested, conclude
+from malachi_model.checker.support.wording import counted, listed
+from malachi_model.checker.versions.evidence import Evidence
+from malachi_model.checker.versions.watched_edits import WatchedEdits
+
+if TYPE_CHECKING:
+    from malachi_model.checker.versions.probed_invariants import Failure
+
+NO_REST = (
+    "no cluster came to rest: a scope needs `must_succeed` without faults or losses, or"
+    " `service_samples`"
+)
+NO_DEADLINE = "it gave no request a deadline in a liveness phase"
 
 
 def limits_of_own_design() -> Iterator[str]:
     """Yield a sentence on the replaced invariants and on the new requests, if there are any."""
-    from malachi_model.checker.model.target.invariants.invariant_checker import OWN  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.model.target.invariants.invariant_checker import OWN
 
     if replaced := [invariant.__name__ for invariant in OWN.replacing]:
         yield f"You have replaced {listed(replaced)}."
@@ -16,3 +32,77 @@ def limits_of_own_design() -> Iterator[str]:
         yield f"You have added {listed(added)}."
     if NEW_REQUESTS:
         yield f"No built-in invariant knows the right reply to {listed(NEW_REQUESTS)}."
+
+
+def overruled(evidence: Evidence) -> str:
+    """Return a phrase that counts the violations which replacements have hidden, if any."""
+    if not evidence:
+        return ""
+    from malachi_model.checker.model.target.invariants.own import OVERRULED
+
+    counts = [
+        f"{counted(count, 'violation')} of {label.split()[0]}"
+        for label, count in sorted(evidence.items())
+        if label.endswith(f" {OVERRULED}")
+    ]
+    return f"your replacements overruled {listed(counts)}" if counts else ""
+
+
+def with_overruled(checklist: Checklist, evidence: Evidence) -> Checklist:
+    """Return a checklist whose verdict counts the violations that replacements have hidden."""
+    if not (phrase := overruled(evidence)):
+        return checklist
+    if conclude(checklist).verdict == "PASS":  # only a pass shows its claim
+        return replace(checklist, claim=f"{checklist.claim}, but {phrase}")
+    return replace(checklist, limits=f"{checklist.limits} In all, {phrase}.".lstrip())
+
+
+def with_own_code(
+    checklist: Checklist, evidence: Evidence, edits: WatchedEdits, *, ran_target: bool
+) -> Checklist:
+    """Add the user's invariants and edits to the checklist of some chosen runs, as optional."""
+    if conclude(checklist).verdict == "PASS":
+        own = [*own_items(evidence, ran_target=ran_target), *edits.untested(evidence)]
+        checklist = replace(checklist, items=[*checklist.items, *own])
+    return with_overruled(checklist, evidence)
+
+
+def own_items(evidence: Evidence, *, ran_target: bool, is_optional: bool = True) -> Iterator[Item]:
+    """Yield what became of each invariant in `spec/own_invariants.py`."""
+    from malachi_model.spec import own_invariants
+
+    if all(name.startswith("_") for name in vars(own_invariants)):
+        return
+    from malachi_model.checker.model.target.invariants.invariant_checker import OWN
+
+    if not ran_target:
+        for name in OWN.failures:
+            yield Untested(name, "only for the target protocol", is_optional=True)
+        return
+    yield from items_of_invariants(OWN.failures, evidence, is_optional=is_optional)
+    for name in OWN.helpers:
+        reason = "an import that the file calls is taken for a helper"
+        yield Untested(f"{name} by itself", reason, is_optional=True)
+
+
+def items_of_invariants(
+    failures: "Mapping[str, list[Failure] | None]", evidence: Evidence, *, is_optional: bool
+) -> Iterator[Item]:
+    """Yield what became of some invariants, given the ways in which each can fail."""
+    from malachi_model.checker.model.target.invariants.invariant_checker import OWN
+    from malachi_model.checker.model.target.invariants.own import TIMED
+    from malachi_model.checker.versions.probed_invariants import UNIT, items_of_invariant
+
+    subjects = {it.__name__: subject for subject, some in OWN.added.items() for it in some}
+    replaced = {original.__name__ for original in OWN.replacing}
+    for name, ways in failures.items():
+        if timed := evidence[f"{name} {TIMED}"]:
+            yield Passed(name, timed, UNIT)
+        elif subjects.get(name) == "operation":
+            yield Untested(name, NO_DEADLINE, kind="not exercised", is_optional=is_optional)
+        elif subjects.get(name) == "rest" and not evidence[name]:
+            yield Untested(name, NO_REST, kind="not exercised", is_optional=is_optional)
+        elif name in replaced and ways == []:
+            yield Untested(name, "your replacement turns it off", is_optional=True)
+        else:
+            yield from items_of_invariant(name, ways, evidence, is_optional=is_optional)

@@ -22,7 +22,7 @@ from malachi_model.checker.model.target.playing import wording
 from malachi_model.checker.model.target.playing.vanished_topics import vanished_topics
 from malachi_model.checker.model.target.random.random_runs import Run
 from malachi_model.checker.model.target.random.simplifying import simplified
-from malachi_model.checker.model.target.scopes.scope_runs import run_of
+from malachi_model.checker.model.target.scopes.scope_runs import harm_of, is_at_rest, run_of
 from malachi_model.checker.model.target.simulator.actions import Ask, Drop, Fault
 from malachi_model.checker.model.target.simulator.nodes import Layout
 from malachi_model.checker.model.target.simulator.revisions import LATEST
@@ -96,13 +96,28 @@ def story_in_scope(scope: Scope, trace: Trace, *, is_named: bool) -> tuple[list[
     model, invariant = scope.build(), trace.law.name
     run, origin = run_of(model, trace), ""
     if invariant not in run.broken:
-        return None
+        if trace.loop != len(trace.moves) and not is_at_rest(trace):
+            return None
+        # The run is stuck, which none of its steps shows.
+        harm = harm_of(model, trace)
+        return story_lines(run, harm, cause_of(run), f", in {scope.name}"), f"{harm}."
     if is_named:
         origin = f", in {scope.name}"
     elif not scope.again:  # A random run has been simplified before it became a scope.
         run, origin = simplified(run, invariant), f", shrunk from one in {scope.name}"
     harm = dict(run.player.violations)[invariant]
     return story_lines(run, harm, cause_of(run), origin), f"{harm}."
+
+
+def stuck_lines(scope: Scope, trace: Trace) -> list[str]:
+    """Return the story of a run in which a request waits for a tick that the scope lacks."""
+    told = story_in_scope(scope, trace, is_named=True)
+    assert told is not None, "a stuck run has a story"
+    advice = (
+        "With further ticks, the request succeeds. If it must not need them, say so in an invariant"
+        " with the parameters (truth, rest): see docs/guides/try-a-design-change.md."
+    )
+    return ["", *told[0], "", *wrapped(advice)]
 
 
 def story_lines(run: Run, harm: str, cause: Cause | None, origin: str = "") -> list[str]:

@@ -47,7 +47,7 @@ def checkout_with(folder, *patches):
     return copy
 
 
-@pytest.mark.parametrize("example", ["idempotent_producers", "new_request"])
+@pytest.mark.parametrize("example", ["idempotent_producers", "new_request", "long_polls"])
 def test_an_example_changes_no_file_of_the_checker(example):
     text = "".join(patch.read_text("utf-8") for patch in (DATA / example).glob("*.patch"))
 

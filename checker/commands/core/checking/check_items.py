@@ -8,10 +8,13 @@ from collections.abc import Iterator, Sequence
 
 from malachi_model.checker.commands.core.checking.check_state import CheckState
 from malachi_model.checker.commands.core.shared import check_report
-from malachi_model.checker.commands.core.shared.protocols import protocol_of
+from malachi_model.checker.commands.core.shared.protocols import TARGET, protocol_of
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.scopes.naming import RUN, parse_name
 from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.model.target.own_design import (
+    own_items,
+)
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.verdicts import Failed, Item, Passed, Untested
@@ -49,11 +52,27 @@ def items_of(run: CheckState) -> Iterator[Item]:
     yield from _self_test_items(run)
     yield from run.untested
     yield from _left_out_items(run)
+    if run.error is None and not run.is_broken:
+        yield from _items_of_own_code(run)
     if run.error is None and run.proof_verdict != "proved" and lack_a_proof():
         reason = (
             "it does not cover these rules: run `malachi-model prove --protocol target --record`"
         )
         yield Untested("the target's proof", reason, is_optional=True)
+
+
+def _items_of_own_code(run: CheckState) -> Iterator[Item]:
+    """Yield what became of the user's invariants, and of an edit at which no run was aimed."""
+    evidence = run.evidence
+    left_out = {name for scope in run.scopes for name in scope.without}
+    ran_target = any(scope.is_target for scope in run.scopes)
+    # Without all random runs, a correct invariant may well have no occasion to apply.
+    is_partial = run.shard is not None or not run.campaigns.has_passed(TARGET)
+    for item in own_items(evidence, ran_target=ran_target, is_optional=is_partial):
+        if item.name not in left_out:
+            yield item
+    if run.watched_edits is not None:
+        yield from run.watched_edits.untested(evidence)
 
 
 def unfinished(name: str, reason: str) -> Untested:

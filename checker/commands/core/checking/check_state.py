@@ -18,8 +18,10 @@ from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.shards import Shard
 from malachi_model.checker.support.verdicts import Conclusion, Untested
 from malachi_model.checker.versions.edits import Edit
+from malachi_model.checker.versions.evidence import Evidence
 from malachi_model.checker.versions.probes import Probe
 from malachi_model.checker.versions.snapshots import Snapshot
+from malachi_model.checker.versions.watched_edits import WatchedEdits
 
 if TYPE_CHECKING:
     from malachi_model.checker.commands.core.checking.check_edit import EditCheck
@@ -82,6 +84,10 @@ class CheckState:
     """The options of the command that choose its random runs, each after a space."""
     edit_check: "EditCheck | None" = None
     """The check of the edit, if the rules differ from the recorded ones."""
+    watched_edits: WatchedEdits | None = None
+    """The edits, if there are any and `edit_check` does not try them."""
+    can_probe: bool = True
+    """Whether all searches run the rules on concrete values, here and from their beginning."""
     untaken: list[Probe] | None = None
     """The branches of the reference that no scope or random run has taken, if that is measured."""
     role_coverage: "RoleCoverage | None" = None
@@ -132,6 +138,16 @@ class CheckState:
         return len(
             {name for _, report in self.reports for name in check_report.applied_invariants(report)}
         )
+
+    @property
+    def evidence(self) -> Evidence:
+        """What the user's own code has done in all searches and runs."""
+        parts = [report.evidence for _, report in self.reports]
+        for campaign in self.campaigns.campaigns:
+            parts += (tally.evidence for tally in campaign.ended_tallies())
+        if self.edit_check is not None:
+            parts += (runs.near.tally.evidence for runs in self.edit_check.runs)
+        return sum(parts, Evidence())
 
     @property
     def edit_outcome(self) -> str | None:

@@ -13,7 +13,7 @@ from malachi_model.checker.commands.core.shared.protocols import (
     protocol_of,
 )
 from malachi_model.checker.model.scopes.counts import count_problem
-from malachi_model.checker.model.target.own_design import limits_of_own_design
+from malachi_model.checker.model.target.own_design import limits_of_own_design, with_overruled
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.verdicts import (
     Checklist,
@@ -46,7 +46,8 @@ def conclusion_of(run: CheckState) -> Conclusion:
     if run.shard is not None:
         limits.insert(0, f"{run.shard.partial_warning().capitalize()}.")
     claim = check_summary.pass_claim(has_known_bugs=has_known_bugs)
-    return conclude(Checklist(_title(protocols), claim, items, " ".join(limits), next_step))
+    checklist = Checklist(_title(protocols), claim, items, " ".join(limits), next_step)
+    return conclude(with_overruled(checklist, run.evidence))
 
 
 def json_verdict(run: CheckState, conclusion: Conclusion) -> str:
@@ -104,9 +105,7 @@ def _limits_of_a_pass(run: CheckState, protocols: Sequence[Protocol]) -> Iterato
         searches = "The search" if len(run.reports) == 1 else "Some searches"
         yield f"{searches} only sampled {listed(sampled)}."
     if run.edit_check is None:
-        if run.edit is not None:
-            yield "Your edit of reference/ was not tried, because it concerns another protocol."
-        elif run.is_recording and run.are_rules_edited and not run.campaigns.campaigns:
+        if run.is_recording and run.are_rules_edited and not run.campaigns.campaigns:
             yield "The edited rules are not recorded, because that needs a check with random runs."
     elif run.edit_check.false_guarantee:
         yield "With your edit, a message breaks its guarantee."

@@ -15,7 +15,7 @@ from malachi_model.checker.model.parallel.campaign import Sample
 from malachi_model.checker.model.parallel.parallel_searches import group_jobs
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.explore import search
-from malachi_model.checker.search.report import Progress, Report
+from malachi_model.checker.search.report import Progress, Report, with_evidence
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.output import Show, TaskCounts, complain, progress_line
 from malachi_model.checker.support.processes import REQUEST, map_in_workers
@@ -88,15 +88,16 @@ class ScopeSearch:
                 show(check_searches.progress_text(str(self), far))
 
         expected = scope.size.states if scope.size else None
+        options = check_searches.search_options_for(model, expected, self.given | {"workers": 1})
         try:
-            return search(
-                model,
-                max_states=self.max_states,
-                max_seconds=self.max_seconds,
-                progress=progress,
-                options=check_searches.search_options_for(
-                    model, expected, self.given | {"workers": 1}
-                ),
+            return with_evidence(
+                lambda: search(
+                    model,
+                    max_states=self.max_states,
+                    max_seconds=self.max_seconds,
+                    progress=progress,
+                    options=options,
+                )
             )
         except TooDeepError:
             return None

@@ -12,6 +12,7 @@ from malachi_model.checker.model.scopes.counts import count_problem
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.sizes import depth_mismatch_text
 from malachi_model.checker.model.scopes.vacuity import coverage_problems, why_never_met, why_vacuous
+from malachi_model.checker.model.target.own_design import own_items
 from malachi_model.checker.report.common.failures import (
     MOST,
     WIDTH,
@@ -35,6 +36,7 @@ from malachi_model.checker.report.malachi.runs.malachi_stories import story_of_s
 from malachi_model.checker.report.run_harm import describe_harm
 from malachi_model.checker.search.audit import AuditError
 from malachi_model.checker.search.report import GoalReport, InvariantReport, Report, Trace
+from malachi_model.checker.support.verdicts import Untested
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.versions import edits
 from malachi_model.checker.versions.edits import Edit
@@ -80,9 +82,10 @@ def recorded_mismatch(scope: Scope, report: Report) -> str | None:
 
 def applied_invariants(report: Report) -> set[str]:
     """Return the names of a report's invariants, except those that are known never to apply."""
+    own = own_items(report.evidence, ran_target=True) if report.evidence else ()
     return {
         invariant.name for invariant in report.laws if invariant.met != 0 and invariant.cases != 0
-    }
+    } - {item.name for item in own if isinstance(item, Untested)}
 
 
 def why_undetermined(report: Report) -> str | None:
@@ -251,6 +254,8 @@ def as_json(scope: Scope, report: Report) -> dict[str, object]:
         content["notes"] = list(report.notes)
     if report.sampled:
         content["sampled"] = list(report.sampled)
+    if report.stuck is not None:
+        content["stuck"] = trace_json(displayed_trace(scope, report.stuck))
     if scope.without:
         content["without"] = list(scope.without)
     if report.trace is not None:
@@ -618,6 +623,10 @@ def detail_lines(
         if scope.is_target:
             yield "These are the search's own steps. The report below numbers the run differently."
         yield trace_report(scope, report.trace, scope.command)
+    if report.stuck is not None:
+        from malachi_model.checker.report.target.target_stories import stuck_lines  # noqa: PLC0415 - slow to import
+
+        yield from stuck_lines(scope, report.stuck)
     yield from seen.lines(scope, scope.command)
     goals, rules = sum(not goal.reached for goal in report.goals), len(report.dead_rules)
     if is_verbose:

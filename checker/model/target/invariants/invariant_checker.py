@@ -83,7 +83,6 @@ OWN = OwnInvariants(own_invariants, (*SAFETY_INVARIANTS, *LIVENESS_INVARIANTS))
 OF_SEGMENTS = (*COPY_INVARIANTS, *OWN.added["segment"])
 OF_CHANGES = (*LISTING_INVARIANTS, *OWN.added["change"])
 OF_ANSWERS = (*ANSWER_INVARIANTS, *OWN.added["call"])
-REPLACEMENTS = OWN.replacing
 
 
 def violations_of(
@@ -94,7 +93,7 @@ def violations_of(
     An invariant that the cluster's revision of the protocol does not guarantee is ignored.
     """
     for invariant in invariants:
-        harm = REPLACEMENTS.get(invariant, invariant)(truth, subject)
+        harm = OWN.replacing.get(invariant, invariant)(truth, subject)
         if harm is not None and invariant.__name__ not in truth.terms.unpromised:
             yield Violation(invariant.__name__, harm)
 

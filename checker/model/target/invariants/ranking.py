@@ -8,7 +8,7 @@ from malachi_model.checker.model.target.invariants import (
     listing_invariants,
     liveness_invariants,
 )
-from malachi_model.checker.model.target.invariants.invariant_checker import OF_ANSWERS
+from malachi_model.checker.model.target.invariants.invariant_checker import OF_ANSWERS, OWN
 from malachi_model.checker.model.target.invariants.operator_invariants import (
     an_answer_on_health_is_true,
 )
@@ -37,6 +37,7 @@ _INVARIANTS: Mapping[Rank, Iterable[Callable[..., str | None]]] = {
     Rank.FAILED_REQUEST: (
         liveness_invariants.every_valid_request_succeeds,
         liveness_invariants.repeated_consumes_make_progress,
+        *OWN.of_liveness,
     ),
     Rank.NEEDLESS_WORK: liveness_invariants.COST_INVARIANTS,
     Rank.UNFINISHED_WORK: liveness_invariants.LIVENESS_INVARIANTS,

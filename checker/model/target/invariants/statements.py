@@ -49,7 +49,8 @@ def statement_in(function: Callable[..., object]) -> Statement:
 
 def invariant_named(name: str) -> Callable[..., str | None]:
     """Return any invariant that a run can break, also those that no search checks."""
-    return ALL_INVARIANTS[name]
+    # The library's `check` adds invariants for the time of a search.
+    return {own.__name__: own for own in OWN.all}.get(name) or ALL_INVARIANTS[name]
 
 
 def statement_of(invariant: str) -> Statement:

@@ -26,6 +26,7 @@ from malachi_model.checker.model.target.invariants.partial_healing import Healin
 from malachi_model.checker.model.target.invariants.truth import Call, Truth
 from malachi_model.checker.model.target.playing.added_requests import draw_added_kind, draw_by_type
 from malachi_model.checker.model.target.playing.liveness_conditions import Conditions
+from malachi_model.checker.model.target.playing.own_liveness import check_at_rest, enforce_deadlines
 from malachi_model.checker.model.target.playing.player import Player
 from malachi_model.checker.model.target.playing.rounds import (
     Rounds,
@@ -147,6 +148,8 @@ class Driver:
             frontend = self.dice.choice(self.frontends)
             asked[client] = player.ask(client, frontend, operation), frontend
         self.rounds.deliver()
+        if self.is_due and not asked:
+            check_at_rest(player, RECOVERY_ROUNDS)
         for request, frontend in asked.values():
             has_waited = self._waiting_rounds > rounds_before
             self.demand_success(request, frontend, has_waited=has_waited)
@@ -171,8 +174,11 @@ class Driver:
         """
         if not self.is_due:
             return self.result(request)
+        check_at_rest(self.player, RECOVERY_ROUNDS)
+        has_waited = has_waited or self.result(request) is None
+        enforce_deadlines(self.player, request, frontend, self._waiting_round)
         call = self.truth.calls[request]
-        if call.result is None or has_waited:
+        if has_waited:
             call = self.last_try(request, frontend, self._waiting_round)
             if is_unavailable(call.result) and not self.is_patient:
                 return call.result  # With such short timeouts, a request that waits may fail.

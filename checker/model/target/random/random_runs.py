@@ -16,6 +16,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from malachi_model.checker.model.target.invariants.invariant_checker import OWN
 from malachi_model.checker.model.target.invariants.liveness_invariants import LIVENESS_INVARIANTS
 from malachi_model.checker.model.target.invariants.ranking import Rank, rank_of
 from malachi_model.checker.model.target.playing.forks import forked
@@ -217,7 +218,7 @@ def shrink(failed: Run, keeping: frozenset[str] | None = None) -> Run:
     faults stays one line, since the phase would fail for any missing delivery alone.
     """
     wanted = keeping or failed.worst
-    liveness = {invariant.__name__ for invariant in LIVENESS_INVARIANTS}
+    liveness = {invariant.__name__ for invariant in (*LIVENESS_INVARIANTS, *OWN.of_liveness)}
     if len(failed.player.played) > LONG_RUN and not failed.broken & liveness:
         failed = _with_fewer_requests(failed, wanted)
     lines: list[Line] = [(played.action, played.message) for played in failed.player.played]

@@ -40,6 +40,7 @@ from malachi_model.checker.model.target.invariants.liveness_invariants import (
     Answered,
     every_valid_request_succeeds,
 )
+from malachi_model.checker.model.target.invariants.own import Rest
 from malachi_model.checker.model.target.invariants.partial_healing import (
     Write,
     partly_healed_after,
@@ -214,16 +215,18 @@ class ScopeChecker:
         self.suspected = suspected
         """The brokers that a node may come to suspect in this search."""
         self.invariants = invariants
+        timely = {invariant.__name__ for invariant in SAFETY.of_changes}
         self.at_changes = tuple(
             invariant
             for invariant in invariants.of_changes
-            if invariant in SAFETY.of_changes and invariant not in BUILT_IN.of_changes
+            if invariant.__name__ in timely and invariant not in BUILT_IN.of_changes
         )
         """The user's invariants about changes, which need not stay true when a reply follows.
 
         As in a single run, they are checked only in the step that makes the change.
         """
         self._after_changes = [it for it in invariants.of_changes if it not in self.at_changes]
+        self.of_rest = OWN.in_force(OWN.added["rest"], guarded)
         # The search asks for each invariant by itself, and one call checks all of a kind.
         self._of_segments = cache(self._judge_segments)
         self._of_changes = cache(self._judge_changes)
@@ -300,6 +303,28 @@ class ScopeChecker:
         stores = (state[broker] for broker in self.layout.brokers)
         of_segments = self._of_segments(state[FACTS], *stores)
         return {**of_segments, **self._of_changes(state[FACTS], state[CALLS])}
+
+    def rest_invariants(self, nodes: tuple[str, ...], links: tuple[str, ...]) -> tuple[Law, ...]:
+        """Return the user's invariants of the states in which all links are empty."""
+        check = partial(self._judge_rest, nodes)
+        reads = (FACTS, CALLS, *nodes, *links)
+        return tuple(
+            Law(*title_of(each), reads, partial(_holds, each.__name__, check))
+            for each in self.of_rest
+        )
+
+    def _judge_rest(
+        self, names: tuple[str, ...], facts: Facts, calls: Calls, *values: object
+    ) -> Harms:
+        nodes, links = values[: len(names)], values[len(names) :]
+        return (
+            {} if any(links) else self.at_rest(facts, calls, dict(zip(names, nodes, strict=True)))
+        )
+
+    def at_rest(self, facts: Facts, calls: Calls, nodes: Mapping[Address, Any]) -> Harms:
+        """Return the violations of `of_rest`, in a state without a message in flight."""
+        truth = self.truth(facts, calls, (nodes[broker] for broker in self.layout.brokers))
+        return _harms(self.of_rest, truth, [Rest(nodes)])
 
     def in_step(self, _step: Step | None, before: Parts, after: Parts) -> Harms:
         """Return the violations in the replies and the changes between two states."""

@@ -67,6 +67,7 @@ from malachi_model.checker.model.target.scopes.scope_lines import (
 from malachi_model.checker.model.target.scopes.scope_runs import model_of_run
 from malachi_model.checker.model.target.simulator.actions import (
     Ask,
+    Drop,
     Elapse,
     Fault,
     Fire,
@@ -77,7 +78,7 @@ from malachi_model.checker.model.target.simulator.actions import (
 )
 from malachi_model.checker.model.target.simulator.clients import Session, bypass, session_after
 from malachi_model.checker.model.target.simulator.nodes import Layout, Roles
-from malachi_model.checker.search.model import Goal, Limit, Model, ProgressGoal
+from malachi_model.checker.search.model import Goal, Law, Limit, Model, ProgressGoal
 from malachi_model.reference.target.messages import Request, Unavailable
 from malachi_model.reference.target.values import Address
 from malachi_model.spec.vocabulary import Broker
@@ -201,7 +202,7 @@ class TargetScope:
             name,
             initial,
             steps,
-            laws=self.checker.state_invariants(),
+            laws=(*self.checker.state_invariants(), *self._rest_invariants()),
             # Only the steps of these two rules can send a reply to a client.
             step_laws=self.checker.step_invariants(rule_names & {"ask", "answer"}),
             goals=tuple(
@@ -321,6 +322,17 @@ class TargetScope:
                 # A new disk gets the number of disks lost so far as its id, as in a single run.
                 lost_disks = sum(isinstance(action, LoseDisk) for action in actions)
                 yield Offer(fault, left=happened, fresh_id=lost_disks)
+
+    def _rest_invariants(self) -> tuple[Law, ...]:
+        """Return the user's invariants at rest, if all messages arrive and nothing fails.
+
+        After a fault or a loss, a correct design may need a tick, which a run need not have left.
+        """
+        has_faults = any(isinstance(it, Fault | Drop) for it in (*self.wiring.first, *self.faults))
+        if has_faults or self.bounds.lost or not self.bounds.must_succeed:
+            return ()
+        links = (source.variable for _, source in self.sources() if source.rule_name == "deliver")
+        return self.checker.rest_invariants(tuple(self.nodes), tuple(links))
 
     def _liveness(self) -> tuple[ProgressGoal, ...]:
         """Return the liveness property that all requests succeed, if the scope demands that."""

@@ -3,7 +3,7 @@
 For example, retention removes a segment while a consumer reads it. The frontend would try again at
 its next tick, but the run has used up the ticks that the scope lists. The search takes that for a
 request that never gets a reply. So that run is continued in the simulator, with more ticks. If the
-request then succeeds, the run shows no bug, and the scope is undecided.
+request then succeeds, the scope is undecided, and the report shows the run for the user to judge.
 """
 
 from contextlib import suppress
@@ -45,7 +45,7 @@ def excusing_missing_ticks(scope: TargetScope, model: Model, report: Report) -> 
         for invariant in report.laws
     )
     goals = (*report.goals, GoalReport(RETRY_GOAL, reached=False))
-    return replace(report, trace=None, laws=tuple(invariants), goals=goals)
+    return replace(report, trace=None, stuck=trace, laws=tuple(invariants), goals=goals)
 
 
 def _succeeds_with_more_ticks(scope: TargetScope, player: Player) -> bool:

@@ -19,6 +19,7 @@ from dataclasses import replace
 from typing import Any
 
 from malachi_model.checker.model.target.invariants.harms import Harm, subject_of
+from malachi_model.checker.model.target.invariants.invariant_checker import OWN
 from malachi_model.checker.model.target.invariants.ranking import worst_first
 from malachi_model.checker.model.target.invariants.statements import invariant_named
 from malachi_model.checker.model.target.invariants.truth import segment_name
@@ -157,6 +158,11 @@ def _action_for(happening: Happening, player: Player) -> Action:
     return Deliver(next(matching_ids), is_repeated)
 
 
+def is_at_rest(trace: Trace) -> bool:
+    """Whether a counterexample is to one of the user's invariants at rest."""
+    return any(invariant.__name__ == trace.law.name for invariant in OWN.added["rest"])
+
+
 def harm_of(model: Model, trace: Trace) -> str:
     """Say in words what breaks the invariant at the end of a counterexample."""
     is_of_a_run = trace.remark in {THEN_LIVENESS, IN_RUNS_ONLY}
@@ -167,6 +173,9 @@ def harm_of(model: Model, trace: Trace) -> str:
     last = states[-1]
     before = states[-2] if trace.moves else last
     harms = {**checker.in_state(last), **checker.in_step(None, before, last)}
+    if is_at_rest(trace):
+        nodes = {name: last[name] for name in _wiring_of(model).peers}
+        harms |= checker.at_rest(last[FACTS], last[CALLS], nodes)
     if trace.law.name in harms:
         return harms[trace.law.name]
     # No safety invariant has that name, so the counterexample is about liveness.

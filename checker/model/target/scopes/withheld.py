@@ -14,6 +14,7 @@ from functools import cache, partial, wraps
 from typing import Any, NoReturn, TypeVar
 
 from malachi_model.checker.model.target.invariants.listing_invariants import Change
+from malachi_model.checker.model.target.invariants.own import Rest
 from malachi_model.checker.model.target.invariants.refused_reads import (
     failing_after_a_refusal,
     refuse,
@@ -66,15 +67,21 @@ def guarded(invariant: Callable[..., str | None]) -> Callable[..., str | None]:
 
     @wraps(invariant)
     def harm(truth: Truth, subject: object, *built_in: str | None) -> str | None:
-        absent = "calls" if isinstance(subject, Segment) else "stores"
-        visible = _hiding(truth, (absent, "suspected", "latest_clock"))
+        has_stores, has_calls = (
+            isinstance(subject, Segment | Rest),
+            not isinstance(subject, Segment),
+        )
+        given = {"stores": has_stores, "calls": has_calls}
+        visible = _hiding(truth, tuple(name for name in _WHY_NOT_IN_TRUTH if not given.get(name)))
         visible.listings = Map(
             (name, _visible_history(history)) for name, history in truth.listings.items()
         )
-        if isinstance(subject, Segment):
+        if has_stores:
             visible.stores = {name: visible_node(store) for name, store in truth.stores.items()}
-        else:
+        if has_calls:
             visible.calls = visible_calls(truth.calls, subject)
+        if isinstance(subject, Rest):
+            subject = Rest({name: visible_node(node) for name, node in subject.nodes.items()})
         if isinstance(subject, Change):
             before, after = visible.history(subject.after.topic.name)[-2:]
             subject = subject._replace(before=before, after=after)

@@ -7,6 +7,7 @@ from malachi_model.checker.model.target.invariants.copy_invariants import (
     a_sealed_segment_is_on_a_majority,
     no_acknowledged_record_is_lost,
 )
+from malachi_model.checker.model.target.invariants.invariant_checker import OWN
 from malachi_model.checker.model.target.invariants.liveness_invariants import LIVENESS_INVARIANTS
 from malachi_model.checker.model.target.invariants.statements import INVARIANTS, statement_of
 from malachi_model.checker.model.target.invariants.truth import segment_name
@@ -89,7 +90,7 @@ def invariant_lines(player: Player) -> Iterator[str]:
     has_lost_too_much = bool(_short_of_copies(player).keys() & player.losses.forfeited)
     for name, invariant in INVARIANTS.items():
         line = f"{in_words(name)} {statement_of(name).rule_id}"
-        if invariant in LIVENESS_INVARIANTS:
+        if invariant in (*LIVENESS_INVARIANTS, *OWN.of_liveness):
             line += " (only when the faults end and liveness is required)"
         elif invariant in OF_COPIES and has_lost_too_much:
             line += " (not guaranteed here, because too many copies are lost)"

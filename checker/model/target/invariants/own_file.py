@@ -1,0 +1,126 @@
+"""Finds the invariants in `spec/own_invariants.py`, and refuses any that would go unchecked."""
+
+import ast
+import linecache
+import sys
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from inspect import signature
+from types import ModuleType
+from typing import Any
+
+from malachi_model.checker.support.checkouts import path_in_model
+from malachi_model.checker.support.errors import RuleError
+from malachi_model.checker.versions.probed_invariants import written_function
+
+PATH = "spec/own_invariants.py"
+SUBJECTS = ("segment", "change", "call", "rest", "operation")
+"""The names that the second parameter of a new invariant may have."""
+_OURS = ("malachi_model.checker.", "malachi_model.reference.", "malachi_model.spec.laws.")
+
+
+def parameters_of(function: Callable[..., Any]) -> tuple[str, ...]:
+    """Return the names of the parameters that the checker has to fill, without any leading _."""
+    return tuple(
+        name.lstrip("_")
+        for name, parameter in signature(function).parameters.items()
+        if parameter.default is parameter.empty or name in {"truth", *SUBJECTS, "built_in"}
+    )
+
+
+def error_in(function: Callable[..., Any], said: str) -> RuleError:
+    """Return an error at the place where a function is written."""
+    if (written := written_function(function)) is None:
+        return RuleError(said, PATH)
+    code = written.__code__
+    return RuleError(said, path_in_model(code.co_filename) or PATH, code.co_firstlineno)
+
+
+def invariants_in(module: ModuleType) -> tuple[dict[str, Callable[..., Any]], list[str]]:
+    """Return a module's invariants by name, and the imports that it uses as helpers instead.
+
+    Raises RuleError if an invariant is hidden by another, or inside some other value.
+    """
+    calls = [node for node in ast.walk(_syntax_of(module)) if isinstance(node, ast.Call)]
+    used = {ast.unparse(it).partition(".")[0] for call in calls for it in (call.func, *call.args)}
+    found, helpers = {}, []
+    for name, value in vars(module).items():
+        if name.startswith("_"):
+            continue
+        is_written_here = getattr(value, "__module__", None) == module.__name__
+        if is_written_here and callable(value) and not isinstance(value, type):
+            found[name] = value
+        elif not _is_like_an_invariant(value):
+            if name not in used:
+                _refuse_members(name, value, vars(module).values())
+        elif name not in used:
+            found[name] = value
+        elif parameters_of(value) in [("truth", subject) for subject in SUBJECTS]:
+            helpers.append(name)
+    for name, function in found.items():
+        _refuse_namesakes(module, name)
+        written = written_function(function)
+        if written is not None and written.__module__ in sys.modules:
+            _refuse_namesakes(sys.modules[written.__module__], written.__name__)
+    return found, helpers
+
+
+def _syntax_of(module: ModuleType) -> ast.Module:
+    return ast.parse("".join(linecache.getlines(getattr(module, "__file__", ""))))
+
+
+def _is_like_an_invariant(value: Any) -> bool:  # noqa: ANN401 - any global
+    written = None if isinstance(value, type) else written_function(value)
+    if written is None or str(written.__module__).startswith(_OURS):
+        return False
+    if str(written.__module__).partition(".")[0] in sys.stdlib_module_names:
+        return False
+    parameters = parameters_of(value)
+    # A decorator without `wraps` leaves only `*args`.
+    is_marked = not {"truth", "args"}.isdisjoint(parameters)
+    return is_marked or (len(parameters) > 1 and parameters[1] in SUBJECTS)
+
+
+def _refuse_members(name: str, value: object, named: Iterable[object]) -> None:
+    """Raise RuleError if a module, class or collection has an invariant that is not `named`."""
+    members: Iterable[object] = ()
+    if isinstance(value, ModuleType | type):
+        members = (member for key, member in vars(value).items() if not key.startswith("_"))
+    elif isinstance(value, Mapping):
+        members = value.values()
+    elif isinstance(value, list | tuple | set):
+        members = value
+    for member in members:
+        if callable(member) and member not in named and _is_like_an_invariant(member):
+            advice = "give each its own name in this file, or begin a helper's name with _"
+            raise RuleError(f"the invariants inside {name} would not be checked: {advice}", PATH)
+
+
+def _refuse_namesakes(module: ModuleType, name: str) -> None:
+    """Raise RuleError if a module binds a name twice, so that Python has kept only the second."""
+    lines = {
+        ast.dump(statement): statement.lineno
+        for statement in _syntax_of(module).body
+        if name in _names_bound_by(statement)
+    }
+    if len(lines) > 1:
+        first, second, *_ = lines.values()
+        said = f"{name} hides the invariant of that name in line {first}: rename one"
+        raise RuleError(said, path_in_model(str(module.__file__)) or PATH, second)
+
+
+def _names_bound_by(statement: ast.stmt) -> Iterator[str]:
+    match statement:
+        case ast.FunctionDef(name):
+            yield name
+        case ast.ImportFrom(str(source)) if f"{source}.".startswith(_OURS):
+            return  # A replacement may hide its original.
+        case ast.ImportFrom(str(source), [ast.alias("*")]) if source in sys.modules:
+            yield from vars(sys.modules[source])
+        case ast.ImportFrom(names=aliases):
+            yield from (alias.asname or alias.name for alias in aliases)
+        case ast.Assign([ast.Name(name)], value):
+            # In `mine = cache(mine)`, the first one lives on.
+            if not any(isinstance(it, ast.Name) and it.id == name for it in ast.walk(value)):
+                yield name
+        case _:
+            return

@@ -1,0 +1,112 @@
+"""Names the edits of the rules that a command has not run.
+
+A whole `check` aims runs at an edit. Other commands only run what they were asked for. For example,
+a scope without faults passes whatever has become of `store.heal`. So the edited lines get probes
+for the time of such a command, and its verdict lists those that never reported.
+"""
+
+import ast
+import re
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, nullcontext
+from importlib import import_module
+from pathlib import PurePath
+from typing import TYPE_CHECKING
+
+from malachi_model.checker.support.rule_loader import functions_in
+from malachi_model.checker.support.verdicts import Untested
+from malachi_model.checker.support.wording import listed
+from malachi_model.checker.versions.branches import OUTCOMES, edited_branches
+from malachi_model.checker.versions.definitions import stripped_definitions
+from malachi_model.checker.versions.edits import Edit, edits_of_rules
+from malachi_model.checker.versions.evidence import Evidence, Noting
+from malachi_model.checker.versions.patching import code_patches, patched
+from malachi_model.checker.versions.probes import Labels, Probe, ProbedFile, probes_for, unexercised
+from malachi_model.checker.versions.recorded_rules import differing_texts
+
+if TYPE_CHECKING:
+    from types import CodeType, FunctionType
+
+TARGET = "reference/target/"
+
+
+def edits_of_other_protocols(*, is_target: bool) -> Iterator[Untested]:
+    """Yield the edits in the files of Malachi's protocols if `is_target`, and else the target's."""
+    for edit in _edits_of_behaviour():
+        if edit.path.startswith(TARGET) != is_target:
+            yield _untested(edit, "it belongs to another protocol")
+
+
+def _edits_of_behaviour() -> list[Edit]:
+    """Return the edited functions and values. Types and new values act only through those."""
+    edits, found = list(edits_of_rules()), []
+    texts = differing_texts() if edits else {}
+    for edit in edits:
+        old, new = map(stripped_definitions, texts[edit.path.removeprefix("reference/")])
+        if edit.name not in new:
+            continue
+        is_type = re.fullmatch(r"[A-Z][a-z]\w*", edit.name) is not None
+        if isinstance(new[edit.name].node, ast.FunctionDef) or (edit.name in old and not is_type):
+            found.append(edit)
+    return found or edits
+
+
+def _title(edit: Edit) -> str:
+    return f"{PurePath(edit.path).stem}.{edit.name}"
+
+
+def _untested(edit: Edit, reason: str) -> Untested:
+    return Untested(f"the edit of {_title(edit)}", reason, is_optional=True)
+
+
+class WatchedEdits:
+    """The edits since the rules were recorded, with probes if the command `can_probe` its runs."""
+
+    def __init__(self, *, can_probe: bool = True) -> None:
+        self._edits = _edits_of_behaviour()
+        self._probes: dict[Edit, list[Probe]] = {}
+        self._codes: dict[FunctionType, CodeType] = {}
+        if can_probe:
+            for path in dict.fromkeys(edit.path for edit in self._edits):
+                self._probe_file(path)
+
+    def _probe_file(self, path: str) -> None:
+        old, new = map(stripped_definitions, differing_texts()[path.removeprefix("reference/")])
+        edits = {edit.name: edit for edit in self._edits if edit.path == path}
+        found: dict[str, list[Probe]] = {}
+
+        def choose_probes(name: str, _definition: ast.FunctionDef) -> Labels:
+            if name not in edits or not isinstance(function := new[name].node, ast.FunctionDef):
+                return {}
+            branches = edited_branches(function, old[name].node if name in old else None)
+            lines = [it for it in branches if not (it.is_failure or it.kind in OUTCOMES)]
+            call = Probe(f"{path} {name}", None, path, function.lineno, name, "never called")
+            probes = probes_for(lines, call)
+            found[name] = list(probes.values())
+            return {number: probe.name for number, probe in probes.items()}
+
+        module = import_module(f"malachi_model.{path.removesuffix('.py').replace('/', '.')}")
+        file = ProbedFile(str(module.__file__), choose_probes)
+        codes = file.codes(filter(file.is_source_of, functions_in(module)), Noting())
+        self._codes |= codes
+        for code in codes.values():
+            self._probes[edits[code.co_qualname]] = found[code.co_qualname]
+
+    def probing(self) -> AbstractContextManager[None]:
+        """Let the edited lines note that they run, within a block."""
+        return patched(code_patches(self._codes)) if self._codes else nullcontext()
+
+    def untested(self, evidence: Evidence) -> Iterator[Untested]:
+        """Yield each edit that is not known to have run in full."""
+        unseen = [edit for edit in self._edits if edit not in self._probes]
+        if unseen:
+            names = listed([_title(edit) for edit in unseen])
+            reason = "only a whole `malachi-model check` shows that"
+            yield Untested(f"whether the edit of {names} has an effect", reason, is_optional=True)
+        for edit, probes in self._probes.items():
+            missed = unexercised(probes, evidence)
+            if missed and missed[0].within is None:
+                yield _untested(edit, "no run called it")
+            elif missed:
+                reason = f"{edit.path}:{missed[0].line}: {missed[0].missing}"
+                yield Untested(f"part of the edit of {_title(edit)}", reason, is_optional=True)
