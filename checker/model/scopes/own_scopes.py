@@ -13,7 +13,8 @@ from malachi_model.checker.model.common.scopes_file import (
     error_at,
     read_entries_of,
 )
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS, open_bugs
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS, bugs_left_in
+from malachi_model.checker.model.malachi.bugs.today import BROKEN_BY_CODE_BUG
 from malachi_model.checker.model.malachi.defects.seeding import build_skipping
 from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
 from malachi_model.checker.model.malachi.scopes import naming
@@ -118,9 +119,8 @@ def _mistakes(name: str, entry: object) -> Iterator[tuple[str, str]]:
 
         if "network" in entry:
             yield "findings", "the target protocol has no known bugs: take out `findings`"
-        known = [
-            each.name for each in (PROTOCOL_BUGS if "script" in entry["world"] else COUNTEREXAMPLES)
-        ]
+        bugs = [*(bug.name for bug in PROTOCOL_BUGS), *BROKEN_BY_CODE_BUG]
+        known = bugs if "script" in entry["world"] else [each.name for each in COUNTEREXAMPLES]
         for each in entry["findings"]:
             if each not in known:
                 yield each, unknown("finding", each, known, "malachi-model findings")
@@ -148,7 +148,7 @@ def _of_settings(file: str, name: str, entry: Table, settings: ScopeSettings) ->
     if naming.tolerates_open_bugs(name, settings):
         # A list of known counterexamples allows no other bug, and none that the repairs should have
         # fixed.
-        still_open = [protocol_bug.name for protocol_bug in open_bugs(rules.repairs)]
+        still_open = bugs_left_in(rules)
         tolerated = tuple(
             protocol_bug
             for protocol_bug in still_open

@@ -18,7 +18,10 @@ from malachi_model.checker.model.malachi.bugs.bugs import BUGS
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.calls.rules import with_changes
 from malachi_model.checker.model.malachi.calls.todays_rules import rules_for_callers
+from malachi_model.checker.model.malachi.cluster.search.ordered import parse_step
 from malachi_model.checker.model.malachi.cluster.settings import Script
+from malachi_model.checker.model.malachi.fixes.fix_check import CASES, script_named
+from malachi_model.checker.model.malachi.fixes.local_fixes import todays_rules_with
 from malachi_model.checker.model.malachi.random.rule_invariants import TracedPlayer
 from malachi_model.checker.model.malachi.random.shrinking import script_of
 from malachi_model.checker.model.parallel.campaign import Sample, Tally
@@ -84,6 +87,50 @@ def test_the_table_counts_each_bug_of_malachi_that_this_check_has_reproduced(mon
     assert run(["check", "--protocol", "today", "--jobs", "1", "--no-cache"]) == Exit.OK
 
     assert f"3 of {len(BUGS)} known bugs" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    ("bug", "further_step"),
+    [("mute-ancestor", ""), ("gap-before-empty", ""), ("gap-before-empty", "; 9: f1 splits r0")],
+)
+def test_a_bug_that_only_malachis_code_has_does_its_harm_and_gets_the_blame(
+    bug, further_step, capsys
+):
+    """The run is harmless with the bug's fix, and then triggers no excuse for it either."""
+    name = CASES[bug] + further_step
+    sampler, script = TODAY.sampler(), script_named(name)
+
+    player = TracedPlayer(script, sampler.rules).play_script()
+    fixed = TracedPlayer(script, todays_rules_with({bug})).play_script()
+
+    blamed = {sampler.tolerance.protocol_bug_of(it, player.history.holes) for it in player.broken}
+    assert blamed == {bug}
+    assert run(["check", name]) == Exit.OK
+    assert f"holds except for {bug}" in capsys.readouterr().out
+    assert not fixed.broken
+    assert bug not in fixed.history.holes
+
+
+def test_a_roll_stays_pending_if_its_segment_expires_before_the_fence_is_answered():
+    """This is the bug expired-fence, which no client sees."""
+    steps = (
+        "1: f1 produces a0 at once",
+        "2: f1 rolls",
+        "3: f2 rolls at once",
+        "4: f2 drops r0.s0 at once",
+        *["2: goes on"] * 2,
+    )
+    script = Script(callers="today", messages="apart", steps=steps)
+
+    def is_pending(rules):
+        player = TracedPlayer(script, rules)
+        for step in steps:
+            player.play(parse_step(step))
+        assert not player.broken
+        return bool(player.frontend("f1").rolling)
+
+    assert is_pending(TODAY.sampler().rules)
+    assert not is_pending(todays_rules_with({"expired-fence"}))
 
 
 def test_a_produce_may_fail_if_its_topic_is_sealed_while_it_waits_for_a_fence():

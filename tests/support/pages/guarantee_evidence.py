@@ -20,6 +20,7 @@ from malachi_model.checker.model.malachi.bugs.bugs import BUGS, bug_name_of
 from malachi_model.checker.model.malachi.bugs.today import STATUSES
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.defects.seeding import build_skipping
+from malachi_model.checker.model.malachi.fixes.fix_options import cases_of
 from malachi_model.checker.model.malachi.invariants.run_checker import invariants_of_rules
 from malachi_model.checker.model.malachi.random.rule_invariants import invariants_in_force
 from malachi_model.checker.model.malachi.scopes.naming import with_repairs
@@ -93,6 +94,8 @@ def scripts_of_bugs():
     for bug in BUGS.values():
         for script in bug.scripts:
             yield bug.name, f"{script}:callers=today"
+        if bug.deviating_run:
+            yield from cases_of(bug).items()
         if bug.model_run:
             yield bug.name, bug.model_run
             yield bug.name, with_repairs(bug.model_run, REPAIRED.repairs)

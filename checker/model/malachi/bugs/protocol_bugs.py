@@ -12,6 +12,7 @@ from malachi_model.checker.model.malachi.bugs.repair_order import (
     repairs_needed_by,
 )
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
+from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.support.inputs import shipped_toml
 from malachi_model.spec.clauses import sentence_of
 
@@ -73,3 +74,8 @@ def bugs_with_invariants(bugs: Collection[str]) -> tuple[tuple[str, tuple[str, .
 def open_bugs(repairs: Collection[str]) -> list[ProtocolBug]:
     """Return the bugs that these repairs do not close."""
     return [it for it in PROTOCOL_BUGS if not (it.repairs and {*it.repairs} <= {*repairs})]
+
+
+def bugs_left_in(rules: Rules) -> tuple[str, ...]:
+    """Return the names of the bugs that some rules have: of the protocol, and of Malachi's code."""
+    return (*(bug.name for bug in open_bugs(rules.repairs)), *sorted(rules.code_bugs))

@@ -105,11 +105,16 @@ def status_of(bug: ProtocolBug) -> Status:
 
 ABSENT_BUGS = frozenset(each.name for each in PROTOCOL_BUGS if not status_of(each).is_in_code)
 """The bugs of the documented protocol that today's Malachi does not have."""
+BROKEN_BY_CODE_BUG: Mapping[str, list[str]] = _LISTED["code_bugs"]
+"""The invariants that a bug of `code_bugs.py` breaks, if it has a detector of its own."""
 
 
 def bugs_open_today(bugs: Collection[str]) -> tuple[tuple[str, tuple[str, ...]], ...]:
     """Return each named bug that Malachi's code has, with the invariants that it breaks."""
-    return tuple(
+    of_code = ((bug, tuple(breaks)) for bug, breaks in BROKEN_BY_CODE_BUG.items() if bug in bugs)
+    of_protocol = (
         (bug, (*breaks, *_LISTED["also_breaks"].get(bug, ())))
         for bug, breaks in bugs_with_invariants(set(bugs) - ABSENT_BUGS)
     )
+    # The first bug that fits gets the blame, and those of the code have the narrower triggers.
+    return (*of_code, *of_protocol)

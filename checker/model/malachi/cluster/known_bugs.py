@@ -14,6 +14,7 @@ from collections.abc import Callable, Hashable, Iterator
 from functools import cache
 from typing import Any, NamedTuple, Protocol, TypeVar, get_type_hints
 
+from malachi_model.checker.model.malachi.calls.code_bugs import ancestors_of, gaps_before_empty
 from malachi_model.checker.model.malachi.calls.rules import Copies, Rules
 from malachi_model.checker.model.malachi.cluster.state import Callers, Disks, Setup, Surroundings
 from malachi_model.checker.model.malachi.guarantees.internal_events import (
@@ -123,6 +124,20 @@ def triggered_bugs(cluster: Cluster, happening: object) -> Iterator[str]:
     for opening in detectors.get(type(happening), ()):
         if opening.notices(happening, cluster):
             yield opening.protocol_bug
+    if cluster.rules.code_bugs and isinstance(happening, Paged):
+        for bug in _code_bugs_of_read(cluster.front, happening.range_id):
+            is_watched = cluster.setup.bugs is None or bug in cluster.setup.bugs
+            if is_watched and bug in cluster.rules.code_bugs:
+                yield bug
+
+
+def _code_bugs_of_read(front: Frontend, range_id: RangeId) -> Iterator[str]:
+    """Yield the bugs that a read of a range meets in Malachi's code, but not in its protocol."""
+    ancestors = ancestors_of(front, range_id)
+    if front.unrecovered.intersection(ancestors):
+        yield "mute-ancestor"
+    if any(any(gaps_before_empty(front, source)) for source in (*ancestors, range_id)):
+        yield "gap-before-empty"
 
 
 # Views that the log has never had

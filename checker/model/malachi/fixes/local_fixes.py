@@ -7,15 +7,14 @@ Like a repair, each function here takes the rule that it replaces, and then that
 
 from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import partial
-from itertools import pairwise
-from typing import Any
 
+from malachi_model.checker.model.malachi.calls.code_bugs import ancestors_of
 from malachi_model.checker.model.malachi.calls.repairs import PRODUCES, REPAIRS
 from malachi_model.checker.model.malachi.calls.rules import NOW, RAFT, Changes, Rules, with_changes
 from malachi_model.checker.model.malachi.calls.todays_rules import with_todays_behaviour
 from malachi_model.checker.model.malachi.fixes import trial_fixes
 from malachi_model.checker.model.malachi.fixes.trial_fixes import Answering, Called, Moving, Reply
-from malachi_model.reference import producing, ranges, repairs, rolling, today, vnodes
+from malachi_model.reference import producing, ranges, repairs, vnodes
 from malachi_model.reference.controlplane import Metadata, active_segment, sealed_edge, segments_of
 from malachi_model.reference.frontend import CommandFun, Frontend
 from malachi_model.reference.vnodes import View, metadata_of
@@ -37,12 +36,9 @@ from malachi_model.spec.truth import edge_of
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     Broker,
-    ConsumeCursor,
-    Cursor,
     Offset,
     RangeId,
     Record,
-    Roll,
     Segment,
     SegmentId,
     State,
@@ -171,14 +167,9 @@ def wait_for_ancestors(
     read: Callable[..., Reply], front: Frontend, range_id: RangeId, *given: object
 ) -> Reply | MetadataUnavailable:
     """Refuse to read a range while one of its ancestors is unrecovered."""
-    if front.unrecovered.intersection(_ancestors(front, range_id)):
+    if front.unrecovered.intersection(ancestors_of(front, range_id)):
         return MetadataUnavailable()
     return read(front, range_id, *given)
-
-
-def _ancestors(front: Frontend, range_id: RangeId) -> tuple[RangeId, ...]:
-    block = metadata_of(front.view, range_id.topic).ranges.get(range_id)
-    return () if block is None else block.parents
 
 
 # Healing
@@ -212,55 +203,6 @@ def compare_the_old_set(
     return decide(view, request)
 
 
-# Where Malachi deviates from the specification. A fix needs its bug in the model.
-
-
-def pass_unrecovered_ancestors(
-    read: Callable[..., Reply], front: Frontend, range_id: RangeId, *given: object
-) -> Reply:
-    """Read as if the ancestors were recovered, which is the bug `mute-ancestor`."""
-    return read(replace(front, unrecovered=front.unrecovered & {range_id}), range_id, *given)
-
-
-def stop_at_gap_before_empty(
-    read: Callable[..., Reply],
-    front: Frontend,
-    range_id: RangeId,
-    cursor: ConsumeCursor,
-    *given: object,
-) -> Reply:
-    """End each source at the next gap that an empty segment follows: `gap-before-empty`."""
-    metadata = metadata_of(front.view, range_id.topic)
-    for index, source in enumerate((*_ancestors(front, range_id), range_id)):
-        offset = cursor.offset if isinstance(cursor, Cursor) and cursor.source == index else 0
-        for (_, before), (_, segment) in pairwise(segments_of(metadata, source)):
-            edge, start = edge_of(before), segment.start_offset
-            if edge is not None and segment.length == 0 and max(edge, offset) < start:
-                end = min(edge, front.offsets.get(source, Offset(0)))
-                front = replace(front, offsets=front.offsets.set(source, end))
-    return read(front, range_id, cursor, *given)
-
-
-def keep_roll_of_expired_segment(
-    record_fence: Callable[..., Called],
-    front: Frontend,
-    roll: Roll,
-    *given: Any,  # noqa: ANN401 - as the rule
-) -> Called:
-    """Fail if the log lacks a segment that the view lists, which is the bug `expired-fence`."""
-    segment = ranges.metadata(front).segments.get(roll.segment_id)
-    if segment is not None and segment.length is None:
-        return rolling.record_seal(front, roll, *given)
-    return record_fence(front, roll, *given)
-
-
-DEVIATIONS: Mapping[str, Changes] = {
-    "mute-ancestor": {"read_consume": pass_unrecovered_ancestors},
-    "gap-before-empty": {"read_consume": stop_at_gap_before_empty},
-    "expired-fence": {"record_fence": keep_roll_of_expired_segment},
-    "empty-before-last": {"last_segments": today.first_at_last_start},
-}
-"""The bugs that the specification does not have. Each is in the rules until its fix is named."""
 LOCAL_FIXES: Mapping[str, Changes] = {
     "expired-range": {
         "retention_expired": expire_all_but_the_last,
@@ -282,27 +224,22 @@ LOCAL_FIXES: Mapping[str, Changes] = {
         ("record_fence", "record_seal"), trial_fixes.seated_behind_no_later_head
     ),
     "stale-replay": {"install": trial_fixes.replay_since_the_read},
+    "gap-before-empty": {},
+    "expired-fence": {},
+    "empty-before-last": {},
 }
-"""The changes of each local fix that does more than take its bug out of `DEVIATIONS`."""
+"""The changes of each local fix. One without any only restores the documented rule."""
 STALE_END = "stale-end"
 """Its fix calls the recovery of the finished rules, so it is added last."""
-CHANGES = frozenset({*DEVIATIONS, *LOCAL_FIXES, STALE_END, *REPAIRS})
+CHANGES = frozenset({*LOCAL_FIXES, STALE_END, *REPAIRS})
 """The names of all changes that the model can make."""
 
 
 def todays_rules_with(changes: Collection[str]) -> Rules:
     """Return today's rules with exactly these local fixes and repairs."""
     assert CHANGES.issuperset(changes), "each is a local fix or a repair"
-    rules = RAFT
-    for name, bug in DEVIATIONS.items():
-        if name not in changes:
-            rules = with_changes(rules, bug)
-    for name, fix in LOCAL_FIXES.items():
-        if name in changes:
-            rules = with_changes(rules, fix)
-    # `with_todays_behaviour` ties `empty-before-last` to the repairs. Here only its fix decides.
-    repaired = with_todays_behaviour(rules, [name for name in REPAIRS if name in changes])
-    rules = replace(repaired, last_segments=rules.last_segments)
+    fixes = {name: fix for name, fix in LOCAL_FIXES.items() if name in changes}
+    rules = with_todays_behaviour(RAFT, REPAIRS.keys() & changes, fixes)
     if STALE_END in changes:
         rules = with_changes(rules, {"install": partial(recover_sealed_ends, rules)})
     return rules
