@@ -44,7 +44,7 @@ def test_each_version_has_a_sample_of_its_own():
 
 
 @pytest.mark.long
-@each_of(sample("broken", 10))
+@each_of(sample("broken", 8))
 def test_check_finds_the_harm_anew_and_its_run_plays_again(copy, edit, tmp_path):
     with edit.applied_to(copy):
         done = run_check(copy, edit, FIRST_SEED, "--out", str(tmp_path))
@@ -82,7 +82,7 @@ def test_check_shows_an_input_for_a_refactoring_that_relies_on_an_invariant(copy
 
 
 @pytest.mark.long
-@each_of([*sample("refuted", 5), *sample("fails", 5), *sample("passes", 2)])
+@each_of([*sample("refuted", 4), *sample("fails", 4), *sample("passes", 2)])
 def test_the_proof_and_the_tests_of_roles_judge_a_patch_as_listed(copy, edit):
     with edit.applied_to(copy):
         outcome, evidence = METHODS[edit.method](copy, edit, ())

@@ -78,6 +78,7 @@ def test_random_runs_soon_reach_each_act_message_and_fault():
 
 
 @pytest.mark.long
+@pytest.mark.early
 def test_each_branch_is_reached_by_a_search_or_listed(tmp_path):
     with all_branches_reached(tmp_path / "report.json", LISTED["unreached"]):
         for name in SCOPES:
@@ -90,6 +91,7 @@ def test_each_branch_is_reached_by_a_search_or_listed(tmp_path):
 
 
 @pytest.mark.long
+@pytest.mark.early
 def test_random_runs_alone_reach_each_branch(tmp_path, monkeypatch):
     """Play the usual runs, and then force each of `RARE_MIXES`.
 

@@ -51,6 +51,7 @@ def test_an_edit_that_loses_records_is_refuted(copy):
 
 
 @pytest.mark.long
+@pytest.mark.early
 def test_a_correct_new_message_is_proved_with_no_edit_of_the_checker(copy):
     """This is also the control for the patches in `LOSSY_EDITS`, which are for the same rules.
 
@@ -149,6 +150,7 @@ for name in obligations(asked.rules(None), 1):
 
 
 @pytest.mark.long
+@pytest.mark.early
 def test_the_change_of_the_guide_is_refuted_until_it_has_its_guarantee(copy, tmp_path):
     """Follow the guide, whose first diff adds the message `Purge`.
 

@@ -81,6 +81,7 @@ def test_each_obligation_holds_with_five_replicas(name):
 
 @pytest.mark.slow
 @pytest.mark.long
+@pytest.mark.early
 def test_two_jobs_with_any_operations_can_share_a_closing(monkeypatch):
     """Two requests at a frontend may wait for the same segment to be fenced and sealed.
 

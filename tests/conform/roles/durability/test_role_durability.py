@@ -373,7 +373,7 @@ def test_a_correct_store_survives_all_faults(name, conform):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("revision", ["1", "2", "3", "4"])
+@pytest.mark.parametrize("revision", ["1", "4"])  # all revisions share the storage code
 @pytest.mark.parametrize("role", WORKLOADS)
 def test_the_reference_survives_all_faults(role, revision, conform):
     argv, strict = (*SERVE, role, "--revision", revision), ["--require-durability"]

@@ -117,6 +117,7 @@ def test_the_default_runs_find_a_fault_of_revision_1(name):
 
 
 @pytest.mark.long
+@pytest.mark.early
 def test_the_mixed_runs_reach_each_branch_that_is_not_listed(tmp_path):
     """`LISTED` has the branches of the roles that random runs are known not to reach."""
     with all_branches_reached(tmp_path / "report.json", LISTED["target"], "reference/target"):

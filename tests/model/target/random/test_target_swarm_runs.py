@@ -151,7 +151,8 @@ def test_a_campaign_plays_swarm_runs():
 
 @pytest.mark.long
 def test_the_runs_raise_no_alarm():
-    assert [seed for seed in range(200_000, 205_000) if play_swarm(seed).broken] == []
+    """`check --deep` plays over ten times as many."""
+    assert [seed for seed in range(200_000, 201_000) if play_swarm(seed).broken] == []
 
 
 def test_faults_aim_at_the_brokers_that_a_held_message_names(holding_an_append):
