@@ -67,9 +67,11 @@ def test_the_stored_run_of_a_released_defect_breaks_at_its_last_step(name):
 
 
 @pytest.mark.slow
-def test_a_released_link_to_the_end_of_a_longer_stored_run_still_shows_the_violation():
-    """The released run of T136 has two steps, and today's has one."""
-    assert ask("open=T136&revision=4&steps=next,next&at=2").sides[0].violations
+def test_a_released_link_follows_the_stored_run_of_its_release():
+    """Today's run of T136 lacks this step. The link that the screen offers has to keep it too."""
+    screen = ask("open=T136&revision=4&rule=T136&version=ada09b03&at=1&steps=next")
+
+    assert screen.labels[1:] == ask(screen.link).labels[1:] == ["c2 crashes"]
 
 
 def test_a_run_keeps_its_revision_in_its_link_and_in_its_case():

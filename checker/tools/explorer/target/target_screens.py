@@ -32,6 +32,7 @@ from malachi_model.checker.tools.explorer.stepping.subjects import SPECIFIED, TA
 from malachi_model.checker.tools.explorer.target.target_film import ROUTINE, film_of
 from malachi_model.checker.tools.explorer.target.target_harms import harm_sentence
 from malachi_model.checker.tools.explorer.target.target_lessons import guide_of, open_lesson
+from malachi_model.checker.tools.explorer.target.target_old_runs import with_replaced_run
 from malachi_model.checker.tools.explorer.target.target_picture import (
     WORDS,
     draw_network,
@@ -67,6 +68,7 @@ def screen_of_target(link: Link, request: ScreenRequest) -> Screen:
             "the explorer does not search the target protocol:"
             " `malachi-model check --protocol target` does"
         )
+    link = with_replaced_run(link)
     # A frame counts actions, and `frames[n]` is the frame after n steps, so bisecting turns a frame
     # into a step. `whole` is the entire run, and `now` its part up to the shown frame.
     opened, frame = _open(link, request)

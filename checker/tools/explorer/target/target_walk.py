@@ -257,18 +257,11 @@ class TargetWalk:
                 self.play(token_of(oldest), oldest)
             return
         step = self._recorded_step()
-        is_at_the_end = self.followed == len(self.steps) and step is None
-        if token == RECORDED and is_at_the_end and self._ends_with_a_scripted_phase():
-            return  # Released links count the steps of a longer run, which a seed needed.
         if step is None or token not in {RECORDED, token_of(step)}:
             step = next((it for it in self._linkable_steps() if token_of(it) == token), None)
         if step is None:
             raise ExplorerError(f"step {len(self.steps) + 1} of this link cannot happen")
         self.play(token, step)
-
-    def _ends_with_a_scripted_phase(self) -> bool:
-        last = self.steps[-1] if self.steps else None
-        return isinstance(last, Serve) and not last.is_random
 
     def _linkable_steps(self) -> Iterator[Step]:
         """Yield the steps that a user can choose, and the one that the workload may take."""
