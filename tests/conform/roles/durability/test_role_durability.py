@@ -37,8 +37,10 @@ SERVE = (sys.executable, "-m", "malachi_model.checker", "conform", "serve", "--r
 
 
 @pytest.fixture
-def conform(capsys):
+def conform(capsys, monkeypatch):
     """A function that tests a program in the named runs, and returns exit code and output."""
+    # Node.js would parse these certificates at each start, and a store uses no TLS.
+    monkeypatch.delenv("NODE_EXTRA_CA_CERTS", raising=False)
 
     def tested(argv, *names, options=(), role="store"):
         only = [f"--only={name}" for name in names]
@@ -145,7 +147,7 @@ def test_a_crash_in_a_repair_or_a_cleanup_is_tried(name, fault, conform, monkeyp
     assert ("A new process starts" in said) == name.startswith("repair")
 
 
-@pytest.mark.long_except("unnamed-draft", "lmdb", "lmdb-unsynced")
+@pytest.mark.long_except("lmdb", "lmdb-unsynced")
 @pytest.mark.parametrize("name", ["unnamed-draft", "sqlite-wal-full", "lmdb", "lmdb-unsynced"])
 def test_a_store_on_an_engine_passes_only_if_the_engine_syncs(name, conform, monkeypatch):
     """The store runs three steps and restarts.
