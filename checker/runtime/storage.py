@@ -81,7 +81,7 @@ class Storage:
         if not isinstance(node, Store):
             role = type(node).__name__.lower()
             said = f"the files in {self._folder} are damaged, so this {role} cannot start"
-            raise CommandError(f"{said}: put back any that are missing, such as db-wal")
+            raise CommandError(f"{said}: put back an intact db, and its db-wal if it had one")
         kept = self._database.set_aside(SINGLE_FILE)
         self._log(f"damage: the database is damaged, and its files are set aside as {kept}")
 
