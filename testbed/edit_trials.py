@@ -33,8 +33,8 @@ serve_role(server, sys.stdin.buffer, sys.stdout.buffer)
 """
 """Serves the edited role under the revision that its patch was written for.
 
-`conform serve` would not do. It either claims the latest revision, which the older rules fail even
-without the patch, or runs a frozen revision, which lacks the patch.
+`conform serve` would not do. It either claims the latest revision, which demands more than the
+older rules do, or runs a frozen revision, which lacks the patch.
 """
 
 

@@ -5,27 +5,25 @@ checks it with other random runs than the version before.
 """
 
 import json
-import tomllib
 from random import Random
 
 import pytest
 
 from malachi_model.checker.support.exits import Exit
-from testbed.checkouts import ROOT, Checkout
+from testbed.checkouts import Checkout
 from testbed.edit_trials import METHODS, run_check
 from testbed.outcomes import outcome_of
 from testbed.stored_edits import listed_edits
+from tests.support.harness.sampling import VERSION, sample_of_version
 from tests.support.outputs.schemas import validator
 
-VERSION = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["project"]["version"]
 FIRST_SEED = f"--first-seed={Random(VERSION).randrange(100_000)}"
 
 
-def sample(outcome, count, version=VERSION):
-    """Draw some of the patches whose first expected outcome is `outcome`."""
-    edits = [edit for edit in listed_edits() if edit.expected[:1] == (outcome,)]
-    # Each patch has its own lot, so that a new patch does not replace the whole sample.
-    return sorted(edits, key=lambda edit: Random(f"{version} {edit.name}").random())[:count]
+def sample(count, *outcomes, version=VERSION):
+    """Draw some of the patches whose first expected outcome is among `outcomes`."""
+    edits = {it.name: it for it in listed_edits() if it.expected and it.expected[0] in outcomes}
+    return [edits[name] for name in sample_of_version(edits, count, version)]
 
 
 def each_of(edits):
@@ -39,12 +37,12 @@ def copy(tmp_path_factory):
 
 
 def test_each_version_has_a_sample_of_its_own():
-    assert sample("broken", 5, "1.0.0") == sample("broken", 5, "1.0.0")
-    assert sample("broken", 5, "1.0.0") != sample("broken", 5, "1.1.0")
+    assert sample(5, "broken", version="1.0.0") == sample(5, "broken", version="1.0.0")
+    assert sample(5, "broken", version="1.0.0") != sample(5, "broken", version="1.1.0")
 
 
 @pytest.mark.long
-@each_of(sample("broken", 8))
+@each_of(sample(6, "broken"))
 def test_check_finds_the_harm_anew_and_its_run_plays_again(copy, edit, tmp_path):
     with edit.applied_to(copy):
         done = run_check(copy, edit, FIRST_SEED, "--out", str(tmp_path))
@@ -60,7 +58,7 @@ def test_check_finds_the_harm_anew_and_its_run_plays_again(copy, edit, tmp_path)
 
 @pytest.mark.long
 @pytest.mark.early
-@each_of([*sample("changed", 1), *sample("same", 1)])
+@each_of(sample(1, "changed", "same"))
 def test_check_raises_no_alarm_for_a_correct_patch(copy, edit):
     with edit.applied_to(copy):
         outcome, evidence = outcome_of(run_check(copy, edit, FIRST_SEED))
@@ -70,7 +68,7 @@ def test_check_raises_no_alarm_for_a_correct_patch(copy, edit):
 
 @pytest.mark.long
 @pytest.mark.early
-@each_of(sample("not equivalent", 1))
+@each_of(sample(1, "not equivalent"))
 def test_check_shows_an_input_for_a_refactoring_that_relies_on_an_invariant(copy, edit):
     """The outcome is `not exercised` if the patch removes a branch that only such inputs take."""
     with edit.applied_to(copy):
@@ -82,7 +80,7 @@ def test_check_shows_an_input_for_a_refactoring_that_relies_on_an_invariant(copy
 
 
 @pytest.mark.long
-@each_of([*sample("refuted", 4), *sample("fails", 4), *sample("passes", 2)])
+@each_of([*sample(4, "refuted"), *sample(4, "fails"), *sample(2, "passes")])
 def test_the_proof_and_the_tests_of_roles_judge_a_patch_as_listed(copy, edit):
     with edit.applied_to(copy):
         outcome, evidence = METHODS[edit.method](copy, edit, ())

@@ -40,6 +40,7 @@ def report_without(monkeypatch, capsys):
     return report
 
 
+@pytest.mark.long
 def test_the_report_names_the_function_of_a_branch_that_it_does_not_show(report_without):
     """The branches of `UNPATCHED` fill the report, but its summary still names `PATCHED`."""
     steps = json.loads(report_without(UNPATCHED, PATCHED))["steps"]

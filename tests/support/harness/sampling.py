@@ -4,7 +4,14 @@ A test of every seeded defect may take an hour. With these marks, `make test` ru
 cases, CI runs a larger sample, and `make test-long` runs the rest.
 """
 
+import tomllib
+from pathlib import Path
+from random import Random
+
 import pytest
+
+PROJECT = Path(__file__).parents[3] / "pyproject.toml"
+VERSION = tomllib.loads(PROJECT.read_text("utf-8"))["project"]["version"]
 
 
 def mark_cases(cases):
@@ -41,3 +48,9 @@ def sample_and_sweep(name, sample, sweep):
     """Parametrise a test by the value `sample` for CI, and by `sweep` for `make test-long`."""
     whole = pytest.param(sweep, id="sweep", marks=pytest.mark.long)
     return pytest.mark.parametrize(name, [pytest.param(sample, id="sample"), whole])
+
+
+def sample_of_version(names, count, version=VERSION):
+    """Draw from cases that are too costly even for `long`. Each version draws anew."""
+    # Each name has its own lot, so that a new one does not replace the whole sample.
+    return sorted(names, key=lambda name: Random(f"{version} {name}").random())[:count]

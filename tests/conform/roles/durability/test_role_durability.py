@@ -22,6 +22,7 @@ from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.progress import METER
 from malachi_model.reference.target.events import Start
 from testbed.defects.stores import STORE_JS, STORES, VARIANTS, with_log
+from tests.support.harness.sampling import sample_of_version
 
 pytestmark = [
     pytest.mark.slow,
@@ -363,8 +364,11 @@ def test_a_correct_program_survives_a_sample_of_faults(role, argv, conform):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("name", [name for name, each in VARIANTS.items() if each.is_correct])
+@pytest.mark.parametrize(
+    "name", sample_of_version([name for name, each in VARIANTS.items() if each.is_correct], 4)
+)
 def test_a_correct_store_survives_all_faults(name, conform):
+    """`python -m bench.storage_variants` tries every store."""
     if not VARIANTS[name].is_installed:
         pytest.skip(f"pip install {VARIANTS[name].package}")
 
