@@ -9,7 +9,6 @@ from collections import Counter
 from pathlib import Path
 
 import pytest
-from malachi_model.checker.report.lookup.guarantees import recorded_table
 
 from malachi_model.checker.commands.core.checking.check_summary import LOSSES, bugs_causing
 from malachi_model.checker.commands.main import run
@@ -18,6 +17,7 @@ from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.counterexamples.assumptions import ASSUMPTIONS
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.scopes import counts
+from malachi_model.checker.report.lookup.guarantees import recorded_table
 from malachi_model.checker.report.malachi.bugs.checklist import PARTS
 from malachi_model.checker.support.exits import Exit
 
