@@ -29,6 +29,7 @@ def send_all_at_once(_settings, transfers, _inventories, sends):
     return transfers, list(sends)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("case", "needed", "unguarded"),
     [

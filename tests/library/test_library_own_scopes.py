@@ -53,6 +53,7 @@ MISSED = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("words", MISSED)
 def test_a_missed_goal_is_undecided_and_named_in_each_format(words, capsys, monkeypatch):
     """Each scope in `MISSED` names something that never happens.
@@ -339,6 +340,7 @@ def test_a_scope_passes_if_its_events_happen_in_only_some_runs(text):
     assert check(written(text))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("setting", "same"),
     [

@@ -160,6 +160,7 @@ def test_the_parts_share_the_chosen_cases_of_a_test_evenly(pytester, monkeypatch
     assert sorted([cases_of("--part=1/2"), cases_of("--part=2/2")]) == [["0", "4"], ["2", "5"]]
 
 
+@pytest.mark.slow
 def test_the_newest_python_runs_a_sample_by_default_and_all_quick_tests_in_long(ci):
     def calls(done):
         return [it.partition(" --numprocesses")[0] for it in done.called if it.startswith("newest")]

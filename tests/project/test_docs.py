@@ -29,6 +29,8 @@ ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
 TARGET = [ROOT / "spec/target.md", *sorted((ROOT / "spec/target").glob("*.md"))]
 PAGES = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted(DOCS.rglob("*.md")), *TARGET]
+LONG_PAGES = ("guides/change-a-rule", "guides/try-a-design-change")
+"""These check several edits, which takes too long for CI."""
 SOURCES = ("spec", "reference", "checker", "src")
 FOLDERS = (*SOURCES, "tests", "bench", "testbed", "docs", "diagrams", ".ci")
 
@@ -129,7 +131,10 @@ def has_commands(page: Path) -> bool:
 def page_with_marks(page: Path):
     """A page that shows the default `check` runs after CI's cold one, and takes its verdicts."""
     is_checking = "$ malachi-model check\n" in page.read_text("utf-8")
-    return pytest.param(page, id=name_of(page), marks=[pytest.mark.after_check] * is_checking)
+    marks = [pytest.mark.after_check] if is_checking else []
+    if name_of(page) in LONG_PAGES:
+        marks.append(pytest.mark.long)
+    return pytest.param(page, id=name_of(page), marks=marks)
 
 
 @pytest.mark.slow

@@ -45,6 +45,7 @@ def test_equivalent_functions_do_not_differ(before, after, arguments):
     assert difference(before, after, *arguments) is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("before", "after", "arguments", "outcome"),
     [

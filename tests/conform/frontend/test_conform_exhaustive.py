@@ -239,6 +239,7 @@ class Sharing(ReferenceAdapter):
         return answered
 
 
+@pytest.mark.slow
 def test_an_adapter_that_loads_a_state_wrongly_fails_before_any_call() -> None:
     bench = bench_of(Forgetful(reference_adapter().operations, {}))
 

@@ -113,6 +113,7 @@ def test_no_failure_names_only_how_much_a_store_was_asked_for(played) -> None:
     assert not [each for each in mismatches if each.cause.path == "effect.max"]
 
 
+@pytest.mark.slow
 def test_only_the_bug_that_the_production_like_broker_fixed_is_reported_as_closed(played) -> None:
     bugs = {name: is_closed for each in played.values() for name, is_closed in each.bugs.items()}
 

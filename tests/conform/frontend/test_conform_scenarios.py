@@ -101,6 +101,7 @@ def test_each_reply_is_answered_in_a_scenario_or_has_a_reason_not_to_be() -> Non
     assert not answered & listed
 
 
+@pytest.mark.slow
 def test_each_argument_of_a_call_is_given_in_a_scenario() -> None:
     """Newer arguments are omitted at their defaults, so some scenario has to set each of them."""
     given = {

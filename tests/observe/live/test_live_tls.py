@@ -57,7 +57,7 @@ def over_tls(made, capsys, tmp_path, monkeypatch):
     return lambda *more: live(capsys, tmp_path, *given, *more)
 
 
-@pytest.mark.slow_except(every=5)
+@pytest.mark.slow
 @pytest.mark.parametrize("python", FLAGS)
 @pytest.mark.parametrize(
     ("cert", "ca", "advice"),

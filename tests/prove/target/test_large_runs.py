@@ -59,6 +59,7 @@ def test_the_reference_stores_and_serves_in_each_kind_of_run_without_a_violation
     assert all(each.records for each in results if isinstance(each, Page))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("sizes", EDITS)
 def test_a_limit_is_refuted_by_a_run_just_above_it(sizes, capsys):
     """The report names the size that exceeds the planted limit, and fits one screen."""

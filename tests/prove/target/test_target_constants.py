@@ -10,7 +10,7 @@ from malachi_model.reference.target.store import SMALL_TAIL_BYTES
 from testbed.defects.target_edits import edited
 
 
-@pytest.mark.slow_except(every=3)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kept", "number"),
     # From Python 3.14 on, byte code keeps neither of the first two among its constants.

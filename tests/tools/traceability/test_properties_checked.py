@@ -41,6 +41,7 @@ def test_the_liveness_properties_have_inevitability_checks(kept: tuple[Guarantee
     assert inevitable == ["P1", "P2", "P3", "P4", "P5", "P6", "P9", "P10"]
 
 
+@pytest.mark.slow
 def test_a_property_that_loses_its_checks_is_named(kept: tuple[Guarantee, ...], golden) -> None:
     """Any property needs some check, and a liveness property needs more than ordinary tests."""
     first, progress = kept[0], kept[-1]
@@ -49,6 +50,7 @@ def test_a_property_that_loses_its_checks_is_named(kept: tuple[Guarantee, ...], 
     golden("spec", list(replace(progress, by={"pinned": ("a test",)}).coverage_gaps()), "P10")
 
 
+@pytest.mark.slow
 def test_no_property_needs_the_tests_that_a_wheel_lacks(kept, tmp_path):
     installed = properties_with_checks(tmp_path)
 
@@ -56,6 +58,7 @@ def test_no_property_needs_the_tests_that_a_wheel_lacks(kept, tmp_path):
     assert [gap for each in installed for gap in each.coverage_gaps()] == []
 
 
+@pytest.mark.slow
 def test_the_table_names_each_check(kept: tuple[Guarantee, ...]) -> None:
     """[RDG-4] The property that reads skip gaps has an invariant that cites it, and tests."""
     (guarantee,) = (each for each in kept if each.name == "S19")

@@ -68,6 +68,7 @@ def test_a_rule_that_loses_its_code_its_tests_or_its_breakers_is_named(
     golden("spec", same)
 
 
+@pytest.mark.slow
 def test_an_id_that_is_cited_and_not_written_is_named(
     table: tuple[SpecRuleRow, ...], golden
 ) -> None:

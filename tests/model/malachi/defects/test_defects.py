@@ -14,7 +14,7 @@ from tests.support.cases.written_cases import verdict_of
 from tests.support.searches.shared_searches import report_of
 
 
-@pytest.mark.slow_except(every=6)
+@pytest.mark.slow_except(every=24)
 @pytest.mark.long_except(every=6)
 @pytest.mark.parametrize("defect", DEFECTS, ids=lambda defect: defect.name)
 def test_a_named_defect_is_caught_by_its_invariant_at_its_known_length(defect: Defect) -> None:

@@ -69,7 +69,7 @@ def test_the_search_of_a_run_s_script_gives_the_run_s_verdict(repairs, seed):
     assert report.states >= len(script.steps) + 1
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_seed_gives_the_same_run_whatever_the_hashes():
     program = (
         "from malachi_model.checker.model.parallel.campaign import *\n"

@@ -70,6 +70,7 @@ def test_a_check_is_of_all_protocols_or_of_the_chosen_one(capsys, options, scope
     assert {key: it["runs"] for key, it in report.items() if key.endswith("sampled")} == runs
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("small_check")
 def test_the_shards_share_the_targets_random_runs(capsys):
     """Two shards divide the three random runs, and only the first plays the seeded bugs."""

@@ -2,6 +2,7 @@
 
 from contextlib import suppress
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -28,6 +29,7 @@ ODD = "0-:,;/*>t \n\N{ARABIC-INDIC DIGIT ONE}\N{SNOWMAN}"
 DURATIONS = st.integers(0, 10**15)
 
 
+@pytest.mark.slow
 @given(
     st.builds(Elapse, DURATIONS)
     | st.builds(SetClock, NODES, DURATIONS | DURATIONS.map(int.__neg__))
