@@ -365,13 +365,13 @@ def test_a_correct_program_survives_a_sample_of_faults(role, argv, conform):
 
 @pytest.mark.long
 @pytest.mark.parametrize(
-    "name", sample_of_version([name for name, each in VARIANTS.items() if each.is_correct], 4)
+    "name",
+    sample_of_version(
+        [name for name, it in VARIANTS.items() if it.is_correct and it.is_installed], 4
+    ),
 )
 def test_a_correct_store_survives_all_faults(name, conform):
     """`python -m bench.storage_variants` tries every store."""
-    if not VARIANTS[name].is_installed:
-        pytest.skip(f"pip install {VARIANTS[name].package}")
-
     code, said = conform(VARIANTS[name].argv, POWER, DAMAGE, KILLS)
 
     assert code == Exit.OK, said
