@@ -20,6 +20,7 @@ from malachi_model.checker.conform.transport.pipes_and_sockets import start_over
 from malachi_model.checker.model.target.playing.stage import small_layout
 from malachi_model.checker.model.target.simulator.nodes import first_nodes
 from malachi_model.checker.observe.live import served_faults, served_stores
+from malachi_model.checker.runtime.served_cluster import ServedCluster
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.target.events import Start
 from testbed.defects.stores import STORE_JS
@@ -94,6 +95,38 @@ def test_two_good_replicas_do_not_hide_a_store_that_saves_nothing(live, tmp_path
 
     assert code == Exit.BROKEN, printed
     assert "FAIL: the store b2: after a kill, it has lost" in printed.out
+
+
+@pytest.mark.long
+@needs_node
+def test_a_store_that_refuses_to_come_back_does_not_pass(live, tmp_path, monkeypatch):
+    keep_only_the_faults(["kill", "kill-all"], monkeypatch)
+    command = shlex.join(edited_store(tmp_path, "this.disk = first;", "process.exit(7);"))
+
+    code, printed = live(f'conform live --serve --program "b2={command}"')
+
+    assert code == Exit.BROKEN, printed
+    assert "FAIL: the store b2: after a kill" in printed.out
+    assert printed.err.count("b2 cannot start") == 1
+
+
+@pytest.mark.long
+@needs_node
+def test_a_fault_that_always_fails_on_one_of_two_programs_is_undecided(live, monkeypatch):
+    keep_only_the_faults(["kill-all", "pause"], monkeypatch)
+    pause = ServedCluster.pause
+
+    def spare_b3(cluster, node):
+        if node == "b3":
+            raise OSError("no luck")
+        pause(cluster, node)
+
+    monkeypatch.setattr(ServedCluster, "pause", spare_b3)
+
+    code, printed = live(f"{CORRECT} --program 'b3=node {STORE_JS}'")
+
+    assert code == Exit.UNDETERMINED, printed
+    assert "UNDECIDED: pause on b3: it failed there: no luck" in printed.out
 
 
 @pytest.mark.slow

@@ -366,8 +366,8 @@ async def _run_on_served_cluster(
             ran = await live_run.run_with_program(client, nodes, settings, file, watcher)
         except CommandError as error:
             raise CommandError("; ".join([*cluster.complaints(), str(error)])) from None
-    # A node that has failed also makes the later faults fail.
-    ran.problems = cluster.complaints() or ran.problems
+    # A node that has failed also makes the later faults fail, and fails anew at each undo.
+    ran.problems = list(dict.fromkeys(cluster.complaints())) or ran.problems
     ran.stores = [store.item for store in stores]
     ran.broker, ran.cluster_folder = "the target protocol", root
     return ran
