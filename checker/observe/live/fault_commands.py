@@ -349,13 +349,24 @@ class Faults:
                 why = f"it failed there: {errors[-1]}" if errors else "no turn came before the end"
                 # A built-in fault fails only if the cluster or the user's node is unwell.
                 yield Untested(f"{name} on {node}", why, is_optional=not self._plan.witness)
-        named = {node for fault in self._plan.faults for node in fault.nodes}
-        if not self._plan.witness and 0 < len(named) < len(self._client.nodes.in_use):
-            why = f"the fault file names {len(named)} of {len(self._client.nodes.in_use)} nodes"
-            yield Untested("faults on the other nodes", why, is_optional=True)
+        if not self._plan.witness:
+            for fault in self._plan.faults:
+                yield from self._spared_by(fault)
         for (name, node), why in self._failovers.items():
             if why:
                 yield Untested(f"a failover during {name} on {node}", why, is_optional=True)
+
+    def _spared_by(self, fault: LiveFault) -> Iterator[Untested]:
+        """Yield the nodes that the user's file does not give to a fault."""
+        for node in self._plan.nodes:
+            if node not in fault.nodes:
+                why = "not among the fault's `nodes`"
+                yield Untested(f"{fault.name} on {node}", why, is_optional=True)
+        # Nothing says which address has which name, so the rest can only be counted.
+        named, total = len({*self._plan.nodes, *fault.nodes}), len(self._client.nodes.in_use)
+        if named < total:
+            why = f"the fault file names {named} of {total} nodes for it"
+            yield Untested(f"{fault.name} on the other nodes", why, is_optional=True)
 
     async def run(self, seed: int, seconds: float, stop: asyncio.Event, patience: float) -> None:
         """Inject the plan's faults one after another, until `stop` is set or an undo fails.

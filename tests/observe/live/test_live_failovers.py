@@ -13,6 +13,7 @@ from tests.support.clusters.live_clusters import live
 from tests.support.clusters.simulated_programs import NODES, REFUSED, Broker, serving
 
 NAMES = ["n1", "n2", "n3"]
+COMMANDS = "do = 'on'\nundo = 'off'"
 
 
 class _Replicated(Broker):
@@ -46,9 +47,9 @@ class _Replicated(Broker):
 def against(capsys, tmp_path):
     """Tests a broker under kills, and returns the JSON report and its verdict's first line."""
 
-    def run(broker, *options, nodes=NAMES, addresses=NODES, lasts=""):
+    def run(broker, *options, nodes=NAMES, addresses=NODES, lasts="", more=""):
         path = tmp_path / "faults.toml"
-        path.write_text(f"nodes = {nodes}\nevery = 6\n{lasts}\n[kill]\ndo = 'on'\nundo = 'off'")
+        path.write_text(f"nodes = {nodes}\nevery = 6\n{lasts}\n[kill]\n{COMMANDS}\n{more}")
         given = "--client=any", "--rate=20", "--patience=1", "--format=json", f"--faults={path}"
         with serving(broker):
             report = json.loads(live(capsys, tmp_path, *addresses, *given, *options)[1])
@@ -115,6 +116,24 @@ def test_a_fault_that_ends_before_the_failover_is_named(
     assert headline.startswith("PASS")
     assert advice in headline.partition("a failover during kill on n3 (")[2]
     assert "the fault file names 1 of 3 nodes" in headline
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("nodes", "options", "left_out"),
+    [
+        (NAMES, [], "kill on n2 and kill on n3 (not among the fault's `nodes`)"),
+        (["n1"], ["--seconds=25"], "kill on the other nodes (the fault file names 1 of 3 nodes"),
+    ],
+    ids=["known by name", "known by address"],
+)
+def test_another_fault_does_not_hide_the_nodes_that_one_spares(nodes, options, left_out, against):
+    more = f"nodes = ['n1']\n[pause]\n{COMMANDS}\nnodes = {NAMES}"
+
+    _, headline = against(_Replicated(election=0), *options, nodes=nodes, more=more)
+
+    assert headline.startswith("PASS")
+    assert left_out in headline
 
 
 @pytest.mark.slow
