@@ -1,12 +1,12 @@
 """Puts probes on the `last_conditions` of a user's invariants, and reads what they have noted.
 
 An invariant may be any callable. The probes go into the function that is written in the user's
-file, below any decorator or `partial`, and into the helpers whose results it returns.
+file, below any decorator or `partial`, and into the helpers whose results it uses.
 """
 
 import ast
 import linecache
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial, wraps
 from inspect import getclosurevars, ismethod, unwrap
 from pathlib import Path
@@ -16,8 +16,9 @@ from typing import Any, NamedTuple
 from malachi_model.checker.support.checkouts import path_in_model
 from malachi_model.checker.support.verdicts import Item, Passed, Untested
 from malachi_model.checker.versions.branches import Kind, branches_in
+from malachi_model.checker.versions.data_flow import DataFlow, Way
 from malachi_model.checker.versions.evidence import Evidence, note
-from malachi_model.checker.versions.last_conditions import Conditions, Failures, Function
+from malachi_model.checker.versions.last_conditions import Failures, Function
 from malachi_model.checker.versions.probes import insert_probes, reporting_to
 
 UNIT = "own-invariant check"
@@ -32,6 +33,8 @@ class Failure(NamedTuple):
     """Those of the probes on its last conditions. Without any, a call is enough."""
     missing: str
     """What a verdict says if none has reported."""
+    inputs: "Sequence[Sequence[Failure]]" = ()
+    """For each value that those conditions read, the ways in which it can come about."""
 
 
 def noting_calls(name: str, invariant: Callable[..., Any]) -> Callable[..., Any]:
@@ -63,16 +66,28 @@ def items_of_invariant(
         else:
             yield untested(name, "it was never called")
         return
-    counts = {
-        missing: max((evidence[f"{name} {label}"] for label in labels), default=evidence[name])
-        for labels, missing in failures
-    }
-    missed = [missing for missing, count in counts.items() if not count]
-    if any(counts.values()):
-        yield Passed(name, max(counts.values()), UNIT)
+    count, missed = _reached(name, failures, evidence)
+    if count:
+        yield Passed(name, count, UNIT)
         yield from (untested(f"part of {name}", missing, is_optional=True) for missing in missed)
     else:
         yield untested(name, missed[0] if missed else "it has no `return` that can fail")
+
+
+def _reached(name: str, ways: Sequence[Failure], evidence: Evidence) -> tuple[int, list[str]]:
+    """Return how often the most tested of some ways was evaluated, and what never was."""
+    most, missed = 0, []
+    for labels, missing, inputs in ways:
+        count = max((evidence[f"{name} {label}"] for label in labels), default=evidence[name])
+        if not count:
+            missed.append(missing)
+            continue
+        # The input that was tested least comes first, because a verdict may name only one line.
+        for fed, lines in sorted(_reached(name, it, evidence) for it in inputs):
+            count = min(count, fed)
+            missed += lines
+        most = max(most, count)
+    return most, list(dict.fromkeys(missed))
 
 
 def written_function(given: Any) -> FunctionType | None:  # noqa: ANN401 - any callable
@@ -87,11 +102,30 @@ def written_function(given: Any) -> FunctionType | None:  # noqa: ANN401 - any c
     return given if isinstance(given, FunctionType) else None
 
 
+def _can_feed(given: object, file: str) -> bool:
+    """Whether to probe a function whose result an invariant in `file` reads."""
+    helper = written_function(given)
+    if helper is None or hasattr(given, "cache_info"):
+        return False  # A result from a cache passes no probe.
+    # In another file of the model it may be a rule, whose code has to stay as it is.
+    return helper.__code__.co_filename == file or not path_in_model(helper.__code__.co_filename)
+
+
 def _codes_in(code: CodeType) -> Iterator[CodeType]:
     yield code
     for constant in code.co_consts:
         if isinstance(constant, CodeType):
             yield from _codes_in(constant)
+
+
+class _AssertsAsIfs(ast.NodeTransformer):
+    """Spells out each `assert`, whose condition otherwise has no branches to probe."""
+
+    def visit_Assert(self, node: ast.Assert) -> ast.If:
+        """Return the `if` that does the same."""
+        error = ast.Call(ast.Name("AssertionError", ast.Load()), [node.msg] if node.msg else [], [])
+        check = ast.If(ast.UnaryOp(ast.Not(), node.test), [ast.Raise(error)], [])
+        return ast.fix_missing_locations(ast.copy_location(check, node))
 
 
 class _Source:
@@ -102,6 +136,7 @@ class _Source:
         self._file = file
         self._tree = ast.parse("".join(linecache.getlines(file)))
         self._plain = self._compile()
+        _AssertsAsIfs().visit(self._tree)
         self.functions: set[FunctionType] = set()
         self.parents = {
             child: node for node in ast.walk(self._tree) for child in ast.iter_child_nodes(node)
@@ -151,7 +186,12 @@ class _Source:
         assert isinstance(condition, ast.expr | ast.stmt)
         code, _, _ = ast.unparse(condition).partition("\n")
         place = f"{path_in_model(self._file) or self._file}:{condition.lineno}"
-        return f"{place}: `{code}` was never evaluated"
+        said = f"{place}: `{code}` was never evaluated"
+        match self.parents[condition]:
+            case ast.BoolOp(ast.Or(), [first, *_]) if first is not condition:
+                return f"{said}, and counts as the claim: if another side of `or` is, put that last"
+            case _:
+                return said
 
     def probed_codes(self) -> Iterator[tuple[FunctionType, CodeType]]:
         """Insert the planned probes, and yield the new code of each of `functions`."""
@@ -166,22 +206,25 @@ class ProbedInvariants:
 
     def __init__(self, invariants: Mapping[str, Callable[..., Any]]) -> None:
         self._sources: dict[str, _Source] = {}
+        self._analysed: dict[FunctionType, Failures] = {}
         self.failures: dict[str, list[Failure] | None] = {}
         """By the invariant's name. It is None if the source cannot be read."""
         for name, invariant in invariants.items():
             found = self._conditions_in(written_function(invariant), callers=())
-            self.failures[name] = None if found is None else list(map(self._probe, found))
+            self.failures[name] = None if found is None else list(map(self._probe, found.found))
         self.codes = dict(it for source in self._sources.values() for it in source.probed_codes())
         """The code that the user's functions have to run."""
 
     def _conditions_in(
         self, function: FunctionType | None, callers: tuple[FunctionType, ...]
-    ) -> list[Conditions] | None:
+    ) -> Failures | None:
         if function is None or function in callers:
             return None
         file = function.__code__.co_filename
         if callers and Path(file).parent != Path(callers[0].__code__.co_filename).parent:
             return None  # It is no helper of the user's.
+        if function in self._analysed:
+            return self._analysed[function]
         try:
             source = self._sources[file] = self._sources.get(file) or _Source(file)
             names = {**function.__globals__, **getclosurevars(function).nonlocals}
@@ -191,20 +234,28 @@ class ProbedInvariants:
             return None
         source.functions.add(function)
 
-        def of_helper(callee: ast.expr) -> list[Conditions] | None:
+        def of_helper(callee: ast.expr) -> Failures | None:
             helper = written_function(names.get(ast.unparse(callee)))
             return self._conditions_in(helper, (*callers, function))
 
-        found = Failures(definition, of_helper).found
+        def flow_of_helper(callee: ast.expr) -> DataFlow | None:
+            is_followed = _can_feed(names.get(ast.unparse(callee)), file)
+            analysed = of_helper(callee) if is_followed else None
+            return analysed.flow if analysed else None
+
+        failures = self._analysed[function] = Failures(definition, of_helper, flow_of_helper)
         # A replacement that looks at the original's result has evaluated the original's conditions.
         variables = (node for node in ast.walk(definition) if isinstance(node, ast.Name))
-        looks: Conditions = [node for node in variables if node.id == "built_in"]
-        return [*found, looks] if found and looks else found
+        looks = [node for node in variables if node.id == "built_in"]
+        if failures.found and looks:
+            failures.found.append(Way(looks))
+        return failures
 
-    def _probe(self, conditions: Conditions) -> Failure:
+    def _probe(self, way: Way) -> Failure:
         labels, missing = [], "it was never called"
-        for condition in conditions:
+        for condition in way.conditions:
             source = next(it for it in self._sources.values() if condition in it.parents)
             labels.append(source.probe(condition))
             missing = source.missing(condition)
-        return Failure(tuple(labels), missing)
+        inputs = tuple(tuple(map(self._probe, ways)) for ways in way.inputs)
+        return Failure(tuple(labels), missing, inputs)

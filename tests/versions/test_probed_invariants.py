@@ -23,9 +23,24 @@ def _check(rows):
     if any(rows):
         return "bad" if sum(rows) > 5 else None
 def _describe(rows):
-    return f"bad {rows}"
+    if rows[1:]:
+        return f"bad {rows}"
+    return "bad"
+def _is_fine(rows):
+    if not any(rows):
+        return True
+    return sum(rows) < 5
+def _is_bad(rows):
+    if not any(rows):
+        return False
+    return sum(rows) > 5 or _is_bad(rows[1:])
+def _harms(rows):
+    if any(rows):
+        if sum(rows) > 5:
+            yield "bad"
 """
 GUARD = "if not any(rows): return None\n"
+FILTER = "bad = [row for row in rows if row and row > 5]\n"
 BODIES = [
     GUARD + "if sum(rows) > 5: return 'bad'",
     GUARD + "if sum(rows) < 5: return None\nreturn 'bad'",
@@ -52,6 +67,32 @@ BODIES = [
     "for row in rows:\n if not row: continue\n if row > 5: return 'bad'",
     "match rows:\n case [1] if sum(rows) > 5: return 'bad'",
     "harm = None\nif any(rows):\n if sum(rows) > 5: harm = 'bad'\nreturn harm",
+    # The last condition only reads what others have found.
+    FILTER + "return 'bad' if bad else None",
+    FILTER + "if len(bad) > 0: return 'bad'",
+    FILTER + "bad = sorted(bad)\nassert not bad, 'bad'",
+    FILTER + "for row in bad: return 'bad'",
+    "ok = True\nif any(rows): ok = sum(rows) < 5\nreturn None if ok else 'bad'",
+    "ok = True\nfor row in rows:\n if row: ok = ok and row < 5\nif not ok: return 'bad'",
+    "ok = not any(rows) or sum(rows) < 5\nreturn ok",
+    "bad = []\nif any(rows):\n if sum(rows) > 5: bad.append('bad')\nreturn '; '.join(bad) or None",
+    "bad = {}\nfor row in rows:\n if row and row > 5: bad[row] = hex(row)\nreturn not bad",
+    "bad = set()\nif any(rows): bad = set(rows) - {1}\nreturn not bad",
+    "bad = None\nfor row in rows:\n if row and row > 5: bad = row\nreturn bad is None",
+    "count = 0\nfor row in rows:\n if row and row > 5: count += 1\nreturn count == 0",
+    "fine = [row < 5 for row in rows if row]\nreturn all(fine)",
+    "if not _is_fine(rows): return 'bad'",
+    "if _is_bad(rows): return 'bad'",
+    "if harm := _check(rows): return harm",
+    "def is_bad(row): return row and row > 5\nreturn not any(map(is_bad, rows))",
+    "return next(_harms(rows), None)",
+    "return sum(1 for row in rows if row and row > 5) == 0",
+    "return not list(filter(lambda row: row and row > 5, rows))",
+    "assert all(row < 5 for row in rows if row)",
+    # A further condition only chooses the wording.
+    "return not [_describe([row]) for row in rows if row and row > 5]",
+    GUARD + "if sum(rows) < 5: return None\nreturn 'long' if rows[1:] else 'short'",
+    GUARD + "if sum(rows) > 5:\n if rows[1:]: return 'long'\n return 'short'",
 ]
 
 
@@ -105,6 +146,23 @@ def test_an_invariant_that_applied_in_part_passes_and_names_the_other_line(tmp_p
 
     assert (passed.count, part.is_optional) == (1, True)
     assert part.reason.endswith("mine.py:3: `rows[0] < 5` was never evaluated")
+
+
+def test_a_collected_check_that_never_applied_is_named(tmp_path):
+    checks = "if rows[1:]: bad.append('long')\nif rows and rows[0] > 5: bad.append('large')"
+
+    passed, part = items_after(written(tmp_path, f"bad = []\n{checks}\nreturn not bad"), [])
+
+    assert passed.count == 1
+    assert "`rows[0] > 5` was never evaluated" in part.reason
+
+
+def test_a_claim_in_the_place_of_a_guard_gets_advice_that_works(tmp_path):
+    (first,) = items_after(written(tmp_path, "return sum(rows) < 5 or len(rows) > 9"), [1])
+    (last,) = items_after(written(tmp_path, "return len(rows) > 10 or sum(rows) < 5"), [1])
+
+    assert "put that last" in first.reason
+    assert last.count == 1
 
 
 def test_an_invariant_that_cannot_fail_is_not_tested(tmp_path):
