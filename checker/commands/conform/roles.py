@@ -39,6 +39,7 @@ from malachi_model.checker.model.cases.case_files import (
 from malachi_model.checker.model.cases.case_types import Heading, TargetCase
 from malachi_model.checker.model.cases.target_cases import Script, case_of_run, script_of
 from malachi_model.checker.model.common.terms import MalformedError
+from malachi_model.checker.model.target.own_design import with_own_code
 from malachi_model.checker.model.target.simulator.actions import Elapse, Restart
 from malachi_model.checker.model.target.simulator.revisions import LATEST
 from malachi_model.checker.support import ci_formats
@@ -57,6 +58,7 @@ from malachi_model.checker.support.output import (
 from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.verdicts import Conclusion, conclude
 from malachi_model.checker.support.wording import counted, cut_middle, listed, printable, unknown
+from malachi_model.checker.versions.evidence import gathering
 
 PAGE_LINES = 200
 """The most lines of a report on the Markdown page. So many long lines still fit GitHub's limit."""
@@ -79,7 +81,7 @@ def run_role(asked: RoleOptions) -> int:
         try:
             with METER.running():
                 METER.expect(costs)
-                with infrequent_gc():
+                with infrequent_gc(), gathering() as evidence:
                     results = play_all(asked, programs, plays, selected)
                 results.bad_exit, results.lingering = programs.finish(asked.limits.exit_seconds)
                 programs.close()
@@ -93,7 +95,8 @@ def run_role(asked: RoleOptions) -> int:
             programs.close()
     if programs.revision is not None:
         results.revisions.add(programs.revision)
-    conclusion = conclude(role_checklist(asked, results, selected))
+    checklist = role_checklist(asked, results, selected)
+    conclusion = conclude(with_own_code(checklist, evidence, ran_target=True))
     write_reports(asked, results, programs, conclusion)
     say("")
     return conclusion.show()

@@ -58,11 +58,14 @@ def with_overruled(checklist: Checklist, evidence: Evidence) -> Checklist:
 
 
 def with_own_code(
-    checklist: Checklist, evidence: Evidence, edits: WatchedEdits, *, ran_target: bool
+    checklist: Checklist, evidence: Evidence, edits: WatchedEdits | None = None, *, ran_target: bool
 ) -> Checklist:
     """Add the user's invariants and edits to the checklist of some chosen runs, as optional."""
     if conclude(checklist).verdict == "PASS":
-        own = [*own_items(evidence, ran_target=ran_target), *edits.untested(evidence)]
+        own = [
+            *own_items(evidence, ran_target=ran_target),
+            *(edits.untested(evidence) if edits else ()),
+        ]
         checklist = replace(checklist, items=[*checklist.items, *own])
     return with_overruled(checklist, evidence)
 

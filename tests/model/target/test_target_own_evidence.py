@@ -49,6 +49,7 @@ def no_acknowledged_record_is_lost(truth, segment, built_in):
 OTHER = """
 def mine(truth, call): return "wrong"
 def limited(truth, call, limit): return "wrong"
+def of_malachi(metadata): return "wrong"
 """
 
 
@@ -89,6 +90,8 @@ def test_an_invariant_is_checked_however_it_gets_its_name(load, text):
         ("from other import mine\ndef mine(truth, call): pass", "hides"),
         ("def mine(truth, call): pass\nfrom other import *", "hides"),
         ("from other import limited", "limited is no invariant"),
+        ("def mine(metadata, frontend): pass", "pass it to the library"),
+        ("from other import of_malachi", "pass it to the library"),
         ("import other", "inside other"),
         ("ALL = [lambda truth, call: None]", "inside ALL"),
         ("class Mine:\n def holds(self, truth, call): pass", "inside Mine"),
@@ -190,6 +193,28 @@ def test_runs_of_another_protocol_name_the_edit_and_the_invariant(copy):
     assert "a_commit_is_kept" in verdict_block(done.stdout)
 
 
+@pytest.mark.slow
+def test_the_test_of_a_role_says_what_it_overruled_and_left_out(copy):
+    built_in = "a_refused_request_has_no_effect"
+    (path,) = (
+        str(it.relative_to(ROOT))
+        for it in (ROOT / "checker/model/target/invariants").glob("*.py")
+        if f"def {built_in}(" in it.read_text("utf-8")
+    )
+    program = [*COMMAND, "conform", "serve", "--role", "vnode"]
+
+    with (
+        copy.edited(path, copy.with_first_line(path, built_in, "return 'always'")),
+        copy.edited(FILE, f"{NEVER_APPLIES}def {built_in}(truth, call): pass"),
+    ):
+        done = copy.run("conform", "run", "--role", "vnode", "--only", "random-0", "--", *program)
+
+    claim, _, untested = verdict_block(done.stdout).partition("Not tested:")
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert "overruled" in claim
+    assert "a_commit_is_kept" in untested
+
+
 @pytest.fixture
 def with_polls(copy):
     """Return a function that gives the copy long polls and further patches, for one test."""
@@ -210,8 +235,7 @@ def with_polls(copy):
         git_apply(name, "-R")
 
 
-@pytest.mark.slow
-@pytest.mark.long_except("lost-wake-up-at-roll")
+@pytest.mark.long
 @pytest.mark.parametrize(
     "mistake", ["lost-wake-up-at-roll", "never-wakes", "wakes-with-uncommitted"]
 )
@@ -251,8 +275,7 @@ def test_correct_long_polls_raise_no_alarm(with_polls):
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-@pytest.mark.slow
-@pytest.mark.long_except("vnode")
+@pytest.mark.long
 @pytest.mark.parametrize("role", ["vnode", "store", "frontend", "coordinator"])
 def test_the_test_of_a_role_accepts_the_edited_reference(with_polls, role):
     program = [*COMMAND, "conform", "serve", "--role", role]

@@ -15,6 +15,8 @@ from malachi_model.checker.versions.probed_invariants import written_function
 PATH = "spec/own_invariants.py"
 SUBJECTS = ("segment", "change", "call", "rest", "operation")
 """The names that the second parameter of a new invariant may have."""
+OF_DOCUMENTED = (("metadata",), ("frontend",), ("metadata", "frontend"))
+"""The parameters of an invariant of Malachi's protocols, which only the library takes."""
 _OURS = ("malachi_model.checker.", "malachi_model.reference.", "malachi_model.spec.laws.")
 
 
@@ -77,6 +79,8 @@ def _is_like_an_invariant(value: Any) -> bool:  # noqa: ANN401 - any global
     parameters = parameters_of(value)
     # A decorator without `wraps` leaves only `*args`.
     is_marked = not {"truth", "args"}.isdisjoint(parameters)
+    # Many rules have the same parameters as an invariant of Malachi's protocols.
+    is_marked |= parameters in OF_DOCUMENTED and not path_in_model(written.__code__.co_filename)
     return is_marked or (len(parameters) > 1 and parameters[1] in SUBJECTS)
 
 
