@@ -19,7 +19,7 @@ from malachi_model.checker.versions.branches import Kind, branches_in
 from malachi_model.checker.versions.data_flow import DataFlow, Way
 from malachi_model.checker.versions.evidence import Evidence, note
 from malachi_model.checker.versions.last_conditions import Failures, Function
-from malachi_model.checker.versions.probes import insert_probes, reporting_to
+from malachi_model.checker.versions.probes import AssertsAsIfs, insert_probes, reporting_to
 
 UNIT = "own-invariant check"
 _PASSED: set[str] = set()
@@ -118,16 +118,6 @@ def _codes_in(code: CodeType) -> Iterator[CodeType]:
             yield from _codes_in(constant)
 
 
-class _AssertsAsIfs(ast.NodeTransformer):
-    """Spells out each `assert`, whose condition otherwise has no branches to probe."""
-
-    def visit_Assert(self, node: ast.Assert) -> ast.If:
-        """Return the `if` that does the same."""
-        error = ast.Call(ast.Name("AssertionError", ast.Load()), [node.msg] if node.msg else [], [])
-        check = ast.If(ast.UnaryOp(ast.Not(), node.test), [ast.Raise(error)], [])
-        return ast.fix_missing_locations(ast.copy_location(check, node))
-
-
 class _Source:
     """A file with invariants or their helpers, and the probes that it is to get."""
 
@@ -136,7 +126,7 @@ class _Source:
         self._file = file
         self._tree = ast.parse("".join(linecache.getlines(file)))
         self._plain = self._compile()
-        _AssertsAsIfs().visit(self._tree)
+        AssertsAsIfs().visit(self._tree)
         self.functions: set[FunctionType] = set()
         self.parents = {
             child: node for node in ast.walk(self._tree) for child in ast.iter_child_nodes(node)

@@ -137,6 +137,16 @@ def _probed_expression(node: ast.expr, labels: Mapping[Kind, Label]) -> ast.expr
     return probed
 
 
+class AssertsAsIfs(ast.NodeTransformer):
+    """Spells out each `assert`, whose condition otherwise has no branches to probe."""
+
+    def visit_Assert(self, node: ast.Assert) -> ast.If:
+        """Return the `if` that does the same."""
+        error = ast.Call(ast.Name("AssertionError", ast.Load()), [node.msg] if node.msg else [], [])
+        check = ast.If(ast.UnaryOp(ast.Not(), node.test), [ast.Raise(error)], [])
+        return ast.fix_missing_locations(ast.copy_location(check, node))
+
+
 def insert_observers(
     function: ast.FunctionDef, name: str, observed: Mapping[ast.expr, Sequence[tuple[str, str]]]
 ) -> None:
