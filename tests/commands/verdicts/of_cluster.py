@@ -34,7 +34,7 @@ EXAMPLES = [
         [*SHORT, "--frontends=adapter", "--", "sh", "-c", '"$@"; exit 66', "sh", *ADAPTER[1:]],
         "66",
     ),
-    Example("cluster", "a short run lacks faults", 0, SHORT, " kinds of fault."),
+    Example("cluster", "a short run lacks faults", 0, SHORT, " kinds of fault (no run drew "),
     Example("cluster", "no run draws a named fault", 3, [*UNDRAWN, "--runs=1"], "more --runs"),
     Example(
         "cluster",
