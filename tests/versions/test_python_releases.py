@@ -46,7 +46,6 @@ def test_a_rule_that_forgets_to_return_false_is_named(copy):
     assert "returns nothing" in done.stderr
 
 
-@pytest.mark.long
 def test_an_expiry_that_drops_all_segments_past_the_hundredth_is_not_proved(copy):
     """The proof uses only short lists, on which this edit changes nothing.
 
