@@ -1,7 +1,11 @@
-"""The repairs of Malachi's bugs, in the order in which to adopt them: see `bugs.toml`."""
+"""The order in which we advise fixing Malachi's bugs, and the repairs in it: see `bugs.toml`.
+
+A *change* is a repair, or a local fix, which has the name of its bug. A *step* of the order is one
+or more changes that are released together.
+"""
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from importlib.resources import files
 
@@ -66,3 +70,65 @@ def planned_repairs(bug: Bug) -> list[PlannedRepair]:
 def earlier_fixes(bug: Bug) -> list[Bug]:
     """Return the bugs whose local fixes have to come before a bug's repairs."""
     return [BUGS[name] for step in planned_repairs(bug) for name in step.after]
+
+
+def advised_changes(bug: Bug) -> tuple[str, ...]:
+    """Return the changes with which the order closes a bug, and those that they build on.
+
+    There are none if we know no complete fix, or if the model cannot express it.
+    """
+    if bug.fix and not bug.not_checked:
+        return (bug.name,)
+    return (*(it.name for it in earlier_fixes(bug)), *(it.name for it in planned_repairs(bug)))
+
+
+def bugs_closed_by(changes: Collection[str]) -> tuple[str, ...]:
+    """Return the bugs whose advised changes are all among these, the worst first."""
+    needs = {name: set(advised_changes(bug)) for name, bug in BUGS.items()}
+    return tuple(name for name, needed in needs.items() if needed and needed.issubset(changes))
+
+
+@dataclass(frozen=True, slots=True)
+class FixStep:
+    """One step of the advised order."""
+
+    number: int
+    changes: tuple[str, ...]
+    before: frozenset[str]
+    """The changes of all earlier steps."""
+
+    @property
+    def after(self) -> frozenset[str]:
+        """The changes of this step and of all earlier ones."""
+        return self.before.union(self.changes)
+
+    @property
+    def name(self) -> str:
+        """Its changes, as in `read-horizon+confirm-end`."""
+        return "+".join(self.changes)
+
+    @property
+    def closes(self) -> tuple[str, ...]:
+        """The bugs whose last advised change is in this step."""
+        earlier = bugs_closed_by(self.before)
+        return tuple(name for name in bugs_closed_by(self.after) if name not in earlier)
+
+
+def _fix_steps() -> Iterator[FixStep]:
+    before = frozenset[str]()
+    for number, changes in enumerate(LISTED["order"], 1):
+        yield FixStep(number, tuple(changes), before)
+        before = before.union(changes)
+
+
+FIX_ORDER: tuple[FixStep, ...] = tuple(_fix_steps())
+
+
+def step_of(bug: Bug) -> FixStep | None:
+    """Return the step that closes a bug, if one does."""
+    return next((step for step in FIX_ORDER if bug.name in step.closes), None)
+
+
+def next_step(fixed: Collection[str]) -> FixStep | None:
+    """Return the first step that closes a bug which is not among the `fixed` ones."""
+    return next((step for step in FIX_ORDER if set(step.closes).difference(fixed)), None)

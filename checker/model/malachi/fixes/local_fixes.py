@@ -239,6 +239,8 @@ def todays_rules_with(changes: Collection[str]) -> Rules:
     """Return today's rules with exactly these local fixes and repairs."""
     assert CHANGES.issuperset(changes), "each is a local fix or a repair"
     fixes = {name: fix for name, fix in LOCAL_FIXES.items() if name in changes}
+    if "known-ends" in changes:
+        fixes.setdefault("mute-ancestor", {})  # the repair replaces the code that has this bug
     rules = with_todays_behaviour(RAFT, REPAIRS.keys() & changes, fixes)
     if STALE_END in changes:
         rules = with_changes(rules, {"install": partial(recover_sealed_ends, rules)})
