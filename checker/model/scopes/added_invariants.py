@@ -1,0 +1,78 @@
+"""Adds a user's invariants to the scopes of Malachi's protocols."""
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+from functools import partial, wraps
+
+from malachi_model.checker.model.target.invariants.own_file import OF_DOCUMENTED, parameters_of
+from malachi_model.checker.model.target.invariants.refused_reads import failing_after_a_refusal
+from malachi_model.checker.model.target.scopes import withheld
+from malachi_model.checker.model.target.scopes.history_variables import title_of
+from malachi_model.checker.search.model import Law, Model, Parts
+from malachi_model.reference import vnodes
+from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.vnodes import View
+
+Harm = Callable[..., str | None]
+
+CONTROL = "control"
+"""The state variable that holds the control plane."""
+
+
+def allowed_parameters(invariant: Harm, allowed: Sequence[tuple[str, ...]]) -> tuple[str, ...]:
+    """Return the names of an invariant's parameters. Raises TypeError unless they are allowed."""
+    names = parameters_of(invariant)
+    if names not in allowed:
+        forms = " or ".join(f"({', '.join(each)})" for each in allowed)
+        raise TypeError(f"in this scope, {invariant.__name__} must have the parameters {forms}")
+    return names
+
+
+def with_own_invariants(model: Model, own: Sequence[Harm], *, is_scripted: bool) -> Model:
+    """Return a model of the documented protocol that checks the user's invariants in each state."""
+    frontends = [name for name, value in model.initial.items() if isinstance(value, Frontend)]
+    invariants = []
+    for invariant in own:
+        names = allowed_parameters(invariant, OF_DOCUMENTED)
+        if "metadata" in names and not isinstance(model.initial.get(CONTROL), View):
+            raise ValueError(f"{model.name} has no control plane for {invariant.__name__}")
+        reads = (*[CONTROL] * ("metadata" in names), *frontends * ("frontend" in names))
+        holds = partial(_holds, _guarded(invariant, is_scripted=is_scripted), reads)
+        invariants.append(Law(*title_of(invariant), reads, holds))
+    # The cluster's own search knows only its own invariants.
+    return replace(model, laws=(*model.laws, *invariants), own_search=None) if invariants else model
+
+
+def _guarded(invariant: Harm, *, is_scripted: bool) -> Harm:
+    """Keep an invariant from reading those fields of a frontend that the search does not track."""
+
+    def visible(value: object) -> object:
+        if not isinstance(value, Frontend):
+            return value
+        if is_scripted:
+            return withheld.visible_node(value)
+        # See `without_guesses` and `restart_without_journal` in `mechanisms.rule_variants`.
+        cleared = ("guessed", "journal") if value.journal is None else ("guessed",)
+        return withheld.visible_node(value, cleared)
+
+    @wraps(invariant)
+    def harm(*values: object) -> str | None:
+        return invariant(*map(visible, values))
+
+    return failing_after_a_refusal(harm)
+
+
+def _holds(invariant: Harm, reads: Sequence[str], *values: object) -> bool:
+    return harm_in(invariant, dict(zip(reads, values, strict=True))) is None
+
+
+def harm_in(invariant: Harm, state: Mapping[str, object] | Parts) -> str | None:
+    """Return the harm that an invariant of the documented protocol finds in a state, if any."""
+    names, control = parameters_of(invariant), state.get(CONTROL)
+    given = [vnodes.merged(control)] if "metadata" in names and isinstance(control, View) else []
+    if "frontend" not in names:
+        return invariant(*given)
+    for name, value in state.items():
+        if isinstance(value, Frontend) and (harm := invariant(*given, value)) is not None:
+            return f"at {name}, {harm}"
+    return None
