@@ -33,6 +33,7 @@ from malachi_model.checker.commands.options import FILE, FOLDER, int_option, sec
 from malachi_model.checker.model.cases.scope_cases import NO_INVARIANT
 from malachi_model.checker.model.malachi.scopes.naming import tolerated_counterexamples
 from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.model.scopes.scopes import with_users_invariants
 from malachi_model.checker.model.target.own_design import with_own_code
 from malachi_model.checker.report.malachi.runs import counterexamples
 from malachi_model.checker.search.breadth_first import search
@@ -167,6 +168,7 @@ def simulate_command(
     if protocol == TODAY:
         scopes = TODAY.scopes_among(scopes, are_named=True)
     (scope,) = with_repairs(repairs, scopes, are_named=True) if repairs else scopes
+    scope = with_users_invariants(scope)
     METER.announce(f"simulating {counted(walks, 'random run')} through {scope.name}")
     METER.expect({scope.name: 1})
     if max_seconds:

@@ -25,7 +25,11 @@ from malachi_model.checker.model.malachi.scopes.naming import (
     tolerated_counterexamples,
 )
 from malachi_model.checker.model.scopes.scope_types import Scope
-from malachi_model.checker.model.scopes.scopes import no_such_scope, scope_named
+from malachi_model.checker.model.scopes.scopes import (
+    no_such_scope,
+    scope_named,
+    with_users_invariants,
+)
 from malachi_model.checker.search.contract import call_model_function
 from malachi_model.checker.search.model import (
     Law,
@@ -117,7 +121,7 @@ def model_and_target(setup: Setup, scope: Scope) -> tuple[Model, str]:
         return defect.put_into(scope.name), defect.caught_by
     name = setup.remedy if setup.finding is None else setup.finding
     if name is None:
-        return scope.build(), ""
+        return with_users_invariants(scope).build(), ""
     counterexample = require_counterexample(name)
     require_fit(counterexample.name, counterexample.scope, scope.name)
     if counterexample.remedy is not None:

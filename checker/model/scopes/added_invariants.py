@@ -4,16 +4,26 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial, wraps
 
-from malachi_model.checker.model.target.invariants.own_file import OF_DOCUMENTED, parameters_of
+from malachi_model.checker.model.malachi.defects.seeding import invariant_names_of
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.model.target.invariants.invariant_checker import OWN
+from malachi_model.checker.model.target.invariants.own_file import (
+    OF_DOCUMENTED,
+    error_in,
+    parameters_of,
+)
 from malachi_model.checker.model.target.invariants.refused_reads import failing_after_a_refusal
 from malachi_model.checker.model.target.scopes import withheld
 from malachi_model.checker.model.target.scopes.history_variables import title_of
 from malachi_model.checker.search.model import Law, Model, Parts
+from malachi_model.checker.search.report import Trace
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View
 
 Harm = Callable[..., str | None]
+
+_CACHE_IGNORES = ("error_in",)  # it only words an error
 
 CONTROL = "control"
 """The state variable that holds the control plane."""
@@ -26,6 +36,25 @@ def allowed_parameters(invariant: Harm, allowed: Sequence[tuple[str, ...]]) -> t
         forms = " or ".join(f"({', '.join(each)})" for each in allowed)
         raise TypeError(f"in this scope, {invariant.__name__} must have the parameters {forms}")
     return names
+
+
+def extended(scope: Scope) -> Scope:
+    """Return a scope that also checks what `spec/own_invariants.py` says of Malachi's protocols."""
+    if scope.is_target or not OWN.of_malachi:
+        return scope
+    build = partial(_build_with, scope.build, OWN.of_malachi, is_scripted=scope.script is not None)
+    return replace(scope, build=build)
+
+
+def _build_with(build: Callable[[], Model], own: Sequence[Harm], *, is_scripted: bool) -> Model:
+    model = build()
+    if not isinstance(model.initial.get(CONTROL), View):
+        own = [invariant for invariant in own if "metadata" not in parameters_of(invariant)]
+    taken = invariant_names_of(model)
+    for invariant in own:
+        if invariant.__name__ in taken:
+            raise error_in(invariant, f"{invariant.__name__} is a built-in invariant: rename yours")
+    return with_own_invariants(model, own, is_scripted=is_scripted)
 
 
 def with_own_invariants(model: Model, own: Sequence[Harm], *, is_scripted: bool) -> Model:
@@ -64,6 +93,15 @@ def _guarded(invariant: Harm, *, is_scripted: bool) -> Harm:
 
 def _holds(invariant: Harm, reads: Sequence[str], *values: object) -> bool:
     return harm_in(invariant, dict(zip(reads, values, strict=True))) is None
+
+
+def harm_at_end(trace: Trace, given: Sequence[Harm] = ()) -> str:
+    """Return a counterexample's harm, if it violates one of `given` or of the user's file."""
+    last = trace.moves[-1].parts if trace.moves else trace.initial
+    for invariant in (*given, *OWN.of_malachi):
+        if invariant.__name__ == trace.law.name:
+            return f"{harm_in(invariant, last)}."
+    return ""
 
 
 def harm_in(invariant: Harm, state: Mapping[str, object] | Parts) -> str | None:

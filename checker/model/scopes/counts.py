@@ -119,7 +119,12 @@ def count_problem(scope: Scope, report: Report, *, is_resized: bool) -> str | No
     if not is_comparable(scope, report):
         return None
     old = recorded_counts().get(scope.name, {})
-    new = report_counts(scope, report)
+    # A user's new invariant is no change of the results. The verdict says whether it has applied.
+    new = {
+        name: counts
+        for name, counts in report_counts(scope, report).items()
+        if name in old or name not in report.evidence
+    }
     if new == old:
         return None
     if scope.without:  # fewer invariants, and so fewer violations

@@ -70,21 +70,41 @@ def with_own_code(
     return with_overruled(checklist, evidence)
 
 
-def own_items(evidence: Evidence, *, ran_target: bool, is_optional: bool = True) -> Iterator[Item]:
-    """Yield what became of each invariant in `spec/own_invariants.py`."""
+def has_own_invariants() -> bool:
+    """Return whether `spec/own_invariants.py` defines or imports anything."""
     from malachi_model.spec import own_invariants
 
-    if all(name.startswith("_") for name in vars(own_invariants)):
+    return not all(name.startswith("_") for name in vars(own_invariants))
+
+
+def own_items(
+    evidence: Evidence,
+    *,
+    ran_target: bool,
+    is_optional: bool = True,
+    has_searched_malachi: bool = False,
+) -> Iterator[Item]:
+    """Yield what became of each invariant in `spec/own_invariants.py`.
+
+    Those of Malachi's protocols have to apply if all its default scopes were searched.
+    """
+    if not has_own_invariants():
         return
     from malachi_model.checker.model.target.invariants.invariant_checker import OWN
 
-    if not ran_target:
-        for name in OWN.failures:
+    of_malachi = {invariant.__name__ for invariant in OWN.of_malachi}
+    for name, ways in OWN.failures.items():
+        if name in of_malachi:
+            yield from items_of_invariants(
+                {name: ways}, evidence, is_optional=not has_searched_malachi
+            )
+            yield Untested(f"{name} in random runs", "only scopes check it", is_optional=True)
+        elif ran_target:
+            yield from items_of_invariants({name: ways}, evidence, is_optional=is_optional)
+        else:
             yield Untested(name, "only for the target protocol", is_optional=True)
-        return
-    yield from items_of_invariants(OWN.failures, evidence, is_optional=is_optional)
     for name in OWN.helpers:
-        reason = "an import that the file calls is taken for a helper"
+        reason = "a rule, or an import that the file calls, is taken for a helper"
         yield Untested(f"{name} by itself", reason, is_optional=True)
 
 

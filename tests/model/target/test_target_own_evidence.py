@@ -90,8 +90,6 @@ def test_an_invariant_is_checked_however_it_gets_its_name(load, text):
         ("from other import mine\ndef mine(truth, call): pass", "hides"),
         ("def mine(truth, call): pass\nfrom other import *", "hides"),
         ("from other import limited", "limited is no invariant"),
-        ("def mine(metadata, frontend): pass", "pass it to the library"),
-        ("from other import of_malachi", "pass it to the library"),
         ("import other", "inside other"),
         ("ALL = [lambda truth, call: None]", "inside ALL"),
         ("class Mine:\n def holds(self, truth, call): pass", "inside Mine"),
@@ -100,6 +98,12 @@ def test_an_invariant_is_checked_however_it_gets_its_name(load, text):
 def test_an_invariant_that_would_be_dropped_is_refused(load, text, words):
     with pytest.raises(RuleError, match=words):
         load(text)
+
+
+def test_an_imported_invariant_of_malachi_is_found(load):
+    (found,) = load("from other import of_malachi").of_malachi
+
+    assert found(None) == "wrong"
 
 
 @pytest.fixture
@@ -181,6 +185,20 @@ def test_a_named_scope_says_what_it_overruled_and_left_out_also_from_the_cache(c
     assert "committed_end" not in untested
     assert "cached" in again.stdout, again.stderr
     assert verdict_block(again.stdout) == verdict_block(first.stdout)
+
+
+@pytest.mark.slow
+def test_a_scope_of_malachi_checks_the_invariant_as_it_is_now(copy):
+    def checked(most):
+        with copy.edited(FILE, f"def few(metadata):\n    return len(metadata.segments) <= {most}"):
+            return copy.run("check", "client-today-routing", "--jobs", "1")
+
+    held, broken = checked(9), checked(0)
+
+    assert held.returncode == 0, held.stdout + held.stderr
+    assert "own-invariant checks" in verdict_block(held.stdout)
+    assert broken.returncode == 1
+    assert "Harm: few returns False." in broken.stdout
 
 
 @pytest.mark.slow

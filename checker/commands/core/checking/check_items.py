@@ -68,7 +68,15 @@ def _items_of_own_code(run: CheckState) -> Iterator[Item]:
     ran_target = any(scope.is_target for scope in run.scopes)
     # Without all random runs, a correct invariant may well have no occasion to apply.
     is_partial = run.shard is not None or not run.campaigns.has_passed(TARGET)
-    for item in own_items(evidence, ran_target=ran_target, is_optional=is_partial):
+    has_searched_malachi = run.shard is None and any(
+        run.campaigns.has_passed(protocol) for protocol in run.protocols if protocol != TARGET
+    )
+    for item in own_items(
+        evidence,
+        ran_target=ran_target,
+        is_optional=is_partial,
+        has_searched_malachi=has_searched_malachi,
+    ):
         if item.name not in left_out:
             yield item
     if run.watched_edits is not None:

@@ -15,6 +15,7 @@ from malachi_model.checker.model.scopes.scopes import (
     no_such_scope,
     repaired_scope,
     scope_named,
+    with_users_invariants,
 )
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.support.exits import CommandError, unknown_name
@@ -91,6 +92,12 @@ def with_repairs(
 def _has_no_other_repairs(repairs: Collection[str], scope: Scope) -> bool:
     """Return whether all repairs that a scope already has are among the requested repairs."""
     return naming.parse_name(scope.name).repairs <= {*repairs}
+
+
+def with_chosen_invariants(scopes: Sequence[Scope], without: tuple[str, ...]) -> tuple[Scope, ...]:
+    """Return the scopes with the invariants of `spec/own_invariants.py`, but not `without`."""
+    extended = tuple(map(with_users_invariants, scopes))
+    return without_invariants(without, extended) if without else extended
 
 
 def without_invariants(invariants: tuple[str, ...], scopes: Sequence[Scope]) -> tuple[Scope, ...]:

@@ -4,7 +4,7 @@ import ast
 import linecache
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from inspect import signature
+from inspect import isfunction, signature
 from types import ModuleType
 from typing import Any
 
@@ -16,7 +16,8 @@ PATH = "spec/own_invariants.py"
 SUBJECTS = ("segment", "change", "call", "rest", "operation")
 """The names that the second parameter of a new invariant may have."""
 OF_DOCUMENTED = (("metadata",), ("frontend",), ("metadata", "frontend"))
-"""The parameters of an invariant of Malachi's protocols, which only the library takes."""
+"""The parameters of an invariant of Malachi's protocols."""
+_FORMS = (*OF_DOCUMENTED, *(("truth", subject) for subject in SUBJECTS))
 _OURS = ("malachi_model.checker.", "malachi_model.reference.", "malachi_model.spec.laws.")
 
 
@@ -56,8 +57,13 @@ def invariants_in(module: ModuleType) -> tuple[dict[str, Callable[..., Any]], li
                 _refuse_members(name, value, vars(module).values())
         elif name not in used:
             found[name] = value
-        elif parameters_of(value) in [("truth", subject) for subject in SUBJECTS]:
+        elif parameters_of(value) in _FORMS:
             helpers.append(name)
+    helpers += (
+        name
+        for name, value in vars(module).items()
+        if name not in used and _is_rule_in_form_of_invariant(value)
+    )
     for name, function in found.items():
         _refuse_namesakes(module, name)
         written = written_function(function)
@@ -79,9 +85,14 @@ def _is_like_an_invariant(value: Any) -> bool:  # noqa: ANN401 - any global
     parameters = parameters_of(value)
     # A decorator without `wraps` leaves only `*args`.
     is_marked = not {"truth", "args"}.isdisjoint(parameters)
-    # Many rules have the same parameters as an invariant of Malachi's protocols.
-    is_marked |= parameters in OF_DOCUMENTED and not path_in_model(written.__code__.co_filename)
+    is_marked |= parameters in OF_DOCUMENTED
     return is_marked or (len(parameters) > 1 and parameters[1] in SUBJECTS)
+
+
+def _is_rule_in_form_of_invariant(value: object) -> bool:
+    if not isfunction(value) or not value.__module__.startswith("malachi_model.reference."):
+        return False
+    return parameters_of(value) in _FORMS
 
 
 def _refuse_members(name: str, value: object, named: Iterable[object]) -> None:
