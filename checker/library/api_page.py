@@ -21,10 +21,10 @@ INTRODUCTION = (
     "# Python API\n\n"
     "This page lists everything that you can import from `malachi_model`, as in "
     "`from malachi_model import Cluster`. It is generated from the docstrings. For examples, see "
-    "[Simulate a cluster](../guides/python.md) and [The Python library](python-library.md).\n\n"
-    "The main entry points are [`Cluster`](#cluster), [`connect`](#connect), "
-    "[`Broker`](#broker) and [`check`](#check). "
-    "[The last table](#other-types) says where to find the types that have no section here. "
+    "[the guide](../guides/python.md).\n\n"
+    "The main entry points are [`Broker`](#broker), [`Cluster`](#cluster), "
+    "[`connect`](#connect) and [`check`](#check). "
+    "[The last list](#other-types) says where to find the types that have no section here. "
     "A call with a wrong argument raises `TypeError` or `ValueError`, and changes nothing.\n"
 )
 RETURNED = {
@@ -56,10 +56,11 @@ RETURNED = {
 }
 """The classes whose values a program gets from the library, each with its module."""
 BASES = {"TopicRequests": "checker.library.topic_requests"}
-"""The base classes whose methods are shown with each class that inherits them."""
+"""The base classes that have a section, to which the classes that inherit from them link."""
 OPENED = frozenset({"Broker", "Client", "ClusterMachine", "RequestError"})
 """The classes whose constructor a program does not call."""
 FOR_PROGRAMS = {
+    "ClusterMachine": ("make_cluster", "cluster"),
     "Roles": (),
     "Span": ("end",),
     "Truth": ("history", "topic", "log", "listed", "content", "copy_on"),
@@ -72,7 +73,7 @@ WITHIN_ITEM = "\n\n  "
 def page() -> str:
     """Return the page as Markdown."""
     lines = [INTRODUCTION]
-    for name, home in malachi_model._HOMES.items():  # noqa: SLF001 - the list of this package
+    for name, home in (malachi_model._HOMES | BASES).items():  # noqa: SLF001 - our own list
         if name not in RETURNED:
             lines += [f"## {name}\n", *_entry(_definition(name, home))]
     lines.append("## Values that you are given\n")
@@ -106,21 +107,20 @@ def _definition(name: str, home: str) -> Definition:
 
 
 def _other_types() -> Iterator[str]:
-    """Yield a table of the project's types that a signature names, and that have no section."""
+    """Yield by module the project's types that a signature names, and that have no section."""
     shown = {
         *malachi_model._HOMES.items(),  # noqa: SLF001 - the list of this package
         *((title.partition(" ")[0], home) for title, home in RETURNED.items()),
     }
-    rows = {}
+    by_module: dict[str, set[str]] = {}
     for name, home in shown | BASES.items():
         for used in _type_names(_definition(name, home)):
-            if found := _resolve(used, home):
-                rows[found[:2]] = found[2]
-    yield "| type | module, in `malachi_model` | what it is |"
-    yield "| --- | --- | --- |"
-    for name, home in sorted(rows.keys() - shown):
-        meaning = rows[name, home].replace("|", "\\|")
-        yield f"| `{name}` | `{home}` | {meaning} |"
+            found = _resolve(used, home)
+            if found and found not in shown:
+                type_name, module = found
+                by_module.setdefault(module, set()).add(f"`{type_name}`")
+    for module, names in sorted(by_module.items()):
+        yield f"- In `malachi_model.{module}`: {', '.join(sorted(names))}"
 
 
 def _type_names(node: Definition) -> Iterator[str]:
@@ -139,8 +139,8 @@ def _type_names(node: Definition) -> Iterator[str]:
             yield from re.findall(r"(?<![\w'])(?:\w+\.)?[A-Z]\w*", ast.unparse(annotation))
 
 
-def _resolve(used: str, home: str) -> tuple[str, str, str] | None:
-    """Return the name, the module and the meaning of a type; None if it is not the project's."""
+def _resolve(used: str, home: str) -> tuple[str, str] | None:
+    """Return the name and the module of a type; None if it is not the project's."""
     first, _, rest = used.partition(".")
     for statement in _module(home):
         match statement:
@@ -149,12 +149,8 @@ def _resolve(used: str, home: str) -> tuple[str, str, str] | None:
             ) and first in (imported := {each.asname or each.name: each.name for each in names}):
                 source, name = module.removeprefix("malachi_model."), imported[first]
                 return _resolve(rest, f"{source}.{name}") if rest else _resolve(name, source)
-            case ast.ClassDef(name=name) if name == used:
-                return used, home, _prose((ast.get_docstring(statement) or "").split("\n\n")[0])
-            case ast.Assign(targets=[ast.Name(id=name)], value=value) if name == used:
-                if isinstance(value, ast.Name) and (aliased := _resolve(value.id, home)):
-                    return used, home, aliased[2]
-                return used, home, f"`{ast.unparse(value)}`"
+            case ast.ClassDef(name=name) | ast.Assign(targets=[ast.Name(id=name)]) if name == used:
+                return used, home
             case _:
                 continue
     return None
@@ -171,9 +167,7 @@ def _entry(node: Definition) -> Iterator[str]:
         yield from _members(node)
         for base in map(ast.unparse, node.bases):
             if base in BASES:
-                inherited = _definition(base, BASES[base])
-                assert isinstance(inherited, ast.ClassDef)
-                yield from _members(inherited)
+                yield f"- It also has the methods of [`{base}`](#{base.lower()})."
         yield ""
 
 

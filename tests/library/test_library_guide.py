@@ -18,8 +18,7 @@ from malachi_model.checker.library import api_page
 from tests.project.test_docs import DOCS, blocks_of, is_shown
 from tests.support.harness.installs import PLAIN, environment, run_there, variables, wheel
 
-PAGES = ("guides/python.md", "guides/python-checks.md", "reference/python-library.md")
-BLOCKS = [block for page in PAGES for block in blocks_of(DOCS / page)]
+BLOCKS = blocks_of(DOCS / "guides/python.md")
 EXAMPLES = [
     (code, shown if next_kind == "text" else "")
     for (_, kind, code), (_, next_kind, shown) in pairwise([*BLOCKS, ("", "", "")])
@@ -29,7 +28,7 @@ EXAMPLES = [
 
 @pytest.fixture
 def folder(tmp_path):
-    """A folder outside the checkout, with each example and each file that the pages show."""
+    """A folder outside the checkout, with each example and each file that the guide shows."""
     files = {name: text for name, _, text in BLOCKS if name}
     files |= {f"example_{number}.py": code for number, (code, _) in enumerate(EXAMPLES)}
     for name, text in files.items():
@@ -92,13 +91,14 @@ def test_the_api_page_is_made_from_the_docstrings():
 
 
 def test_the_api_page_says_where_each_type_of_a_signature_is():
-    """Each capitalised name in a signature needs a heading or a table row, unless
+    """Each capitalised name in a signature needs a heading or a place in the last list, unless
     it is Python's.
     """
     page = api_page.page()
     signatures = " ".join(re.findall(r"^(?:- )?`([^`]*)`", page, re.MULTILINE))
     used = set(re.findall(r"\b[A-Z][a-z]\w*", signatures))
-    explained = set(re.findall(r"^(?:#+ |\| `)(\w+)", page, re.MULTILINE))
+    explained = set(re.findall(r"^#+ (\w+)", page, re.MULTILINE))
+    explained |= set(re.findall(r"`(\w+)`", page.partition("\n## Other types\n")[2]))
 
     assert used - explained - {*dir(builtins), *dir(typing), "PathLike"} == set()
     assert {"Disk", "Lead", "Offset", "ReadFun"} <= explained

@@ -53,7 +53,7 @@ def definitions_in(file: str, chosen: str | None = None) -> list[Definition]:
     """
     entries = read_entries_of(file)
     if not entries:
-        raise DataFileError(f"{file} has no scope: docs/reference/python-library.md shows one")
+        raise DataFileError(f"{file} has no scope: docs/reference/scopes.md shows one")
     with _locating_errors(file):
         settings = _settings_in(entries)
         found = []

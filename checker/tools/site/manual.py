@@ -33,6 +33,8 @@ RELEASED = {
     "docs/reference/recordings": "cases",
     "docs/reference/distribution": "long-checks",
     "docs/reference/cache": "long-checks",
+    "docs/reference/python-library": "python",
+    "docs/guides/python-checks": "python",
 }
 """For each manual page of an earlier site, the stem of the Markdown file with its subject."""
 

@@ -86,7 +86,7 @@ def names_in(table: str) -> set[str]:
 def test_the_manual_explains_every_setting_capability_and_exit_code() -> None:
     capabilities = PAGE.partition("### Capabilities\n")[2].partition("\n#")[0]
     exits = (DOCS / "reference" / "exit-codes.md").read_text("utf-8")
-    codes = re.findall(r"^\| (\d+) \|", section(exits, "All commands"), re.MULTILINE)
+    codes = re.findall(r"^\| (\d+) \|", exits, re.MULTILINE)
 
     assert names_in(section(PAGE, "Configuration")) == KEYS.keys()
     assert names_in(capabilities) == {each.name for each in fields(Capabilities)}
