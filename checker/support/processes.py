@@ -212,6 +212,20 @@ class StopFlag:
         """Unregister the caller. A stop request that was made stays in force."""
         self.listeners -= 1
 
+    def outlast(self, work: Callable[[], Answer]) -> Answer:
+        """Do short work to its end, again if a stop request cuts in. The request stays in force."""
+        was_made = False
+        with self:
+            try:
+                while True:
+                    was_made |= self.is_made
+                    self.is_made = False
+                    answer = work()
+                    if not self.is_made:
+                        return answer
+            finally:
+                self.is_made |= was_made
+
 
 REQUEST = StopFlag()
 """The stop request of this process: a signal handler sets it, and searches poll it."""

@@ -11,8 +11,9 @@ from dataclasses import dataclass, field
 from typing import Generic, TypeVar
 
 from malachi_model.checker.support.errors import EndlessRuleError, InternalError, ModelError
+from malachi_model.checker.support.processes import REQUEST
 
-_CACHE_IGNORES = ("best_effort",)  # it only words errors
+_CACHE_IGNORES = ("REQUEST", "best_effort")  # they only end the shrinking of a real failure
 
 Step = TypeVar("Step")
 
@@ -39,6 +40,11 @@ def best_effort() -> Iterator[None]:
             " steps. The failure itself is real.",
             [f"While it tried a simpler run: {error!r}"],
         )
+
+
+def may_go_on(budget: int) -> bool:
+    """Return whether shrinking may try another run, given the steps that it may still play."""
+    return budget > 0 and not REQUEST.is_made
 
 
 @dataclass

@@ -9,6 +9,7 @@ from pathlib import Path
 from malachi_model.checker.commands.core.checking.check_items import unfinished
 from malachi_model.checker.commands.core.checking.check_summary import pass_claim
 from malachi_model.checker.commands.core.shared import random_runs
+from malachi_model.checker.commands.core.shared.long_runs import abridged
 from malachi_model.checker.commands.core.shared.protocols import TARGET, Protocol
 from malachi_model.checker.commands.core.shared.random_runs import (
     Playing,
@@ -75,7 +76,8 @@ class Simulating:
         METER.skip_rest()
         METER.show("writing the report" if tally.failing is None else "shrinking the failing run")
         sampled = self.protocol.sampled(tally, is_complete=is_complete)
-        failure = sampled.shrink_failure()
+        with REQUEST:  # an interrupt only ends the shrinking
+            failure = sampled.shrink_failure()
         saved = [sampled.save(failure, folder)] if failure and folder else []
         conclusion = self._conclusion(sampled, failure, edits)
         if form == "json":
@@ -147,7 +149,7 @@ class Simulating:
             yield from sampled.race_lines()
             yield from sampled.cost_lines()
         if failure is not None:
-            yield from sampled.failure_lines(failure)
+            yield from abridged(sampled.failure_lines(failure), None)
             return
         for name, replies in self._new_requests(sampled.tally).items():
             yield f"The {name} was answered {counted(replies, 'time')}."

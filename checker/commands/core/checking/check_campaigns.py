@@ -66,6 +66,7 @@ class Campaigns:
     first_seed: int = 0
     near_failure: "ShrunkRun | None" = None
     """A failing run near an edit, which is none of the fixed runs."""
+    is_failure_announced: bool = False
 
     @property
     def failed_run(self) -> "ShrunkRun | None":
@@ -106,6 +107,11 @@ class Campaigns:
         """Return the protocol of which a batch has runs."""
         return next(each.protocol for each in self.campaigns if each.owns(sample))
 
+    def share_before(self, sample: "Sample") -> float:
+        """Return the share of its protocol's runs that come before a batch."""
+        seeds = next(each.seeds for each in self.campaigns if each.owns(sample))
+        return seeds.index(sample.seeds[0]) / len(seeds)
+
     def samples(self) -> "list[Sample]":
         """Return all random runs in batches, those of the protocols in turn."""
         turns = zip_longest(*(each.samples() for each in self.campaigns))
@@ -121,6 +127,7 @@ class Campaigns:
         campaign = next(each for each in self.campaigns if each.owns(sample))
         index = campaign.seeds.index(sample.seeds[0]) // random_runs.SAMPLE
         campaign.tallies[index] = tally
+        self._announce(campaign, tally)
         if random_runs.is_failure_settled(campaign.tallies):
             self._judge(campaign, random_runs.sum_tallies(campaign.tallies))
 
@@ -136,7 +143,13 @@ class Campaigns:
             else:
                 self._judge(campaign, random_runs.play_all(campaign.samples(), playing))
 
+    def _announce(self, campaign: Campaign, tally: "Tally") -> None:
+        if tally.failing is not None and not self.is_failure_announced:
+            self.is_failure_announced = True
+            campaign.protocol.sampled(tally, is_complete=False).announce()
+
     def _judge(self, campaign: Campaign, tally: "Tally") -> None:
+        self._announce(campaign, tally)
         earlier = self.campaigns[: self.campaigns.index(campaign)]
         campaign.judge(tally, self.folder, shrinks=not any(each.failed_run for each in earlier))
 

@@ -140,7 +140,7 @@ class CheckProgress:
         result = check_table.result_of(
             part.searched, are_runs_whole=part.is_whole, has_known_bugs=part.has_known_bugs
         )
-        later = ", before the edit-guided runs" if _is_edit_tried(run, protocol) else ""
+        later = ", apart from edit-guided runs" if _has_guided_runs_left(run, protocol) else ""
         _tell(run, f"Checked the {protocol.adjective} protocol{later}: {result}.")
 
     def _show_counts(self) -> None:
@@ -148,8 +148,9 @@ class CheckProgress:
         METER.show(", ".join(counts))
 
 
-def _is_edit_tried(run: CheckState, protocol: Protocol) -> bool:
-    return run.edit_check is not None and any(it.protocol == protocol for it in run.edit_check.runs)
+def _has_guided_runs_left(run: CheckState, protocol: Protocol) -> bool:
+    guided = run.edit_check.runs if run.edit_check else ()
+    return any(it.protocol == protocol and it.near.tally.spent < it.budget for it in guided)
 
 
 def _tell(run: CheckState, line: str) -> None:

@@ -12,6 +12,7 @@ from malachi_model.checker.commands.core.shared.check_report import (
     detail_lines,
     recorded_change_lines,
 )
+from malachi_model.checker.commands.core.shared.long_runs import abridged
 from malachi_model.checker.model.scopes.counts import count_problem
 from malachi_model.checker.report.malachi.runs.modes import mode_in_words
 from malachi_model.checker.support.checkouts import path_in_model
@@ -25,7 +26,7 @@ def report_lines(run: CheckState, conclusion: Conclusion) -> Iterator[str]:
     yield from _detail_lines(run, conclusion)
     if run.is_verbose:
         yield _totals_line(run)
-    yield from run.failure_lines()
+    yield from run.failure_lines() if run.is_verbose else abridged(run.failure_lines(), run.folder)
     if not run.is_named and (rows := [*check_table.rows_of(run)]):
         yield from ("", *check_table.table_lines(rows))
 

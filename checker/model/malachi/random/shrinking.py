@@ -20,11 +20,13 @@ from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.random.arguments import is_offered
 from malachi_model.checker.model.malachi.random.footprints import named_steps
 from malachi_model.checker.model.malachi.random.player import Played, Player
-from malachi_model.checker.support.shrinking import Shrinker, best_effort
+from malachi_model.checker.support.shrinking import Shrinker, best_effort, may_go_on
 
 Steps = Sequence[Played]
-MOST_TRIALS = 1_500
-"""The most variants that are played for one run, so that the report does not wait for long."""
+MOST_STEPS = 30_000
+"""Shrinking stops once the variants of a run have this many steps in all."""
+AUDIT_STEPS = 20
+"""What the audit of a variant counts as."""
 MOST_FRONTENDS = 8
 """More frontends than any run has."""
 SIMPLEST = Script(messages="apart")
@@ -40,7 +42,7 @@ class ScriptShrinker:
         fails: Callable[[Player], bool],
     ) -> None:
         self.smallest, self._new_player, self._fails = failed, new_player, fails
-        self._trials = 0
+        self._budget = MOST_STEPS
 
     def shrink(self) -> Player:
         """Remove acts, faults and settings while the run still fails; return the smallest run."""
@@ -78,9 +80,9 @@ class ScriptShrinker:
 
         An act that its state does not offer is left out: it could fail for a reason of its own.
         """
-        self._trials += 1
-        if self._trials > MOST_TRIALS:
+        if not may_go_on(self._budget):
             return False
+        self._budget -= len(steps) + AUDIT_STEPS
         player = self._new_player(script or self.smallest.script)
         player.positions = self.smallest.positions
         for step, used in steps:

@@ -45,7 +45,7 @@ from malachi_model.checker.model.target.simulator.actions import (
 from malachi_model.checker.model.target.simulator.nodes import Layout, Roles
 from malachi_model.checker.model.target.simulator.revisions import LATEST
 from malachi_model.checker.support.errors import ModelError
-from malachi_model.checker.support.shrinking import Shrinker, best_effort
+from malachi_model.checker.support.shrinking import Shrinker, best_effort, may_go_on
 from malachi_model.reference.target.messages import Message, Response
 from malachi_model.spec.values import replace
 
@@ -236,7 +236,7 @@ def shrink(failed: Run, keeping: frozenset[str] | None = None) -> Run:
         best = run
         return kept
 
-    Shrinker(lines, attempt, lambda: budget > 0).shrink()
+    Shrinker(lines, attempt, lambda: may_go_on(budget)).shrink()
     return best
 
 
@@ -265,7 +265,7 @@ def _with_fewer_requests(failed: Run, wanted: frozenset[str]) -> Run:
             best = run
         return kept
 
-    Shrinker(requests, attempt, lambda: budget > 0).shrink()
+    Shrinker(requests, attempt, lambda: may_go_on(budget)).shrink()
     return best
 
 

@@ -44,7 +44,7 @@ from malachi_model.checker.model.target.simulator.new_requests import EXTENDED, 
 from malachi_model.checker.model.target.simulator.nodes import Layout, OldTopic, Roles
 from malachi_model.checker.model.target.simulator.transport import Played
 from malachi_model.checker.support.errors import ModelError
-from malachi_model.checker.support.shrinking import Shrinker, best_effort
+from malachi_model.checker.support.shrinking import Shrinker, best_effort, may_go_on
 from malachi_model.reference.target.messages import Message, Produce
 from malachi_model.reference.target.values import Address, Policy, RequestId, Settings
 from malachi_model.spec.commands import BindTopicPolicy
@@ -190,7 +190,7 @@ def _simplified(failed: Run, invariant: str | None = None) -> Run:
 
     simplest = failed
     with best_effort():
-        simplest = Simplifier(failed, attempt, lambda: budget > 0).simplify()
+        simplest = Simplifier(failed, attempt, lambda: may_go_on(budget)).simplify()
     return simplest  # noqa: RET504 - `best_effort` may have swallowed an error
 
 
