@@ -97,7 +97,8 @@ def explore(
 
     WHAT can be a lesson (lesson-1), a scope (roll), a seeded defect (D02), a known bug
     (expired-range), a counterexample (F6) or an assumption (A1). It can also be a case, a
-    recording, event logs, or a link that you copied from the explorer.
+    recording, event logs, or a link that you copied from the explorer. There is no --protocol
+    today: to see a bug of today's Malachi, give its name.
 
     With --protocol target and no WHAT, you get the sandbox: a small cluster of the target protocol
     with a producer and a consumer at work, in which you inject the faults. For a large, idle
