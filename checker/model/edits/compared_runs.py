@@ -15,8 +15,10 @@ later. A false guarantee is not yet harm, but it is the best hint of where harm 
 from collections import Counter
 from contextlib import suppress
 from dataclasses import fields, replace
+from functools import partial
 from typing import NamedTuple
 
+from malachi_model.checker.model.edits.edit_reads import read_by
 from malachi_model.checker.model.edits.near_edit import Difference
 from malachi_model.checker.model.edits.step_differences import Result, Stepped, result_of
 from malachi_model.checker.model.target.invariants.message_checker import (
@@ -187,11 +189,18 @@ class ComparingPlayer(Player):
             current = Stepped(step.after, tuple(step.sends))
             if found := versions.compare_with_recorded(step.before, step.event, current):
                 self.compared[index] = self._with_messages(found, played)
+                self._take_aim(played.node, step.before, step.event)
         if self.checks_every_message and self.has_differed and self.false_guarantee is None:
             # An edit may also leave a wrong state, from which unedited code sends a false message.
             for sent in played.sent:
                 if self._is_false(sent):
                     break
+
+    def _take_aim(self, name: str, node: Node, event: Event) -> None:
+        """Aim the faults at what an edited step reads, if it is the first after a turn."""
+        if self.start > 0 and not self.aim:
+            again = partial(result_of, self.versions.probed.step, node, event)
+            self.aim = read_by(self.versions.edit, again) | {name}
 
     def _with_messages(self, found: Compared, played: Played) -> Compared:
         """Add a step's novel messages to its comparison, and check their guarantees."""

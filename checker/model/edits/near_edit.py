@@ -10,7 +10,8 @@ that of a directed greybox fuzzer, whose corpus holds states of earlier runs:
 
 For example, suppose that an edited branch runs at step 80 of seed 5. Later trials replay those 80
 steps, and then try a lost disk, a late message or another request. Each kind of place gets the same
-share of the trials, so a rare kind is tried as often as a common one.
+share of the trials, so a rare kind is tried as often as a common one. A known bug ends a run before
+the edit can do harm, so a place gets fewer trials if the runs through it have ended that way.
 
 A trial that goes back either continues at length, like an ordinary random run, or is a series of
 short `follow_ups` that share their beginning. Each finds harm that the other misses. An *arranged*
@@ -71,6 +72,8 @@ class Turn(NamedTuple):
     lead: tuple[Any, ...] = ()
     preferences: Preferences = ()
     """The kinds that the rest prefers, if it is drawn as a swarm."""
+    aim: frozenset[object] = frozenset()
+    """The `read` of its place, which the faults of the rest prefer."""
 
 
 class Trial(NamedTuple):
@@ -99,6 +102,11 @@ class Trial(NamedTuple):
         """How many runs the trial consists of."""
         return self.follow_ups or 1
 
+    @property
+    def seeds(self) -> tuple[int, ...]:
+        """The seeds of its parts, which tell it from every other trial."""
+        return self.seed, *(turn.seed for turn in self.turns)
+
 
 class Place(NamedTuple):
     """A state worth returning to: the one after `at` steps of a run and the steps of `lead`."""
@@ -113,6 +121,8 @@ class Place(NamedTuple):
     """False if edited code runs there, and gives its recorded result."""
     is_suspect: bool = False
     """Whether the edit has sent a message there that breaks its guarantee."""
+    read: frozenset[object] = frozenset()
+    """What the edited code has read there, if the watcher needs that to be kept."""
 
 
 class Difference(NamedTuple):
@@ -141,6 +151,7 @@ class Observation(NamedTuple):
     """The kinds and varied settings of a run without a turn, from which `Affinities` learns."""
     involved: frozenset[str] = frozenset()
     """The kinds of the messages that edited code has handled, or that only it has sent."""
+    ends_in_known_bug: bool = False
 
 
 class Watcher(Protocol):
@@ -163,11 +174,33 @@ class Watcher(Protocol):
         """Return a short form of a failing run, as the protocol's sampler does for a seed."""
 
 
+class _Endings:
+    """Counts how each run, and the trials that went on from it, have ended."""
+
+    def __init__(self) -> None:
+        self._all: Counter[tuple[int, ...]] = Counter()
+        self._known: Counter[tuple[int, ...]] = Counter()
+
+    def note(self, trial: Trial, *, is_known_bug: bool) -> None:
+        """Count the end of a trial for its own places, and for those of the run that it left."""
+        for run in (trial.seeds, trial.seeds[:-1]):
+            self._all[run] += 1
+            self._known[run] += is_known_bug
+
+    def prospect(self, trial: Trial) -> float:
+        """Return the weight of a run's places: 1, or less after known bugs.
+
+        It is never 0, because some edits matter only in a state to which a known bug leads.
+        """
+        run = trial.seeds
+        return (1 - self._known[run] / (1 + self._all[run])) ** 2
+
+
 class _Places:
     """A corpus of places, each with the trial that reaches it, grouped by kind and context."""
 
-    def __init__(self, dice: Random) -> None:
-        self._dice = dice
+    def __init__(self, dice: Random, endings: _Endings) -> None:
+        self._dice, self._endings = dice, endings
         self.kinds: dict[Hashable, dict[Hashable, list[tuple[Trial, Place]]]] = {}
         self._tries: Counter[Hashable] = Counter()
         """How often each kind was drawn, and each pair of a kind and a context."""
@@ -186,14 +219,15 @@ class _Places:
             kept.sort(key=self._cost)
             del kept[KEPT:]
 
-    def _cost(self, kept: tuple[Trial, Place]) -> int:
+    def _cost(self, kept: tuple[Trial, Place]) -> float:
         """Return the cost of returning to a place; cheaper places are preferred.
 
         The cost is the number of steps to play, multiplied up for a seed that was often used,
-        because another seed brings another cluster.
+        because another seed brings another cluster, and for a run that leads to known bugs.
         """
         trial, place = kept
-        return (AFTER_A_TURN + place.at) * (1 + self._seeds[trial.seed])
+        steps = AFTER_A_TURN + place.at
+        return steps * (1 + self._seeds[trial.seed]) / self._endings.prospect(trial)
 
     def draw(self, preferences: Preferences = ()) -> Trial:
         """Return a trial that continues from a place, mostly an early one that was seldom tried."""
@@ -210,7 +244,7 @@ class _Places:
         ((trial, place),) = dice.choices(candidates, weights)
         tries.update([kind, (kind, place.context)])
         self._seeds[trial.seed] += 1
-        turn = Turn(place.at, dice.getrandbits(32), place.lead, preferences)
+        turn = Turn(place.at, dice.getrandbits(32), place.lead, preferences, place.read)
         return trial._replace(turns=(*trial.turns, turn))
 
 
@@ -240,11 +274,12 @@ class NearEdit:
         self.tally = EditTally()
         self._seeds = count(first_seed)
         self._dice = Random(first_seed)  # noqa: S311 - it has to repeat
-        self._differing = _Places(self._dice)
+        self._endings = _Endings()
+        self._differing = _Places(self._dice, self._endings)
         """The places at which the edited code has given another result."""
-        self._others = _Places(self._dice)
+        self._others = _Places(self._dice, self._endings)
         """The places at which it has run, and has given the recorded result."""
-        self._suspect = _Places(self._dice)
+        self._suspect = _Places(self._dice, self._endings)
         """The places at which it has sent a message that violates its guarantee."""
         self._affinities = Affinities()
         self._unplayed = list(reversed(range(watcher.arranged_runs)))
@@ -330,6 +365,7 @@ class NearEdit:
         self._passes.update(seen.taken)
         tally.difference = tally.difference or seen.difference
         tally.false_guarantee = tally.false_guarantee or seen.false_guarantee
+        self._endings.note(trial, is_known_bug=seen.ends_in_known_bug)
         self._affinities.note_involved(seen.involved)
         if seen.features:
             differences = [place.kind for place in seen.places if place.differs]

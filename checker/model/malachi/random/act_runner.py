@@ -41,6 +41,7 @@ RACE_WITH_SAME_ACT = 0.25  # an act that is under way begins again, as both touc
 KEEP_DULL_LINE = 0.3  # a line that is atomic or refused seldom races with another act
 ATOMIC_IF_UNTROUBLED = 0.5  # it builds up state in one step, but cannot be overtaken
 EXTRA_WEIGHT_OF_PRIMARY = 3  # to stop a primary has more effects than to stop a follower
+AT_THE_AIM = 0.5  # after an edit; its harm may also need a fault at what it has failed to read
 
 # Messages.
 DELAYS = (1, 1, 2, 2, 3, 5, 8, MOST_ACTS)  # in acts; the last one outlasts the rest of the run
@@ -103,7 +104,9 @@ class ActRunner:
     def draw_frontend(self) -> str:
         """Draw the frontend of an act."""
         is_busy = self._theme is Theme.BUSY_FRONTEND
-        return "f1" if is_busy else self._dice.pick(self._player.setup.frontends)
+        frontends = self._player.setup.frontends
+        aimed = [name for name in frontends if name in self._player.aim]
+        return "f1" if is_busy else self._dice.pick([*frontends, *aimed])
 
     def line_of(self, act: Act, *, is_valid: bool = False) -> str:
         """Draw a line with which an act can begin now; an empty string if there is none.
@@ -119,6 +122,8 @@ class ActRunner:
             primaries = {segment.replica_set[0] for segment in segments if segment.replica_set}
             at_a_primary = [line for line in lines if not primaries.isdisjoint(line.split())]
             lines += at_a_primary * EXTRA_WEIGHT_OF_PRIMARY
+        if (aim := self._player.aim) and self._dice.flip(AT_THE_AIM):
+            lines = [line for line in lines if not aim.isdisjoint(line.split())] or lines
         return with_drawn_arguments(self._dice.pick(lines), self._dice, now) if lines else ""
 
     def draw_line(self) -> str:

@@ -31,6 +31,8 @@ class Player:
         self.truth = self.checker.truth
         self.races = Races(self.network, self.truth)
         self.losses = self.checker.losses
+        self.aim: frozenset[object] = frozenset()
+        """The nodes, segments and ranges that random faults prefer, since an edit has read them."""
         self.played: list[Played] = []
         self.current: Action | None = None
         """The action that was begun last. If a role raises, it is not in `played`."""

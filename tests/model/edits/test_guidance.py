@@ -1,0 +1,97 @@
+"""Where the edit-guided runs spend their trials and their faults."""
+
+from collections import Counter
+from types import SimpleNamespace
+
+import pytest
+
+from malachi_model.checker.commands.core.shared.protocols import REPAIRED
+from malachi_model.checker.model.edits.compared_runs import ComparingPlayer, Versions
+from malachi_model.checker.model.edits.near_edit import NearEdit, Observation, Place, Trial
+from malachi_model.checker.model.malachi.cluster.cluster import ACTS
+from malachi_model.checker.model.malachi.cluster.search.ordered import RunStep
+from malachi_model.checker.model.malachi.cluster.settings import Script
+from malachi_model.checker.model.malachi.random import mixes
+from malachi_model.checker.model.malachi.random.act_runner import ActRunner
+from malachi_model.checker.model.malachi.random.dice import Dice as ClusterDice
+from malachi_model.checker.model.malachi.random.player import Player
+from malachi_model.checker.model.target.playing.stage import Stage, small_layout
+from malachi_model.checker.model.target.random.mixes import HEALING, Dice, draw_mix
+from malachi_model.checker.model.target.random.victims import Victims
+from malachi_model.checker.model.target.simulator.nodes import Roles
+from malachi_model.checker.versions.recorded_rules import current_sources
+from malachi_model.checker.versions.rule_edits import RuleEdit
+
+
+def test_places_whose_continuations_end_in_a_known_bug_get_fewer_trials_but_some():
+    returns = Counter()
+
+    def watch(trial):
+        if not trial.turns:
+            return Observation(False, set(), [Place("kind", trial.seed, at=1)])
+        returns[trial.seed] += 1
+        return Observation(False, set(), ends_in_known_bug=trial.seed == 0)
+
+    near = NearEdit(SimpleNamespace(watch=watch, arranged_runs=0, follow_ups=0, fresh_share=0), 0)
+    for _ in range(100):
+        near.play_round(2, workers=1)
+
+    assert 0 < 5 * returns[0] < returns[1]
+
+
+@pytest.fixture(scope="module")
+def edit():
+    """An edit of the target's high-water mark, and of when Malachi sends a fence again."""
+    now = current_sources()
+    before = {
+        "target/store.py": now["target/store.py"].replace(b"[segment.majority - 1]", b"[-1]"),
+        "rolling.py": now["rolling.py"].replace(b"roll.fence_sent_at is None or", b"False and"),
+    }
+    return RuleEdit(now | before, now)
+
+
+@pytest.mark.slow
+def test_faults_of_the_target_prefer_what_the_edited_step_has_read(edit):
+    stage = Stage(small_layout(), Roles())
+    stage.produce("a")
+    versions = Versions(edit, Roles())
+    player = ComparingPlayer(small_layout(), versions, versions.probed, start=1)
+    for played in stage.player.played:
+        player.do(played.action)
+    (segment,) = player.truth.listed()
+    assert {segment.id, segment.primary.broker} <= player.aim
+
+    def hits(broker, aim):
+        player.aim = aim
+        victims = Victims(Dice(0), player, draw_mix(Dice(0), HEALING, small_layout()))
+        return sum(victims.broker() == broker for _ in range(300))
+
+    follower = segment.replicas[-1].broker
+    assert hits(follower, {follower}) > 1.5 * hits(follower, set()) > 0
+
+
+@pytest.mark.slow
+def test_a_place_of_malachi_names_what_the_edited_step_has_read(edit):
+    watcher = REPAIRED.watcher(edit)
+    places = (place for seed in range(30) for place in watcher.watch(Trial(seed)).places)
+
+    read = next(place.read for place in places if place.differs)
+
+    assert any(".s" in name for name in read)  # a segment, such as r0.s1
+
+
+def test_faults_of_malachi_prefer_the_aim():
+    def hits(aim):
+        script = Script(brokers=3, replicas=3, unreliable=("followers",))
+        dice, chances = ClusterDice(0), []
+        player = Player(script, REPAIRED.sampler().rules)
+        player.aim = aim
+        runner = ActRunner(dice, player, mixes.draw_mix(dice, script), mixes.Theme.NONE)
+        player.play(RunStep(1, "f1 produces a0"))
+        while player.messages:
+            player.play(RunStep(1, ""), chances.append)
+        stops = sum("b2" in runner.line_of(ACTS["stop"]) for _ in range(200))
+        return stops, len(chances)
+
+    for aimed, usual in zip(hits({"b2", "r0.s0"}), hits(set()), strict=True):
+        assert aimed > 1.5 * usual > 0
