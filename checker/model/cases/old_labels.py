@@ -49,6 +49,13 @@ def accepted_wordings(step: str, label: str) -> set[str]:
     }
 
 
+def is_same_audit(saved: str, label: str) -> bool:
+    """Return whether two final audits fail in the same step. Earlier releases had fewer steps."""
+    last_step = re.compile("the audit: (?:.* / )?(.*)")
+    old, new = last_step.fullmatch(saved), last_step.fullmatch(label)
+    return bool(old and new and old[1] in accepted_wordings("", new[1]))
+
+
 def is_same_value(path: str, expected: str, got: str) -> bool:
     """Return whether the text `got` at a path matches `expected`, which may be in old wording.
 

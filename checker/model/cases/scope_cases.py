@@ -8,7 +8,11 @@ from typing import Any
 from malachi_model.checker.model.cases import case_types
 from malachi_model.checker.model.cases.case_files import StepError
 from malachi_model.checker.model.cases.case_types import CaseMismatch, CaseResult, ScopeStep, Setup
-from malachi_model.checker.model.cases.old_labels import accepted_wordings, is_same_value
+from malachi_model.checker.model.cases.old_labels import (
+    accepted_wordings,
+    is_same_audit,
+    is_same_value,
+)
 from malachi_model.checker.model.cases.value_paths import text_at
 from malachi_model.checker.model.common.terms import MalformedError, Term
 from malachi_model.checker.model.malachi.counterexamples.catalogue import (
@@ -291,6 +295,8 @@ class ScopeRun:
             return outcomes[labels.index(taken.outcome or labels[0])]
         for outcome in outcomes:
             if taken.outcome in accepted_wordings(taken.step, outcome.label):
+                return outcome
+            if is_same_audit(taken.outcome, outcome.label):
                 return outcome
         if label_words(taken.outcome).isdisjoint(label_words(" ".join([*labels, taken.step]))):
             said = unknown(f"outcome of {taken.step!r} called", taken.outcome, labels)

@@ -50,6 +50,19 @@ def on_consuming(observer: Observation, fact: facts.Consuming) -> None:
     )
 
 
+def on_redirected_for_ever(observer: Observation, fact: facts.RedirectedForEver) -> None:
+    """Count an endless redirect as a failed read, unless one of its frontends has an excuse."""
+    if any(may_fail(observer, name) for name in fact.circle):
+        return
+    path = " to ".join((*fact.circle, fact.circle[0]))
+    observer.phrases.append(f"r{fact.range_id.seq} is redirected for ever, from {path}")
+    stream = Stream(fact.range_id, positions=range(0), records=(), skips=(), ended="error")
+    none = frozenset[Written]()
+    observer.answers.append(
+        Consumed((stream,), none, none, none, order=frozenset(), budget=0, longest_page=0)
+    )
+
+
 def extend_stream(observer: Observation, fact: facts.Consuming, got: facts.Pages) -> Stream:
     """Add new pages to what a consumer has got from a range, and return the whole stream."""
     key = (fact.consumer, got.range_id)

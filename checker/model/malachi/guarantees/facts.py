@@ -176,6 +176,8 @@ class Refused:
     """Whether another act came between its steps: a restart, a second fence, a change of leader."""
     topic: TopicName | None = None
     """The topic for which the frontend found no place for a new segment, if that is the error."""
+    circle: tuple[str, ...] = ()
+    """The frontends that redirect the client to each other, if that is the error."""
 
 
 class Copies(NamedTuple):
@@ -453,6 +455,14 @@ class Consuming:
     """Whether to check the consumer's records now. If False, a later read checks them."""
     unlisted: frozenset[RangeId] = frozenset()
     """The ranges that were read, and that the control plane no longer lists."""
+
+
+@dataclass(frozen=True, slots=True)
+class RedirectedForEver:
+    """The frontends in `circle` redirect a range's consumer to each other, so none serves it."""
+
+    range_id: RangeId
+    circle: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)

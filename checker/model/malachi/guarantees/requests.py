@@ -47,6 +47,7 @@ def on_refused(observer: Observation, fact: facts.Refused) -> None:
     """
     values, unexcused = {each.value for each in fact.records}, observer.exposure.unexcused
     is_excused = fact.is_overlapped or may_fail(observer) or not values <= unexcused
+    is_excused |= any(may_fail(observer, name) for name in fact.circle)
     if fact.topic is not None:
         policies = known_policies(observer, fact.topic)
         is_excused |= any(_leaves_no_place(policy_placement(observer, it)) for it in policies)

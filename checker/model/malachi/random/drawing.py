@@ -3,8 +3,8 @@
 An *act* is an operation of a client, an operator or a timer, and begins with a script line such as
 "f1 rolls". A run has four parts:
 
-1. It begins with an empty cluster, or with a topic whose records have expired. No start is picked
-   for a known bug.
+1. It begins with an empty cluster, with a topic whose records have expired, or with an *aged*
+   cluster, which has a history of ordinary operation without lost messages.
 2. It plays some acts of its *mix*, the few kinds of acts and faults that `mixes` has drawn for it.
    Or it plays a *sleep*, in which one frontend makes changes while the others stay idle. For
    example, f2 produces and falls asleep, f1 rolls the segment twice, and then f2 produces again.
@@ -39,6 +39,13 @@ PLACEMENT_FIRST = 0.6  # with racks; a policy or news of the racks affects only 
 RUN_LENGTHS = (8, 14, 20, MOST_ACTS)  # in acts; short runs are cheap, and long ones reach further
 RUN_LENGTHS_IF_LAGGING = (6, 10, 16)  # shorter, because changes of the replicas come on top
 REPLICA_CHANGE_IF_LAGGING = 0.2  # after each act; a short copy does harm only after such a change
+
+# An aged cluster.
+FOUNDED_ON_ONE_BROKER = 0.5  # its oldest segments then have fewer replicas than the later ones
+OLDEST_SEGMENTS = (1, 2, 4, 6)  # some rules go wrong only with a backlog, but each costs time
+RESHAPES_IN_HISTORY = (0, 1, 2, 3)  # a merge needs an earlier split
+RETENTION_IN_HISTORY = 0.5  # otherwise the old segments are left for healing
+RUN_LENGTHS_IF_AGED = (2, 4, 8)  # shorter, because the history takes its share of the time
 
 # How a run ends.
 STOPPED_BROKERS = (0, 0, 0, 0, 1, 1, 2, 3)  # half of the audits can read every copy
@@ -141,6 +148,9 @@ class Drawer:
                 self._play_a_sleep(is_careful=is_careful)
         elif self._theme is Theme.LAGGING_FOLLOWERS:
             self._play_acts(dice.pick(RUN_LENGTHS_IF_LAGGING))
+        elif self._theme is Theme.AGED_CLUSTER:
+            self._play_a_history()
+            self._play_acts(dice.pick(RUN_LENGTHS_IF_AGED))
         else:
             self._play_acts(dice.pick(RUN_LENGTHS))
         self._runner.deliver_all_messages()
@@ -190,6 +200,36 @@ class Drawer:
         """Let a frontend refresh its view, if it has missed a change."""
         if self._player.is_behind(frontend):
             self._runner.run_at_once("refresh", frontend)
+
+    # An aged cluster
+
+    def _play_a_history(self) -> None:
+        """Let brokers join, ranges split and merge, old segments expire, and a broker leave."""
+        dice, runner, script = self._dice, self._runner, self._player.script
+        segment = ("produce", "sweep_and_fence")
+        is_growing = script.brokers > 1 and dice.flip(FOUNDED_ON_ONE_BROKER)
+        if is_growing:
+            self._announce(script.broker_names[:1])
+        self._make_changes("f1", [segment] * dice.pick(OLDEST_SEGMENTS))
+        if is_growing:
+            self._announce(script.broker_names)
+        for _ in range(dice.pick(RESHAPES_IN_HISTORY)):
+            self._make_changes("f1", [("reshape", "produce")])
+        self._make_changes("f1", [segment])
+        runner.run_at_once("settle")
+        # A consumer stops on its way, so that its cursor grows old too.
+        runner.read_in_turns("f1", runner.draw_frontend())
+        if dice.flip(RETENTION_IN_HISTORY):
+            sealed = self._player.situation().sealed
+            for segment_id, _ in sealed[: dice.pick(range(len(sealed) + 1))]:
+                runner.begin(f"f1 drops {segment_name(segment_id)} at once")
+        if script.replicas > 1:
+            self._make_changes("f1", [("stop", "heal")])
+
+    def _announce(self, brokers: Sequence[str]) -> None:
+        """Tell every frontend which brokers the cluster has."""
+        for frontend in self._player.setup.frontends:
+            self._runner.begin(f"{frontend} hears that the brokers are {' '.join(brokers)} at once")
 
     # The last acts
 

@@ -86,16 +86,19 @@ class Theme(Enum):
     """Followers often miss a batch, replicas change, and brokers stop before the final check."""
     SLEEPING_FRONTENDS = auto()
     """Frontends that hold state do nothing while another makes many changes, and then act."""
+    AGED_CLUSTER = auto()
+    """The run begins after brokers have joined and left, and ranges have changed and expired."""
 
 
 THEMES = (
     *[Theme.BUSY_FRONTEND] * 2,
     *[Theme.TWO_TOPICS] * 3,
-    *[Theme.NONE] * 7,
+    *[Theme.NONE] * 5,
+    *[Theme.AGED_CLUSTER] * 2,
     *[Theme.LAGGING_FOLLOWERS] * 3,
     *[Theme.SLEEPING_FRONTENDS] * 5,
 )
-"""Each run picks one entry. A theme narrows what a run can find, so the largest share has none."""
+"""Each run picks one entry. A theme narrows what a run can find, so a quarter have none."""
 
 
 class Mix(NamedTuple):

@@ -2,8 +2,9 @@
 
 from collections import Counter
 from collections.abc import Iterable, Mapping
-from itertools import chain, combinations
+from itertools import chain, combinations, cycle
 
+from malachi_model.checker.model.malachi.cluster.acts.consuming import CONSUMER
 from malachi_model.checker.model.malachi.cluster.cluster import Cluster, act
 from malachi_model.checker.model.malachi.cluster.situation import Lines, Situation, topic_suffix
 from malachi_model.checker.model.malachi.cluster.state import (
@@ -85,6 +86,7 @@ class LivenessScript:
         yield from [f"{first} fails over"] if down or self.damaged else ()
         yield f"{first} looks for orphaned fences"
         yield from [f"{first} heals"] * len(down)  # [HEA-28] a pass replaces one replica
+        yield from [f"{first} finishes healing"] if down else ()
         yield "things settle"
 
     def lines_before_reads(self) -> Lines:
@@ -135,7 +137,7 @@ def audit_lines(now: Situation, pages: str = "") -> Lines:
     yield from () if wipes else creation
     yield from liveness.lines_before_reads()
     yield from (*creation, "things settle", "service is due") if wipes else ()
-    yield from (*now.by_each_frontend(reads), *goes_on)
+    yield from (*now.by_each_frontend(reads), *goes_on, *_resuming_lines(now))
     if not now.callers.held:  # a waiting produce may open a segment on the brokers that returned
         yield from liveness.lines_before_writes()
     yield from _write_lines(now, keys)
@@ -143,12 +145,25 @@ def audit_lines(now: Situation, pages: str = "") -> Lines:
         # A hard policy may have refused those writes. Once placement is possible, it may not.
         yield from _placement_restoring_lines(now)
         yield from _write_lines(now, keys, ending="v")
+    # The writes may leave a frontend behind, which excuses its failed reads until things settle.
+    delivery = ("service is due", *goes_on) if now.is_random_run else ()
+    if delivery and now.down:  # the new records must not have to wait for the stopped brokers
+        yield from ("things settle", *delivery)
     yield from liveness.lines_after_writes()
     yield from (*goes_on, *(each.replace("F", first) for each in reads))
     yield from asked or [f"{last} is asked"]
     yield from (f"{first} sweeps{topic_suffix(each, 'in')}" for each in topics)
     yield from ("things settle", f"{first} finds what is more than 0 records")
     yield from _retention_queries(now) if now.is_random_run else ()
+    yield from () if now.down else delivery
+
+
+def _resuming_lines(now: Situation) -> Lines:
+    """Yield a read for each consumer that has saved a cursor, besides the audit's own consumer."""
+    saved = {(consumer, range_id.topic) for consumer, range_id in now.callers.cursors}
+    for (consumer, topic), name in zip(sorted(saved), cycle(now.setup.frontends)):
+        if consumer != CONSUMER and topic in now.topics:
+            yield f"{consumer} reads in pages of 9{topic_suffix(topic, 'in')} through {name}"
 
 
 def _write_lines(now: Situation, keys: Mapping[TopicName, list[str]], ending: str = "") -> Lines:

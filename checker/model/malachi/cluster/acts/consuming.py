@@ -12,6 +12,7 @@ from typing import Any
 
 from malachi_model.checker.model.malachi.cluster.acts.leading import (
     INVALID_POSITION,
+    circle_from,
     serving_frontend,
 )
 from malachi_model.checker.model.malachi.cluster.acts.rolling import RANGE
@@ -278,26 +279,35 @@ def _read_topic(cluster: Cluster, asked: facts.Consuming, paging: Paging) -> Non
     In today's Malachi a node may redirect the consumer, which then reads at the other nodes too.
     """
     asking = [cluster.name]
+    redirects: dict[RangeId, dict[str, str]] = {}
     for name in asking:
         if name != cluster.name:
             cluster.say(f"{cluster.name} redirects to {name}")
             cluster.switch_to(name)
         leaders = _read_at_frontend(cluster, asked, paging)
-        asking += [each for each in cluster.setup.frontends if each in leaders - {*asking}]
+        for range_id, leader in leaders.items():
+            redirects.setdefault(range_id, {})[name] = leader
+        unasked = {*leaders.values()} - {*asking}
+        asking += [each for each in cluster.setup.frontends if each in unasked]
+    for range_id, of_range in redirects.items():
+        if circle := circle_from(asking[0], of_range):
+            cluster.report(facts.RedirectedForEver(range_id, circle))
 
 
-def _read_at_frontend(cluster: Cluster, asked: facts.Consuming, paging: Paging) -> set[str]:
+def _read_at_frontend(
+    cluster: Cluster, asked: facts.Consuming, paging: Paging
+) -> dict[RangeId, str]:
     """Read each range that the current frontend serves, and report the pages to the observer.
 
-    The consumer's cursors advance. Returns the frontends to which the consumer is redirected for
-    the other ranges.
+    The consumer's cursors advance. Returns the frontend to which the consumer is redirected for
+    each other range.
     """
-    found, most, leaders = [], cluster.setup.most_pages, set[str]()
+    found, most, leaders = [], cluster.setup.most_pages, dict[RangeId, str]()
     for range_id in _ranges_to_read(cluster.front, asked.topic):
         leader = serving_frontend(cluster, range_id) if cluster.setup.is_today else cluster.name
         is_elsewhere = leader != cluster.name
         if is_elsewhere:
-            leaders.add(leader)
+            leaders[range_id] = leader
         else:
             cluster.emit(Paged(range_id))
         key = (asked.consumer, range_id)

@@ -22,7 +22,8 @@ from malachi_model.checker.model.malachi.guarantees import facts
 from malachi_model.checker.model.malachi.guarantees.internal_events import Cleared, Naming
 from malachi_model.reference import calling, coordinating, repairs, vnodes
 from malachi_model.reference.calling import Healing
-from malachi_model.reference.coordinating import Overrun
+from malachi_model.reference.controlplane import Metadata
+from malachi_model.reference.coordinating import Listed, Overrun
 from malachi_model.reference.store import Log
 from malachi_model.spec.commands import SetSegmentReplicas
 from malachi_model.spec.truth import edge_of
@@ -39,26 +40,56 @@ def _heal_lines(now: Situation) -> Lines:
 def heal(cluster: Cluster) -> None:
     """[HEA-17, HEA-27] Refresh, and begin to replace the dead replicas of sealed segments."""
     metadata, live = refreshed_metadata(cluster), cluster.live
-    listed = () if vnodes.merged(cluster.control).migrating else sorted(metadata.segments.items())
-    healable = [pair for pair in listed if _is_healable(cluster, *pair)]
+    healable, backlog = _healable_segments(cluster, metadata), _count_dead_replicas(cluster)
     for segment_id, dead, spare in coordinating.healing_candidates(metadata, live):
         _begin_replacement(cluster, segment_id, metadata.segments[segment_id], dead, spare)
     is_one_step = cluster.is_atomic or cluster.setup.has_instant_delivery
     if healable and is_one_step:  # nothing else can overlap it
-        cluster.send(has_healed, tuple(healable))
+        cluster.send(has_healed, healable, backlog)
 
 
 @message
-def has_healed(cluster: Cluster, healable: tuple[tuple[SegmentId, Segment], ...]) -> None:
-    """Report to the observer the live replicas that each segment in `healable` now has."""
-    live = cluster.live
+def has_healed(cluster: Cluster, healable: tuple[Listed, ...], backlog: int) -> None:
+    """Report to the observer the live replicas that the segments in `healable` have after a pass.
+
+    A pass may leave segments to the next one, but only if it has made progress: fewer replicas are
+    dead than the `backlog` before it. Otherwise every later pass would leave them too.
+    """
+    live, has_progressed = cluster.live, _count_dead_replicas(cluster) < backlog
     for segment_id, old in healable:
         copies, now = cluster.copies(segment_id), segment_entry(cluster.control, segment_id) or old
+        if has_progressed and now.replica_set == old.replica_set:
+            continue
         there = (each for each in now.replica_set if each in old.replica_set or each in copies)
         holders = tuple(sorted(filter(cluster.is_up, there)))
         least = sum(map(cluster.is_up, old.replica_set)) + 1  # [HEA-28] one replica at a time
         wanted = min(max(least, len(holders)), len(old.replica_set))
         cluster.report(facts.Healed(segment_id, holders, live, wanted))
+
+
+@act("F finishes healing", "")
+def finish_healing(cluster: Cluster, earlier_backlog: int | None = None) -> None:
+    """Repeat passes of healing until nothing can be healed, or a pass makes no progress."""
+    backlog = _count_dead_replicas(cluster)
+    if earlier_backlog is not None and backlog >= earlier_backlog:
+        return
+    healable = _healable_segments(cluster, vnodes.merged(cluster.control))
+    if any({*cluster.live} - {*segment.replica_set} for _, segment in healable):
+        heal(cluster)
+        cluster.then(finish_healing, backlog)
+
+
+def _count_dead_replicas(cluster: Cluster) -> int:
+    """Return how many of the replicas that the control plane lists are down."""
+    segments = vnodes.merged(cluster.control).segments.values()
+    return sum(not cluster.is_up(broker) for one in segments for broker in one.replica_set)
+
+
+def _healable_segments(cluster: Cluster, metadata: Metadata) -> tuple[Listed, ...]:
+    """Return the segments that healing has to repair; none while a migration refuses commands."""
+    if vnodes.merged(cluster.control).migrating:
+        return ()
+    return tuple(pair for pair in sorted(metadata.segments.items()) if _is_healable(cluster, *pair))
 
 
 def _cut_overruns_lines(now: Situation) -> Lines:

@@ -3,6 +3,8 @@
 The frontend `f1` and the broker `b1` are one node, and so on, but they can fail separately.
 """
 
+from collections.abc import Mapping
+
 from malachi_model.checker.model.malachi.cluster.cluster import Cluster
 from malachi_model.checker.model.malachi.cluster.state import POLICIES, Request
 from malachi_model.spec.replies import Failed, Refusal
@@ -33,23 +35,35 @@ def serving_frontend(cluster: Cluster, range_id: RangeId) -> str:
     return colocated_frontend(node)
 
 
-def route_to_leader(cluster: Cluster, request: Request) -> Refusal | None:
+def circle_from(first: str, redirects: Mapping[str, str]) -> tuple[str, ...]:
+    """Return the frontends among which a client of `first` is redirected for ever, if any."""
+    asked = [first]
+    while leader := redirects.get(asked[-1]):
+        if leader in asked:
+            return tuple(asked[asked.index(leader) :])
+        asked.append(leader)
+    return ()
+
+
+def route_to_leader(cluster: Cluster, request: Request) -> tuple[Refusal | None, tuple[str, ...]]:
     """Follow redirects to the node that accepts a produce, and make it the acting frontend.
 
     All records of the request have one key. Each node that is asked opens an active segment if it
-    knows none. Returns None on success, and the refusal if no node accepts.
+    knows none. Returns the refusal if no node accepts, and the frontends that redirect in a circle.
     """
-    rules = cluster.rules
+    rules, first = cluster.rules, cluster.name
+    redirects: dict[str, str] = {}
     for _ in cluster.setup.frontends:
         given = (request.topic, request.records, cluster.tell, POLICIES.get)
         cluster.front, primary = rules.open_stream(rules.produce_plan, cluster.front, *given)
         if isinstance(primary, Refusal):
-            return primary
+            return primary, ()
         if rules.takes_append(acting_node(cluster), primary):
-            return None
+            return None, ()
         leader = colocated_frontend(primary)
         if leader not in cluster.setup.frontends:
             break
         cluster.say(f"{cluster.name} redirects to {leader}")
+        redirects[cluster.name] = leader
         cluster.switch_to(leader)
-    return NOT_PRIMARY
+    return NOT_PRIMARY, circle_from(first, redirects)

@@ -295,6 +295,8 @@ def _broker_lines(now: Situation) -> Lines:
     for names in now.either([brokers[1:]], [*all_but_one, brokers, tuple(now.live)]):
         yield from [f"F hears that the brokers are {' '.join(names)}"] if names else ()
     yield from now.either((), ["F hears that the brokers are nobody in vain"])
+    if now.is_random_run and not now.disks and brokers[2:]:  # a new cluster may begin with one
+        yield f"F hears that the brokers are {brokers[0]}"
 
 
 @act(f"F hears that the brokers are {BROKERS}", "membership", _broker_lines, is_searched=True)

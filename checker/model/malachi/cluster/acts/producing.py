@@ -83,6 +83,7 @@ def _produce_lines(now: Situation, ending: str = "") -> Lines:
     if now.is_random_run:
         for topic, keys in product(now.open_topics, BATCHES):
             yield f"F produces {now.new_records(keys)}{topic_suffix(topic, 'to')}{ending}"
+        yield from _stream_lines(now)
         return
     # A record's name is its frontend's next unused letter, followed by its key.
     for name, letters, made in zip(now.setup.frontends, LETTERS, now.used.records, strict=False):
@@ -102,6 +103,20 @@ def produce_and_wait(cluster: Cluster, names: str, topic: str | None) -> None:
     """[PRD-20] Produce records with the blocking call `produce`, which sends each batch itself."""
     for request in _begin_requests(cluster, names, topic):
         _send_and_wait(cluster, request)
+
+
+def _stream_lines(now: Situation) -> Lines:
+    """Yield the lines of a producer that sends nothing. Only today's Malachi has streams."""
+    if now.setup.is_today:
+        for topic, key in product(now.open_topics, "03"):
+            yield f"F opens a stream for key {key}{topic_suffix(topic, 'in')}"
+
+
+@act(r"F opens a stream for key (\d)(?: in (\w))?", "", _stream_lines)
+def open_idle_stream(cluster: Cluster, key: str, topic: str | None) -> None:
+    """[TDY-1] Find a key's leader, and send nothing. This may leave a head without any copy."""
+    request = Request(TopicName(topic or TOPIC), (record_named(f"stream{key}"),))
+    _route_or_fail(cluster, request)
 
 
 def _send_and_wait(cluster: Cluster, request: Request) -> None:
@@ -355,10 +370,12 @@ def _begin_requests(cluster: Cluster, names: str, topic: str | None) -> Iterator
 
 def _route_or_fail(cluster: Cluster, request: Request) -> bool:
     """Switch to the node that leads a produce's range, or fail the produce and return False."""
-    refusal = route_to_leader(cluster, request)
+    refusal, circle = route_to_leader(cluster, request)
     cluster.report(facts.Requested(request.topic, request.records))
     if refusal is not None:
-        _fail_produce(cluster, request, refusal, is_overlapped=refusal == NOT_PRIMARY)
+        # A script may have no frontend on the leader's node, which is no fault of the protocol.
+        is_unreachable = refusal == NOT_PRIMARY and not circle
+        _fail_produce(cluster, request, refusal, is_overlapped=is_unreachable, circle=circle)
     return refusal is None
 
 
@@ -460,6 +477,7 @@ def _fail_produce(
     *,
     is_overlapped: bool = False,
     what: str = "",
+    circle: tuple[str, ...] = (),
 ) -> None:
     """Report a produce as refused; `is_overlapped` says that a concurrent act excuses that."""
     if request.is_again and error_of(reply) == "unroutable":
@@ -467,5 +485,5 @@ def _fail_produce(
         listed = ranges_of(metadata_of(cluster.control, request.topic), request.topic)
         is_overlapped |= not any(block.state is State.ACTIVE for _, block in listed)
     unplaced = request.topic if isinstance(reply, InsufficientDomains) else None
-    cluster.report(facts.Refused(request.records, error_of(reply), is_overlapped, unplaced))
+    cluster.report(facts.Refused(request.records, error_of(reply), is_overlapped, unplaced, circle))
     cluster.say(f"{what or records_text(request.records)} fails with {error_of(reply)}")

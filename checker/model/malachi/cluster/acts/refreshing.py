@@ -221,8 +221,14 @@ def ends_are_answered(cluster: Cluster, number: int, heard: Heard) -> None:
         cluster.front = seed(cluster.front, range_id, Offset(0), Sequence(0))
 
 
-@act("F restarts", "restart", is_searched=True)
-def restart(cluster: Cluster) -> None:
+def _restart_lines(now: Situation) -> Lines:
+    """Yield the lines that restart a frontend. To stay small, a search recovers in that step."""
+    yield "F restarts"
+    yield from now.either((), ["F restarts and then recovers"])
+
+
+@act("F restarts( and then recovers)?", "restart", _restart_lines, is_searched=True)
+def restart(cluster: Cluster, recovers_later: str | None) -> None:
     """[RFR-28] Restart a frontend, which then reads the control plane and learns where ranges end.
 
     Its waiting produces fail, and it keeps only its options.
@@ -240,10 +246,10 @@ def restart(cluster: Cluster) -> None:
         doubts=Map(each for each in callers.doubts.items() if each[0][0] != name),
     )
     cluster.count_restart()
-    start(cluster)
+    start(cluster, recovers_later=bool(recovers_later))
 
 
-def start(cluster: Cluster) -> None:
+def start(cluster: Cluster, *, recovers_later: bool = False) -> None:
     """Start the acting frontend from a fresh read of the control plane, and recover its ranges."""
     cluster.front = cluster.rules.restart(cluster.front, cluster.on_view_read(cluster.control))
     segments = vnodes.merged(cluster.control).segments.items()
@@ -252,7 +258,10 @@ def start(cluster: Cluster) -> None:
         each for each in heads if not any(one.fenced for one in cluster.copies(each).values())
     )
     cluster.report(facts.Restarted(frozenset(unfenced)))
-    _recover_at_once(cluster)
+    if recovers_later:
+        cluster.then(recover)
+    else:
+        _recover_at_once(cluster)
 
 
 def _begin_lines(now: Situation) -> Lines:
