@@ -12,7 +12,7 @@ compared.
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
-from malachi_model.checker.model.malachi.calls import code_bugs, repairs, rules, todays_rules
+from malachi_model.checker.model.malachi.calls import repairs, rules, todays_rules
 from malachi_model.checker.model.malachi.cluster import cluster
 from malachi_model.checker.model.malachi.cluster.acts import leading
 from malachi_model.checker.model.malachi.cluster.state import Setup, Task
@@ -25,7 +25,7 @@ from malachi_model.spec.values import replace
 OF_TASKS = sorted({function.__module__ for function in cluster.TASKS.values()})
 COPIED = (
     *OF_TASKS,
-    *(each.__name__ for each in (cluster, code_bugs, leading, repairs, rules, todays_rules)),
+    *(each.__name__ for each in (cluster, leading, repairs, rules, todays_rules)),
 )
 """The modules through which a step calls the reference."""
 

@@ -480,7 +480,7 @@ class Rules(Calls):
     repairs: frozenset[str] = frozenset()
     """The names of the repairs that were applied to these rules."""
     code_bugs: frozenset[str] = frozenset()
-    """The names of the bugs of `code_bugs.py` that these rules have."""
+    """The names of the bugs of `CODE_BUGS` that these rules have."""
     around: tuple[tuple[str, Function], ...] = ()
     """The defects and repairs that wrap the methods in `COMPOSITE`, by name, innermost first."""
 

@@ -14,7 +14,6 @@ from collections.abc import Callable, Hashable, Iterator
 from functools import cache
 from typing import Any, NamedTuple, Protocol, TypeVar, get_type_hints
 
-from malachi_model.checker.model.malachi.calls.code_bugs import ancestors_of, gaps_before_empty
 from malachi_model.checker.model.malachi.calls.rules import Copies, Rules
 from malachi_model.checker.model.malachi.cluster.state import Callers, Disks, Setup, Surroundings
 from malachi_model.checker.model.malachi.guarantees.internal_events import (
@@ -38,6 +37,7 @@ from malachi_model.checker.model.malachi.guarantees.internal_events import (
 from malachi_model.reference import vnodes
 from malachi_model.reference.controlplane import is_held_by_migration, sealed_edge, segments_of
 from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.today import ancestors_of, gaps_before_empty
 from malachi_model.reference.vnodes import View, metadata_of
 from malachi_model.spec import commands
 from malachi_model.spec.replies import Created, Failed, Ok, Records, Refusal, SegmentOverlap

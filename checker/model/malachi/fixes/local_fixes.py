@@ -8,7 +8,6 @@ Like a repair, each function here takes the rule that it replaces, and then that
 from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import partial
 
-from malachi_model.checker.model.malachi.calls.code_bugs import ancestors_of
 from malachi_model.checker.model.malachi.calls.repairs import PRODUCES, REPAIRS
 from malachi_model.checker.model.malachi.calls.rules import NOW, RAFT, Changes, Rules, with_changes
 from malachi_model.checker.model.malachi.calls.todays_rules import with_todays_behaviour
@@ -17,6 +16,7 @@ from malachi_model.checker.model.malachi.fixes.trial_fixes import Answering, Cal
 from malachi_model.reference import producing, ranges, repairs, vnodes
 from malachi_model.reference.controlplane import Metadata, active_segment, sealed_edge, segments_of
 from malachi_model.reference.frontend import CommandFun, Frontend
+from malachi_model.reference.today import ancestors_of
 from malachi_model.reference.vnodes import View, metadata_of
 from malachi_model.spec.commands import (
     Command,

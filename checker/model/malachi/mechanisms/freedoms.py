@@ -13,10 +13,16 @@ from typing import Any
 from malachi_model.reference import rolling, vnodes
 from malachi_model.reference.controlplane import active_segment, segments_of
 from malachi_model.reference.frontend import CommandFun, Frontend
+from malachi_model.reference.today import (
+    call_keeping_heads,
+    keep_unlisted_heads,
+    set_counter_after_heal,
+    set_counter_after_refusal,
+    treat_guess_as_end,
+)
 from malachi_model.reference.vnodes import metadata_of
 from malachi_model.spec import freedoms
-from malachi_model.spec.commands import Command, SealSegment
-from malachi_model.spec.maps import Map
+from malachi_model.spec.commands import Command
 from malachi_model.spec.replies import (
     CommandReply,
     MetadataUnavailable,
@@ -57,11 +63,6 @@ def entry_of(front: Frontend, segment_id: SegmentId) -> Segment | None:
     return metadata_of(front.view, segment_id.range_id.topic).segments.get(segment_id)
 
 
-def treat_guess_as_end(original: Function, front: Frontend, *given: object) -> Any:  # noqa: ANN401 - what `original` returns
-    """[RFR-35] Treat every offset counter as the known end of its range, even a guessed one."""
-    return original(replace(front, guessed=frozenset[RangeId]()), *given)
-
-
 def heal_caching_only_successes(
     original: Function, front: Frontend, commands: Iterable[Command], tell: CommandFun
 ) -> tuple[Frontend, CommandReply]:
@@ -91,31 +92,6 @@ def roll_head_even_if_sealed(
     return original(front, range_id)
 
 
-def set_counter_after_refusal(
-    original: Moving, front: Frontend, range_id: RangeId, segment_id: SegmentId, end: Offset
-) -> Frontend:
-    """[ROL-29] Set the offset counter to `end` whenever a refused batch clears a pending roll."""
-    after = original(front, range_id, segment_id, end)
-    if after.rolling == front.rolling:
-        return after
-    return replace(after, offsets=after.offsets.set(range_id, end))
-
-
-def set_counter_after_heal(
-    original: Function, front: Frontend, commands: Iterable[Command], tell: CommandFun
-) -> tuple[Frontend, CommandReply]:
-    """[HEA-4] Set the offset counter to the sealed end whenever a heal clears a pending roll."""
-    answer: CommandReply = Ok()
-    for command in commands:
-        owed = front.rolling
-        front, reply = original(front, (command,), tell)
-        answer = reply if isinstance(answer, Ok) else answer
-        segment = entry_of(front, command.segment_id) if isinstance(command, SealSegment) else None
-        if segment and front.rolling != owed and (edge := edge_of(segment)) is not None:
-            front = replace(front, offsets=front.offsets.set(segment.range_id, edge))
-    return front, answer
-
-
 def produce_keeping_sealed_head(
     original: Function, front: Frontend, *given: object
 ) -> tuple[Frontend, object]:
@@ -132,29 +108,10 @@ def produce_keeping_sealed_head(
     return after, reply
 
 
-def call_keeping_heads(original: Moving, front: Frontend, *, where: State) -> Frontend:
-    """Call `original`, but keep the unsealed cached heads of ranges in the state `where`."""
-    kept = {
-        range_id: head
-        for range_id, head in front.heads.items()
-        if (block := metadata_of(front.view, range_id.topic).ranges.get(range_id)) is not None
-        and block.state is where
-        and not rolling.is_sealed(front, head.id)
-    }
-    others = Map(each for each in front.heads.items() if each[0] not in kept)
-    after = original(replace(front, heads=others))
-    return replace(after, heads=after.heads.update(kept))
-
-
 def keep_retired_heads(original: Moving, front: Frontend) -> Frontend:
     """[RFR-13] Keep a split or merged range's cached head until the view lists it as sealed."""
     # A range is in the state `SEALED` once it has been split or merged.
     return call_keeping_heads(original, front, where=State.SEALED)
-
-
-def keep_unlisted_heads(original: Moving, front: Frontend) -> Frontend:
-    """[RFR-36] Keep a cached head that the view lacks, even if the view has a later segment."""
-    return call_keeping_heads(original, front, where=State.ACTIVE)
 
 
 def with_roll_pending(after: Frontend, before: Frontend, roll: Roll) -> Frontend:
