@@ -41,7 +41,7 @@ def test_a_bug_that_is_no_protocol_bug_opens_in_the_explorer_by_its_name(bug, ti
     assert capsys.readouterr().out.startswith(title)
 
 
-@pytest.mark.parametrize("bug", ["stale-ring", "first-source"])
+@pytest.mark.parametrize("bug", ["stale-ring"])
 def test_the_explorer_sends_a_bug_that_it_cannot_open_to_its_description(bug, capsys):
     assert run(["explore", bug, "--terminal"]) == Exit.USAGE
     (line,) = capsys.readouterr().err.splitlines()

@@ -10,15 +10,20 @@ import pytest
 
 from malachi_model.checker.model.malachi.calls.rules import RAFT
 from malachi_model.checker.model.malachi.calls.todays_rules import with_todays_behaviour
-from malachi_model.checker.model.malachi.cluster.search.ordered import RunStep
+from malachi_model.checker.model.malachi.cluster.search.ordered import RunStep, parse_step
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.random.player import Player
 from malachi_model.reference import calling, ranges, reading, refreshing, repairs, rolling, today
-from malachi_model.spec.commands import CommitOffset, DeleteSegment, ReplaceSegmentReplicas
+from malachi_model.spec.commands import (
+    CommitOffset,
+    DeleteSegment,
+    ReplaceSegmentReplicas,
+    SealSegment,
+)
 from malachi_model.spec.maps import Map
-from malachi_model.spec.replies import Failed, NoSuchSegment, Ok
+from malachi_model.spec.replies import Failed, MetadataUnavailable, NoSuchSegment, Ok
 from malachi_model.spec.values import replace
-from malachi_model.spec.vocabulary import START, Cursor, RangeId, SegmentId
+from malachi_model.spec.vocabulary import START, Cursor, RangeId, SegmentId, State
 
 R0 = RangeId("t", 0)
 S0, S1 = SegmentId(R0, 0), SegmentId(R0, 1)
@@ -29,7 +34,7 @@ def after(*lines, **settings):
     """Return a cluster of today's Malachi in which these acts have begun."""
     player = Player(Script(callers="today", **settings), with_todays_behaviour(RAFT))
     for number, line in enumerate(lines, 1):
-        player.play(RunStep(number, line))
+        player.play(parse_step(f"{number}: {line}"))
     return player
 
 
@@ -59,6 +64,7 @@ def test_only_a_cursor_past_a_known_end_is_refused():
 
     assert today.is_beyond_the_end(front, R0, Cursor(0, 3))
     assert not today.is_beyond_the_end(front, R0, Cursor(0, 2))
+    assert today.is_beyond_the_end(replace(front, durable=Map({R0: 3})), R0, Cursor(0, 3))
     assert not today.is_beyond_the_end(front, R0, START)
     assert not today.is_beyond_the_end(replace(front, unrecovered={R0}), R0, Cursor(0, 3))
 
@@ -85,6 +91,26 @@ def test_a_sealed_end_becomes_the_mark_even_if_it_is_lower(end):
     sealed = today.copy_counters_to_durable(rolling.forget_sealed, front, R0, S0, end)
 
     assert (front.durable[R0], sealed.durable[R0]) == (2, end)
+
+
+@pytest.mark.parametrize(("sealed", "mark"), [(S0, 2), (S1, None)])
+def test_the_seal_of_the_head_sets_the_mark_although_the_counter_stays(sealed, mark):
+    """[TDY-6] The counter is already 2. The seal of another segment sets nothing."""
+    front = replace(after(WRITE).frontend("f1"), durable=Map())
+
+    told = today.copy_counters_to_durable(rolling.forget_sealed, front, R0, sealed, 2)
+
+    assert (told.durable.get(R0), told.guessed) == (mark, frozenset())
+
+
+def test_a_recovery_drops_the_answer_about_a_segment_that_is_no_longer_active():
+    """[TDY-7] The primary has answered that s0 ends at 2."""
+    head, answers = ranges.metadata(after(WRITE).frontend("f1")).segments[S0], ((S0, 2),)
+    sealed = replace(head, length=1, state=State.SEALED)
+
+    assert today.current_ends([(S0, head)], answers) == answers
+    assert today.current_ends([(S0, sealed)], answers) == ((S0, 1),)
+    assert today.current_ends([(S1, head)], answers) == ()
 
 
 def test_a_new_view_is_installed_before_the_ends_are_known():
@@ -147,7 +173,7 @@ def test_a_range_waits_until_its_end_and_its_mark_are_known():
     """[TDY-13] The last argument of `recover_mark` is the end that a majority has reported.
 
     None leaves a range without a mark unrecovered, and an unrecovered range gets no mark. Otherwise
-    the mark rises to that end, and never falls.
+    the mark rises to that end, at most to the counter, and never falls.
     """
     cluster = after(WRITE)
     wait, marked = cluster.rules.seed_unrecovered_range, cluster.frontend("f1")
@@ -158,6 +184,7 @@ def test_a_range_waits_until_its_end_and_its_mark_are_known():
     assert R0 in waiting.unrecovered
     assert cluster.rules.recover_mark(wait, waiting, R0, 2) == waiting
     assert cluster.rules.recover_mark(wait, unmarked, R0, 2) == marked
+    assert cluster.rules.recover_mark(wait, unmarked, R0, 3) == marked
     assert cluster.rules.recover_mark(wait, marked, R0, 1) == marked
 
 
@@ -208,3 +235,79 @@ def test_only_with_several_vnodes_a_frontend_rolls_a_head_that_it_lacks(vnodes, 
 
     assert R0 in front.rolling
     assert (S0 in ranges.metadata(front).segments) == is_listed
+
+
+def consume(rules, cluster, front, range_id):
+    """Return the reply to a new consumer's first read."""
+
+    def serve(broker, segment_id, offset, most):
+        return RAFT.serve(cluster.copies(segment_id), (), broker, offset, most)
+
+    return rules.read_consume(front, range_id, START, 5, serve)
+
+
+def test_a_consumer_passes_an_unrecovered_ancestor():
+    """[TDY-18] Only the unrecovered range itself is refused."""
+    cluster, child = after(WRITE, "f1 splits r0 at once"), RangeId("t", 1)
+    front = replace(cluster.frontend("f1"), offsets=Map(), unrecovered=frozenset({R0}))
+
+    assert consume(cluster.rules, cluster, front, child).cursor == Cursor(1, 0)
+    assert consume(cluster.rules, cluster, front, R0) == MetadataUnavailable()
+    assert consume(RAFT, cluster, front, child) == MetadataUnavailable()
+
+
+def test_a_consumer_gets_nothing_behind_a_gap_and_an_empty_segment():
+    """[TDY-19] s1 is gone, s2 is empty, and s3 has the third record that is still stored."""
+    roll, lost = "f1 rolls at once", "f1 produces d0 at once, but the batch is lost"
+    written = (WRITE, roll, "f1 produces c0 at once", roll, lost, roll, "f1 produces e0 at once")
+    cluster = after(*written, "f1 drops r0.s1 at once")
+    front = cluster.frontend("f1")
+
+    assert len(consume(cluster.rules, cluster, front, R0).records) == 2
+    assert len(consume(RAFT, cluster, front, R0).records) == 3
+
+
+def test_a_fence_is_not_recorded_if_a_listed_segment_is_gone():
+    """[TDY-20]"""
+    cluster = after(WRITE, "f1 rolls")
+    front = cluster.frontend("f1")
+    given = (front, front.rolling[R0], 2, 0, 0, lambda view, _: (view, NoSuchSegment()))
+
+    assert cluster.rules.record_fence(*given) == (front, NoSuchSegment())
+    assert RAFT.record_fence(*given)[1] == Ok()
+
+
+def test_two_nodes_name_each_other_after_a_cached_head_has_expired():
+    """[TDY-21] f2 caches s0, which b1 leads, and first refreshes when only s1 on b2 is left."""
+    lines = ("f2 produces a0", "f1 rolls", "f1 produces b0", "f1 drops r0.s0", "things settle")
+    cluster = after(*(f"{line} at once" for line in lines), brokers=2, leaders="alternating")
+
+    assert [today.leader_of(cluster.frontend(name), R0) for name in ("f1", "f2")] == ["b2", "b1"]
+
+
+def test_a_guessed_counter_survives_a_silent_primary():
+    """[TDY-22] f2 has only redirected a producer, so its counter is the segment's start."""
+    cluster = after(WRITE, "f2 refreshes its view at once", "f2 produces c0 at once")
+    front = cluster.frontend("f2")
+
+    assert R0 not in cluster.rules.seed_unrecovered_range(front, R0, 1).unrecovered
+    assert R0 in RAFT.seed_unrecovered_range(front, R0, 1).unrecovered
+
+
+def test_a_late_seal_sets_the_counter_below_the_records_of_a_later_head():
+    """[TDY-23] s0 ends at 2 and s1 at 3, and the roll of s0 is still pending."""
+    cluster = after(WRITE, "f1 rolls at once", "f1 produces c0 at once")
+    front = replace(cluster.frontend("f1"), rolling=after(WRITE, "f1 rolls").frontend("f1").rolling)
+    seal = [SealSegment(S0, 2, 0, 0)]
+
+    for rules, counter in ((cluster.rules, 2), (RAFT, 3)):
+        assert rules.forget_sealed(front, R0, S0, 2).offsets[R0] == counter
+        assert rules.apply_heal(front, seal, lambda view, _: (view, Ok())).offsets[R0] == counter
+
+
+@pytest.mark.parametrize(("short", "is_healed"), [("b2", False), ("b3", True)])
+def test_a_segment_is_healed_only_if_its_first_live_copy_is_complete(short, is_healed):
+    """[TDY-24]"""
+    lines = (f"{WRITE}, but it misses {short}", "f1 rolls at once", "b1 stops", "f1 heals at once")
+
+    assert ("b4" in after(*lines, brokers=4, replicas=3).copies(S0)) == is_healed

@@ -6,7 +6,9 @@ on".
 """
 
 import json
+import re
 from collections import Counter
+from dataclasses import replace
 
 import pytest
 
@@ -15,15 +17,19 @@ from malachi_model.checker.commands.core.shared.protocols import DOCUMENTED, RUN
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS
+from malachi_model.checker.model.malachi.bugs.today import BROKEN_BY_CODE_BUG
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.calls.rules import with_changes
 from malachi_model.checker.model.malachi.calls.todays_rules import rules_for_callers
+from malachi_model.checker.model.malachi.cluster.known_bugs import CODE_DETECTORS
 from malachi_model.checker.model.malachi.cluster.search.ordered import parse_step
 from malachi_model.checker.model.malachi.cluster.settings import Script
-from malachi_model.checker.model.malachi.fixes.fix_check import CASES, script_named
+from malachi_model.checker.model.malachi.fixes.fix_check import CASES, harms_in, script_named
+from malachi_model.checker.model.malachi.fixes.fix_options import cases_of
 from malachi_model.checker.model.malachi.fixes.local_fixes import todays_rules_with
 from malachi_model.checker.model.malachi.random.rule_invariants import TracedPlayer
 from malachi_model.checker.model.malachi.random.shrinking import script_of
+from malachi_model.checker.model.malachi.scopes.naming import name_of_run
 from malachi_model.checker.model.parallel.campaign import Sample, Tally
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.support.exits import Exit
@@ -86,18 +92,35 @@ def test_the_table_counts_each_bug_of_malachi_that_this_check_has_reproduced(mon
 
     assert run(["check", "--protocol", "today", "--jobs", "1", "--no-cache"]) == Exit.OK
 
-    assert f"3 of {len(BUGS)} known bugs" in capsys.readouterr().out
+    assert f"3 of {len(BUGS) - 1} modelled bugs" in capsys.readouterr().out
+
+
+def run_of(case):
+    """Return the name of the run that has the lines of a stored case, one after the other."""
+    script = script_named(CASES[case])
+    lines = (
+        re.sub(r"(, but .*)?$", r" at once\1", it, count=1) for it in script.first + script.last
+    )
+    steps = tuple(f"{number}: {line}" for number, line in enumerate(lines, 1))
+    return name_of_run(replace(script, first=(), last=Script().last, steps=steps), ())
 
 
 @pytest.mark.parametrize(
-    ("bug", "further_step"),
-    [("mute-ancestor", ""), ("gap-before-empty", ""), ("gap-before-empty", "; 9: f1 splits r0")],
+    ("bug", "name"),
+    [
+        ("mute-ancestor", CASES["mute-ancestor"]),
+        ("gap-before-empty", CASES["gap-before-empty"]),
+        ("gap-before-empty", CASES["gap-before-empty"] + "; 9: f1 splits r0"),
+        *(
+            (bug, run_of(case))
+            for bug in ("empty-before-last", "stale-head", "first-source")
+            for case in BUGS[bug].scripts
+        ),
+    ],
+    ids=lambda value: value.partition(":")[0],
 )
-def test_a_bug_that_only_malachis_code_has_does_its_harm_and_gets_the_blame(
-    bug, further_step, capsys
-):
+def test_a_bug_that_only_malachis_code_has_does_its_harm_and_gets_the_blame(bug, name, capsys):
     """The run is harmless with the bug's fix, and then triggers no excuse for it either."""
-    name = CASES[bug] + further_step
     sampler, script = TODAY.sampler(), script_named(name)
 
     player = TracedPlayer(script, sampler.rules).play_script()
@@ -109,6 +132,26 @@ def test_a_bug_that_only_malachis_code_has_does_its_harm_and_gets_the_blame(
     assert f"holds except for {bug}" in capsys.readouterr().out
     assert not fixed.broken
     assert bug not in fixed.history.holes
+
+
+@pytest.mark.parametrize(
+    "case", ["client-stale-append", "mute-ancestor", "gap-before-empty", "client-blank-primary"]
+)
+def test_the_rules_of_the_check_lose_a_record_where_malachi_does(case):
+    assert "loss" in harms_in(CASES[case], TODAY.sampler().rules)
+
+
+def test_each_bug_has_a_case_unless_it_harms_no_client_or_is_outside_the_model():
+    assert {bug.name for bug in BUGS.values() if not cases_of(bug)} == {
+        "expired-fence",
+        "stale-ring",
+    }
+
+
+def test_each_bug_of_the_code_has_a_detector_and_a_list_of_invariants():
+    detected = {bug for detectors in CODE_DETECTORS.values() for bug, _ in detectors}
+
+    assert detected == BROKEN_BY_CODE_BUG.keys() == TODAY.sampler().rules.code_bugs
 
 
 def test_a_roll_stays_pending_if_its_segment_expires_before_the_fence_is_answered():
@@ -127,6 +170,7 @@ def test_a_roll_stays_pending_if_its_segment_expires_before_the_fence_is_answere
         for step in steps:
             player.play(parse_step(step))
         assert not player.broken
+        assert ("expired-fence" in player.history.holes) == bool(player.frontend("f1").rolling)
         return bool(player.frontend("f1").rolling)
 
     assert is_pending(TODAY.sampler().rules)

@@ -135,7 +135,9 @@ def next_command_lines(
 
     names, variants = {name for _, name in violations}, protocol_bugs[0].variants
     example = next((each for each in variants if each in names), next(iter(variants)))
-    yield f"{f'The {len(BUGS)} known bugs of Malachi:':<32}malachi-model findings"
+    heading = f"The {len(BUGS)} known bugs of Malachi:"
+    outside = ", ".join(bug.name for bug in BUGS.values() if bug.no_run)
+    yield f"{heading:<32}malachi-model findings  # the model lacks {outside}"
     yield f"A counterexample for one bug:   malachi-model explain {example}"
 
 

@@ -133,7 +133,8 @@ def _loss_result(
     from malachi_model.checker.model.malachi.bugs.bugs import BUGS  # noqa: PLC0415 - slow to import
 
     reproduced = BUGS.keys() & (bugs_in_runs | {bug for _, bug in violations})
-    return f"loses records: {len(reproduced)} of {len(BUGS)} known bugs, none new"
+    modelled = sum(not bug.no_run for bug in BUGS.values())
+    return f"loses records: {len(reproduced)} of {modelled} modelled bugs, none new"
 
 
 def table_lines(rows: Sequence[Row]) -> Iterator[str]:

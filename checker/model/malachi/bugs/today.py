@@ -106,7 +106,7 @@ def status_of(bug: ProtocolBug) -> Status:
 ABSENT_BUGS = frozenset(each.name for each in PROTOCOL_BUGS if not status_of(each).is_in_code)
 """The bugs of the documented protocol that today's Malachi does not have."""
 BROKEN_BY_CODE_BUG: Mapping[str, list[str]] = _LISTED["code_bugs"]
-"""The invariants that a bug of `CODE_BUGS` breaks, if it has a detector of its own."""
+"""The invariants that each bug of `CODE_BUGS` breaks."""
 
 
 def bugs_open_today(bugs: Collection[str]) -> tuple[tuple[str, tuple[str, ...]], ...]:

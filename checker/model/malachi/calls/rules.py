@@ -446,6 +446,7 @@ class Rules(Calls):
     serving_node: Callable[[Frontend, Broker, RangeId], Broker] = today.serving_node
     is_beyond_the_end: Callable[[Frontend, RangeId, ConsumeCursor], bool] = today.is_beyond_the_end
     recovers_apart: Callable[[], bool] = today.recovers_apart
+    current_ends: Callable[[Listing, Ends], Ends] = today.current_ends
     may_begin_task: Callable[[int], bool] = today.may_begin_task
     heads_to_measure: Callable[[Frontend, Broker], Listing] = today.heads_to_measure
     durable_mark: Callable[[Segment, Mapping[Broker, Offset]], Offset | None] = today.majority_end

@@ -30,6 +30,7 @@ from malachi_model.checker.model.malachi.guarantees.internal_events import (
     Promised,
     Replied,
     Served,
+    SourceMissing,
     Turned,
     Unanswered,
     Wiped,
@@ -40,7 +41,15 @@ from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.today import ancestors_of, gaps_before_empty
 from malachi_model.reference.vnodes import View, metadata_of
 from malachi_model.spec import commands
-from malachi_model.spec.replies import Created, Failed, Ok, Records, Refusal, SegmentOverlap
+from malachi_model.spec.replies import (
+    Created,
+    Failed,
+    NoSuchSegment,
+    Ok,
+    Records,
+    Refusal,
+    SegmentOverlap,
+)
 from malachi_model.spec.truth import edge_of
 from malachi_model.spec.vocabulary import Broker, RangeId, Segment, SegmentId, TopicName
 
@@ -124,20 +133,89 @@ def triggered_bugs(cluster: Cluster, happening: object) -> Iterator[str]:
     for opening in detectors.get(type(happening), ()):
         if opening.notices(happening, cluster):
             yield opening.protocol_bug
-    if cluster.rules.code_bugs and isinstance(happening, Paged):
-        for bug in _code_bugs_of_read(cluster.front, happening.range_id):
-            is_watched = cluster.setup.bugs is None or bug in cluster.setup.bugs
-            if is_watched and bug in cluster.rules.code_bugs:
-                yield bug
+    for bug, notices in CODE_DETECTORS.get(type(happening), ()):
+        is_watched = cluster.setup.bugs is None or bug in cluster.setup.bugs
+        if is_watched and bug in cluster.rules.code_bugs and notices(happening, cluster):
+            yield bug
 
 
-def _code_bugs_of_read(front: Frontend, range_id: RangeId) -> Iterator[str]:
-    """Yield the bugs that a read of a range meets in Malachi's code, but not in its protocol."""
-    ancestors = ancestors_of(front, range_id)
-    if front.unrecovered.intersection(ancestors):
-        yield "mute-ancestor"
-    if any(any(gaps_before_empty(front, source)) for source in (*ancestors, range_id)):
-        yield "gap-before-empty"
+# Bugs of Malachi's code that its protocol does not have
+
+
+def ancestor_is_unrecovered(it: Paged, cluster: Cluster) -> bool:
+    """Return whether a range is served while one of its ancestors is unrecovered."""
+    return not cluster.front.unrecovered.isdisjoint(ancestors_of(cluster.front, it.range_id))
+
+
+def read_meets_gap_before_empty(it: Paged, cluster: Cluster) -> bool:
+    """Return whether a served range or an ancestor has a gap that an empty segment follows."""
+    sources = (*ancestors_of(cluster.front, it.range_id), it.range_id)
+    return any(any(gaps_before_empty(cluster.front, source)) for source in sources)
+
+
+def ancestor_ends_at_empty_segment(it: Paged, cluster: Cluster) -> bool:
+    """Return whether a range is served while an empty segment hides an ancestor's last one."""
+    front = cluster.front
+    return any(_hides_last_segment(front, each) for each in ancestors_of(front, it.range_id))
+
+
+def segment_opens_at_empty_segment(it: Replied, cluster: Cluster) -> bool:
+    """Return whether a registration is refused because an empty segment hides the last one."""
+    if not isinstance(it.command, commands.RegisterSegment):
+        return False
+    is_refused = isinstance(it.reply, SegmentOverlap)
+    return is_refused and _hides_last_segment(cluster.front, it.command.range_id)
+
+
+def _hides_last_segment(front: Frontend, range_id: RangeId) -> bool:
+    """Return whether a counter is short of a sealed last segment that follows an empty one."""
+    match segments_of(metadata_of(front.view, range_id.topic), range_id):
+        case (*_, (_, before), (_, last)) if last.length and range_id in front.offsets:
+            is_short = front.offsets[range_id] < last.start_offset + last.length
+            return is_short and before.start_offset == last.start_offset
+    return False
+
+
+def rolled_segment_has_expired(it: Replied, cluster: Cluster) -> bool:
+    """Return whether a pending roll's segment is gone, although the view lists it as active."""
+    if not isinstance(it.command, commands.SealSegment) or it.reply != NoSuchSegment():
+        return False
+    listed = _listed_segment(it.held, it.command.segment_id)
+    rolled = {roll.segment_id for roll in cluster.front.rolling.values()}
+    return listed is not None and listed.length is None and it.command.segment_id in rolled
+
+
+def expired_head_stays_cached(it: Installed, cluster: Cluster) -> bool:
+    """Return whether a refresh kept a cached head that the view lacks, beside a later segment."""
+    return any(
+        listed > head.id
+        for range_id, head in cluster.front.heads.items()
+        if _listed_segment(it.view, head.id) is None
+        for listed, *_ in _segment_layout(it.view, range_id)
+    )
+
+
+def only_a_later_copy_is_complete(it: SourceMissing, _cluster: Cluster) -> bool:
+    """Return whether healing gave up at a short first copy, although another one is complete."""
+    edge = edge_of(it.segment) or 0
+    are_complete = [log is not None and log.end >= edge for log in it.answers.values()]
+    return any(are_complete) and not are_complete[0]
+
+
+CODE_DETECTORS: dict[type, list[tuple[str, Callable[[Any, Cluster], bool]]]] = {
+    Paged: [
+        ("mute-ancestor", ancestor_is_unrecovered),
+        ("gap-before-empty", read_meets_gap_before_empty),
+        ("empty-before-last", ancestor_ends_at_empty_segment),
+    ],
+    Replied: [
+        ("empty-before-last", segment_opens_at_empty_segment),
+        ("expired-fence", rolled_segment_has_expired),
+    ],
+    Installed: [("stale-head", expired_head_stays_cached)],
+    SourceMissing: [("first-source", only_a_later_copy_is_complete)],
+}
+"""By class of event, each bug with its detector, which runs only if the rules have that bug."""
 
 
 # Views that the log has never had

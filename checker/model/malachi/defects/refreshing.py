@@ -12,8 +12,7 @@ from malachi_model.checker.model.malachi.defects.rolling import Moving, with_cou
 from malachi_model.checker.model.malachi.defects.seeding import change, defect
 from malachi_model.checker.model.malachi.fixes import trial_fixes
 from malachi_model.checker.model.malachi.fixes.trial_fixes import move_behind_own_seal
-from malachi_model.checker.model.malachi.mechanisms import freedoms
-from malachi_model.reference import producing, refreshing, rolling, vnodes
+from malachi_model.reference import producing, refreshing, rolling, today, vnodes
 from malachi_model.reference.calling import PendingRead
 from malachi_model.reference.controlplane import active_segment
 from malachi_model.reference.frontend import CommandFun, Frontend
@@ -56,7 +55,7 @@ def expired_head_kept(original: Moving, front: Frontend) -> Frontend:
     later segment.
     """
     # This hides such cached segments from `original`, and puts them back afterwards.
-    return freedoms.keep_unlisted_heads(original, front)
+    return today.keep_unlisted_heads(original, front)
 
 
 @defect("D07", rule="drop_stale_active_segments", scope="age", steps=8, invariant=SUPERSEDED)
@@ -357,7 +356,7 @@ def probe_failure_takes_range(
 def plan_taken_for_an_end(original: Moving, front: Frontend, *given: object) -> Frontend:
     """[RFR-35] A frontend trusts a range's end that it only guessed from an unanswered batch."""
     # This clears `front.guessed`, the ranges whose counter is a guess, before it calls `original`.
-    seeded: Frontend = freedoms.treat_guess_as_end(original, front, *given)
+    seeded: Frontend = today.treat_guess_as_end(original, front, *given)
     return seeded
 
 

@@ -227,6 +227,8 @@ LOCAL_FIXES: Mapping[str, Changes] = {
     "gap-before-empty": {},
     "expired-fence": {},
     "empty-before-last": {},
+    "stale-head": {},
+    "first-source": {},
 }
 """The changes of each local fix. One without any only restores the documented rule."""
 STALE_END = "stale-end"

@@ -199,6 +199,13 @@ class Measured(NamedTuple):
     """False if only the primary was asked, as in the documented protocol."""
 
 
+class SourceMissing(NamedTuple):
+    """Healing has found no copy to give to the spare. `answers` has those of the live replicas."""
+
+    segment: Segment
+    answers: Mapping[Broker, Log | None]
+
+
 class Naming(NamedTuple):
     """Healing has made its copy, and is about to name it. `seen` is the segment before the copy."""
 
@@ -271,6 +278,7 @@ Happening = (
     | OrphansChosen
     | Missed
     | Measured
+    | SourceMissing
     | Naming
     | Cleared
     | Wiped

@@ -67,11 +67,13 @@ def assumed_counterexamples() -> dict[str, Assumption]:
 
 def bug_count_sentence() -> str:
     """Return a sentence that counts Malachi's bugs."""
+    outside = ", ".join(each.name for each in BUGS.values() if each.no_run)
     hiding = sum(each.hides for each in BUGS.values())
     unrepaired = sum(bool(each.unrepaired) for each in BUGS.values())
     return (
         f"The Malachi source that we read has {len(BUGS)} known bugs, of which {hiding} can lose"
         f" or hide records. {unrepaired} of the {len(BUGS)} have no repair."
+        f" Our model has all but {outside}."
     )
 
 

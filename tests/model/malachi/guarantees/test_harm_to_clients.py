@@ -165,6 +165,7 @@ def test_every_act_is_searched_and_stands_in_the_manual():
     written = {task.name for scope in CLIENT_SCOPES for task in tasks_in(scope)}
 
     searched = written | begun_in("open-replicated") | begun_in("open-operated")
+    searched |= {task.name for task in tasks_in("client-blank-primary")}  # it has to fail
     # Only random runs and the final audit have these.
     assert searched == set(ACTS) - {"begin_at", "add_vnode", "open_idle_stream", "finish_healing"}
     assert set(ACTS) == shown

@@ -95,6 +95,15 @@ def come_back(cluster: Cluster, broker: Broker) -> None:
             cluster.set_copy("copy", segment_id, broker, kept)
 
 
+@act(r"(b\d) comes back without its disk", "")
+def come_back_blank(cluster: Cluster, broker: Broker) -> None:
+    """Bring a broker back without its copies, and let nobody notice. Only scripts do this."""
+    for segment_id, copies in sorted(cluster.disks.items()):
+        if broker in copies:
+            cluster.set_copy("drop", segment_id, broker, None)
+    come_back(cluster, broker)
+
+
 @act("all brokers come back", "stop", lambda now: ["all brokers come back"] if now.down else ())
 def all_come_back(cluster: Cluster) -> None:
     """Bring back every broker that is down or isolated."""

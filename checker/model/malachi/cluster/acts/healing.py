@@ -19,7 +19,11 @@ from malachi_model.checker.model.malachi.cluster.cluster import (
 from malachi_model.checker.model.malachi.cluster.situation import Lines, Situation
 from malachi_model.checker.model.malachi.cluster.state import segment_name
 from malachi_model.checker.model.malachi.guarantees import facts
-from malachi_model.checker.model.malachi.guarantees.internal_events import Cleared, Naming
+from malachi_model.checker.model.malachi.guarantees.internal_events import (
+    Cleared,
+    Naming,
+    SourceMissing,
+)
 from malachi_model.reference import calling, coordinating, repairs, vnodes
 from malachi_model.reference.calling import Healing
 from malachi_model.reference.controlplane import Metadata
@@ -166,6 +170,7 @@ def _begin_replacement(
     if found := calling.copy_for_spare(rules.whole_copies, rules.cut, work, answers):
         cluster.send(copy_arrives, work, segment, *found)
     else:
+        cluster.emit(SourceMissing(segment, answers))
         name_the_replica(cluster, work, segment)
 
 

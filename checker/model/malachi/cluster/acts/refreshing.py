@@ -195,7 +195,9 @@ def probes_are_answered(cluster: Cluster, number: int, heard: Heard, marks: Ends
     """
     cluster.detail(f"{cluster.name} hears where its ranges ended")
     cluster.set_callers(recoveries=cluster.callers.recoveries - {(cluster.name, number)})
-    _apply_recovery(cluster, number, heard)
+    listed = cluster.rules.last_segments(ranges.metadata(cluster.front))
+    ends = cluster.rules.current_ends(listed, heard.ends)
+    _apply_recovery(cluster, number, heard._replace(ends=ends))
     _raise_durable_marks(cluster, marks)
 
 
