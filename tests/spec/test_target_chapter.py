@@ -8,6 +8,7 @@ import pytest
 
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS, RANKED_PROTOCOL_BUGS
 from malachi_model.checker.model.target.playing import (
+    deadlines,
     liveness,
     liveness_driver,
     liveness_load,
@@ -129,8 +130,11 @@ def test_the_printed_hash_is_the_portable_hash():
 
 def test_the_deadlines_of_liveness_are_those_that_the_checker_enforces():
     assert f"After {liveness_driver.RECOVERY_ROUNDS} rounds" in TEXT
-    assert f"After `grace` and {liveness_driver.BACKLOG_ROUNDS} more rounds" in TEXT
-    assert f"healing gets {liveness_driver.ROUNDS_PER_CHUNK} more rounds" in TEXT
+    assert f"`grace` rounds and {deadlines.FIRST_PERIODS} periods" in TEXT
+    assert f"at most {deadlines.MOST_PERIODS_AHEAD} periods after" in TEXT
+    assert f"A *period* is {deadlines.SHORTEST_PERIOD} rounds" in TEXT
+    assert f"`timeout` + {deadlines.BACKLOG_ROUNDS} rounds" in TEXT
+    assert f"{rounds.MOST_MESSAGES:,} messages, or {rounds.MESSAGES_PER_SEGMENT} for each" in TEXT
     assert f"up to {liveness_driver.TRIES_AFTER_EXPIRY} attempts" in TEXT
     assert f"within {liveness.HEALTH_CHECKS} requests" in TEXT
     assert f"up to {max(liveness_load.CROWDS)} producers" in TEXT

@@ -22,7 +22,7 @@ from malachi_model.checker.conform.roles.checking.monitors import ProgramNode, R
 from malachi_model.checker.conform.roles.checking.positions import name_positions
 from malachi_model.checker.conform.roles.checking.shadows import comparison
 from malachi_model.checker.conform.roles.under_test.programs import event_text
-from malachi_model.checker.model.target.playing.liveness_driver import BACKLOG_ROUNDS
+from malachi_model.checker.model.target.playing.deadlines import BACKLOG_ROUNDS
 from malachi_model.checker.model.target.simulator.nodes import Event, Node
 from malachi_model.checker.model.target.simulator.revisions import module_in
 from malachi_model.reference.placing import domains_covered

@@ -22,8 +22,8 @@ from malachi_model.checker.model.target.defects.arrangements import (
     first_replicas,
 )
 from malachi_model.checker.model.target.defects.seeding import Arrangement, arranged
+from malachi_model.checker.model.target.playing.deadlines import BACKLOG_ROUNDS
 from malachi_model.checker.model.target.playing.liveness_driver import (
-    BACKLOG_ROUNDS,
     RECOVERY_ROUNDS,
 )
 from malachi_model.checker.model.target.playing.stage import (

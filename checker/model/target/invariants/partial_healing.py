@@ -2,24 +2,20 @@
 
 The reference rebuilds a copy with one message, but another design may send a few records at a time.
 For example, s0 is sealed with 4 records, the copy on b2 is damaged, and healing has brought back
-the first 2 records. Such a design needs two allowances, and each has a limit:
-
-- Safety. The fault is still the reason why b2 lacks records, so the protocol is not to blame. That
-  excuse ends when the copy is complete, and a copy that was not damaged never has it. The random
-  runs and both kinds of exhaustive search follow such copies with `partly_healed_after`.
-- Liveness. A long segment takes more rounds, so the deadline for healing moves when a copy grows.
-  `HealingProgress` counts only records that the copy has not had before, which bounds the deadline.
+the first 2 records. The fault is still the reason why b2 lacks records, so the protocol is not to
+blame. That excuse ends when the copy is complete, and a copy that was not damaged never has it. The
+random runs and both kinds of exhaustive search follow such copies with `partly_healed_after`.
 """
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
-from malachi_model.checker.model.target.invariants.truth import Copies, Truth
+from malachi_model.checker.model.target.invariants.truth import Copies
 from malachi_model.reference.target.messages import Status
 from malachi_model.reference.target.store import Store
 from malachi_model.reference.target.values import Disk, Segment
 from malachi_model.spec.maps import Map
-from malachi_model.spec.vocabulary import Broker, SegmentId
+from malachi_model.spec.vocabulary import SegmentId
 
 
 class Write(NamedTuple):
@@ -68,30 +64,3 @@ def partly_healed_after(
         elif was_damaged and records > 0:
             partly_healed |= {(disk, segment_id)}
     return partly_healed
-
-
-class HealingProgress:
-    """Notices when an incomplete copy of one of the given segments gets longer than ever before."""
-
-    def __init__(self, truth: Truth, segment_ids: Collection[SegmentId]) -> None:
-        self._truth, self._segment_ids = truth, segment_ids
-        self._longest: dict[tuple[Broker, SegmentId], int] = {}
-        """The most records that each broker's copy of each segment has had so far."""
-        self.has_advanced()  # the records that the copies have now are no progress
-
-    def has_advanced(self) -> bool:
-        """Whether there was such progress since the last call.
-
-        A copy that has become complete does not count, because any design gets that far in one
-        step. Otherwise a design could take as long as it likes, if only there are many segments.
-        """
-        lengths = sealed_lengths(self._truth.listed())
-        has_advanced = False
-        for broker, store in self._truth.stores.items():
-            for segment_id, copy in store.copies.items():
-                records = len(copy.span.records)
-                if records > self._longest.get((broker, segment_id), 0):
-                    self._longest[broker, segment_id] = records
-                    is_incomplete = records < lengths.get(segment_id, 0)
-                    has_advanced |= is_incomplete and segment_id in self._segment_ids
-        return has_advanced

@@ -22,9 +22,9 @@ from malachi_model.checker.model.target.invariants.liveness_invariants import (
     Starved,
     every_valid_request_succeeds,
 )
-from malachi_model.checker.model.target.invariants.partial_healing import HealingProgress
 from malachi_model.checker.model.target.invariants.truth import Call, Truth
 from malachi_model.checker.model.target.playing.added_requests import draw_added_kind, draw_by_type
+from malachi_model.checker.model.target.playing.deadlines import BACKLOG_ROUNDS, Deadlines
 from malachi_model.checker.model.target.playing.liveness_conditions import Conditions
 from malachi_model.checker.model.target.playing.own_liveness import check_at_rest, enforce_deadlines
 from malachi_model.checker.model.target.playing.player import Player
@@ -55,15 +55,8 @@ TRIES_AFTER_EXPIRY = 3
 """How often a producer sends a batch, if retention removes segments while it waits."""
 LEAST_PATIENCE, LEAST_TIMEOUT = 2, 8
 """With lower settings, a frontend may give a request up before it has tried each way."""
-BACKLOG_ROUNDS = 20
-"""Healing, retention and the sweep have to be done after the grace period and so many rounds."""
 JOIN_BEFORE_GRACE_ENDS = 6
 """A vnode joins so many rounds early, because the grace period began before the deadline did."""
-ROUNDS_PER_CHUNK = 5
-"""Healing gets so many more rounds for each round in which an incomplete copy has grown.
-
-That is enough for a design that asks for the next chunk only after the default `healing_patience`.
-"""
 MOST_STEPS_BETWEEN_REQUESTS = 12
 """A request takes about so many messages, so the next one can begin at any point of it."""
 WRITER, READER, OPERATOR = "writer", "reader", "inspector"
@@ -116,6 +109,8 @@ class Driver:
         settings = self.truth.settings
         self.is_patient = settings.patience >= LEAST_PATIENCE and settings.timeout >= LEAST_TIMEOUT
         """Whether the settings give a request that has to wait enough time to succeed."""
+        self.outwaits_brokers = self.is_patient and settings.timeout >= 2 * (settings.patience + 1)
+        """Whether it also has time to give up on a primary, and then on a proposed segment."""
         self.tried: set[str] = set()
         """The conditional options whose checks have really begun."""
 
@@ -180,7 +175,7 @@ class Driver:
         call = self.truth.calls[request]
         if has_waited:
             call = self.last_try(request, frontend, self._waiting_round)
-            if is_unavailable(call.result) and not self.is_patient:
+            if is_unavailable(call.result) and not self.outwaits_brokers:
                 return call.result  # With such short timeouts, a request that waits may fail.
         suspected = frozenset[Broker]().union(*self.rounds.false_suspects.values())
         self.demand([every_valid_request_succeeds], self.answered(call, suspected))
@@ -251,27 +246,23 @@ class Driver:
         """Play rounds until the coordinators are done with the segments that there are now."""
         truth = self.truth
         backlog = Backlog(frozenset(self.segments()), self.live, self.network.now, truth.promised)
-        grace = truth.settings.grace if truth.terms.has_grace_period else 0
-        # Both deadlines count rounds. The second applies to the work that may have to wait for a
-        # copy to be rebuilt, and moves whenever an incomplete copy grows.
-        deadline = deadline_of_healing = grace + BACKLOG_ROUNDS
-        progress = HealingProgress(truth, backlog.segments)
+        deadlines = Deadlines(truth, backlog.segments)
         other_work = [each for each in BACKLOG_INVARIANTS if each not in AWAITING_HEALING]
         for played in count():
             if next(violations_of(BACKLOG_INVARIANTS, truth, backlog), None) is None:
                 return
-            if played == deadline_of_healing:
+            if played == deadlines.of_healing:
                 break
-            # Progress of healing is no reason to put off a seal or an expiry. Such work keeps the
-            # first deadline, and leaves this list as soon as its invariant has held once.
+            # Such work leaves this list as soon as its invariant has held once.
             other_work = [it for it in other_work if any(violations_of([it], truth, backlog))]
-            if played == deadline:
+            if played == deadlines.of_other_work:
                 self.demand(other_work, backlog)
-            if self.plan.adds_a_vnode and played == max(0, grace - JOIN_BEFORE_GRACE_ENDS):
+            if self.plan.adds_a_vnode and played == max(
+                0, deadlines.grace - JOIN_BEFORE_GRACE_ENDS
+            ):
                 self._add_a_vnode()
             next_round()
-            if progress.has_advanced():
-                deadline_of_healing += ROUNDS_PER_CHUNK
+            deadlines.note_round()
         self.demand(BACKLOG_INVARIANTS, backlog)
 
     def _add_a_vnode(self) -> None:

@@ -84,7 +84,7 @@ def _ask_patiently(
     call = driver.last_try(
         request, frontend, partial(_lone_round, driver, frontend, driver.rounds.deliver)
     )
-    if driver.is_patient or not is_unavailable(call.result):
+    if driver.outwaits_brokers or not is_unavailable(call.result):
         driver.demand([every_valid_request_succeeds], driver.answered(call, unreachable))
     return call.result
 

@@ -14,8 +14,8 @@ from malachi_model.checker.model.target.invariants.liveness_invariants import (
     every_valid_request_succeeds,
     the_cluster_comes_to_rest,
 )
+from malachi_model.checker.model.target.playing.deadlines import Deadlines
 from malachi_model.checker.model.target.playing.liveness_driver import (
-    BACKLOG_ROUNDS,
     OPERATOR,
     RECOVERY_ROUNDS,
     WRITER,
@@ -261,10 +261,12 @@ def _bind_a_spreading_policy(driver: Driver, frontend: Address) -> Policy:
 def _write_until_at_rest(driver: Driver, frontend: Address) -> None:
     """Write once in each round, until nothing else has changed for some rounds."""
     states = [driver.segments()]  # all segments at the start, and then after each round
-    for _ in range(driver.truth.settings.grace + BACKLOG_ROUNDS):
+    deadlines = Deadlines(driver.truth, states[0])
+    while len(states) <= deadlines.of_healing:
         driver.play_round(())
         driver.write(frontend)
         states.append(driver.segments())
+        deadlines.note_round()
         if len(states) > QUIET_ROUNDS:
             period = QuietPeriod(before=states[-1 - QUIET_ROUNDS], old=frozenset(states[0]))
             if the_cluster_comes_to_rest(driver.truth, period) is None:

@@ -48,6 +48,8 @@ HOPS = 20
 """If all messages take the same time, so many can follow one another between two ticks."""
 MOST_MESSAGES = 20_000
 """A round with more messages is taken for one that never ends."""
+MESSAGES_PER_SEGMENT = 100
+"""A large cluster may send so many instead, since one round can heal or read all its segments."""
 STORM = 1_000
 """A round seldom has so many messages, unless they multiply."""
 
@@ -110,14 +112,15 @@ class Rounds:
         Without a count, it is a violation of liveness if the messages never end.
         """
         in_flight, arrivals = self.network.in_flight, self._arrivals()
-        for number in range(1, 1 + (MOST_MESSAGES if count is None else count)):
+        most = max(MOST_MESSAGES, MESSAGES_PER_SEGMENT * len(self.player.truth.written))
+        for number in range(1, 1 + (most if count is None else count)):
             if number % STORM == 0:
                 self._calm_a_storm()
             if not in_flight:
                 return
             self._deliver_or_lose(next(arrivals))
         if count is None:
-            harm = f"the nodes are still talking after {MOST_MESSAGES:,} messages"
+            harm = f"the nodes are still talking after {most:,} messages"
             self.player.fail(Violation(every_valid_request_succeeds.__name__, harm))
 
     def _arrivals(self) -> Iterator[MessageId]:

@@ -1,16 +1,15 @@
 """A design may heal a copy in chunks, but that excuses neither lost records nor a standstill.
 
 A `Tail` carries the records that a copy lacks. `end_faults(IDLE)` checks liveness without load.
-Healing then has `BACKLOG_ROUNDS` rounds, and `ROUNDS_PER_CHUNK` more for each new chunk.
+Healing then has `BACKLOG_ROUNDS` rounds, and `SHORTEST_PERIOD` more for each new chunk.
 """
 
 import pytest
 
+from malachi_model.checker.model.target.playing.deadlines import BACKLOG_ROUNDS, SHORTEST_PERIOD
 from malachi_model.checker.model.target.playing.liveness import Serve
 from malachi_model.checker.model.target.playing.liveness_driver import (
-    BACKLOG_ROUNDS,
     RECOVERY_ROUNDS,
-    ROUNDS_PER_CHUNK,
 )
 from malachi_model.checker.model.target.playing.player import ViolationError
 from malachi_model.checker.model.target.playing.stage import TOPIC, Stage, kind, small_layout
@@ -173,7 +172,7 @@ def test_healing_in_chunks_may_take_longer_than_the_deadline(settings):
 
 @pytest.mark.parametrize(
     ("step", "chunks"),
-    [(stopping_after_a_chunk, 1), (dropping_its_chunks, 3), (pausing(2 * ROUNDS_PER_CHUNK), 4)],
+    [(stopping_after_a_chunk, 1), (dropping_its_chunks, 3), (pausing(2 * SHORTEST_PERIOD), 4)],
     ids=["stops", "repeats", "crawls"],
 )
 def test_only_new_chunks_extend_the_deadline_and_each_only_a_little(step, chunks):
@@ -185,7 +184,7 @@ def test_only_new_chunks_extend_the_deadline_and_each_only_a_little(step, chunks
     broken, rounds = failure_of(stage)
 
     assert broken == {"healing_finishes"}
-    assert BACKLOG_ROUNDS <= rounds <= BACKLOG_ROUNDS + chunks * ROUNDS_PER_CHUNK
+    assert BACKLOG_ROUNDS <= rounds <= BACKLOG_ROUNDS + chunks * SHORTEST_PERIOD
 
 
 def test_progress_of_healing_does_not_put_off_other_work():

@@ -9,8 +9,9 @@ from dataclasses import replace
 
 import pytest
 
+from malachi_model.checker.model.target.playing.deadlines import BACKLOG_ROUNDS
 from malachi_model.checker.model.target.playing.liveness import Serve
-from malachi_model.checker.model.target.playing.liveness_driver import BACKLOG_ROUNDS, Driver
+from malachi_model.checker.model.target.playing.liveness_driver import Driver
 from malachi_model.checker.model.target.random.random_runs import (
     play_script,
     play_seed,
@@ -23,6 +24,7 @@ from malachi_model.checker.model.target.simulator.actions import (
     Stop,
 )
 from malachi_model.checker.model.target.simulator.nodes import Roles
+from malachi_model.reference.coordinating import RetentionPolicy
 from malachi_model.reference.target import store
 from malachi_model.reference.target.events import Tick
 from malachi_model.reference.target.messages import (
@@ -32,6 +34,7 @@ from malachi_model.reference.target.messages import (
     RetireBroker,
     Roll,
 )
+from malachi_model.reference.target.values import Policy
 from malachi_model.spec.commands import SplitRange
 from testbed.defects.target_edits import edited
 from tests.support.harness.sampling import sample_and_sweep
@@ -254,28 +257,59 @@ def test_a_consume_may_ask_one_replica_first_but_not_only_that(asked, broken):
         assert served(stage).broken == broken
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    ("segments", "broken"), [(2, set()), (BACKLOG_ROUNDS, {"healing_finishes"})]
-)
-def test_healing_may_take_one_segment_after_the_other_within_its_deadline(segments, broken):
-    """The edited coordinator heals one segment at a time.
-
-    That is fast enough for two segments, but not for as many as the deadline has rounds.
-    """
-    stage = Stage()
-    for _ in range(segments):
+def with_sealed_segments(count, **settings):
+    stage = Stage(**settings)
+    for _ in range(count):
         stage.produce("a")
         stage.roll()
+    return stage
+
+
+@pytest.mark.slow
+def test_a_long_backlog_may_heal_through_the_smallest_window():
+    stage = with_sealed_segments(70, healing_window=1, healing_patience=1)
+    stage.do(LoseDisk("b2"))
+
+    run = served(stage, demands_causes=False)
+
+    assert (run.was_due, run.broken) == (True, set())
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("forgotten", "broken"), [(None, set()), (3, {"healing_finishes"})])
+def test_healing_may_take_one_segment_after_the_other_but_forget_none(forgotten, broken):
+    stage = with_sealed_segments(BACKLOG_ROUNDS)
     stage.do(LoseDisk("b1"))
     heal = "heal(coordinator, topic, segment, event.suspects)"
-    one = f"if work := [*{heal}]:\n            yield from work\n            return"
+    one = f"if segment.id.seq != {forgotten} and (work := [*{heal}]): yield from work; return"
 
     with edited("coordinator", f"yield from {heal}", one):
         run = served(stage)
 
     assert run.broken == broken
     assert run.was_due or broken
+
+
+@pytest.mark.slow
+def test_retention_may_remove_one_segment_after_the_other():
+    policy = Policy(retention=RetentionPolicy(max_bytes=0))
+    stage = with_sealed_segments(BACKLOG_ROUNDS + 10, default_policy=policy)
+
+    with edited("coordinator", "sealed[count - 1].id", "sealed[0].id"):
+        run = served(stage)
+
+    assert (run.was_due, run.broken) == (True, set())
+
+
+def test_a_lost_transfer_may_wait_for_as_long_as_the_settings_say():
+    stage = with_sealed_segments(1, healing_patience=2 * BACKLOG_ROUNDS)
+    stage.do(Stop("c2"))
+    stage.do(LoseDisk("b1"))
+    stage.coordinate(2, lose=kind("Tail"))
+
+    run = served(stage)
+
+    assert (run.was_due, run.broken) == (True, set())
 
 
 @pytest.mark.slow
