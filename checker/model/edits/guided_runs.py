@@ -37,7 +37,7 @@ from malachi_model.checker.model.target.random.random_runs import (
     play_script_on,
 )
 from malachi_model.checker.model.target.random.swarm_runs import SwarmRun
-from malachi_model.checker.model.target.random.swarm_table import draw_swarm
+from malachi_model.checker.model.target.random.swarm_table import begins_aged, draw_swarm
 from malachi_model.checker.model.target.simulator.actions import Action, Ask, Deliver
 from malachi_model.checker.model.target.simulator.nodes import Layout, Roles
 
@@ -109,7 +109,8 @@ class GuidedRuns:
     def _play_swarm(self, trial: Trial, roles: Roles) -> GuidedRun:
         """Play a swarm run that prefers the kinds which have led to edited code so far."""
         dice = Dice(trial.seed)
-        swarm = draw_swarm(dice, trial.preferences)
+        is_aged = begins_aged(trial.seed, trial.preferences)
+        swarm = draw_swarm(dice, trial.preferences, is_aged=is_aged)
         player = ComparingPlayer(swarm.layout, self._versions, roles)
         drawer = SwarmRun(dice, player, swarm)
         drawer.workload.contents = SizedContents(dice, Sizes(self._numbers, swarm.layout))

@@ -113,6 +113,11 @@ SETTINGS = (
 KINDS_OF_REQUESTS = (1, 2, 2, 3)
 KINDS_OF_FAULTS = (0, 1, 1, 1, 2, 2)
 
+AGED = Setting("aged", plain=False, others=(True,), chance=0.15)
+"""Whether a run begins with `ageing`. It is drawn apart, because a continuation cannot."""
+CLEAN_UP = PolicyName("z")
+CLEAN_UP_BYTES = (0, 100, 150)  # one small segment may stay, while a later range loses its first
+
 
 class Swarm(NamedTuple):
     """What one run has drawn from the table."""
@@ -125,17 +130,26 @@ class Swarm(NamedTuple):
     preferences: Preferences
 
 
-def draw_swarm(dice: Dice, preferences: Preferences = ()) -> Swarm:
+def begins_aged(seed: int, preferences: Preferences = ()) -> bool:
+    """Draw whether the swarm run of a seed begins in an aged cluster."""
+    return bool(draw_settings(Dice(f"age {seed}"), [AGED], (), preferences)[AGED.name])
+
+
+def draw_swarm(dice: Dice, preferences: Preferences = (), *, is_aged: bool = False) -> Swarm:
     """Draw a few kinds of requests and faults, and a cluster that has what they need."""
     names = (
         *draw_kinds(dice, REQUESTS, dice.one_of(KINDS_OF_REQUESTS), preferences),
         *draw_kinds(dice, FAULTS, dice.one_of(KINDS_OF_FAULTS), preferences),
     )
     values = draw_settings(dice, SETTINGS, names, preferences)
+    values[AGED.name] = is_aged
+    varied = varied_settings((*SETTINGS, AGED), values)
+    if is_aged:
+        values["newcomers"] += 1
     return Swarm(
         requests=tuple(kind.name for kind in REQUESTS if kind.name in names),
         faults=tuple(kind.name for kind in FAULTS if kind.name in names),
-        varied=varied_settings(SETTINGS, values),
+        varied=varied,
         layout=_draw_layout(dice, values),
         preferences=preferences,
     )
@@ -155,6 +169,8 @@ def _draw_layout(dice: Dice, values: Mapping[str, Any]) -> Layout:
         "x": draw_settings(dice, POLICY, ["spread"]),
         "y": {**values, limit: draw_settings(dice, POLICY, [limit])[limit]},
     }
+    if values[AGED.name]:
+        policies[CLEAN_UP] = {**values, "max_bytes": dice.one_of(CLEAN_UP_BYTES)}
     settings = Settings(
         first_disks=disks[:members],
         attributes=Map((disk.broker, Map(rack=rack)) for disk, rack in racks),

@@ -13,6 +13,7 @@ from malachi_model.checker.model.target.playing.liveness import Serve
 from malachi_model.checker.model.target.playing.player import Player
 from malachi_model.checker.model.target.playing.workload import KINDS, Workload
 from malachi_model.checker.model.target.random import mixes, reactive_faults
+from malachi_model.checker.model.target.random.ageing import Ageing
 from malachi_model.checker.model.target.random.random_runs import play_script
 from malachi_model.checker.model.target.random.reactive_faults import ReactiveFaults
 from malachi_model.checker.model.target.random.swarm_runs import play_swarm
@@ -20,12 +21,15 @@ from malachi_model.checker.model.target.random.swarm_table import (
     FAULTS,
     REQUESTS,
     SETTINGS,
+    begins_aged,
     draw_swarm,
 )
 from malachi_model.checker.model.target.simulator.actions import Action, Ask, Drop, LoseDisk
 from malachi_model.checker.model.target.simulator.nodes import Layout, OldTopic
 from malachi_model.reference.target import messages
 from malachi_model.reference.target.values import Disk, Settings
+from malachi_model.spec.commands import MergeRanges, SplitRange
+from malachi_model.spec.replies import Created
 from malachi_model.spec.vocabulary import Record
 
 
@@ -138,6 +142,37 @@ def test_a_run_ends_with_every_query_about_every_range(runs):
 def test_the_script_of_a_run_plays_it_again(runs):
     for run in runs[:6]:
         assert play_script(run.player.network.layout, run.script).player.played == run.player.played
+
+
+@pytest.mark.slow
+def test_most_aged_clusters_have_each_sign_of_a_past():
+    signs = []
+    for dice in map(mixes.Dice, range(10)):
+        player, script = Player(draw_swarm(dice, is_aged=True).layout), []
+        Ageing(dice, player).play(script)
+        truth = player.truth
+        done = {type(it.operation) for it in truth.calls.values() if isinstance(it.result, Created)}
+        signs.append(
+            {
+                "joined": truth.memberships[-1].added,
+                "retired": truth.retired,
+                "new disk": any(store.disk.id for store in truth.stores.values()),
+                "reshaped": done == {SplitRange, MergeRanges},
+                "expired": truth.history("t")[-1].expired,
+                "kept": truth.stored("t") and [*truth.listed()],
+            }
+        )
+        assert script == [played.action for played in player.played]
+
+    assert [name for name in signs[0] if sum(bool(each[name]) for each in signs) <= 5] == []
+
+
+@pytest.mark.slow
+def test_a_few_runs_begin_aged_and_more_if_that_leads_to_an_edit(runs):
+    aged = sum(run.player.has_asked("q0") for run in runs)
+    preferring = sum(begins_aged(seed, (("aged", 16),)) for seed in range(len(runs)))
+
+    assert 0 < aged < len(runs) / 2 < preferring
 
 
 def test_a_campaign_plays_swarm_runs():
