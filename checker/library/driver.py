@@ -5,6 +5,7 @@ from random import Random
 
 from malachi_model.checker.library.requests import Pending
 from malachi_model.checker.model.target.invariants.invariant_checker import InvariantChecker
+from malachi_model.checker.model.target.invariants.truth import Violation
 from malachi_model.checker.model.target.simulator.actions import (
     Action,
     Ask,
@@ -41,6 +42,11 @@ MOST_ROUNDS = 1_000
 MOST_MESSAGES = 10_000_000
 
 
+def _raise_first(violations: list[Violation]) -> None:
+    if violations:
+        raise AssertionError(f"{violations[0].harm}. This violates {violations[0].invariant}.")
+
+
 class Driver:
     """A network with clients. It knows no rule of the protocol."""
 
@@ -71,8 +77,8 @@ class Driver:
             for topic in self.topics():
                 ranges = topic.metadata.ranges
                 self.roots.update((each, min(ranges)) for each in ranges if each not in self.roots)
-        for violation in self.checker.observe(played) if self.checker else ():
-            raise AssertionError(f"{violation.harm}. This violates {violation.invariant}.")
+        if self.checker:
+            _raise_first(self.checker.observe(played))
         if isinstance(message, Response) and isinstance(action, Deliver):
             name = message.request.client
             if name in self._pending and self.network.sessions[name].ask.request == message.request:
@@ -81,6 +87,8 @@ class Driver:
     def _end_request(self, name: Address, after: Interruption | None) -> None:
         """Tell a client how its request has ended, and carry out what it decides."""
         session = self.network.sessions[name]
+        if self.checker:
+            _raise_first(self.checker.end_request(name, [after]))
         _, output = session.end(self.network.client, after)
         if isinstance(output, Operation) and self._retries[name] < MOST_RETRIES:
             self._retries[name] += 1

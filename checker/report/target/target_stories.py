@@ -9,6 +9,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import MISSING, fields
 
 from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.model.target.invariants.client_results import ClientHarm
 from malachi_model.checker.model.target.invariants.harms import subject_of
 from malachi_model.checker.model.target.invariants.ranking import worst_first
 from malachi_model.checker.model.target.invariants.truth import (
@@ -178,7 +179,9 @@ def _client_sentences(
     if call is not None:
         when = "In a phase without new faults, the" if is_after_faults else "The"
         yield f"{when} client {call.request.client} {_call_text(call)}."
-        if call.result is None:
+        if isinstance(harm, ClientHarm):
+            yield f"But {harm}."
+        elif call.result is None:
             yield f"{'In the end' if is_after_faults else 'After the last step'}, {harm}."
         elif subject_of(harm) == call.request:
             yield f"That is wrong: {harm}."

@@ -1,5 +1,7 @@
 """The safety invariants about a reply to a client, checked when the frontend sends the reply.
 
+`client_results` also applies them to what the client then hands to its application.
+
 Each invariant compares a `Call`, which is a request with its reply, with the `Truth`, which is the
 checker's record of all disks and of every version of the metadata. For example, if a producer is
 told "stored at offset 3 of t/r0", then offset 3 of that range has to hold the producer's record.
@@ -50,6 +52,7 @@ from malachi_model.checker.model.target.invariants.truth import (
     name_of,
     range_name,
     request_name,
+    requests_of,
     results_in,
     segment_name,
 )
@@ -152,9 +155,9 @@ def _misplaced(truth: Truth, call: Call, records: list[Record], placed: Placemen
         )
     found = _stored(truth, placed.range_id, placed.first, placed.last + 1)
     # A record is stored under the id of its part of the batch. `origin_of` gives the client's id.
-    with_senders = [(record, truth.origin_of(request)) for _, record, request in found]
-    if with_senders != [(record, call.request) for record in records]:
-        owners = sorted({request_name(truth.origin_of(request)) for _, _, request in found})
+    senders = {truth.origin_of(request) for _, _, request in found}
+    if [record for _, record, _ in found] != records or not senders.issubset(requests_of(call)):
+        owners = sorted(map(request_name, senders))
         there = f"{counted(len(found), 'record')} of {listed(owners)}" if found else "nothing"
         offsets = offsets_text(placed.first, placed.last + 1)
         return (
@@ -162,7 +165,8 @@ def _misplaced(truth: Truth, call: Call, records: list[Record], placed: Placemen
             f" and not the {counted(len(records), 'record')} that the client sent"
         )
     in_the_log = with_keys(in_log(truth, call), {record.key for record in records})
-    if len(in_the_log) != len(records):
+    # A client's retry is a new batch, which the protocol may store again.
+    if len(in_the_log) != len(records) and len(requests_of(call)) == 1:
         return (
             f"{name} is stored more than once: it is acknowledged for"
             f" {counted(len(records), 'record')}, and the log has {len(in_the_log)}"
@@ -468,7 +472,7 @@ def an_answer_was_true_during_its_request(truth: Truth, call: Call) -> str | Non
     if is_true:
         return None
     said = (
-        f"the reply {_reply_name(call.result)} to {request_name(call.request)} was not true at"
+        f"the reply {reply_name(call.result)} to {request_name(call.request)} was not true at"
         " any moment since the request was made"
     )
     if isinstance(operation := call.operation, Commit | GetCommitted):
@@ -478,7 +482,7 @@ def an_answer_was_true_during_its_request(truth: Truth, call: Call) -> str | Non
     return Harm(said, call.request)
 
 
-def _reply_name(result: Result | None) -> str:
+def reply_name(result: Result | None) -> str:
     """Return the kind of a reply, such as `no_such_topic` or `Committed`."""
     return result.name if isinstance(result, Refusal) else type(result).__name__
 
@@ -559,15 +563,22 @@ def _has_succeeded(truth: Truth, call: Call) -> bool:
     assert isinstance(call.operation, TopicCommand)
     listings = truth.during(call)
     for before, after in pairwise(listings):
-        if is_applied(after, call.request):
+        if _is_made_by(after, call):
             old, new = before.topic.metadata, after.topic.metadata
             created = tuple(sorted(set(new.ranges) - set(old.ranges)))
             expected, reply = controlplane.apply(old, call.operation)
             # The metadata has to change, unless the command asks for what is already so.
             is_done = new != old or expected == old
             is_told = call.result == (Created(created) if created else Ok())
-            return is_done and is_told and not isinstance(reply, Refusal)
+            if is_done and is_told and not isinstance(reply, Refusal):
+                return True
+            if len(requests_of(call)) == 1:
+                break  # Only a retry may apply the command again.
     return False
+
+
+def _is_made_by(listing: Listing, call: Call) -> bool:
+    return any(is_applied(listing, request) for request in requests_of(call))
 
 
 def a_refused_request_has_no_effect(truth: Truth, call: Call) -> str | None:
@@ -586,11 +597,13 @@ def _has_changed_something(truth: Truth, call: Call) -> bool:
     """Whether a request has changed a topic's metadata or the list of brokers."""
     change = call.operation
     if not isinstance(change, BrokerChange):
-        return any(is_applied(listing, call.request) for listing in truth.during(call))
+        return any(_is_made_by(listing, call) for listing in truth.during(call))
     # The list of brokers does not say which request has changed it. So this request is to blame
     # only if every other request for the same change was refused too.
     return change in changes_in(truth.memberships[-1]) and all(
-        is_refused(other.result) for other in truth.calls.values() if other.operation == change
+        is_refused(other.result)
+        for other in truth.calls.values()
+        if other.operation == change and other.request not in requests_of(call)
     )
 
 
@@ -605,7 +618,7 @@ def what_is_confirmed_as_closed_takes_no_records(truth: Truth, call: Call) -> st
         heads = [truth.during(call)[0].topic.logs.get(call.operation.range_id, Log()).head]
     if isinstance(call.operation, TopicCommand):
         for listing in truth.during(call):
-            if is_applied(listing, call.request):
+            if _is_made_by(listing, call):
                 topic = listing.topic
                 heads += [
                     log.head

@@ -7,7 +7,7 @@ invariants compare records key by key, and not part by part.
 
 from collections.abc import Collection, Iterable
 
-from malachi_model.checker.model.target.invariants.truth import Call, Truth, results_in
+from malachi_model.checker.model.target.invariants.truth import Call, Truth, requests_of, results_in
 from malachi_model.reference.target.messages import Parts, Produce, Result, Unavailable
 from malachi_model.spec.replies import Refusal
 from malachi_model.spec.vocabulary import Record
@@ -61,7 +61,9 @@ def in_log(truth: Truth, call: Call) -> list[Record]:
     """
     if not isinstance(call.operation, Produce):
         return []
-    found, number = [], call.request.number
+    found = []
+    requests = requests_of(call)
+    numbers = {request.number for request in requests}
     for segment in truth.segments_ever(call.operation.topic):
         written = truth.written.get(segment.id)
         if written is None:
@@ -71,10 +73,10 @@ def in_log(truth: Truth, call: Call) -> list[Record]:
         found += [
             written.records[place]
             for place, request in enumerate(written.requests)
-            if request.number == number
+            if request.number in numbers
             # A stored record has the id of its part. `origin_of` gives the client's own id, and the
             # cheaper test of the number above only spares most of those calls.
-            and truth.origin_of(request) == call.request
+            and truth.origin_of(request) in requests
             and written.start + place < end
         ]
     return found

@@ -17,6 +17,10 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import TYPE_CHECKING, TypeVar
 
 from malachi_model.checker.model.target.invariants.answer_invariants import ANSWER_INVARIANTS
+from malachi_model.checker.model.target.invariants.client_results import (
+    application_calls,
+    blamed_on_client,
+)
 from malachi_model.checker.model.target.invariants.copy_invariants import COPY_INVARIANTS
 from malachi_model.checker.model.target.invariants.listing_invariants import (
     LISTING_INVARIANTS,
@@ -49,6 +53,7 @@ from malachi_model.checker.model.target.invariants.partial_healing import (
 )
 from malachi_model.checker.model.target.invariants.terms import terms_of
 from malachi_model.checker.model.target.invariants.truth import (
+    ApplicationCall,
     Call,
     Listing,
     Truth,
@@ -57,11 +62,17 @@ from malachi_model.checker.model.target.invariants.truth import (
     with_membership,
     with_new_records,
 )
-from malachi_model.checker.model.target.simulator.actions import Ask, DamageCopy, Fire, LoseDisk
+from malachi_model.checker.model.target.simulator.actions import (
+    Ask,
+    DamageCopy,
+    Fire,
+    Interruption,
+    LoseDisk,
+)
 from malachi_model.checker.model.target.simulator.transport import Network, Played
 from malachi_model.reference.target.coordinator import Coordinator
 from malachi_model.reference.target.frontend import Frontend
-from malachi_model.reference.target.messages import CheckHealth, Health, Message, Response
+from malachi_model.reference.target.messages import CheckHealth, Health, Message, Request, Response
 from malachi_model.reference.target.store import Store
 from malachi_model.reference.target.values import Address, RequestId, Segment, Span
 from malachi_model.reference.target.vnode import Vnode
@@ -96,6 +107,17 @@ def violations_of(
         harm = OWN.replacing.get(invariant, invariant)(truth, subject)
         if harm is not None and invariant.__name__ not in truth.terms.unpromised:
             yield Violation(invariant.__name__, harm)
+
+
+def violations_by_client(
+    invariants: Iterable[Callable[[Truth, Call], str | None]], truth: Truth, call: ApplicationCall
+) -> Iterator[Violation]:
+    """Yield the violations in a result that a client hands to its application."""
+    if call.result == truth.calls[call.request].result:
+        # An invariant that a user has added has seen this result, with `wanted` and the attempts.
+        built_in = {invariant.__name__ for invariant in ANSWER_INVARIANTS}
+        invariants = [invariant for invariant in invariants if invariant.__name__ in built_in]
+    return blamed_on_client(call, violations_of(invariants, truth, call))
 
 
 class InvariantChecker:
@@ -160,6 +182,31 @@ class InvariantChecker:
             violations += false_guarantees[:1]
         return violations
 
+    def foresee_clients(self, played: Played) -> list[Violation]:
+        """Check each way in which a request can end that an observed step has sent or answered."""
+        violations: list[Violation] = []
+        for _, message in played.sent:
+            if type(message) is Response or type(message) is Request:
+                session = self.network.sessions.get(message.request.client)
+                if session is not None and session.ask.request == message.request:
+                    violations += self.end_request(message.request.client, session.endings())
+        return violations
+
+    def end_request(
+        self, client: Address, endings: Iterable[Interruption | None]
+    ) -> list[Violation]:
+        """Return the violations of the first ending at which a client's result is wrong."""
+        truth, session = self.truth, self.network.sessions[client]
+        for call in application_calls(truth, self.network.client, session, endings):
+            violations = list(violations_by_client(OF_ANSWERS, truth, call))
+            if call.first in self._flaws:
+                checkup = Checkup(call, self._flaws[call.first], self.losses)
+                untrue = violations_of([an_answer_on_health_is_true], truth, checkup)
+                violations += blamed_on_client(call, untrue)
+            if violations:
+                return violations
+        return []
+
     def _in_any_segment(
         self, played: Played, name: Address, replies: list[Response]
     ) -> Iterator[Violation]:
@@ -193,7 +240,7 @@ class InvariantChecker:
             session = self.network.sessions[action.request.client]
             call = self.truth.begin_attempt(action, session.sent, session.first)
             self.calls[action.request] = call
-            if isinstance(call.operation, CheckHealth):
+            if isinstance(call.operation, CheckHealth) or isinstance(call.wanted, CheckHealth):
                 self._flaws[action.request] = flaws_now(self.truth, self.losses)
         elif isinstance(action, Fire):
             self.truth.suspected |= action.suspects

@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from malachi_model.checker.model.target.invariants.refused_reads import refusing_unset_fields
 from malachi_model.checker.model.target.invariants.terms import CURRENT, Terms
-from malachi_model.checker.model.target.simulator.actions import Ask
+from malachi_model.checker.model.target.simulator.actions import Ask, Interruption
 from malachi_model.checker.model.target.simulator.new_requests import is_new
 from malachi_model.reference.coordinating import RetentionPolicy
 from malachi_model.reference.placing import domains_covered
@@ -163,6 +163,21 @@ class Call:  # noqa: PLW1641 - `dataclass` adds the hash
             "a call's `{}` is forgotten after its answer: read it from the argument of an"
             " invariant with the parameters (truth, call)"
         )
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class ApplicationCall(Call):
+    """What an application wanted, with the result that its client hands it."""
+
+    requests: tuple[RequestId, ...] = ()
+    """All that the client has sent for it. The last one is `request`."""
+    after: Interruption | None = None
+    """How the last request has ended, if not with its reply."""
+
+
+def requests_of(call: Call) -> tuple[RequestId, ...]:
+    """Return the requests whose effects a call's result speaks for."""
+    return call.requests if isinstance(call, ApplicationCall) else (call.request,)
 
 
 class StoredRecord(NamedTuple):

@@ -12,6 +12,7 @@ from random import Random
 from typing import TypeVar
 
 from malachi_model.checker.model.target.invariants.batches import is_unavailable
+from malachi_model.checker.model.target.invariants.client_results import ClientHarm
 from malachi_model.checker.model.target.invariants.invariant_checker import violations_of
 from malachi_model.checker.model.target.invariants.liveness_invariants import (
     AWAITING_HEALING,
@@ -22,7 +23,7 @@ from malachi_model.checker.model.target.invariants.liveness_invariants import (
     Starved,
     every_valid_request_succeeds,
 )
-from malachi_model.checker.model.target.invariants.truth import Call, Truth
+from malachi_model.checker.model.target.invariants.truth import Call, Truth, Violation
 from malachi_model.checker.model.target.playing.added_requests import draw_added_kind, draw_by_type
 from malachi_model.checker.model.target.playing.deadlines import BACKLOG_ROUNDS, Deadlines
 from malachi_model.checker.model.target.playing.liveness_conditions import Conditions
@@ -32,7 +33,7 @@ from malachi_model.checker.model.target.playing.rounds import (
     Rounds,
 )
 from malachi_model.checker.model.target.playing.workload import Workload
-from malachi_model.checker.model.target.simulator.actions import Serve
+from malachi_model.checker.model.target.simulator.actions import Ask, Serve
 from malachi_model.reference.target.messages import (
     AddVnode,
     Operation,
@@ -59,6 +60,8 @@ JOIN_BEFORE_GRACE_ENDS = 6
 """A vnode joins so many rounds early, because the grace period began before the deadline did."""
 MOST_STEPS_BETWEEN_REQUESTS = 12
 """A request takes about so many messages, so the next one can begin at any point of it."""
+MOST_FURTHER_REQUESTS = 4
+"""How far a client is followed that asks again after a success. It may poll for ever."""
 WRITER, READER, OPERATOR = "writer", "reader", "inspector"
 
 Subject = TypeVar("Subject", bound=Answered | Backlog | Starved | QuietPeriod)
@@ -179,7 +182,27 @@ class Driver:
                 return call.result  # With such short timeouts, a request that waits may fail.
         suspected = frozenset[Broker]().union(*self.rounds.false_suspects.values())
         self.demand([every_valid_request_succeeds], self.answered(call, suspected))
+        if call.result is not None and not is_unavailable(call.result):
+            self._follow_client(call, frontend)
         return call.result
+
+    def _follow_client(self, call: Call, frontend: Address) -> None:
+        """Demand that a client hands a success to its application, or else asks again."""
+        client, step = call.request.client, self.network.client
+        session = self.network.sessions[client]
+        if session.ask.request != call.request:
+            return
+        _, output = session.end(step, None)
+        if isinstance(output, Operation):
+            if len(self.truth.attempts(call)) <= MOST_FURTHER_REQUESTS:
+                request = self.player.next_request(client)
+                self.player.do(Ask(request, frontend, call.wanted, is_retry=True))
+                self.rounds.deliver()
+                self.demand_success(request, frontend)
+        elif output is None or is_unavailable(output):
+            said = f"{client} neither hands a success to its application nor asks again"
+            name = every_valid_request_succeeds.__name__
+            self.player.fail(Violation(name, ClientHarm(said, call.request)))
 
     def answered(self, call: Call, unreachable: frozenset[Broker] = frozenset()) -> Answered:
         """Return a call with the brokers that the cluster could have used for it."""
@@ -247,6 +270,7 @@ class Driver:
         truth = self.truth
         backlog = Backlog(frozenset(self.segments()), self.live, self.network.now, truth.promised)
         deadlines = Deadlines(truth, backlog.segments)
+        joining_round = max(0, deadlines.grace - JOIN_BEFORE_GRACE_ENDS)
         other_work = [each for each in BACKLOG_INVARIANTS if each not in AWAITING_HEALING]
         for played in count():
             if next(violations_of(BACKLOG_INVARIANTS, truth, backlog), None) is None:
@@ -257,9 +281,7 @@ class Driver:
             other_work = [it for it in other_work if any(violations_of([it], truth, backlog))]
             if played == deadlines.of_other_work:
                 self.demand(other_work, backlog)
-            if self.plan.adds_a_vnode and played == max(
-                0, deadlines.grace - JOIN_BEFORE_GRACE_ENDS
-            ):
+            if self.plan.adds_a_vnode and played == joining_round:
                 self._add_a_vnode()
             next_round()
             deadlines.note_round()

@@ -48,7 +48,7 @@ class Player:
         self.current = action
         played = self.network.do(action)
         self.played.append(played)
-        violations = self.checker.observe(played)
+        violations = self.checker.observe(played) or self.checker.foresee_clients(played)
         self.races.observe(played)
         if violations:
             self.fail(*violations)

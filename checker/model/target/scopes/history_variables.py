@@ -23,12 +23,14 @@ from functools import cache, partial
 from typing import Any, NamedTuple, cast
 
 from malachi_model.checker.model.target.invariants.answer_invariants import ANSWER_INVARIANTS
+from malachi_model.checker.model.target.invariants.client_results import application_calls
 from malachi_model.checker.model.target.invariants.copy_invariants import COPY_INVARIANTS
 from malachi_model.checker.model.target.invariants.invariant_checker import (
     OF_ANSWERS,
     OF_CHANGES,
     OF_SEGMENTS,
     OWN,
+    violations_by_client,
     violations_of,
 )
 from malachi_model.checker.model.target.invariants.listing_invariants import (
@@ -59,6 +61,7 @@ from malachi_model.checker.model.target.invariants.truth import (
 )
 from malachi_model.checker.model.target.scopes.withheld import NO_CALLS, NO_STORES, guarded
 from malachi_model.checker.model.target.simulator.actions import Ask
+from malachi_model.checker.model.target.simulator.clients import ClientStep, bypass, session_after
 from malachi_model.checker.model.target.simulator.nodes import Layout
 from malachi_model.checker.search.model import Law, Parts, Step, StepLaw
 from malachi_model.reference.target.messages import (
@@ -208,8 +211,14 @@ class ScopeChecker:
     """Checks the invariants on the states and the replies of one search."""
 
     def __init__(
-        self, layout: Layout, invariants: Invariants, suspected: frozenset[Broker], clocks: Clocks
+        self,
+        layout: Layout,
+        invariants: Invariants,
+        suspected: frozenset[Broker],
+        clocks: Clocks,
+        client: ClientStep = bypass,
     ) -> None:
+        self.client = client
         self.layout = layout
         self.clocks = clocks
         self.suspected = suspected
@@ -391,7 +400,24 @@ class ScopeChecker:
                 truth.calls = after.set(request, call)
                 truth.promised = truth.promised_after(call)
                 harms |= _harms(self.invariants.of_answers, truth, [call])
+            if not harms and (ended.result != begun.result or request not in before):
+                harms |= self._judge_client(truth, request)
         return harms
+
+    def _judge_client(self, truth: Truth, request: RequestId) -> Harms:
+        """Check each way in which a request can end now, if its client still waits for it."""
+        if self.client is bypass:
+            return {}
+        session = None
+        for own in sorted(other for other in truth.calls if other.client == request.client):
+            call = truth.calls[own]
+            ask = call.ask or Ask(own, self.layout.frontends[0], call.operation)
+            session = session_after(self.client, session, ask)._replace(reply=call.result)
+        if session is not None and session.ask.request == request:
+            for told in application_calls(truth, self.client, session, session.endings()):
+                if harms := dict(violations_by_client(self.invariants.of_answers, truth, told)):
+                    return harms
+        return {}
 
 
 def _harms(invariants: Iterable[Any], truth: Truth, subjects: Iterable[object]) -> Harms:

@@ -106,7 +106,9 @@ class TargetScope:
         lost = tuple(map(reader.pattern, bounds.lost))
         peers = {node: _peers(self.layout, node, reader.nodes, lost) for node in reader.nodes}
         first = tuple(each.action for each in self.first.played)
-        self.checker = ScopeChecker(self.layout, invariants, self._suspected(), self._clocks())
+        self.checker = ScopeChecker(
+            self.layout, invariants, self._suspected(), self._clocks(), roles.client
+        )
         self.asks = [each for each in (*first, *self.requests) if isinstance(each, Ask)]
         """All requests, with those of the setup."""
         self.wiring = Wiring(
@@ -118,14 +120,14 @@ class TargetScope:
         self._check_lossy_lines()
 
     def needs_client(self) -> bool:
-        """Whether the client, which a covering search leaves out, changes or retries a request."""
-        # Let each request fail with `Unavailable`, and ask whether the client would then try again.
+        """Whether the client, which a covering search leaves out, does more than pass things on."""
+        # Let each request fail with `Unavailable`, and ask what the client would then do.
         sessions: dict[Address, Session] = {}
         for ask in self.asks:
             session = session_after(self._client, sessions.get(ask.request.client), ask)
             sessions[ask.request.client] = session = session._replace(reply=Unavailable())
-            retries = any(session.retries(self._client, after) for after in session.endings())
-            if retries or session.sent != ask.operation:
+            outputs = {session.end(self._client, after)[1] for after in session.endings()}
+            if outputs - {Unavailable(), None} or session.sent != ask.operation:
                 return True
         return False
 

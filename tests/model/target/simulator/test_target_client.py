@@ -2,25 +2,44 @@
 
 from dataclasses import dataclass, replace
 from types import ModuleType
+from typing import get_args
 
 import pytest
 
-from malachi_model import Cluster, RequestError, Roles
+from malachi_model import Cluster, Policy, RequestError, RetentionPolicy, Roles
 from malachi_model.checker.model.target.invariants.invariant_checker import SAFETY_INVARIANTS
 from malachi_model.checker.model.target.invariants.own import OwnInvariants
-from malachi_model.checker.model.target.playing.player import Player
-from malachi_model.checker.model.target.random.random_runs import play_script, play_seed
+from malachi_model.checker.model.target.playing.player import Player, ViolationError
+from malachi_model.checker.model.target.playing.stage import ROOT, Stage, batch, small_layout
+from malachi_model.checker.model.target.playing.workload import KINDS, Workload
+from malachi_model.checker.model.target.random.mixes import Dice
+from malachi_model.checker.model.target.random.random_runs import (
+    play_script,
+    play_seed,
+    serve_after,
+)
 from malachi_model.checker.model.target.scope_model import build_model
 from malachi_model.checker.model.target.scopes.bounds import Bounds
 from malachi_model.checker.model.target.scopes.history_variables import SAFETY
 from malachi_model.checker.model.target.scopes.scope_lines import layout_of
 from malachi_model.checker.model.target.scopes.scope_runs import run_of
-from malachi_model.checker.model.target.simulator.actions import Ask
+from malachi_model.checker.model.target.simulator.actions import Ask, LoseDisk, Serve
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.support.errors import RuleError
 from malachi_model.reference.target import client
-from malachi_model.reference.target.messages import Describe, Ranges, Response
+from malachi_model.reference.target.messages import (
+    CheckHealth,
+    Describe,
+    Operation,
+    Ranges,
+    Response,
+    Roll,
+    Unavailable,
+)
 from malachi_model.reference.target.values import RequestId
+from malachi_model.spec.commands import SplitRange
+from malachi_model.spec.replies import Ok
+from malachi_model.spec.vocabulary import Page
 
 DESCRIBE = Describe("t")
 SMALL = Bounds(1, replicas=1, requests=("p1 asks f1 to describe t",))
@@ -144,6 +163,122 @@ def test_the_covering_search_says_that_it_has_not_run_a_client_that_retries():
 
     assert "not run: the client" in search(build_model("test", bounds, RETRYING)).caveat
     assert search(build_model("test", bounds)).left_out == ()
+
+
+def telling(result, on):
+    """Roles whose client hands this result to its application on one kind of event."""
+
+    def step(state, event):
+        return (state, result) if isinstance(event, on) else client.step(state, event)
+
+    return Roles(client=step)
+
+
+def violations_in(stage, operation):
+    with pytest.raises(ViolationError):
+        stage.ask(operation)
+    return dict(stage.player.violations)
+
+
+@pytest.mark.parametrize("event", [Response, client.Timeout, client.Restarted])
+def test_an_invented_result_is_noticed_for_every_kind_of_request(event):
+    layout = small_layout(newcomers=1)
+    workload = Workload(Dice(0), Player(layout).truth, ["t"], [])
+    drawn = (workload.of_kind(kind, RequestId("p1", 1), "t") for kind in [*KINDS] * 50)
+    operations = {type(operation): operation for operation in drawn}
+
+    for kind in get_args(Operation):
+        harms = violations_in(Stage(layout, telling(Ranges(()), event)), operations[kind])
+        assert all("hands Ranges to its application" in harm for harm in harms.values())
+
+
+def test_a_client_must_not_call_a_damaged_cluster_healthy():
+    stage = Stage(small_layout())
+    healthy = stage.ask(CheckHealth())
+    stage.produce("a")
+    stage.do(LoseDisk("b1"))
+    stage.network.roles = telling(healthy, client.Timeout)
+
+    assert "an_answer_on_health_is_true" in violations_in(stage, CheckHealth())
+
+
+def test_a_result_is_about_what_the_application_wanted_and_not_about_what_was_sent():
+    def garbling(state, event):
+        return (state, batch("b")) if isinstance(event, client.Want) else client.step(state, event)
+
+    stage = Stage(small_layout(), Roles(client=garbling))
+
+    assert "a_producer_is_told_where_its_records_are" in violations_in(stage, batch("a"))
+
+
+@pytest.mark.parametrize("result", [None, Unavailable()])
+def test_a_client_must_not_keep_a_success_from_its_application(result):
+    run = serve_after(small_layout(), [], telling(result, Response))
+
+    assert run.broken == {"every_valid_request_succeeds"}
+
+
+def test_a_client_must_not_hand_on_the_refusal_of_a_retry_whose_first_attempt_took_effect():
+    stage = Stage(small_layout(), RETRYING)
+    stage.ask(SplitRange(ROOT))
+    stage.do(Ask(RequestId("p1", 2), "f1", SplitRange(ROOT), "timeout", is_retry=True))
+
+    with pytest.raises(ViolationError):
+        stage.deliver()
+
+    assert [*dict(stage.player.violations)] == ["a_refused_request_has_no_effect"]
+
+
+@dataclass(frozen=True)
+class Joining(Remembering):
+    """A client that has one page, and waits for a second."""
+
+    page: object = None
+
+
+@pytest.mark.parametrize(
+    ("keeps_skips", "broken"), [(True, set()), (False, {"a_page_has_what_its_cursor_passes"})]
+)
+def test_a_client_that_joins_two_pages_has_to_keep_the_skips_of_both(keeps_skips, broken):
+    """The parent still has "a", while "b" has expired from the child, in front of "c"."""
+
+    def joining(state, event):
+        match event:
+            case client.Want(operation):
+                return Joining(operation), operation
+            case Response(_, Page() as page) if state.page is None:
+                return replace(state, page=page), replace(state.operation, cursor=page.cursor)
+            case Response(_, Page() as page):
+                skips = state.page.skips + (page.skips if keeps_skips else ())
+                return state, replace(page, records=state.page.records + page.records, skips=skips)
+        return client.step(state, event)
+
+    layout = small_layout(default_policy=Policy(retention=RetentionPolicy(max_bytes=60)))
+    stage = Stage(layout)
+    stage.produce("a")
+    stage.ask(SplitRange(ROOT))
+    for value in "bc":
+        stage.ask(Roll(stage.produce(value).range_id))
+
+    plan = Serve(0, ("t",), busy_rounds=0)
+    assert play_script(layout, [*stage.script, plan], Roles(client=joining)).broken == broken
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("event", [Response, client.Timeout])
+def test_a_scope_checks_what_the_application_gets(event):
+    model = build_model("test", SMALL, telling(Ok(), event))
+
+    assert run_of(model, search(model).trace).broken == {"an_answer_was_true_during_its_request"}
+
+
+def test_a_cluster_checks_the_results_that_its_application_really_gets():
+    cluster = Cluster(roles=telling(Ok(), client.Timeout), check_invariants=True)
+    cluster.create_topic("t")
+    pending = cluster.submit(DESCRIBE)
+
+    with pytest.raises(AssertionError, match="on a timeout, p1 hands Ok"):
+        cluster.time_out(pending)
 
 
 @pytest.mark.parametrize(
