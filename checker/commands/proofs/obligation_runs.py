@@ -25,7 +25,7 @@ def prove_all(asked: ProofSetup, defect: str | None, jobs: int, *, is_fresh: boo
     results = {name: found for name in names if proofs and (found := proofs.cached_result(name))}
     left = [name for name in names if name not in results]
     if left:
-        complain(f"{counted(len(left), 'step')} to prove, which takes about a minute; {KEPT}")
+        complain(f"{counted(len(left), 'step')} to prove, which can take some minutes; {KEPT}")
         prune_verdicts()
     reasons: list[object] = []
 
@@ -35,10 +35,9 @@ def prove_all(asked: ProofSetup, defect: str | None, jobs: int, *, is_fresh: boo
         results[name] = result
         if UNCACHED in result:
             reasons.append(result.pop(UNCACHED))
-        METER.advance(name)
         METER.show(f"{len(results)} of {len(names)} steps, last: {name}")
 
-    METER.expect(dict.fromkeys(left, 1))
+    # The steps differ too much in cost for a count of them to tell the time that is left.
     with METER.running(f"{len(results)} of {len(names)} steps"):
         proof_run.prove_in_parallel(left, asked, defect, jobs, note_result)
     if reasons:

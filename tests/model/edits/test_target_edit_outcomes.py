@@ -57,7 +57,7 @@ sys.exit(run(sys.argv[2:]))
 def record_fences(monkeypatch, tmp_path):
     """Make the check small, and return a function that makes `closing.fences` an edit."""
     monkeypatch.setattr(check_selection, "SCOPES", [scope_named(SCOPE)])
-    monkeypatch.setattr(type(protocols.TARGET), "play_defects", lambda _: [])
+    monkeypatch.setattr(type(protocols.TARGET), "play_defects", lambda *_: [])
     monkeypatch.setattr(check_run, "record_sizes", lambda _: False)
     monkeypatch.setitem(protocols.TARGET_RUNS, Level.QUICK, 4)
     monkeypatch.setattr(recorded_rules, "PATH", tmp_path / "rules.txt")

@@ -159,7 +159,11 @@ def _self_test_items(run: CheckState) -> Iterator[Item]:
     )
     problems = [result.problem for result in searched]
     problems += [result.problem for result in run.target_defects]
-    yield from (Failed(SELF_TEST, problem, "changed") for problem in problems if problem)
+    for problem in filter(None, problems):
+        if run.is_recording:  # the user accepts the change, and has yet to adapt the defect to it
+            yield Untested(SELF_TEST, problem, is_optional=True)
+        else:
+            yield Failed(SELF_TEST, problem, "changed")
     if len(searched) < len(run.records()) or run.are_defects_left:
         yield unfinished(SELF_TEST, _why_left(run))
     elif problems and not any(problems):

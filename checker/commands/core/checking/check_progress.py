@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from malachi_model.checker.commands.core.checking import check_table
+from malachi_model.checker.commands.core.checking.check_searches import job_of
 from malachi_model.checker.commands.core.checking.check_state import CheckState
 from malachi_model.checker.commands.core.shared.protocols import (
     DOCUMENTED,
@@ -15,7 +16,7 @@ from malachi_model.checker.commands.core.shared.protocols import (
     Protocol,
 )
 from malachi_model.checker.model.scopes.scope_types import Scope
-from malachi_model.checker.search.report import Report
+from malachi_model.checker.search.report import Report, making_lasting_objects
 from malachi_model.checker.support import output
 from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.wording import counted
@@ -25,16 +26,17 @@ if TYPE_CHECKING:
     from malachi_model.checker.report.malachi.bugs.expectations import ExpectedSearch
 
 # Typical CPU seconds. They only weigh the tasks against each other, so they may be rough.
-RUN_SECONDS = {DOCUMENTED.name: 0.03, TODAY.name: 0.07, REPAIRED.name: 0.045, TARGET.name: 0.1}
-RECORD_SECONDS = 0.15
-GENERATED_SCOPE_SECONDS = 0.7
+RUN_SECONDS = {DOCUMENTED.name: 0.04, TODAY.name: 0.08, REPAIRED.name: 0.08, TARGET.name: 0.065}
+GUIDED_FACTOR = 2  # an edit-guided run repeats its steps on the recorded rules
+RECORD_SECONDS = 0.1
+MODERATE_SCOPE_SECONDS = 0.4
 UNSIZED_SCOPE_SECONDS = 15
 
 
 def scope_seconds(scope: Scope) -> float:
     """Return the CPU seconds that the search of a scope is expected to take."""
     if scope.size is None:
-        return GENERATED_SCOPE_SECONDS if scope.is_generated else UNSIZED_SCOPE_SECONDS
+        return MODERATE_SCOPE_SECONDS if scope.is_moderate else UNSIZED_SCOPE_SECONDS
     return 0.1 + scope.size.transitions / (8_000 if scope.script else 300_000)
 
 
@@ -64,13 +66,15 @@ class CheckProgress:
 
     def __init__(self) -> None:
         self._parts: dict[Protocol, Part] = {}
+        self._costs: dict[Hashable, float] = {}
+        """The expected seconds of each task that is not cached. Only these tasks are counted."""
+        self._is_partly_cached = False
         self._totals: Counter[str] = Counter()
         self._done: Counter[str] = Counter()
 
     def announce(self, run: CheckState, scopes: Sequence[Scope]) -> None:
         """Say what the check is going to do. This must not wait for a slow import."""
         runs = sum(len(each.seeds) for each in run.campaigns.campaigns)
-        self._totals = +Counter({"scope": len(scopes), "random run": runs})
         if not run.is_named:
             protocols = {check_table.row_protocol(scope, run.protocols) for scope in scopes}
             protocols |= {each.protocol for each in run.campaigns.campaigns}
@@ -85,21 +89,36 @@ class CheckProgress:
         scopes: Sequence[Scope],
         records: "Sequence[ExpectedSearch]",
     ) -> None:
-        """Give the meter all the work of the check, with its expected times."""
-        costs: dict[Hashable, float] = {}
-        for scope in scopes:
-            costs[scope.name] = scope_seconds(scope)
-            self._part(check_table.row_protocol(scope, run.protocols)).waiting.add(scope.name)
-        for campaign in run.campaigns.campaigns:
-            for sample in campaign.samples():
-                costs[sample] = len(sample.seeds) * RUN_SECONDS[campaign.protocol.name]
-                self._part(campaign.protocol).waiting.add(sample)
-        costs |= {(record.kind, record.name): RECORD_SECONDS for record in records}
-        if run.edit_check is not None and run.edit_check.runs:
-            guided = run.edit_check.runs
-            costs[run.edit_check] = sum(it.budget * RUN_SECONDS[it.protocol.name] for it in guided)
-        METER.expect(costs)
+        """Give the meter the work of the check that is not cached, with its expected times."""
+        with making_lasting_objects():
+            for scope in scopes:
+                self._part(check_table.row_protocol(scope, run.protocols)).waiting.add(scope.name)
+                if not (run.can_use_cache and run.searches.has_result(job_of(scope))):
+                    self._costs[scope.name] = scope_seconds(scope)
+                    self._totals["scope"] += 1
+            for sample in run.campaigns.samples():
+                protocol = run.campaigns.protocol_of(sample)
+                self._part(protocol).waiting.add(sample)
+                if not run.searches.has_result(sample):
+                    self._costs[sample] = len(sample.seeds) * RUN_SECONDS[protocol.name]
+                    self._totals["random run"] += len(sample.seeds)
+            tasks = sum(len(part.waiting) for part in self._parts.values())
+            self._is_partly_cached = len(self._costs) < tasks
+            for record in records:
+                if not run.searches.has_result(record.job):
+                    self._costs[record.kind, record.name] = RECORD_SECONDS
+        if run.edit_check is not None and (guided := run.edit_check.runs):
+            seconds = sum(it.budget * RUN_SECONDS[it.protocol.name] for it in guided)
+            self._costs[run.edit_check] = GUIDED_FACTOR * seconds
+        METER.expect(self._costs)
         self._show_counts()
+
+    def expect_only_scopes(self) -> None:
+        """Forget the runs and the self-tests, which a violation ends."""
+        del self._totals["random run"]
+        for task in self._costs:
+            if not isinstance(task, str):
+                METER.skip(task)
 
     def note_scope(self, run: CheckState, scope: Scope, report: Report) -> None:
         """Count a search that has ended, unless it is counted already."""
@@ -107,8 +126,8 @@ class CheckProgress:
         part = self._part(protocol)
         if scope.name in part.waiting:
             part.searched.append((scope, report))
-            self._done["scope"] += 1
-            self._note(run, protocol, scope.name, is_cached=report.is_cached)
+            self._done["scope"] += scope.name in self._costs
+            self._note(run, protocol, scope.name)
 
     def note_sample(self, run: CheckState, sample: "Sample", tally: "Tally") -> None:
         """Count a batch of random runs that has ended."""
@@ -116,21 +135,20 @@ class CheckProgress:
         part = self._part(protocol)
         part.is_whole &= tally.failing is None and tally.runs == len(sample.seeds)
         part.has_known_bugs |= bool(tally.bugs)
-        self._done["random run"] += tally.runs
-        self._note(run, protocol, sample, is_cached=sample in run.searches.cached_samples)
+        if sample in self._costs:
+            self._done["random run"] += tally.runs
+        self._note(run, protocol, sample)
 
-    def note_record(self, record: "ExpectedSearch", report: Report, done: int, total: int) -> None:
+    def note_record(self, record: "ExpectedSearch", done: int, total: int) -> None:
         """Count a search for the counterexample of a seeded defect or of a known bug."""
-        (METER.skip if report.is_cached else METER.advance)((record.kind, record.name))
+        METER.advance((record.kind, record.name))
         METER.show(f"{done} of {total} seeded defects and known bugs found again")
 
     def _part(self, protocol: Protocol) -> Part:
         return self._parts.setdefault(protocol, Part())
 
-    def _note(
-        self, run: CheckState, protocol: Protocol, task: Hashable, *, is_cached: bool
-    ) -> None:
-        (METER.skip if is_cached else METER.advance)(task)
+    def _note(self, run: CheckState, protocol: Protocol, task: Hashable) -> None:
+        METER.advance(task)
         self._show_counts()
         part = self._parts[protocol]
         part.waiting.discard(task)
@@ -145,7 +163,8 @@ class CheckProgress:
 
     def _show_counts(self) -> None:
         counts = (f"{self._done[it]:,} of {counted(n, it)}" for it, n in self._totals.items())
-        METER.show(", ".join(counts))
+        cached = "; the rest is cached" if self._is_partly_cached else ""
+        METER.show(", ".join(counts) + cached if self._totals else "reading cached results")
 
 
 def _has_guided_runs_left(run: CheckState, protocol: Protocol) -> bool:

@@ -55,7 +55,14 @@ def job_of(scope: Scope, *, is_bounded: bool = False) -> Job:
     """
     most = GROWTH * scope.size.states + SLACK if is_bounded and scope.size else None
     is_small = recorded_states(scope) <= PLAIN_STATES
-    return Job(scope.build, scope.name, is_small, most, is_cached=not scope.is_one_run)
+    return Job(
+        scope.build,
+        scope.name,
+        is_small,
+        most,
+        is_cached=not scope.is_one_run,
+        is_target=scope.is_target,
+    )
 
 
 def search_kinds(scopes: Sequence[Scope], records: "Sequence[ExpectedSearch]") -> list[str]:

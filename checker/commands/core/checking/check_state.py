@@ -74,6 +74,9 @@ class CheckState:
     is_cached: bool = True
     has_records: bool = False
     """Whether defects and known counterexamples are searched too."""
+    plays_all_defects: bool = True
+    skipped_defects: set[str] = field(default_factory=set)
+    """The names of the seeded defects that are not in this check's sample."""
     is_brief: bool = False
     """Whether to skip the searches of defects and counterexamples once an invariant is broken."""
     is_fail_fast: bool = False
@@ -223,4 +226,5 @@ class CheckState:
         """Return the defects and counterexamples whose recorded results this run must confirm."""
         if not self.has_records:
             return []
-        return [search for each in self.protocols for search in each.expected_searches()]
+        searches = (search for each in self.protocols for search in each.expected_searches())
+        return [search for search in searches if search.name not in self.skipped_defects]

@@ -97,6 +97,8 @@ def _limits_of_a_pass(run: CheckState, protocols: Sequence[Protocol]) -> Iterato
     if protocols != [TARGET]:
         yield "This checks a model, not Malachi's code."
     yield f"Larger clusters were {'only sampled' if run.campaigns.results else 'not tried'}."
+    if run.skipped_defects:
+        yield "Only a sample of the seeded defects was played; `--all-defects` plays all."
     if any(scope.file for scope in run.scopes):
         total = len({invariant.name for _, report in run.reports for invariant in report.laws})
         if run.invariants < total:

@@ -1,0 +1,127 @@
+"""Repeats the report of a check whose inputs are unchanged, before any slow import.
+
+A stale pass would be far worse than a slow one, so the key is coarse: the command line, the
+environment, Python and its packages, and each byte of the sources. A check that might read anything
+else is not repeated. It still finds its searches and runs in the cache, whose keys are finer.
+"""
+
+import ast
+import os
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from functools import wraps
+from hashlib import blake2b
+from pathlib import Path
+
+import click
+from click.core import ParameterSource
+
+from malachi_model.checker.search.cache import read_file, write_file
+from malachi_model.checker.search.fingerprints import IMPURE_BUILTINS, PURE, digest
+from malachi_model.checker.support.checkouts import FOLDERS, INSTALLED
+from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.support.output import complain, say
+from malachi_model.checker.support.processes import STARTED
+from malachi_model.checker.support.report_files import CONFIGURATION
+
+PLAIN_OPTIONS = {
+    *("level", "protocol", "first_seed", "workers"),
+    *("is_fail_fast", "skips_proof", "plays_all_defects"),
+}
+"""The options that neither read nor write a file, and leave the report a plain text."""
+OF_THE_SHELL = {"_", "OLDPWD", "SHLVL"}
+LOADERS = {"reference/__init__.py", "spec/__init__.py", "spec/clauses.py", "spec/laws/__init__.py"}
+"""The modules that load other files of the sources."""
+
+
+def repeating(check: Callable[..., int]) -> Callable[..., int]:
+    """Let the command repeat its stored report, if there is one."""
+
+    @wraps(check)
+    def repeat_or_check(*arguments: object, **options: object) -> int:
+        key = click.get_current_context().meta[__name__] = current_key()
+        code = _repeat(key) if key else None
+        return check(*arguments, **options) if code is None else code
+
+    return repeat_or_check
+
+
+def current_key() -> str | None:
+    """Return the key of this check, or None if its report must not be repeated."""
+    if not _is_plain_command():
+        return None
+    variables = sorted(it for it in os.environ.items() if it[0] not in OF_THE_SHELL)
+    try:
+        packages = [sorted(Path(folder).glob("*.dist-info")) for folder in sys.path]
+        key = blake2b(ascii((sys.orig_argv, sys.version, variables, packages)).encode())
+        for path in _files_in(*FOLDERS):
+            content = path.read_bytes()
+            if path.stat().st_ctime >= STARTED:  # the code that runs may be older
+                return None
+            key.update(f"{path!a} {len(content)} ".encode() + content)
+    except OSError:
+        return None
+    return f"verdicts/{key.hexdigest()[:32]}"
+
+
+def _repeat(key: str) -> Exit | None:
+    """Print the stored report and return its exit code; None if it is missing or damaged."""
+    checksum, _, content = (read_file(key) or "").partition("\n")
+    if checksum != digest(key + content):
+        return None
+    code, _, report = content.partition("\n")
+    complain("nothing has changed, so this repeats the last report; --no-cache checks again")
+    say(report)
+    return Exit(int(code))
+
+
+def store(code: Exit, report: str) -> None:
+    """Store a report, if the key that the check began with covers all that it has read."""
+    context = click.get_current_context(silent=True)
+    if context is None or (key := context.meta.get(__name__)) is None:
+        return
+    content = f"{int(code)}\n{report}"
+    with suppress(OSError, SyntaxError, ValueError):
+        if all(map(_is_self_contained, _files_in("spec", "reference"))) and key == current_key():
+            write_file(key, f"{digest(key + content)}\n{content}")
+
+
+def _is_plain_command() -> bool:
+    context = click.get_current_context()
+    others = map(context.get_parameter_source, context.params.keys() - PLAIN_OPTIONS - {"names"})
+    return (
+        # A program that calls the command may have changed the model in memory.
+        sys.argv[1:2] == ["check"]
+        and Path(sys.argv[0]).name in {"malachi-model", "__main__.py"}
+        and not context.params["names"]
+        and all(source is ParameterSource.DEFAULT for source in others)
+        and not os.path.lexists(CONFIGURATION)
+        and os.environ.get("MALACHI_MODEL_NO_CACHE", "") in {"", "0"}
+        and os.environ.get("GITHUB_ACTIONS") != "true"  # its annotations are no plain text
+    )
+
+
+def _files_in(*folders: str) -> Iterator[Path]:
+    """Yield the files of some source folders, without byte code and the hidden ones of editors."""
+    for top in folders:
+        for folder, below, names in os.walk(INSTALLED / top, followlinks=True):
+            below[:] = sorted({*below} - {"__pycache__"})
+            yield from (Path(folder, name) for name in sorted(names) if not name.startswith("."))
+
+
+def _is_self_contained(path: Path) -> bool:
+    """Return whether a file of rules or invariants uses only the sources and pure libraries."""
+    if path.suffix != ".py" or path.relative_to(INSTALLED).as_posix() in LOADERS:
+        return True
+    modules = set()
+    for node in ast.walk(ast.parse(path.read_bytes())):
+        if isinstance(node, ast.Import):
+            modules |= {alias.name for alias in node.names}
+        elif isinstance(node, ast.ImportFrom):
+            modules.add("." * node.level + (node.module or ""))
+        # The cache of searches refuses calls of these two, and `id` is a common name of a field.
+        elif isinstance(node, ast.Name) and node.id in IMPURE_BUILTINS - {"id", "hash"}:
+            return False
+    tops = {name.removeprefix("malachi_model.").partition(".")[0] for name in modules}
+    return tops <= {*PURE, *FOLDERS}
