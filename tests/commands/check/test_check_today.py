@@ -141,6 +141,26 @@ def test_the_rules_of_the_check_lose_a_record_where_malachi_does(case):
     assert "loss" in harms_in(CASES[case], TODAY.sampler().rules)
 
 
+def test_a_stale_head_violates_the_rules_of_a_refresh_only_without_its_fix():
+    """f2 caches s0 and owes its roll. It next refreshes when only the sealed s1 is listed."""
+    script = script_named(
+        "run:callers=today,steps=1: f2 produces a0 at once;"
+        " 2: f2 rolls at once, but the fence is lost; 3: f1 rolls at once;"
+        " 4: f1 produces b0 at once; 5: f1 rolls at once; 6: f1 drops r0.s0 at once;"
+        " 7: f2 refreshes at once"
+    )
+
+    player = TracedPlayer(script, TODAY.sampler().rules).play_script()
+    fixed = TracedPlayer(script, todays_rules_with({"stale-head"})).play_script()
+
+    assert "stale-head" in player.history.holes
+    assert player.doubted >= {
+        "no_sealed_head_survives_a_refresh",
+        "a_roll_is_dropped_exactly_when_it_is_superseded",
+    }
+    assert not fixed.doubted | fixed.broken
+
+
 def test_each_bug_has_a_case_unless_it_harms_no_client_or_is_outside_the_model():
     assert {bug.name for bug in BUGS.values() if not cases_of(bug)} == {
         "expired-fence",
