@@ -8,6 +8,7 @@ goes to each promise whose parameter has this type: here, `no_acknowledged_recor
 from malachi_model.checker.model.malachi.guarantees import facts
 from malachi_model.checker.model.malachi.guarantees.excuses import excuse_pending, may_fail
 from malachi_model.checker.model.malachi.guarantees.freshness import defer_records, due_without_end
+from malachi_model.checker.model.malachi.guarantees.notes import History
 from malachi_model.checker.model.malachi.guarantees.observation import DUPLICATE, Observation
 from malachi_model.checker.model.malachi.guarantees.requests import is_placement_impossible, on_set
 from malachi_model.spec.answers import Holding, Receipt, Response, Written
@@ -94,19 +95,23 @@ def on_acknowledged(observer: Observation, fact: facts.Acknowledged) -> None:
 
 
 def on_disks(observer: Observation, fact: facts.OnDisks) -> None:
-    """Queue for the invariants the copy count of the acknowledged record that is most at risk.
+    """Queue for the invariants the copy count of the acknowledged record that is most at risk."""
+    most = observer.configuration.options.replication_factor
+    if holdings := holdings_in(fact, observer.history, most):
+        observer.answers.append(min(holdings, key=_majority_margin))
+
+
+def holdings_in(fact: facts.OnDisks, history: History, most: int) -> list[Holding]:
+    """Return the copy count of each acknowledged record, with at `most` so many replicas.
 
     A copy that an operator's move has named counts as if it were still there.
     """
-    history, most = observer.history, observer.configuration.options.replication_factor
-    holdings = [
+    return [
         Holding(it.held + history.dropped.get(it.segment_id, 0), min(it.listed, most), each)
         if (it := fact.copies.get(each))
         else Holding(0, most, each)
         for each in history.acknowledged - history.covered
     ]
-    if holdings:
-        observer.answers.append(min(holdings, key=_majority_margin))
 
 
 def _majority_margin(holding: Holding) -> tuple[int, int, bytes]:
