@@ -2,7 +2,7 @@
 
 Runs `malachi-model check --repairs` for each repair with what it needs, and for each beginning of
 the plan (`findings --plan`) with the repairs that Malachi has. Ends with 1 unless each ends with 0.
-A NAME selects one repair, and a NUMBER the first so many steps of the plan.
+A NAME selects one repair, and a NUMBER the first so many repairs of the plan.
 
     python -m bench.cross_checks.adoption [NAME|NUMBER...]
 """

@@ -36,6 +36,7 @@ from malachi_model.checker.model.malachi.bugs.bugs import (
     BUGS,
     Bug,
 )
+from malachi_model.checker.model.malachi.bugs.plan import step_of
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
     ProtocolBug,
 )
@@ -43,9 +44,6 @@ from malachi_model.checker.model.malachi.bugs.today import status_of
 from malachi_model.checker.model.malachi.counterexamples.catalogue import (
     KnownCounterexample,
     counterexample_named,
-)
-from malachi_model.checker.model.malachi.fixes.fix_options import (
-    change_sets_of,
 )
 from malachi_model.checker.report.common.endings import (
     end_listing,
@@ -59,6 +57,7 @@ from malachi_model.checker.report.malachi.bugs.bug_overview import (
     description_lines,
     overview_lines,
     plan_lines,
+    summary_lines,
 )
 from malachi_model.checker.report.malachi.bugs.bug_reports import (
     bug_report,
@@ -86,11 +85,9 @@ COUNTEREXAMPLES_AND_BUGS = "Each shows a bug or flaw, and a bug can have several
     is_flag=True,
     help="Explain the ranking, describe each bug with its counterexamples, and include the design"
     " flaws that Malachi has fixed or cannot trigger. If NAME is a bug, show all of its"
-    " counterexamples.",
+    " places, options and counterexamples.",
 )
-@click.option(
-    "--plan", "is_plan", is_flag=True, help="List the repairs in the order in which to adopt them."
-)
+@click.option("--plan", "is_plan", is_flag=True, help="List the fixes in the order that we advise.")
 @click.option(
     "--issue",
     "is_issue",
@@ -101,9 +98,10 @@ COUNTEREXAMPLES_AND_BUGS = "Each shows a bug or flaw, and a bug can have several
     "--fixes",
     "checks_fixes",
     is_flag=True,
-    help="Check each fix in the named bugs' reports on the model of today's Malachi: what it"
-    " closes, and whether it makes any run worse. One bug takes up to a minute, and all take"
-    " several. With --out, write the results to fix_results.json.",
+    help="Compare the model before and after the named bugs' steps of --plan: what a step closes,"
+    " and whether it makes any run worse. One step takes up to two minutes, and all take about 15"
+    " CPU minutes. With --out, write fix_results.json; if no bug is named, steps whose rules are"
+    " unchanged then only replay their stored runs.",
 )
 @click.option(
     "--remedies",
@@ -143,7 +141,7 @@ def findings(
     folder: Path | None,
     form: Format,
 ) -> int:
-    """List the bugs that Malachi has today, and the five to fix first.
+    """List the bugs that Malachi has today, and the five that matter most.
 
     If NAME is a bug or design flaw, such as expired-range, the command shows where it is and how to
     repair it. With --out, it also draws the bug's counterexample as NAME.svg. If NAME is the id of
@@ -253,32 +251,27 @@ def show_any_bug(
 ) -> None:
     """Describe a bug of Malachi or of the protocol.
 
-    For a bug, add its main counterexample's run or its own, if it has one.
+    With `is_whole`, a bug gets its main counterexample's run or its own, if it has one.
     """
-    has_counterexamples, is_played = (
-        is_whole or isinstance(subject, ProtocolBug),
-        subject.name in played,
-    )
-    say(
-        "\n".join(
-            description_lines(
-                subject, has_counterexamples=has_counterexamples, is_run_below=is_played
-            )
-        )
-    )
-    if isinstance(subject, Bug):
-        if (
-            subject.protocol_bug
-            and (status := status_of(subject.protocol_bug)).counterexample in runs
-        ):
+    if isinstance(subject, ProtocolBug):
+        say("\n".join(description_lines(subject)))
+        return
+    command = f"malachi-model findings {subject.name}"
+    if is_whole:
+        say("\n".join(description_lines(subject, is_run_below=subject.name in played)))
+        status = status_of(subject.protocol_bug) if subject.protocol_bug else None
+        if status and status.counterexample in runs:
             say("\n".join(("", *run_lines(status, runs[status.counterexample]), "")))
-        if is_played:
+        if subject.name in played:
             say("\n".join(("", *model_run_lines(subject, played[subject.name]), "")))
-        for line in scenario_lines(subject):
-            say(line)
-        if change_sets_of([subject]):
-            say(f"Check its fixes again: malachi-model findings {subject.name} --fixes")
-        say(f"As a report: malachi-model findings {subject.name} --issue")
+    else:
+        say("\n".join(summary_lines(subject)))
+        say(f"Every place, option, caveat and run: {command} --all")
+    for line in scenario_lines(subject):
+        say(line)
+    if step_of(subject) or subject.warning:
+        say(f"Compare again: {command} --fixes. The order: findings --plan")
+    say(f"As a report: {command} --issue")
 
 
 def scenario_lines(bug: Bug) -> Iterator[str]:
@@ -297,7 +290,6 @@ def show_counterexamples(names: Sequence[str], searched: RecordResults, *, is_wh
     With `is_whole`, the name of a bug also prints the runs of all its counterexamples.
     """
     named = {it.name for each in names if (it := counterexample_named(each))}
-    named |= {BUGS[each].finding for each in map(str.lower, names) if each in BUGS}
     shown = [
         each
         for each in searched.caught

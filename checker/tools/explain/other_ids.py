@@ -221,7 +221,10 @@ def describe_repair(name: str) -> Facts:
     yield "why", find(REPAIRS[name].rule_id).clauses[0].why
     yield "needs", ", ".join(repairs_needed_by(name))
     if name in STEPS:
-        yield "the plan", f"step {STEPS[name]} of {len(STEPS)}: malachi-model findings --plan"
+        yield (
+            "the plan",
+            f"step {STEPS[name]} of {max(STEPS.values())}: malachi-model findings --plan",
+        )
     yield from (
         ("fixes", f"{it.name}: {it.title}") for it in RANKED_PROTOCOL_BUGS if name in it.repairs
     )

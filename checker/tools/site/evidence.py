@@ -9,7 +9,7 @@ from docutils import nodes
 from malachi_model.checker.conform.frontend.reports.event_stream import RunEvents
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS, FIRST
-from malachi_model.checker.model.malachi.bugs.plan import PLAN
+from malachi_model.checker.model.malachi.bugs.plan import FIX_ORDER
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES
@@ -113,7 +113,7 @@ def known_bugs_page() -> nodes.section:
     )
     page = section(
         "Known bugs and counterexamples",
-        paragraph(f"{bug_count_sentence()} Fix these first: {', '.join(FIRST)}."),
+        paragraph(f"{bug_count_sentence()} These matter most: {', '.join(FIRST)}."),
         table(bug_overview.COLUMNS, rows),
         paragraph(f"{bug_overview.LEGEND} The last column is the step of the plan that fixes it."),
         plan_section(),
@@ -134,15 +134,14 @@ def known_bugs_page() -> nodes.section:
 
 
 def plan_section() -> nodes.section:
-    """Return the local fixes and the steps of the plan in order, each with the bugs it closes."""
-    steps = {"the local fixes": [each.name for each in BUGS.values() if each.fix]}
-    steps |= {step.heading: [*step.closes] for step in PLAN.values()}
+    """Return the steps of the advised order, each with the bugs it closes."""
+    steps = {f"{step.number}. {step.name}": step.closes for step in FIX_ORDER}
     rows = (
         row([[heading], [link(name, f"findings.html#{name}") for name in closed]])
         for heading, closed in steps.items()
     )
     words = (
-        "Adopt the repairs in this order. `malachi-model findings --plan` also says where each"
+        "Adopt the fixes in this order. `malachi-model findings --plan` also says where each"
         " changes the code, and what it costs."
     )
     return section("The plan", paragraph(words), table(("step", "closes"), rows), anchor="plan")

@@ -1,168 +1,140 @@
-"""`malachi-model findings --fixes`: checks the fixes of some bugs, and confirms their reports."""
+"""`malachi-model findings --fixes`: compares the advised steps, and confirms their record."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
+from functools import partial
 from pathlib import Path
 
 from malachi_model.checker.commands.options import Format
+from malachi_model.checker.model.edits import fix_steps
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS, Bug
-from malachi_model.checker.model.malachi.fixes import fix_check
-from malachi_model.checker.model.malachi.fixes.fix_options import (
-    FixOption,
-    Results,
-    change_sets_of,
-    options_of,
-)
+from malachi_model.checker.model.malachi.bugs.plan import FIX_ORDER, FixStep, step_of
+from malachi_model.checker.model.malachi.fixes.fix_check import TODAY, Comparison, script_named
+from malachi_model.checker.model.malachi.fixes.fix_options import closed_and_open
 from malachi_model.checker.model.malachi.fixes.fix_results import (
     RECORD_FILE,
-    ChangeSet,
     FixRecord,
     FixResult,
-    Harm,
-    name_of,
     recorded,
 )
 from malachi_model.checker.model.malachi.fixes.local_fixes import todays_rules_with
-from malachi_model.checker.model.malachi.fixes.paired_runs import HarmPlayer, Logged, harms_of
-from malachi_model.checker.model.malachi.guarantees.harm import broken_invariants
 from malachi_model.checker.report.common.endings import (
     end_with_json,
     end_with_verdict,
     interrupted_items,
 )
-from malachi_model.checker.report.malachi.bugs.bug_overview import fact_lines, smallest_fix
+from malachi_model.checker.report.malachi.bugs.bug_overview import fact_lines
 from malachi_model.checker.report.malachi.bugs.fix_reports import (
-    fix_facts,
+    compared_lines,
     fixes_json,
-    harms_in_words,
+    trials_in_words,
 )
-from malachi_model.checker.report.malachi.runs.answer_harm import describe_answer
-from malachi_model.checker.report.malachi.runs.notation import script_text
 from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.processes import REQUEST
 from malachi_model.checker.support.verdicts import Checklist, Failed, Item, Passed, Untested
-from malachi_model.checker.support.wording import counted
 
 
 def check_fixes(named: Sequence[Bug], folder: Path | None, form: Format) -> Exit:
-    """Check each option of the named bugs, or of all bugs, and compare with the record."""
+    """Compare the steps of the named bugs, or all steps, and replay the runs of their warnings."""
     bugs = named or [*BUGS.values()]
     record_path = output.make_folder(folder) / RECORD_FILE if folder else None
-    found, interrupted = _check_in_parallel(change_sets_of(bugs))
+    steps = [step for step in FIX_ORDER if any(bug.name in step.closes for bug in bugs)]
+    found, interrupted = _compare_steps(steps, keeps_current=bool(folder) and not named)
     results = found.results
-    finished = [bug for bug in bugs if results.keys() >= {*change_sets_of([bug])}]
-    items = [
-        _item_of(option, results, is_named=bool(named))
-        for bug in finished
-        for option in options_of(bug)
-    ]
     if record_path:
         merged = {**recorded().results, **results}
-        in_use = {it: merged[it] for it in change_sets_of(BUGS.values()) if it in merged}
+        in_use = {step.after: merged[step.after] for step in FIX_ORDER if step.after in merged}
         output.replace_file(record_path, found._replace(results=in_use).as_text())
+    finished = [step for step in steps if step.after in results]
+    items = [_item_of_step(step, results[step.after]) for step in finished]
+    for bug in bugs:
+        if bug.warning:
+            items.append(_item_of_warning(bug))
+        elif step_of(bug) is None:
+            name = f"option A of {bug.name}"
+            items.append(Untested(name, bug.not_checked, Exit.NOTHING, is_optional=not named))
     checked = Checklist(
         "today's Malachi",
-        "the reports say what each fix closes, and which fixes are unsafe",
+        "the reports say what each step closes, and which runs get worse",
         [*items, *interrupted_items(interrupted)],
     )
     if form == "json":
-        return end_with_json(checked, "fixes", {"fixes": fixes_json(finished, results)})
-    output.say("\n\n".join("\n".join(_bug_lines(bug, results)) for bug in finished))
+        shown = [bug for bug in bugs if step_of(bug) in {None, *finished}]
+        return end_with_json(checked, "fixes", {"fixes": fixes_json(shown, results)})
+    parts = [_step_lines(step, results[step.after]) for step in finished]
+    parts += (_warning_lines(bug) for bug in named if bug.warning)
+    output.say("\n\n".join("\n".join(lines) for lines in parts))
     return end_with_verdict(checked)
 
 
-def _check_in_parallel(wanted: Sequence[ChangeSet]) -> tuple[FixRecord, Sequence[str]]:
-    """Return the results of some changes, and the names of those that an interrupt has left."""
-    found, interrupted = output.run_in_parallel(_check_one, wanted, name_of)
-    known = recorded().harmful_runs
-    examples = {example for result in found.values() for example in result.harms.values()}
-    new_runs = sorted(examples.difference(known, fix_check.CASES.values()))
+def _compare_steps(
+    steps: Sequence[FixStep], *, keeps_current: bool
+) -> tuple[FixRecord, Sequence[str]]:
+    """Return the results of some steps, and the names of those that an interrupt has left."""
+    work = partial(_result_of, keeps_current=keeps_current)
+    found, interrupted = output.run_in_parallel(work, steps, lambda step: step.name)
+    examples = (example for result in found.values() for example in result.harms.values())
+    runs = tuple(dict.fromkeys((*recorded().harmful_runs, *examples)))
+    # A run that one step makes worse is tried on the others too.
     results = {
-        wanted[index]: fix_check.with_further_runs(wanted[index], result, new_runs)
+        steps[index].after: fix_steps.replay_step(steps[index], result, runs)
         for index, result in found.items()
     }
-    return FixRecord(results, (*known, *new_runs)), interrupted
+    return FixRecord(results, runs), interrupted
 
 
-def _check_one(changes: ChangeSet) -> FixResult | None:
+def _result_of(step: FixStep, *, keeps_current: bool) -> FixResult | None:
+    """Compare a step. Return None if an interrupt may have cut that short."""
     if REQUEST.is_made:
         return None
-    runs = fix_check.random_runs_for(changes)
-    return fix_check.check_fix(changes, runs, recorded().harmful_runs)
+    old = recorded().results.get(step.after)
+    if keeps_current and old and fix_steps.is_current(step, old):
+        output.complain(f"step {step.number} is unchanged, so only its stored runs are replayed")
+        return old
+    result = fix_steps.compare_step(step, recorded().harmful_runs)
+    return None if REQUEST.is_made else result
 
 
-def _item_of(option: FixOption, results: Results, *, is_named: bool) -> Item:
-    """Return whether the check confirms what the report says of an option."""
-    name = f"option {option.letter} of {option.bug.name}"
-    if option.not_checked:
-        is_optional = not is_named or bool(change_sets_of([option.bug]))
-        return Untested(name, option.not_checked, Exit.NOTHING, is_optional=is_optional)
-    for changes in option.change_sets:
-        if changes not in recorded().results:
-            return Failed(name, f"{RECORD_FILE} has no result for {name_of(changes)}")
-        old, new = recorded().results[changes].statements, results[changes].statements
-        differences = [f"now {each}" for each in sorted(new - old)]
-        differences += [f"no longer {each}" for each in sorted(old - new)]
-        if differences:
-            return Failed(name, f"{name_of(changes)} {', '.join(differences)}", "changed")
-    return Passed(name, 1, "option")
+def _item_of_step(step: FixStep, result: FixResult) -> Item:
+    """Return whether a step closes its bugs, and does what the record says."""
+    name = f"step {step.number}"
+    if left := [case for bug in step.closes for case in closed_and_open(BUGS[bug], result)[1]]:
+        return Failed(name, f"{step.name} leaves {', '.join(left)} open")
+    if step.after not in recorded().results:
+        return Failed(name, f"{RECORD_FILE} had no result for {step.name}")
+    old, new = recorded().results[step.after].statements, result.statements
+    differences = [f"now {each}" for each in sorted(new - old)]
+    differences += [f"no longer {each}" for each in sorted(old - new)]
+    if differences:
+        return Failed(name, f"{step.name} {', '.join(differences)}", "changed")
+    return Passed(name, 1, "step")
 
 
-def _bug_lines(bug: Bug, results: Results) -> Iterator[str]:
-    """Yield the results of a bug's options, and the worst run of each that is unsafe."""
-    yield f"{bug.name}: {bug.title}"
-    yield from fact_lines({"Fix A": smallest_fix(bug), **fix_facts(bug, results)})
-    yield f"   Each option in full: malachi-model findings {bug.name}"
-    for option in options_of(bug):
-        for changes in (each for each in option.change_sets if results[each].harms):
-            how = "alone" if changes == option.alone else "with what it needs first"
-            yield from ("", f"   The harm of option {option.letter} {how}:")
-            worst = next(iter(results[changes].harms.values()))
-            yield from (f"   {line}" for line in _compared_lines(worst, changes))
+def _item_of_warning(bug: Bug) -> Item:
+    """Return whether a bug's option A makes the run of its warning worse."""
+    name = f"the warning of {bug.name}"
+    comparison = Comparison(TODAY, todays_rules_with({bug.name}))
+    comparison.try_script(script_named(bug.warning_run))
+    if comparison.worse:
+        return Passed(name, 1, "warning")
+    return Failed(name, "option A no longer makes its run worse", "changed")
 
 
-def _compared_lines(example: str, changes: ChangeSet) -> Iterator[str]:
-    """Yield a run's steps, with both outcomes wherever the changes make a difference."""
-    script = fix_check.script_named(example)
-    if not script.steps:
-        yield f"It shows in the scope {example}."
-        return
-    fixed = HarmPlayer(script, todays_rules_with(changes)).play_script()
-    today = HarmPlayer(script, fix_check.TODAY).play_script()
-    sizes = f"{counted(script.frontends, 'frontend')} and {counted(script.replicas, 'replica')}"
-    yield f"The cluster has {sizes}. t/r0/s1 is a segment of the range t/r0."
-    yield "The final audit tests the cluster as a client. Only its steps that differ are shown."
-    unmatched = list(today.log)
-    for index, step in enumerate(fixed.log):
-        # The two audits may have different steps, so each step is matched by its line.
-        twin = next((each for each in unmatched if each.line == step.line), None)
-        if twin is not None:
-            unmatched.remove(twin)
-        line = script_text(step.line.replace(" at once", ""))
-        if twin is None and not step.broken and index >= len(script.steps):
-            continue
-        if twin != step:
-            yield line
-            yield f"     with the fix:  {_outcome(step)}"
-            yield f"     without it:    {_outcome(twin) if twin else 'no such step'}"
-        elif index < len(script.steps):
-            yield f"{line}: {_outcome(step)}" if step.outcome or step.broken else line
-    yield f"With the fix, {harms_in_words(fixed.harms)}."
-    yield from _harm_details(fixed)
-    yield f"Without it, {harms_in_words(today.harms)}."
-    yield from _harm_details(today)
+def _step_lines(step: FixStep, result: FixResult) -> Iterator[str]:
+    """Yield the result of a step, and a run for each kind of harm that it adds."""
+    yield f"Step {step.number}: {step.name}"
+    yield from fact_lines({"For": ", ".join(step.closes), "What we tried": trials_in_words(result)})
+    for example in result.harms.values():
+        yield from ("", "   A run that gets worse:")
+        yield from _run_lines(example, step.before, step.after)
 
 
-def _harm_details(player: HarmPlayer) -> Iterator[str]:
-    """Yield a line on the answer that shows a run's worst harm, such as which record it lacks."""
-    worst = next((harm for harm in Harm if harm in player.harms), None)
-    for answer in player.first_answers[worst] if worst else ():
-        for invariant in sorted(broken_invariants([answer])):
-            if worst in harms_of([invariant], is_audit=True):
-                yield f"     Here, {describe_answer(answer, invariant)}."
-                return
+def _warning_lines(bug: Bug) -> Iterator[str]:
+    yield f"Option A of {bug.name}, alone. It is no step of the order."
+    yield from fact_lines({"Warning": bug.warning})
+    yield from _run_lines(bug.warning_run, (), {bug.name})
 
 
-def _outcome(step: Logged) -> str:
-    violated = f" (violates {', '.join(sorted(step.broken))})" if step.broken else ""
-    return (script_text(step.outcome) or "done") + violated
+def _run_lines(run: str, before: Collection[str], after: Collection[str]) -> Iterator[str]:
+    lines = compared_lines(script_named(run), todays_rules_with(before), todays_rules_with(after))
+    return (f"   {line}" for line in lines)

@@ -9,7 +9,7 @@ from malachi_model.checker.model.malachi.bugs.bugs import (
     Bug,
     bug_shown_by,
 )
-from malachi_model.checker.model.malachi.bugs.plan import PLAN, planned_repairs
+from malachi_model.checker.model.malachi.bugs.plan import FIX_ORDER, PLAN, planned_repairs
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
     ASSUMED,
     ProtocolBug,
@@ -30,6 +30,7 @@ def plan_json() -> dict[str, object]:
         if it.fix
     ]
     return {
+        "order": [list(step.changes) for step in FIX_ORDER],
         "fixes": fixes,
         "plan": [asdict(each) for each in PLAN.values()],
         "unrepaired": [each.name for each in BUGS.values() if each.unrepaired],
@@ -72,7 +73,7 @@ def bugs_json(
 
 def bug_json(bug: Bug) -> dict[str, object]:
     """Return a bug as a JSON object, without the fields that the released schema does not allow."""
-    newer = {"lines", "fix_in", "needs_first", "harm_of_fix", "not_checked", "deviating_run"}
+    newer = {"lines", "fix_in", "warning_run", "not_checked", "deviating_run"}
     return {name: value for name, value in asdict(bug).items() if name not in newer}
 
 

@@ -1,7 +1,7 @@
 """The bugs that Malachi has today, with their places in its source: see `bugs.toml`."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Any
 
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
@@ -49,9 +49,8 @@ class Bug:
     wrong_answer: str = ""
     no_run: str = ""
     fix_in: str = ""
-    needs_first: Mapping[str, Sequence[str]] = field(default_factory=dict)
-    harm_of_fix: str = ""
     warning: str = ""
+    warning_run: str = ""
     not_checked: str = ""
     deviating_run: str = ""
 

@@ -18,9 +18,10 @@ from malachi_model.checker.model.malachi.calls.todays_rules import ADOPTED
 
 @dataclass(frozen=True, slots=True)
 class PlannedRepair:
-    """One step of the plan."""
+    """One repair of the advised order."""
 
     number: int
+    """Its position among the repairs. `STEPS` has its step."""
     name: str
     places: Sequence[str]
     change: str
@@ -34,16 +35,16 @@ class PlannedRepair:
 
     @property
     def heading(self) -> str:
-        """The step as the plan names it, such as `3. keep-edge`."""
-        return f"{self.number}. {self.name}"
+        """The repair with its step, such as `3. keep-edge`."""
+        return f"{STEPS[self.name]}. {self.name}"
 
 
 def _planned_repairs() -> Iterator[PlannedRepair]:
-    """Yield the steps of the plan, each with its own cost or else that of `spec/repairs.md`."""
+    """Yield the repairs, each with its own cost or else that of `spec/repairs.md`."""
     chapter = files("malachi_model.spec").joinpath("repairs.md").read_text("utf-8")
     costs = dict(re.findall(r"(?m)^\| `([\w-]+)` \|[^|]*\|[^|]*\| ([^|]*) \|", chapter))
     tested = [each for each in STATUSES.values() if each.promise and each.is_reachable]
-    for name, number in STEPS.items():
+    for number, name in enumerate(LISTED["plan"], 1):
         closes = [it.name for it in BUGS.values() if name in it.repairs[-1:]]
         tests = [it.counterexample for it in tested if name in it.repairs[-1:]]
         fields = {"cost": costs[name], **LISTED["plan"][name]}
@@ -51,18 +52,18 @@ def _planned_repairs() -> Iterator[PlannedRepair]:
 
 
 PLAN: Mapping[str, PlannedRepair] = {each.name: each for each in _planned_repairs()}
-"""The steps of the plan by the name of their repair, in order."""
+"""The repairs that Malachi needs by name, in order."""
 AFTERWARDS: str = LISTED["afterwards"]
 """A sentence on the repairs that Malachi does not need yet."""
 
 
 def repairs_after(steps: int) -> list[str]:
-    """Return the repairs that Malachi already has, and those of the plan's first `steps` steps."""
+    """Return the repairs that Malachi already has, and so many of the planned ones."""
     return [*ADOPTED, *list(PLAN)[:steps]]
 
 
 def planned_repairs(bug: Bug) -> list[PlannedRepair]:
-    """Return the steps of the plan that a bug needs, in their order."""
+    """Return the repairs that a bug needs, in their order."""
     needed = with_dependencies(bug.repairs)
     return [each for each in PLAN.values() if each.name in needed]
 

@@ -11,9 +11,11 @@ from malachi_model.checker.model.malachi.calls.todays_rules import ADOPTED
 from malachi_model.checker.support.inputs import shipped_toml
 
 LISTED = shipped_toml("malachi_model.checker.model.malachi.bugs", "bugs.toml")
-STEPS: Mapping[str, int] = {name: number for number, name in enumerate(LISTED["plan"], 1)}
-"""The number of each step of the plan, by the name of its repair."""
-ORDER: tuple[str, ...] = tuple(dict.fromkeys((*ADOPTED, *STEPS, *REPAIRS)))
+STEPS: Mapping[str, int] = {
+    name: number for number, changes in enumerate(LISTED["order"], 1) for name in changes
+}
+"""The step of the advised order, by the name of a repair or of a bug with a local fix."""
+ORDER: tuple[str, ...] = tuple(dict.fromkeys((*ADOPTED, *LISTED["plan"], *REPAIRS)))
 """The repairs that Malachi has, then the steps of the plan, then those that it does not need."""
 
 

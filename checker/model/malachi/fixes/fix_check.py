@@ -1,47 +1,41 @@
-"""Checks a fix on today's rules: which known bugs it ends, and which harm it adds.
+"""Compares the rules after a fix with those before it: which bugs end, and which runs get worse.
 
-Every fix gets the same four trials, each with and without it:
-
-1. An exhaustive search of each *case*, a script that shows a known bug. This says what it closes.
-2. A search of all short sequences of operations, in `paired_search`.
-3. The runs that any fix has made worse before.
-4. Random runs, in `paired_runs`.
+A *case* is a script that shows a known bug. `paired_search` lists the runs that are tried beside
+random ones, and `paired_runs` says what counts as harm.
 """
 
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
-from functools import cache
+from functools import cache, partial
 from typing import NamedTuple
 
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS, FIRST
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS
 from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.cluster.search.model import ScriptSpace
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.cluster.steps.stepping import Stepper
-from malachi_model.checker.model.malachi.fixes.fix_options import cases_of, change_sets_of
+from malachi_model.checker.model.malachi.fixes.fix_options import cases_of
 from malachi_model.checker.model.malachi.fixes.fix_results import (
     UNSAFE,
-    ChangeSet,
-    FixResult,
     Harm,
     Harms,
 )
 from malachi_model.checker.model.malachi.fixes.local_fixes import todays_rules_with
 from malachi_model.checker.model.malachi.fixes.paired_runs import (
+    Damage,
     HarmPlayer,
-    added_harms,
-    harm_added_to,
     harms_of,
     random_run,
-    shrink_run,
+    with_todays_nodes,
 )
-from malachi_model.checker.model.malachi.fixes.paired_search import Side, search_pairs
-from malachi_model.checker.model.malachi.scopes.naming import name_of_run, settings_named
-from malachi_model.checker.search.report import collector_paused
+from malachi_model.checker.model.malachi.fixes.paired_search import harmful_short_runs, prefixes_of
+from malachi_model.checker.model.malachi.random.player import Player
+from malachi_model.checker.model.malachi.random.shrinking import PathShrinker, script_of
+from malachi_model.checker.model.malachi.scopes.naming import settings_named
 
 
 class Start(NamedTuple):
-    """Where a paired search begins: after the first acts of a listed open search."""
+    """Where a short search begins: after the first acts of a listed open search."""
 
     scope: str
     nodes: int
@@ -53,95 +47,110 @@ STARTS = (
     Start("open-rolled", nodes=1, faults=1),
     Start("open-rolled", nodes=2),
     Start("open-lagging", nodes=2),
-    # A reader would lose records here without any fix, and that would hide every lesser harm.
+    # With a reader, most runs would only show the bug expired-range.
     Start("open-expired", nodes=1, has_reader=False),
 )
 """Faults, stale views, unequal copies and expiry each get a search, as one for all is too slow."""
-RUNS_OF_LEADING_FIX = 100
-RUNS_OF_OTHER_FIX = 50
 CASES: Mapping[str, str] = {
     case: scope for bug in BUGS.values() for case, scope in cases_of(bug).items()
 }
 TODAY = todays_rules_with(())
 
 
-def random_runs_for(changes: ChangeSet) -> int:
-    """Return how many random runs some changes get: more if they fix a leading bug."""
-    is_leading = changes in change_sets_of(BUGS[name] for name in FIRST)
-    return RUNS_OF_LEADING_FIX if is_leading else RUNS_OF_OTHER_FIX
+class WorseRun(NamedTuple):
+    """A finished run with a fix, and the harm that it does not do without the fix."""
+
+    player: HarmPlayer
+    added: frozenset[Damage]
+
+    @property
+    def harm(self) -> Harm:
+        """The worst kind of the added harm."""
+        return min((damage.harm for damage in self.added), key=list(Harm).index)
 
 
-def check_fix(changes: ChangeSet, random_runs: int, harmful_runs: Iterable[str] = ()) -> FixResult:
-    """Run all trials on today's rules with these changes."""
-    rules = todays_rules_with(changes)
-    with collector_paused():
-        closes, in_cases = _search_cases(rules)
-        added = in_cases | _search_short_runs(rules)
-        harms = {harm: example for harm, example in added.items() if harm in UNSAFE}
-        # Costs come from the searches alone, so that they do not depend on the number of runs.
-        costs = tuple(harm for harm in Harm if harm in added.keys() - UNSAFE)
-        harms = _replay(rules, harmful_runs) | harms
-        played = 0
-        while played < random_runs and Harm.LOSS not in harms:  # nothing worse can be found
-            player = random_run(played, rules)
-            played += 1
-            for harm in harm_added_to(player, TODAY).difference(harms):
-                harms[harm] = name_of_run(shrink_run(player, TODAY, harm), ())
-    return FixResult(closes, _worst_first(harms), costs, played)
+class Comparison:
+    """Plays runs on two versions of the rules, and keeps those that the second makes worse."""
+
+    def __init__(self, before: Rules, after: Rules) -> None:
+        self.before, self.after = before, after
+        self.worse: list[WorseRun] = []
+        self.costs: set[Harm] = set()
+        """The lesser kinds of harm that were added to a script."""
+
+    def added_to(self, player: HarmPlayer, kinds: Harms = UNSAFE) -> frozenset[Damage]:
+        """Return the harm of these kinds that a finished run does not do on the earlier rules."""
+        damage = frozenset(damage for damage in player.damage if damage.harm in kinds)
+        if not damage:
+            return damage
+        return damage - HarmPlayer(script_of(player), self.before).play_script().damage
+
+    def compare(self, player: HarmPlayer) -> None:
+        """Keep a run that has finished on the later rules, if they make it worse."""
+        if added := self.added_to(player):
+            self.worse.append(WorseRun(player, added))
+
+    def try_script(self, script: Script) -> None:
+        """Compare one run."""
+        player = HarmPlayer(script, self.after).play_script()
+        added = {damage.harm for damage in self.added_to(player, frozenset(Harm))}
+        if added & UNSAFE:
+            self.compare(player)
+        else:
+            self.costs |= added
+
+    def try_prefixes(self, scopes: Iterable[str]) -> int:
+        """Compare each prefix of some cases or runs, and return how many there are."""
+        runs = dict.fromkeys(
+            prefix for scope in scopes for prefix in prefixes_of(script_named(scope), self.after)
+        )
+        for run in runs:
+            self.try_script(run)
+        return len(runs)
+
+    def try_short_runs(self) -> None:
+        """Compare the runs of the short searches."""
+        for start in STARTS:
+            for run in harmful_short_runs(
+                _script_of_start(start), self.after, start.faults, has_reader=start.has_reader
+            ):
+                self.try_script(run)
+
+    def try_random_runs(self, count: int, first_seed: int = 0) -> None:
+        """Compare the runs of some seeds."""
+        for seed in range(first_seed, first_seed + count):
+            self.compare(random_run(seed, self.after))
+
+    def shrink(self, run: WorseRun) -> Script:
+        """Return a short run to which the later rules still add the same kind of harm."""
+
+        def is_worse(player: Player) -> bool:
+            assert isinstance(player, HarmPlayer), "the shrinker gets no other"
+            return bool(self.added_to(player, frozenset({run.harm})))
+
+        new_player = partial(HarmPlayer, rules=self.after)
+        return script_of(PathShrinker(run.player, new_player, is_worse).shrink())
 
 
-def with_further_runs(changes: ChangeSet, result: FixResult, runs: Iterable[str]) -> FixResult:
-    """Return a result with the harm that the changes add to some more runs."""
-    harms = {**_replay(todays_rules_with(changes), runs), **result.harms}
-    return replace(result, harms=_worst_first(harms))
-
-
-def _worst_first(examples: Mapping[Harm, str]) -> dict[Harm, str]:
-    return {harm: examples[harm] for harm in Harm if harm in examples}
-
-
-def _search_cases(rules: Rules) -> tuple[tuple[str, ...], dict[Harm, str]]:
-    """Return the cases that the rules close, and a case's scope for each harm that they add."""
-    closes, added = [], dict[Harm, str]()
-    for case, scope in CASES.items():
-        without, with_fix = harms_today(scope), harms_in(scope, rules)
-        # A fix may turn a loss into an error. It then closes the case, at a cost.
-        remaining = with_fix & UNSAFE if without & UNSAFE else with_fix & (without | UNSAFE)
-        if without and not remaining:
-            closes.append(case)
-        for harm in added_harms(with_fix, without) | (with_fix - without - UNSAFE):
-            added.setdefault(harm, scope)
-    return tuple(closes), added
-
-
-def _search_short_runs(rules: Rules) -> dict[Harm, str]:
-    """Return a run for each harm that the rules add in the paired searches."""
-    added: dict[Harm, str] = {}
-    for start in STARTS:
-        found = search_pairs(_todays_side(start), rules, start.faults, has_reader=start.has_reader)
-        for harm, run in found.items():
-            added.setdefault(harm, name_of_run(run, ()))
-    return added
-
-
-def _replay(rules: Rules, runs: Iterable[str]) -> dict[Harm, str]:
-    """Return the shortest of these runs for each unsafe harm that the rules add to one."""
-    added: dict[Harm, str] = {}
-    for run in sorted(runs, key=len):
-        for harm in added_harms(harms_in(run, rules), harms_today(run)) & UNSAFE:
-            added.setdefault(harm, run)
-    return added
-
-
-@cache
-def _todays_side(start: Start) -> Side:
-    """Return the half of a paired search that has no fix, and that all fixes share."""
+def _script_of_start(start: Start) -> Script:
     listed = script_named(start.scope)
     cluster = Script(
         brokers=listed.replicas, replicas=listed.replicas, frontends=start.nodes, callers="today"
     )
     first = tuple(line for line in listed.first if line.startswith(cluster.setup.frontends))
-    return Side(replace(cluster, first=first), TODAY)
+    return with_todays_nodes(replace(cluster, first=first))
+
+
+def closed_cases(rules: Rules, cases: Iterable[str] = CASES) -> tuple[str, ...]:
+    """Return those of the cases whose harm has ended in every interleaving."""
+
+    def is_closed(scope: str) -> bool:
+        today = harms_today(scope)
+        # A fix may turn a loss into an error. It then closes the case, at a cost.
+        forbidden = UNSAFE if today & UNSAFE else UNSAFE | today
+        return bool(today) and forbidden.isdisjoint(harms_in(scope, rules))
+
+    return tuple(case for case in cases if is_closed(CASES[case]))
 
 
 @cache

@@ -1,11 +1,15 @@
-"""The lettered options of a bug's report as changes of the model, and the one that we recommend."""
+"""The lettered options of a bug's report as changes of the model, and the one that we advise."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS, Bug, reachable_counterexamples
-from malachi_model.checker.model.malachi.bugs.plan import earlier_fixes, planned_repairs
-from malachi_model.checker.model.malachi.bugs.repair_order import LISTED
+from malachi_model.checker.model.malachi.bugs.bugs import Bug, reachable_counterexamples
+from malachi_model.checker.model.malachi.bugs.plan import (
+    advised_changes,
+    earlier_fixes,
+    planned_repairs,
+    step_of,
+)
 from malachi_model.checker.model.malachi.fixes.fix_results import ChangeSet, FixResult
 
 Results = Mapping[ChangeSet, FixResult]
@@ -23,29 +27,15 @@ class FixOption:
     """Why the model cannot express it, if it has no changes."""
 
     @property
-    def needs_first(self) -> tuple[str, ...]:
-        """The further changes that must come before it, or with it if they build on it."""
-        return tuple(self.bug.needs_first.get(self.letter, ()))
-
-    @property
-    def warning(self) -> str:
-        """The harm that it is known to do in a run which the check of fixes does not try."""
-        return self.bug.warning if self.letter == "A" else ""
-
-    @property
-    def alone(self) -> ChangeSet:
-        """Its own changes."""
-        return frozenset(self.changes)
+    def is_advised(self) -> bool:
+        """Whether the advised order closes the bug with it."""
+        return bool(self.changes) and self.changes == advised_changes(self.bug)
 
     @property
     def with_prerequisites(self) -> ChangeSet:
-        """Its own changes, and those that it needs first."""
-        return self.alone.union(self.needs_first)
-
-    @property
-    def change_sets(self) -> list[ChangeSet]:
-        """What has to be checked for it."""
-        return [*dict.fromkeys((self.alone, self.with_prerequisites))] if self.changes else []
+        """Its own changes, and if it is advised, all others up to its step."""
+        step = step_of(self.bug)
+        return step.after if step and self.is_advised else frozenset(self.changes)
 
 
 def options_of(bug: Bug) -> list[FixOption]:
@@ -59,12 +49,6 @@ def options_of(bug: Bug) -> list[FixOption]:
     elif repairs:
         options.append(FixOption(bug, "B", repairs))
     return options
-
-
-def change_sets_of(bugs: Iterable[Bug]) -> list[ChangeSet]:
-    """Return what has to be checked for some bugs. Several bugs may share a fix."""
-    options = (option for bug in bugs for option in options_of(bug))
-    return [*dict.fromkeys(changes for option in options for changes in option.change_sets)]
 
 
 def cases_of(bug: Bug) -> dict[str, str]:
@@ -106,25 +90,7 @@ def untried_counterexamples(bug: Bug) -> list[str]:
     )
 
 
-def why_unsafe(bug: Bug) -> str:
-    """Return the words of `bugs.toml` for the harmful runs of a bug's unsafe options."""
-    sentences = [bug.harm_of_fix] if bug.harm_of_fix else []
-    if any("known-ends" in option.needs_first for option in options_of(bug)):
-        sentences.append(LISTED["harm_of_fetching"])
-    return " ".join(sentences)
-
-
 def recommended_option(bug: Bug, results: Results) -> FixOption | None:
-    """Return the smallest option that helps and has shown no harm, counting what it needs first."""
-
-    def is_safe_and_useful(option: FixOption) -> bool:
-        result = results[option.with_prerequisites]
-        closed, left = closed_and_open(bug, result)
-        return not (result.harms or option.warning) and bool(closed or not left)
-
-    def repairs_in(option: FixOption) -> int:
-        # A local fix has the name of its bug, so the other changes are repairs.
-        return len(option.with_prerequisites.difference(BUGS))
-
-    safe = [option for option in options_of(bug) if option.changes and is_safe_and_useful(option)]
-    return min(safe, key=repairs_in, default=None)
+    """Return the option of the advised order, if its step has been compared."""
+    advised = (option for option in options_of(bug) if option.is_advised)
+    return next((option for option in advised if option.with_prerequisites in results), None)

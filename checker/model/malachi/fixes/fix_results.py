@@ -1,6 +1,6 @@
-"""The results of checking fixes, and their record in `fix_results.json`.
+"""What the comparison of each advised step found, and its record in `fix_results.json`.
 
-Checking all fixes takes minutes, so reports quote the record, and `findings --fixes` confirms it.
+All steps take minutes, so reports quote the record, and `findings --fixes` confirms it.
 `malachi-model findings --fixes --out checker/generated` writes it again.
 """
 
@@ -32,33 +32,38 @@ class Harm(StrEnum):
 
 Harms = frozenset[Harm]
 UNSAFE: Harms = frozenset({Harm.LOSS, Harm.WRONG_ANSWER, Harm.OUTAGE})
-"""A safe fix causes none of these. The other kinds are its costs."""
+"""A fix that adds one of these makes a run worse. The other kinds are its costs."""
 
 
 @dataclass(frozen=True, slots=True)
 class FixResult:
-    """What some changes do to today's Malachi."""
+    """How the rules after a step differ from those before it."""
 
     closes: tuple[str, ...]
-    """The cases of known bugs whose harm they end, such as `F60`."""
+    """The cases of known bugs whose harm has ended by then, such as `F60`."""
     harms: Mapping[Harm, str]
-    """For each unsafe kind of harm that they add, the name of a run or scope that shows it."""
+    """For each kind of harm with which it makes a run worse, the name of such a run."""
     costs: tuple[Harm, ...]
-    """The other kinds of harm that they add in the searches."""
+    """The other kinds of harm that it adds to a script."""
     random_runs: int
+    guided_runs: int
+    prefixes: int
+    worse_runs: int
+    rules_hash: str
+    """The hash of the rules and fixes that were compared."""
 
     @property
     def statements(self) -> frozenset[str]:
-        """What a report says of them. Of their unsafe harms, it names only the worst."""
-        worst = list(self.harms)[:1]
+        """What a report says of the step, apart from the numbers of runs."""
         closed = (f"closes {case}" for case in self.closes)
-        return frozenset((*closed, *(f"adds {harm}" for harm in (*worst, *self.costs))))
+        return frozenset((*closed, *(f"adds {harm}" for harm in (*self.harms, *self.costs))))
 
 
 class FixRecord(NamedTuple):
-    """The results of all fixes."""
+    """The results of all steps."""
 
     results: Mapping[ChangeSet, FixResult]
+    """By all changes up to the step."""
     harmful_runs: tuple[str, ...]
     """Each run that some fix has made worse. Every fix is tried on all of them.
 
@@ -89,6 +94,10 @@ def recorded() -> FixRecord:
             {harm: entry["harms"][harm] for harm in Harm if harm in entry["harms"]},
             tuple(map(Harm, entry["costs"])),
             entry["random_runs"],
+            entry["guided_runs"],
+            entry["prefixes"],
+            entry["worse_runs"],
+            entry["rules_hash"],
         )
         for name, entry in content["results"].items()
     }

@@ -1,11 +1,10 @@
-"""Searches all short sequences of operations for one that a fix makes worse.
+"""Lists the runs that every fix is tried on: prefixes of scripts, and short searches.
 
-This is a breadth-first search of a product: a state is a pair of clusters, one with the fix and one
-without, and a transition runs the same operation with the same fault in both. For example, both run
-"f1 rolls, but the fence is lost". Every pair is audited, and `paired_runs` compares the harm.
+A script that shows a bug goes on to that bug's harm, and may pass a state in which a fix does
+another. So each prefix of each interleaving is a run of its own, which ends with the audit.
 
-A consumer may catch up before each operation, because one at the end of the log notices most.
-Operations do not overlap here. Races are left to the known bugs' scripts and to the random runs.
+A short search tries all sequences of two operations, which do not overlap. A consumer may catch up
+before each, because one at the end of the log notices most.
 """
 
 from collections.abc import Iterator, Sequence
@@ -14,9 +13,11 @@ from typing import Any, NamedTuple
 
 from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.cluster.acts.auditing import audit_lines
-from malachi_model.checker.model.malachi.cluster.acts.scripts import acts_of, parse_task
+from malachi_model.checker.model.malachi.cluster.acts.scripts import actors_of, acts_of, parse_task
+from malachi_model.checker.model.malachi.cluster.search.ordered import RunStep
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.cluster.situation import Situation, Used
+from malachi_model.checker.model.malachi.cluster.state import Task
 from malachi_model.checker.model.malachi.cluster.steps.stepping import (
     Done,
     Node,
@@ -24,8 +25,12 @@ from malachi_model.checker.model.malachi.cluster.steps.stepping import (
     Stepper,
     initial_variables,
 )
-from malachi_model.checker.model.malachi.fixes.fix_results import Harm, Harms
-from malachi_model.checker.model.malachi.fixes.paired_runs import added_harms, harms_of
+from malachi_model.checker.model.malachi.fixes.fix_results import UNSAFE, Harms
+from malachi_model.checker.model.malachi.fixes.paired_runs import (
+    HarmPlayer,
+    harms_of,
+    with_todays_nodes,
+)
 
 OPERATIONS = 2
 """How many operations follow the start of a search."""
@@ -34,6 +39,7 @@ KINDS = ("produce", "roll", "reshape", "refresh", "restart", "expire", "stop", "
 CATCH_UP = "the consumer reads through f1"
 
 Lines = tuple[str, ...]
+Steps = tuple[RunStep, ...]
 
 
 class State(NamedTuple):
@@ -98,46 +104,33 @@ class Side:
         return self._audited.get(key, frozenset())
 
 
-class Pair(NamedTuple):
-    """The same run with and without the fix."""
-
-    fixed: State
-    today: State
-    faults_left: int
-
-
-def search_pairs(today: Side, rules: Rules, faults: int, *, has_reader: bool) -> dict[Harm, Script]:
-    """Return a shortest run for each harm that `rules` add, with at most so many faults."""
-    fixed, first = Side(today.script, rules), today.script.first
-    start = Pair(fixed.after(fixed.initial, *first), today.after(today.initial, *first), faults)
-    reads = (CATCH_UP,) if has_reader else ()
-    paths, layer = {start: first}, [start]
+def harmful_short_runs(
+    start: Script, rules: Rules, faults: int, *, has_reader: bool
+) -> Iterator[Script]:
+    """Yield a run to each state in which clients are harmed, with at most so many faults."""
+    side, reads = Side(start, rules), (CATCH_UP,) if has_reader else ()
+    paths = {(side.after(side.initial, *start.first), faults): start.first}
+    layer = list(paths)
     for depth in range(OPERATIONS):
         known = len(paths)
-        for pair in layer:
-            for line, successor in _successors(fixed, today, pair, depth, reads):
-                paths.setdefault(successor, (*paths[pair], *reads, line))
+        for state, left in layer:
+            caught_up = side.after(state, *reads)
+            for line, still_left in _operations(side, caught_up, left, depth):
+                path = (*paths[state, left], *reads, line)
+                paths.setdefault((side.after(caught_up, line), still_left), path)
         layer = list(paths)[known:]
-
-    found: dict[Harm, Script] = {}
-    for pair, path in paths.items():
-        if harms := fixed.harms_with_audit(pair.fixed):
-            for harm in added_harms(harms, today.harms_with_audit(pair.today)).difference(found):
-                found[harm] = _as_run(today.script, path)
-    return found
+    for (state, _), path in paths.items():
+        if side.harms_with_audit(state) & UNSAFE:
+            yield _as_run(start, path)
 
 
-def _successors(
-    fixed: Side, today: Side, pair: Pair, depth: int, reads: Lines
-) -> Iterator[tuple[str, Pair]]:
-    """Yield each operation that the cluster with the fix offers, and the pair after it."""
-    with_fix, without = fixed.after(pair.fixed, *reads), today.after(pair.today, *reads)
-    now = fixed.situation(with_fix, produces=depth)
+def _operations(side: Side, state: State, faults: int, depth: int) -> Iterator[tuple[str, int]]:
+    """Yield each operation that a state offers, with the number of faults left after it."""
+    now = side.situation(state, produces=depth)
     for plain in (line for kind in KINDS for act in acts_of(kind) for line in act.lines(now)):
-        faulty = fixed.with_each_fault(with_fix, plain) if pair.faults_left else ()
-        for line in (plain, *faulty):
-            left = pair.faults_left - (line != plain)
-            yield line, Pair(fixed.after(with_fix, line), today.after(without, line), left)
+        yield plain, faults
+        if faults:
+            yield from ((line, faults - 1) for line in side.with_each_fault(state, plain))
 
 
 def _as_run(script: Script, path: Lines) -> Script:
@@ -147,3 +140,39 @@ def _as_run(script: Script, path: Lines) -> Script:
         act, but, fault = line.partition(", but ")
         steps.append(f"{number}: {act.removesuffix(' at once')} at once{but}{fault}")
     return replace(script, first=(), steps=tuple(steps))
+
+
+def prefixes_of(script: Script, rules: Rules) -> Iterator[Script]:
+    """Yield each prefix of each interleaving of a script, as a run. The last is a whole one."""
+    if script.steps:
+        ends = range(1, len(script.steps) + 1)
+        yield from (replace(script, steps=script.steps[:end]) for end in ends)
+        return
+    cluster = replace(with_todays_nodes(script), first=(), together=(), last=Script().last)
+
+    def longer_runs(steps: Steps, actors: dict[str, tuple[Task | RunStep, ...]]) -> Iterator[Steps]:
+        busy = [name for name, work in actors.items() if work]
+        concurrent = [name for name in busy if name != "last"]
+        for name in ["first"] if "first" in busy else concurrent or busy:
+            step, *rest = actors[name]
+            if isinstance(step, Task):
+                step = _first_step(step, number=1 + sum(bool(earlier.line) for earlier in steps))
+            player = HarmPlayer(cluster, rules)
+            for played in (*steps, step):
+                player.play(played)
+            # As in a search, an actor waits for its messages, except for the late ones.
+            arrives = (RunStep(step.act),)
+            work = (*arrives * len(player.following), *rest, *arrives * len(player.late))
+            yield (*steps, step)
+            yield from longer_runs((*steps, step), {**actors, name: work})
+
+    for steps in longer_runs((), dict(actors_of(script))):
+        yield replace(cluster, steps=tuple(map(str, steps)))
+
+
+def _first_step(task: Task, number: int) -> RunStep:
+    """Return the step with which the act of a script's line begins."""
+    line = task.words.partition(", but ")[0]
+    if task.is_whole and not task.is_wrong:
+        line += " at once"
+    return RunStep(number, line, faults=tuple(task.fault.split(" and ")) if task.fault else ())

@@ -17,10 +17,12 @@ from malachi_model.checker.model.malachi.bugs.bugs import (
 )
 from malachi_model.checker.model.malachi.bugs.plan import (
     AFTERWARDS,
+    FIX_ORDER,
     PLAN,
     PlannedRepair,
     earlier_fixes,
     planned_repairs,
+    step_of,
 )
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import ASSUMED, ProtocolBug
 from malachi_model.checker.model.malachi.bugs.today import EVIDENCE, STATUSES, status_of
@@ -28,12 +30,16 @@ from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.counterexamples.assumptions import ASSUMPTIONS, Assumption
 from malachi_model.checker.model.malachi.fixes.fix_results import recorded
 from malachi_model.checker.report.malachi.bugs.bug_tests import reach_of_test
-from malachi_model.checker.report.malachi.bugs.fix_reports import fix_facts, recommendation
+from malachi_model.checker.report.malachi.bugs.fix_reports import (
+    advice,
+    trials_in_words,
+    what_was_tried,
+)
 
 WIDTH = 100
 COLUMNS = ("bug", "harm", "trigger", "evidence", "repair")
 FIX_FIRST = (
-    "Fix these five first. We ranked them by harm, by how easily they are triggered, and by the"
+    "These five matter most. We ranked them by harm, by how easily they are triggered, and by the"
     " size of the fix."
 )
 FIRST_WERE_TRIED = (
@@ -43,7 +49,7 @@ FIRST_WERE_TRIED = (
 LEGEND = (
     'The evidence is "run" if we reproduced the bug on Malachi\'s modules with imitated servers,'
     ' "read" if we found it in the source, and "modelled" if only our model shows it. A language'
-    " model read the source, at several commits, and chose the order. On running nodes of v0.7.8 we"
+    " model read the source, at several commits, and ranked the bugs. On running nodes of v0.7.8 we"
     " also saw split-ids, and with caveats expired-range and blank-primary. For short-set, those"
     " nodes showed a segment with two of its three replicas, but no loss."
 )
@@ -79,9 +85,7 @@ def bug_count_sentence() -> str:
 
 def bug_row(bug: Bug) -> tuple[str, ...]:
     """Return a bug's cells in the table. Its repair is the step of the plan that closes it."""
-    repair = "a local fix" if bug.fix else "none"
-    if bug.repairs:
-        repair = f"step {PLAN[bug.repairs[-1]].number}"
+    repair = f"step {step.number}" if (step := step_of(bug)) else "none"
     return bug.name, bug.harm, bug.trigger, bug.evidence, repair
 
 
@@ -96,7 +100,7 @@ def evidence_sentences() -> str:
     """Return how many of the bugs have each kind of evidence."""
     counts = Counter(bug.evidence for bug in BUGS.values())
     return (
-        f"A language model chose the order. Of all the bugs, {counts['run']} were reproduced on a"
+        f"A language model ranked them. Of all the bugs, {counts['run']} were reproduced on a"
         f" shortened copy of Malachi's modules, {counts['read']} were read in its source, and"
         f" {counts['modelled']} show only in our model."
     )
@@ -104,14 +108,14 @@ def evidence_sentences() -> str:
 
 def brief_lines() -> Iterator[str]:
     """Yield one screen: the bugs to fix first, the names of the others, and where to read more."""
-    yield fill(f"{bug_count_sentence()} Fix these five first:", WIDTH)
+    yield fill(f"{bug_count_sentence()} These five matter most:", WIDTH)
     yield from ("", *table_lines([BUGS[name] for name in FIRST], "trigger"), "")
     yield fill(evidence_sentences(), WIDTH)
     others = [name for name in BUGS if name not in FIRST]
     names = f"The other {len(others)}, the worst first: {', '.join(others)}."
     yield from (fill(names, WIDTH, break_on_hyphens=False), "")
     yield f"One bug, with its line and its fix: malachi-model findings {next(iter(FIRST))}"
-    yield "The larger fixes, in order:         malachi-model findings --plan"
+    yield "The order of fixes we advise:       malachi-model findings --plan"
     yield "Every bug, and why these five:      malachi-model findings --all"
 
 
@@ -124,8 +128,8 @@ def overview_lines() -> Iterator[str]:
         facts = {
             "Harm": bug.seen_as,
             "Trigger": f"{bug.trigger.capitalize()}.",
-            "Fix A": f"In {line_in_words(bug, bug.fix_in)}: {smallest_fix(bug)}",
-            "Recommended": recommendation(bug, recorded().results),
+            "Location": line_in_words(bug, bug.fix_in),
+            "Our advice": advice(bug, recorded().results),
             "Why this rank": reason,
         }
         yield from ("", f"{rank}. {name}: {bug.title}", *fact_lines(facts))
@@ -137,7 +141,7 @@ def overview_lines() -> Iterator[str]:
     yield from table_lines(others, "evidence")
     yield from ("", fill(LEGEND, WIDTH, break_on_hyphens=False), "")
     yield f"A report to file, with its test: malachi-model findings {next(iter(FIRST))} --issue"
-    yield "The larger fixes, in order:      malachi-model findings --plan"
+    yield "The order of fixes we advise:    malachi-model findings --plan"
 
 
 def line_in_words(bug: Bug, place: str) -> str:
@@ -158,7 +162,7 @@ def model_commands(bug: Bug) -> list[str]:
     """
     commands = [f"check {each}:callers=today" for each in bug.scripts]
     if bug.finding or bug.model_run:
-        commands.append(f"findings {bug.finding or bug.name}")
+        commands.append(f"findings {bug.finding}" if bug.finding else f"findings {bug.name} --all")
     return commands
 
 
@@ -176,7 +180,7 @@ def larger_fix(bug: Bug) -> str:
     own = [step for step in planned_repairs(bug) if step.name in bug.repairs]
     sentences = [
         f"The repair `{step.name}` changes {_code_list(step.places)}. {step.change}"
-        f" Its running cost, safety aside: {step.cost}."
+        f" Its running cost: {step.cost}."
         for step in own
     ]
     before = [f"the fix of {each.name}" for each in earlier_fixes(bug)]
@@ -210,7 +214,8 @@ def _facts_of_bug(bug: Bug) -> dict[str, str]:
         **{f"Location {number}": text for number, text in enumerate(places, 1)},
         "Fix A": where + smallest_fix(bug),
         "Fix B": f"{NO_REPAIR} {bug.unrepaired}" if bug.unrepaired else larger_fix(bug),
-        **fix_facts(bug, recorded().results),
+        "Our advice": advice(bug, recorded().results),
+        "What we tried": what_was_tried(bug, recorded().results),
         "Its test": reach_of_test(bug),
         "Evidence": f"{EVIDENCE[bug.evidence].capitalize()}. {bug.doubt}".strip(),
         "On v0.7.8": bug.on_nodes,
@@ -218,6 +223,27 @@ def _facts_of_bug(bug: Bug) -> dict[str, str]:
         "In the model": f"It has no run, because {bug.no_run}." if bug.no_run else commands,
     }
     return {heading: text for heading, text in facts.items() if text}
+
+
+def summary_lines(bug: Bug) -> Iterator[str]:
+    """Yield what fits two screens: a bug's harm, trigger and main place, and our advice."""
+    whole = _facts_of_bug(bug)
+    facts = {
+        "A user sees": bug.seen_as,
+        "Trigger": bug.needs,
+        "For example": " ".join(bug.steps),
+        "Location": whole["Location 1"],
+        "Our advice": whole["Our advice"],
+    }
+    if bug.instead and bug.repairs:
+        facts["Fix B"] = " ".join(f"`{name}`: {PLAN[name].change}" for name in bug.repairs)
+        facts["Fix A"] = f"It is smaller, and not in our order. {bug.warning}"
+    else:
+        facts |= {heading: whole[heading] for heading in ("Fix A", "Fix B") if heading in whole}
+    if "What we tried" in whole:
+        facts["What we tried"] = whole["What we tried"]
+    facts["Evidence"] = f"{EVIDENCE[bug.evidence].capitalize()}."
+    yield from (f"{bug.name}: {bug.title}", *fact_lines(facts))
 
 
 def facts_of(subject: Bug | ProtocolBug) -> dict[str, str]:
@@ -252,11 +278,8 @@ def counterexample_statuses(subject: Bug | ProtocolBug) -> dict[str, str]:
     return lines
 
 
-def description_lines(
-    subject: Bug | ProtocolBug, *, has_counterexamples: bool = True, is_run_below: bool = False
-) -> Iterator[str]:
-    """Yield the text on a bug of Malachi or of the protocol, and by default a line for each of its
-    counterexamples.
+def description_lines(subject: Bug | ProtocolBug, *, is_run_below: bool = False) -> Iterator[str]:
+    """Yield the text on a bug of Malachi or of the protocol, with a line for each counterexample.
 
     With `is_run_below`, the text points at the run that follows it, and not at a command.
     """
@@ -265,9 +288,7 @@ def description_lines(
         facts["In the model"] = "Its run is below."
     yield f"{subject.name}: {subject.title}"
     yield from fact_lines(facts)
-    for place, (name, text) in enumerate(
-        counterexample_statuses(subject).items() if has_counterexamples else ()
-    ):
+    for place, (name, text) in enumerate(counterexample_statuses(subject).items()):
         yield hanging_paragraph(f"{'' if place else 'Counterexamples':<16}{name:<5}", text)
 
 
@@ -294,32 +315,42 @@ def all_descriptions() -> Iterator[str]:
 
 
 def plan_lines() -> Iterator[str]:
-    """Yield the text of the repair plan: first the local fixes, then the protocol's repairs."""
+    """Yield the advised order: each change under the number of its step."""
     yield fill(
-        "These are the complete repairs for Malachi, in the order in which to adopt them. Most bugs"
-        " also have a smaller fix, which `findings NAME` describes. Each repair depends only"
-        " on earlier ones, but release the first four together: fetch-topic alone makes"
-        " stale-end easier to trigger. We checked them on the model, but they have never run in"
+        "We advise fixing Malachi's bugs in this order. Release the changes that have the same"
+        " number together. Most bugs also have a smaller fix, which `findings NAME --all` describes"
+        " without a recommendation. We compared the steps on the model, but they have never run in"
         " Malachi. The model takes shortcuts, so first read the limits in `malachi-model spec"
         f" repairs`. {NEW_COMMANDS} `findings --exunit test/holes` writes the tests.",
         WIDTH,
     )
-    yield from ("", "First the local fixes, which need nothing else:")
-    for bug in (each for each in BUGS.values() if each.fix):
-        places = ", ".join(line_in_words(bug, place) for place in bug.places)
-        tests = ", ".join(f"conform run --only {each}" for each in bug.scenarios)
-        facts = {"Where": places, "Change": bug.fix, "Turns green": tests or "no test"}
-        yield from ("", bug.name, *fact_lines(facts))
-    yield from ("", "Then the repairs of the protocol:")
-    for step in PLAN.values():
-        yield from ("", f"{step.heading} ({REPAIRS[step.name].rule_id})")
-        yield from fact_lines(facts_of_step(step))
+    for step in FIX_ORDER:
+        for name in step.changes:
+            if name in PLAN:
+                yield from ("", f"{PLAN[name].heading} ({REPAIRS[name].rule_id})")
+                yield from fact_lines(facts_of_step(PLAN[name]))
+            else:
+                yield from ("", f"{step.number}. {name}", *fact_lines(_facts_of_fix(BUGS[name])))
+        if result := recorded().results.get(step.after):
+            yield from fact_lines({"What we tried": trials_in_words(result)})
     left = ", ".join(each.name for each in BUGS.values() if each.unrepaired)
     yield from (
         "",
         fill(AFTERWARDS, WIDTH, break_on_hyphens=False),
         f"No step fixes these bugs: {left}.",
     )
+
+
+def _facts_of_fix(bug: Bug) -> dict[str, str]:
+    """Return the paragraphs that describe a local fix in the order, by heading."""
+    tests = ", ".join(f"conform run --only {each}" for each in bug.scenarios)
+    places = ", ".join(line_in_words(bug, place) for place in bug.places)
+    return {
+        "Where": places,
+        "Change": bug.fix,
+        "Closes": bug.name,
+        "Turns green": tests or "no test",
+    }
 
 
 def facts_of_step(step: PlannedRepair) -> dict[str, str]:

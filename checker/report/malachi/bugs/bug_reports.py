@@ -10,13 +10,11 @@ from shlex import quote
 from textwrap import dedent, fill
 
 from malachi_model.checker.model.malachi.bugs.bugs import FIRST, REPOSITORY, Bug, source_of
-from malachi_model.checker.model.malachi.bugs.plan import planned_repairs
+from malachi_model.checker.model.malachi.bugs.plan import planned_repairs, step_of
 from malachi_model.checker.model.malachi.bugs.today import Status, status_of
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.fixes.fix_options import (
-    change_sets_of,
     options_of,
-    why_unsafe,
 )
 from malachi_model.checker.model.malachi.fixes.fix_results import recorded
 from malachi_model.checker.report.malachi.bugs import stories
@@ -36,10 +34,8 @@ from malachi_model.checker.report.malachi.bugs.bug_tests import (
 from malachi_model.checker.report.malachi.bugs.expectations import expectation_of
 from malachi_model.checker.report.malachi.bugs.explanations import explain_counterexample
 from malachi_model.checker.report.malachi.bugs.fix_reports import (
-    cases_in_words,
-    option_verdict,
-    pull_request_sentences,
-    recommendation,
+    NOT_IN_ORDER,
+    advice,
     what_was_tried,
 )
 from malachi_model.checker.report.malachi.exunit.elixir_files import HELPER, exunit_test
@@ -87,7 +83,7 @@ def bug_report(bug: Bug, run: HarmfulRun | None) -> str:
 def _description(bug: Bug) -> str:
     """Return the description of the pull request that fixes a bug."""
     title = f"Fix: {bug.title[0].lower()}{bug.title[1:]}."
-    body = " ".join(pull_request_sentences(bug, recorded().results))
+    body = f"Advised fix: {advice(bug, recorded().results)}"
     return f"{title}\n\n{fill(body, WIDTH, break_on_hyphens=False)}"
 
 
@@ -143,19 +139,14 @@ def _fix_options(bug: Bug) -> Iterator[str]:
     elif larger := larger_fix(bug):
         options.append(("A larger fix.", larger))
     results = recorded().results
-    unsafe = [it.letter for it in options_of(bug) if it.changes and results[it.alone].harms]
-    if cases := cases_in_words(bug):
-        yield cases
     for option, (heading, text) in zip(options_of(bug), options, strict=True):
-        warning = " Unsafe alone." if option.letter in unsafe else ""
-        yield f"**{option.letter}. {heading}{warning}** {text}"
-        yield f"*In our model.* {option_verdict(option, results, has_ids=False)}"
-    if reason := why_unsafe(bug):
-        yield f"*Why {' and '.join(unsafe)} {'are' if unsafe[1:] else 'is'} unsafe alone.* {reason}"
+        yield f"**{option.letter}. {heading}** {text}"
+        if not option.is_advised:
+            yield f"We make no recommendation on it, because {option.not_checked or NOT_IN_ORDER}."
     last_letter = "ABC"[len(options)]
     yield f"**{last_letter}. Do nothing.** That costs no work, and leaves this: {bug.harm}."
-    yield f"Recommendation: {recommendation(bug, results)}"
-    if tried := what_was_tried(bug, results, has_ids=False):
+    yield f"Recommendation: {advice(bug, results)}"
+    if tried := what_was_tried(bug, results):
         yield tried
 
 
@@ -193,20 +184,20 @@ def _test_paragraphs(bug: Bug, run: HarmfulRun | None) -> Iterator[str]:
 
 def _model_paragraphs(bug: Bug) -> Iterator[str]:
     """Yield the commands that show a bug in the model."""
-    if commands := [f"findings {bug.name}"] if bug.protocol_bug else model_commands(bug):
+    if commands := [f"findings {bug.name} --all"] if bug.protocol_bug else model_commands(bug):
         yield "Our model checker shows the bug in a model of Malachi:"
         yield _code_block("\n".join(f"malachi-model {each}" for each in commands), "sh")
 
 
 def _fix_check_paragraphs(bug: Bug) -> Iterator[str]:
-    """Yield the command that checks a bug's options, and what its verdict means."""
-    if change_sets_of([bug]):
+    """Yield the commands that list the order, and that compare a bug's step again."""
+    if step_of(bug) or bug.warning:
         yield (
-            "This command repeats our check of the options, alone and with what they need first,"
-            " and prints a run of each unsafe one. Its PASS means that the results are those in"
-            " this report, and not that every option is safe:"
+            "These commands list our order of fixes, and repeat our comparison. The second prints"
+            " the runs that get worse. Its PASS only means that the results are those above:"
         )
-        yield _code_block(f"malachi-model findings {bug.name} --fixes", "sh")
+        commands = f"malachi-model findings --plan\nmalachi-model findings {bug.name} --fixes"
+        yield _code_block(commands, "sh")
 
 
 def _displayed_run(status: Status, run: HarmfulRun) -> stories.DisplayedRun:

@@ -1,21 +1,22 @@
-"""Says in words and in JSON what the check of a bug's fixes has found."""
+"""Says in words and in JSON where a bug is in the advised order, and what was tried for it."""
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS, Bug
+from malachi_model.checker.model.malachi.bugs.bugs import Bug
+from malachi_model.checker.model.malachi.bugs.plan import FIX_ORDER, FixStep, step_of
+from malachi_model.checker.model.malachi.calls.rules import Rules
+from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.fixes.fix_options import (
     FixOption,
     Results,
-    cases_of,
-    change_sets_of,
     closed_and_open,
     options_of,
     recommended_option,
-    scripts_of,
     untried_counterexamples,
-    why_unsafe,
 )
-from malachi_model.checker.model.malachi.fixes.fix_results import FixResult, Harm
+from malachi_model.checker.model.malachi.fixes.fix_results import UNSAFE, FixResult, Harm
+from malachi_model.checker.model.malachi.fixes.paired_runs import Damage, HarmPlayer, Logged
+from malachi_model.checker.report.malachi.runs.notation import script_text
 from malachi_model.checker.support.wording import counted
 
 HARMS = {
@@ -25,153 +26,94 @@ HARMS = {
     Harm.ERRORS: "a request fails",
     Harm.RETENTION: "records outlive their retention limit",
 }
+NOT_IN_ORDER = "it is no step of the advised order"
 
 
-def harms_in_words(harms: Iterable[Harm]) -> str:
-    """Describe the worst of some kinds of harm."""
-    present = set(harms)
-    return next((HARMS[harm] for harm in Harm if harm in present), "no client is harmed")
+def advice(bug: Bug, results: Results) -> str:
+    """Return a bug's place in the advised order."""
+    option, step = recommended_option(bug, results), step_of(bug)
+    if option is None or step is None:
+        return "None. No step of our order of fixes closes this bug."
+    said = f"Option {option.letter}, as step {step.number} of the {len(FIX_ORDER)} in our order"
+    said += ", and only after the earlier steps." if step.before else "."
+    if len(step.changes) > 1:
+        said += f" Release {', '.join(f'`{name}`' for name in step.changes)} together."
+    return said
 
 
-def _changes_in_words(changes: Sequence[str]) -> str:
-    return ", then ".join(
-        f"fix A of the bug `{name}`" if name in BUGS else f"the repair `{name}`" for name in changes
+def trials_in_words(result: FixResult) -> str:
+    """Return how a step was compared with the one before it, and what came of that."""
+    guided = f" and {result.guided_runs} guided" if result.guided_runs else ""
+    said = (
+        f"We compared our model before and after this step in {result.prefixes} prefixes of stored"
+        f" scripts, in short searches, and in {result.random_runs} random{guided} runs."
     )
-
-
-def _case_name(bug: Bug, case: str, *, has_ids: bool) -> str:
-    """Name a case after its script. A report for Malachi's maintainers has no ids of ours."""
-    if case == bug.name:
-        return "the bug's example"
-    script = scripts_of(bug)[case]
-    return f"{case} `{script}`" if has_ids and bug.protocol_bug else f"`{script}`"
-
-
-def cases_in_words(bug: Bug) -> str:
-    """Return what the names of a bug's cases mean, or nothing if no verdict uses such a name."""
-    scripts = scripts_of(bug)
-    if not (scripts and change_sets_of([bug])):
-        return ""
-    names = ", ".join(f"`{each}`" for each in scripts.values())
-    first = cases_of(bug)[next(iter(scripts))]
-    return (
-        "A case is a script for our model that triggers the bug in one way. This bug has"
-        f" {counted(len(scripts), 'case')}: {names}. To see a case's run, put its name into"
-        f" `malachi-model check {first}`."
-    )
-
-
-def _contents_sentence(option: FixOption) -> str:
-    """Say which changes are checked as an option."""
-    if option.changes == (option.bug.name,):
-        where = f"local fix in `{option.bug.fix_in}`" if option.bug.fix_in else "workaround"
-        return f"Option {option.letter} is the {where}."
-    verb = "includes what it builds on, so it is" if option.changes[1:] else "is"
-    return f"Option {option.letter} {verb} {_changes_in_words(option.changes)}."
-
-
-def _result_sentences(bug: Bug, result: FixResult, *, has_ids: bool) -> Iterator[str]:
-    """Yield whether some changes do harm, what they close and leave, and what they cost."""
     if result.harms:
-        yield f"UNSAFE. In some run {harms_in_words(result.harms)}, but not without the change."
+        harms = ", or ".join(HARMS[harm] for harm in result.harms)
+        said += f" {counted(result.worse_runs, 'run')} got WORSE: {harms}."
     else:
-        yield "this check found no added harm."
-    closed, left = closed_and_open(bug, result)
-    if closed:
-        yield f"It closes {', '.join(_case_name(bug, it, has_ids=has_ids) for it in closed)}."
-    for case in left:
-        story = f": {bug.protocol_bug.variants[case]}" if bug.protocol_bug else ""
-        yield f"It leaves {_case_name(bug, case, has_ids=has_ids)} open{story}."
-    if not cases_of(bug):
-        yield "No client sees this bug, so the check cannot show that it ends."
-    for cost in result.costs:
-        yield f"Its cost: in some run {HARMS[cost]}, but not without the change."
-
-
-def option_verdict(option: FixOption, results: Results, *, has_ids: bool = True) -> str:
-    """Return a paragraph on an option alone, and on the option with what it needs first."""
-    if option.not_checked:
-        return f"Not checked, because {option.not_checked}."
-    bug = option.bug
-    sentences = [_contents_sentence(option), "Checked with no other change:"]
-    sentences += _result_sentences(bug, results[option.alone], has_ids=has_ids)
-    if option.needs_first:
-        sentences.append(f"Before it or with it, adopt {_changes_in_words(option.needs_first)}.")
-        sentences.append("Checked with that:")
-        sentences += _result_sentences(bug, results[option.with_prerequisites], has_ids=has_ids)
-    if option.warning:
-        sentences.append("But it is UNSAFE in a run outside this check, as its warning says.")
-    return " ".join(sentences)
-
-
-def recommendation(bug: Bug, results: Results) -> str:
-    """Return which option to choose, what has to come first, and what then remains."""
-    option = recommended_option(bug, results)
-    if option is None:
-        if change_sets_of([bug]):
-            return "None, because each checked option does harm or does not help in our model."
-        return "None that we have checked. Option A rests on our reading of the source."
-    first = (
-        f", but not before {_changes_in_words(option.needs_first)}" if option.needs_first else ""
-    )
-    said = (
-        f"{option.letter}{first}. That is the smallest fix that helps and has shown no harm so far."
-    )
-    closed, left = closed_and_open(bug, results[option.with_prerequisites])
-    if left:
-        said += f" It closes only {len(closed)} of the bug's {len(closed) + len(left)} cases."
-    if untried := untried_counterexamples(bug):
-        said += f" We did not try it on {counted(len(untried), 'further variant')} of the bug."
+        said += " None got worse, but other runs may."
+    if result.costs:
+        said += f" As a cost, in some run {', or '.join(HARMS[cost] for cost in result.costs)}."
     return said
 
 
-def pull_request_sentences(bug: Bug, results: Results) -> Iterator[str]:
-    """Yield which option a pull request applies, and what has to be merged first."""
+def what_was_tried(bug: Bug, results: Results) -> str:
+    """Return a paragraph on the comparison of a bug's step, or nothing if it has none."""
     option = recommended_option(bug, results)
     if option is None:
-        yield f"Recommended option: {recommendation(bug, results)}"
-        return
-    yield f"This applies option {option.letter}. {_contents_sentence(option)}"
-    if option.needs_first:
-        first = _changes_in_words(option.needs_first)
-        yield f"It is unsafe alone. Before it or with it, merge {first}."
-
-
-def what_was_tried(bug: Bug, results: Results, *, has_ids: bool = True) -> str:
-    """Return a paragraph on how a bug's fixes were checked, or nothing if none was."""
-    checked = [results[changes] for changes in change_sets_of([bug])]
-    if not checked:
         return ""
-    counts = [result.random_runs for result in checked if Harm.LOSS not in result.harms]
-    said = (
-        "We compared our model of today's Malachi with and without each checked option: in every"
-        " interleaving of the known bugs' scripts (their cases), in a search of two operations on"
-        " four small clusters, in the runs that any fix has made worse, and, until one lost a"
-        f" record, in {counted(min(counts, default=0), 'random run')} or more. Harm means a loss,"
-        " a wrong answer or a lasting outage. Options have passed this check and done harm in other"
-        " runs."
-    )
+    result = results[option.with_prerequisites]
+    closed, left = closed_and_open(bug, result)
+    if total := len(closed) + len(left):
+        ending = f"The harm ends in {len(closed)} of the bug's {counted(total, 'script')}"
+    else:
+        ending = "No client sees this bug, so no run shows that it ends"
     if untried := untried_counterexamples(bug):
-        said += (
-            f" We did not try {counted(len(untried), 'further variant')} of this bug, which a fix"
-            " may leave open. The check needs a script that makes the calls as today's Malachi"
-            " does, and our model shows such a variant only in the documented protocol."
-        )
-        if has_ids:
-            said += f" `malachi-model findings {bug.name} --all` describes {', '.join(untried)}."
-    return said
+        ending += f"; we have no script for {counted(len(untried), 'further variant')}"
+    return f"{trials_in_words(result)} {ending}."
 
 
-def fix_facts(bug: Bug, results: Results) -> dict[str, str]:
-    """Return the paragraphs on the check of a bug's fixes, by heading."""
-    facts = {
-        "Cases": cases_in_words(bug),
-        **{f"Check of {it.letter}": option_verdict(it, results) for it in options_of(bug)},
-        "Why unsafe": why_unsafe(bug),
-        "Recommended": recommendation(bug, results),
-        "What we tried": what_was_tried(bug, results),
-    }
-    return {heading: text for heading, text in facts.items() if text}
+def compared_lines(script: Script, before: Rules, after: Rules) -> Iterator[str]:
+    """Yield a run's steps, with both outcomes wherever a fix makes a difference."""
+    fixed = HarmPlayer(script, after).play_script()
+    without = HarmPlayer(script, before).play_script()
+    sizes = f"{counted(script.frontends, 'frontend')} and {counted(script.replicas, 'replica')}"
+    yield f"The cluster has {sizes}. t/r0/s1 is a segment of the range t/r0."
+    yield "The final audit tests the cluster as a client. Only its steps that differ are shown."
+    unmatched = list(without.log)
+    for index, step in enumerate(fixed.log):
+        # The two audits may have different steps, so each step is matched by its line.
+        twin = next((each for each in unmatched if each.line == step.line), None)
+        if twin is not None:
+            unmatched.remove(twin)
+        line = script_text(step.line.replace(" at once", ""))
+        if twin is None and not step.broken and index >= len(script.steps):
+            continue
+        if twin != step:
+            yield line
+            yield f"     with the fix:  {_outcome(step)}"
+            yield f"     without it:    {_outcome(twin) if twin else 'no such step'}"
+        elif index < len(script.steps):
+            yield f"{line}: {_outcome(step)}" if step.outcome or step.broken else line
+    yield f"With the fix, {_damage_in_words(fixed.damage)}."
+    yield f"Without it, {_damage_in_words(without.damage)}."
+
+
+def _damage_in_words(found: set[Damage]) -> str:
+    """Describe a run's harm with its subjects. Costs are named only if nothing is worse."""
+    shown = {damage for damage in found if damage.harm in UNSAFE} or found
+    parts = []
+    for harm in Harm:
+        subjects = sorted(damage.subject for damage in shown if damage.harm is harm)
+        if subjects:
+            parts.append(f"{HARMS[harm]} ({', '.join(subjects)})")
+    return ", and ".join(parts) or "no client is harmed"
+
+
+def _outcome(step: Logged) -> str:
+    violated = f" (violates {', '.join(sorted(step.broken))})" if step.broken else ""
+    return (script_text(step.outcome) or "done") + violated
 
 
 def fixes_json(bugs: Iterable[Bug], results: Results) -> list[dict[str, object]]:
@@ -180,28 +122,32 @@ def fixes_json(bugs: Iterable[Bug], results: Results) -> list[dict[str, object]]
 
 
 def _option_json(option: FixOption, results: Results) -> dict[str, object]:
-    """Return a fix with the results of its checks: alone, and with what it needs first."""
-    checks = []
-    for changes in option.change_sets:
-        result = results[changes]
-        closed, left = closed_and_open(option.bug, result)
-        checks.append(
-            {
-                "changes": sorted(changes),
-                "is_safe": not (result.harms or option.warning),
-                "closes": closed,
-                "leaves_open": left,
-                "not_tried": untried_counterexamples(option.bug),
-                "harms": dict(result.harms),
-                "costs": list(result.costs),
-                "random_runs": result.random_runs,
-            }
-        )
+    """Return a fix, with the result of its step if it is in the order."""
+    bug = option.bug
+    step = step_of(bug) if option == recommended_option(bug, results) else None
+    others = option.with_prerequisites.difference(option.changes)
     return {
-        "bug": option.bug.name,
+        "bug": bug.name,
         "option": option.letter,
-        "is_recommended": option == recommended_option(option.bug, results),
-        "needs_first": list(option.needs_first),
-        "not_checked": option.not_checked,
-        "checks": checks,
+        "is_recommended": step is not None,
+        "needs_first": [name for each in FIX_ORDER for name in each.changes if name in others],
+        "not_checked": "" if step else option.not_checked or NOT_IN_ORDER,
+        "checks": [_step_json(bug, step, results[step.after])] if step else [],
+    }
+
+
+def _step_json(bug: Bug, step: FixStep, result: FixResult) -> dict[str, object]:
+    closed, left = closed_and_open(bug, result)
+    return {
+        "step": step.number,
+        "changes": sorted(step.after),
+        "is_safe": not result.harms,
+        "closes": closed,
+        "leaves_open": left,
+        "not_tried": untried_counterexamples(bug),
+        "harms": dict(result.harms),
+        "costs": list(result.costs),
+        "random_runs": result.random_runs,
+        "guided_runs": result.guided_runs,
+        "prefixes": result.prefixes,
     }

@@ -254,7 +254,7 @@ def test_a_short_replica_set_hides_a_record_with_all_repairs_and_a_full_one_does
 
 
 def test_a_bug_with_its_own_run_does_not_point_at_the_command_that_prints_it(capsys):
-    assert run(["findings", "short-set"]) == 0
+    assert run(["findings", "short-set", "--all"]) == 0
 
     printed = capsys.readouterr().out
     assert re.search(r"In the model +Its run is below", printed)
@@ -277,7 +277,7 @@ def test_the_last_line_says_how_counterexamples_relate_to_bugs(capsys, monkeypat
 
 def test_findings_fails_if_the_run_of_a_bug_does_no_harm(capsys, monkeypatch):
     """The run of the bug short-set is replaced by a single produce, which violates nothing."""
-    assert run(["findings", "short-set"]) == 0
+    assert run(["findings", "short-set", "--all"]) == 0
     assert "This violates the property" in capsys.readouterr().out
 
     harmless = replace(BUGS["short-set"], model_run="run:steps=1: f1 produces a0 at once")
@@ -291,7 +291,7 @@ def test_findings_fails_if_the_run_of_a_bug_does_no_harm(capsys, monkeypatch):
 def test_the_blank_primary_shows_its_counterexample_and_names_the_assumptions_that_it_breaks(
     capsys,
 ):
-    assert run(["findings", "blank-primary"]) == 0
+    assert run(["findings", "blank-primary", "--all"]) == 0
     assert "comes back without its disk" in capsys.readouterr().out
 
     assert run(["assumptions", "A3"]) == 0
@@ -376,8 +376,8 @@ def test_the_plan_as_json_has_what_the_text_has_in_the_same_order(capsys):
     headings = [
         each.partition("\n")[0].partition(" (")[0] for each in paragraphs if "Where" in each
     ]
-    steps = [f"{each['number']}. {each['name']}" for each in report["plan"]]
-    assert [*(each["bug"] for each in report["fixes"]), *steps] == headings
+    steps = enumerate(report["order"], 1)
+    assert [f"{number}. {name}" for number, changes in steps for name in changes] == headings
     assert ", ".join(report["unrepaired"]) in paragraphs[-1]
 
 
@@ -421,7 +421,7 @@ def test_a_named_bug_shows_its_place_and_its_runs_only_with_all(capsys):
 
 @pytest.mark.slow
 def test_the_picture_of_a_bug_has_the_steps_that_are_printed(capsys, tmp_path):
-    assert run(["findings", "low-horizon", "--out", str(tmp_path)]) == 0
+    assert run(["findings", "low-horizon", "--all", "--out", str(tmp_path)]) == 0
 
     steps = re.findall(r"(?m)^\d+\. .*", capsys.readouterr().out)
     assert len(steps) == 7
@@ -450,7 +450,7 @@ def test_a_report_has_the_sections_of_the_template_and_its_commands_show_what_it
     """
     assert run(["findings", bug.name, "--issue"]) == 0
     report = capsys.readouterr().out
-    commands = re.findall(r"(?m)^malachi-model (check .*|findings \S+)$", report)
+    commands = re.findall(r"(?m)^malachi-model (check .*|findings \w\S+(?: --all)?)$", report)
 
     assert re.findall(r"(?m)^## (.*)", report) == SECTIONS
     assert ("machine version" in report) >= ("`fetch-topic`" in report)

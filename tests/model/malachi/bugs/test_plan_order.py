@@ -16,6 +16,7 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.frontend.reports.open_bugs import bug_verdicts
 from malachi_model.checker.conform.frontend.scenarios.probes import ProbeResults, probes
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS
+from malachi_model.checker.model.malachi.bugs.plan import step_of
 from malachi_model.checker.model.malachi.bugs.repair_order import ORDER
 from malachi_model.checker.model.malachi.bugs.today import STATUSES
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
@@ -62,7 +63,7 @@ def assert_described_in_order(text):
 def test_the_order_has_each_repair_after_those_that_it_needs():
     assert sorted(ORDER) == sorted(REPAIRS)
     assert ORDER[: len(ADOPTED) + len(PLAN)] == (*ADOPTED, *PLAN)
-    assert list(PLAN.values()) == list(range(1, len(PLAN) + 1))
+    assert list(PLAN.values()) == sorted(PLAN.values())
     assert all({*REPAIRS[name].needs} <= {*ORDER[:at]} for at, name in enumerate(ORDER))
 
 
@@ -73,10 +74,10 @@ def test_the_table_gives_each_bug_the_step_that_closes_it_in_the_plan():
         r"(?m)^(\S+) .* step (\d+)$", "\n".join(" ".join(bug_row(each)) for each in BUGS.values())
     )
 
-    assert [bug for bug, *_ in rows] == [each.name for each in BUGS.values() if each.repairs]
+    assert [bug for bug, *_ in rows] == [each.name for each in BUGS.values() if step_of(each)]
     for bug, number in rows:
-        (step,) = (each for each in steps if each.startswith(f"{number}. "))
-        assert bug in re.search(r"Closes +(.*)", step)[1].split(", ")
+        step = "\n".join(each for each in steps if each.startswith(f"{number}. "))
+        assert bug in ", ".join(re.findall(r"Closes +(.*)", step)).split(", ")
 
 
 def test_the_json_has_the_steps_and_every_list_of_repairs_in_that_order(capsys, monkeypatch):
@@ -88,7 +89,7 @@ def test_the_json_has_the_steps_and_every_list_of_repairs_in_that_order(capsys, 
     assert run(["findings", "--format", "json"]) == 0
     report = json.loads(capsys.readouterr().out)
 
-    assert [(each["name"], each["number"]) for each in report["plan"]] == list(PLAN.items())
+    assert [(each["number"], each["name"]) for each in report["plan"]] == list(enumerate(PLAN, 1))
     for each in (*report["bugs"], *report["causes"]):
         assert_in_order(each["repairs"])
     assert sum(assert_described_in_order(each["closed_by"]) for each in report["causes"])
@@ -152,7 +153,8 @@ def test_a_frontend_is_told_the_repairs_that_it_lacks_in_that_order():
 def test_the_site_has_the_whole_plan():
     (plan,) = (each for each in known_bugs_page().children if each.get("anchor") == "plan")
 
-    assert re.findall(NUMBERED, plan.astext()) == [(str(at), name) for name, at in PLAN.items()]
+    assert re.findall(NAME, plan.astext()) == list(PLAN)
+    assert all(PLAN[name] == int(at) for at, name in re.findall(NUMBERED, plan.astext()))
 
 
 def test_the_manual_gives_a_repair_no_other_number_and_shows_the_steps_in_order():
@@ -162,4 +164,4 @@ def test_the_manual_gives_a_repair_no_other_number_and_shows_the_steps_in_order(
 
     assert {(name, int(at)) for at, name in re.findall(NUMBERED, text)} <= PLAN.items()
     assert headings
-    assert all(first < second for first, second in pairwise(headings))
+    assert all(first <= second for first, second in pairwise(headings))

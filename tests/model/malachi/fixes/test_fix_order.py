@@ -1,7 +1,13 @@
 """The advised order has each complete fix once, after all that it builds on."""
 
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS
-from malachi_model.checker.model.malachi.bugs.plan import FIX_ORDER, next_step, step_of
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS, FIRST
+from malachi_model.checker.model.malachi.bugs.plan import (
+    FIX_ORDER,
+    PLAN,
+    advised_changes,
+    next_step,
+    step_of,
+)
 
 
 def test_the_next_step_is_the_first_with_a_bug_that_is_not_fixed():
@@ -10,3 +16,18 @@ def test_the_next_step_is_the_first_with_a_bug_that_is_not_fixed():
     assert next_step(()) == next_step(last.closes) == first
     assert next_step(first.closes) == step_of(BUGS[second.closes[0]]) == second
     assert next_step(BUGS) is None
+
+
+def test_the_order_has_each_complete_fix_once_and_each_step_closes_a_bug():
+    changes = [name for step in FIX_ORDER for name in step.changes]
+
+    assert sorted(changes) == sorted({it for bug in BUGS.values() for it in advised_changes(bug)})
+    assert [name for name in changes if name in PLAN] == list(PLAN)
+    assert all(step.closes for step in FIX_ORDER)
+    assert all(step_of(BUGS[name]) for name in FIRST)
+
+
+def test_a_repair_comes_after_the_fixes_of_the_bugs_that_it_makes_more_likely():
+    for step in FIX_ORDER:
+        for name in PLAN.keys() & step.changes:
+            assert step.before.issuperset(PLAN[name].after)

@@ -1,11 +1,7 @@
-"""What the reports say of each fix is what the check of that fix finds.
+"""What the reports say of each step of the advised order is what its comparison finds.
 
-An *option* is one way to fix a bug. Its set of changes is checked `alone` and `with_prerequisites`.
-`RESULTS` has the recorded result for each set: the known counterexamples that it `closes`, and the
-`harms` that it adds to today's Malachi, each with a run.
-
-A *counterexample*, such as F8, is a known counterexample. `CASES` maps each way to trigger a bug to
-its scope, and `FIRST` names the most urgent bugs.
+`RESULTS` has the recorded result of each step, by all changes up to it. `CASES` maps each way to
+trigger a bug to its scope. A bug's name stands for its option A, which is often in no step.
 """
 
 import json
@@ -15,74 +11,89 @@ from dataclasses import replace
 
 import pytest
 
+from malachi_model.checker.commands.core.findings import show_any_bug
 from malachi_model.checker.commands.core.known_bugs import findings_fixes
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS, FIRST
+from malachi_model.checker.model.edits import fix_steps
+from malachi_model.checker.model.edits.fix_watcher import FixWatcher, try_guided_runs
+from malachi_model.checker.model.edits.near_edit import Trial
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS
+from malachi_model.checker.model.malachi.bugs.plan import FIX_ORDER, step_of
 from malachi_model.checker.model.malachi.cluster.search.model import scripted_model
 from malachi_model.checker.model.malachi.fixes import fix_check, local_fixes
 from malachi_model.checker.model.malachi.fixes.fix_check import (
     CASES,
-    check_fix,
+    TODAY,
+    Comparison,
     harms_in,
     harms_today,
-    random_runs_for,
-    with_further_runs,
+    script_named,
 )
-from malachi_model.checker.model.malachi.fixes.fix_options import (
-    change_sets_of,
-    options_of,
-    recommended_option,
-    scripts_of,
-    untried_counterexamples,
-    why_unsafe,
-)
+from malachi_model.checker.model.malachi.fixes.fix_options import cases_of
 from malachi_model.checker.model.malachi.fixes.fix_results import (
     UNSAFE,
-    FixResult,
     Harm,
-    name_of,
     recorded,
 )
-from malachi_model.checker.model.malachi.fixes.local_fixes import CHANGES, todays_rules_with
-from malachi_model.checker.model.malachi.fixes.paired_runs import KINDS, added_harms, harms_of
+from malachi_model.checker.model.malachi.fixes.local_fixes import todays_rules_with
+from malachi_model.checker.model.malachi.fixes.paired_runs import (
+    KINDS,
+    Damage,
+    harms_of,
+)
+from malachi_model.checker.model.malachi.fixes.paired_search import prefixes_of
 from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
 from malachi_model.checker.model.malachi.scopes.naming import settings_of
 from malachi_model.checker.report.malachi.bugs.bug_reports import bug_report
-from malachi_model.checker.report.malachi.bugs.fix_reports import option_verdict
+from malachi_model.checker.report.malachi.bugs.fix_reports import trials_in_words
 from malachi_model.checker.search.explore import search
-from malachi_model.checker.tools.site.evidence import known_bugs_page
 from malachi_model.reference.controlplane import sealed_edge
 from testbed.checkouts import ROOT
 from tests.support.outputs.schemas import validator
 
 RESULTS, HARMFUL_RUNS = recorded()
-OPTIONS = [option for bug in BUGS.values() for option in options_of(bug)]
-LEADING = change_sets_of(BUGS[name] for name in FIRST)
-RUNS_IN_CI = 5
+WARNED = [bug for bug in BUGS.values() if bug.warning]
+each_step = pytest.mark.parametrize("step", FIX_ORDER, ids=lambda step: step.name)
 
 
-@pytest.mark.long_except(every=7)
+def comparison_for(change, before=()):
+    return Comparison(todays_rules_with(before), todays_rules_with({*before, change}))
+
+
 @pytest.mark.slow
-@pytest.mark.parametrize("changes", LEADING, ids=name_of)
-def test_a_fix_of_a_leading_bug_does_what_its_report_says(changes):
-    assert check_fix(changes, RUNS_IN_CI, HARMFUL_RUNS).statements == RESULTS[changes].statements
+@each_step
+def test_a_step_closes_its_bugs_and_does_in_the_stored_runs_what_the_record_says(step):
+    result = RESULTS[step.after]
+    earlier_and_own = [bug for each in FIX_ORDER[: step.number] for bug in each.closes]
+
+    assert fix_steps.replay_step(step, result, HARMFUL_RUNS) == result
+    assert {case for bug in earlier_and_own for case in cases_of(BUGS[bug])} <= set(result.closes)
 
 
 @pytest.mark.slow
 @pytest.mark.long
-@pytest.mark.parametrize("changes", change_sets_of(BUGS.values()), ids=name_of)
-def test_every_fix_does_what_its_report_says_in_all_its_random_runs(changes):
-    found = check_fix(changes, random_runs_for(changes), HARMFUL_RUNS)
+@each_step
+def test_the_record_of_a_step_is_for_the_present_rules(step):
+    command = "malachi-model findings --fixes --out checker/generated"
 
-    assert found.statements == RESULTS[changes].statements
+    assert fix_steps.is_current(step, RESULTS[step.after]), f"run `{command}`"
 
 
-def test_the_record_has_exactly_the_options_that_the_model_can_express():
-    """Each result rests on its full number of random runs, unless it has already found a loss."""
-    assert RESULTS.keys() == {*change_sets_of(BUGS.values())}
-    for changes, result in RESULTS.items():
-        assert result.random_runs >= random_runs_for(changes) or Harm.LOSS in result.harms
-    assert {name for name, bug in BUGS.items() if bug.not_checked}.isdisjoint({*CHANGES, *FIRST})
+@pytest.mark.slow
+def test_an_edit_of_a_repair_outdates_only_the_steps_that_have_it(monkeypatch):
+    own = step_of(BUGS["late-removal"])
+    steps = FIX_ORDER[own.number - 2], own
+    source = fix_steps.current_sources()["repairs.py"]
+
+    def hashes(text):
+        monkeypatch.setattr(fix_steps, "current_sources", lambda: {"repairs.py": text})
+        return [fix_steps.rules_hash(step) for step in steps]
+
+    old, new = hashes(source), hashes(source.replace(b"copy.move <= move", b"copy.move < move"))
+
+    assert old[0] == new[0]
+    assert old[1] != new[1]
+    assert hashes(b"# a comment\n" + source) == old
 
 
 @pytest.mark.slow
@@ -91,25 +102,84 @@ def test_each_case_does_harm_without_a_fix():
 
 
 @pytest.mark.slow
-def test_the_search_finds_the_harm_of_a_half_done_sweep_without_a_stored_run_or_a_seed():
-    """Alone, the fix of counter-off-edge loses a record if one of retention's deletions is lost.
+@pytest.mark.parametrize(
+    ("change", "before", "case", "damage"),
+    [
+        ("counter-off-edge", ["expired-range"], "F8", Damage(Harm.LOSS, "the copies of rec-c0")),
+        ("low-horizon", [], "F83", Damage(Harm.OUTAGE, "reads of r0")),
+    ],
+)
+def test_the_prefixes_of_a_case_show_the_harm_of_a_small_fix(change, before, case, damage):
+    """Both cases lose a record without the fix too. No run of a warning is given."""
+    comparison = comparison_for(change, before)
 
-    The exhaustive search finds that run, and today's Malachi loses nothing in it.
-    """
-    found = check_fix(frozenset({"counter-off-edge"}), random_runs=0)
+    comparison.try_prefixes([CASES[case]])
 
-    example = found.harms[Harm.LOSS]
-    assert "delete_segment is lost" in example
-    assert Harm.LOSS in harms_in(example, todays_rules_with({"counter-off-edge"}))
-    assert Harm.LOSS not in harms_today(example)
+    assert Harm.LOSS in harms_today(CASES[case])
+    assert any(damage in run.added for run in comparison.worse)
 
 
-@pytest.mark.parametrize("option", options_of(BUGS["counter-off-edge"]), ids=lambda it: it.letter)
-def test_a_script_that_the_check_never_sees_confirms_the_prerequisites(option):
-    """In the script, retention deletes two segments, and the deletion of the older one is lost.
+def test_a_record_that_is_lost_anyway_does_not_mask_the_loss_of_another():
+    """The read between the race and the produce makes the consumer miss a record today."""
+    race = BUGS["counter-off-edge"].warning_run
+    masked = race.replace("5: f1", "5: the consumer reads through f1 at once; 6: f1")
+    comparison = comparison_for("counter-off-edge")
 
-    That is harmless today, harmful with the option alone, and harmless with its prerequisites.
-    """
+    comparison.try_script(script_named(masked))
+
+    assert Harm.LOSS in harms_today(masked)
+    assert Damage(Harm.LOSS, "the copies of rec-c0") in comparison.worse[0].added
+
+
+def test_the_prefixes_have_every_interleaving():
+    """A roll takes three steps, so an atomic failover fits in at four places."""
+    runs = [run.steps for run in prefixes_of(script_named(CASES["F8"]), TODAY)]
+
+    assert sum("the consumer reads" in steps[-1] for steps in runs) == 4
+    assert all(steps[:-1] in runs for steps in runs if steps[:-1])
+
+
+@pytest.mark.slow
+def test_the_short_search_finds_the_harm_of_a_half_done_sweep(monkeypatch):
+    """Option A of counter-off-edge loses a record if one of retention's deletions is lost."""
+    monkeypatch.setattr(fix_check, "STARTS", fix_check.STARTS[:1])
+    comparison = comparison_for("counter-off-edge")
+
+    comparison.try_short_runs()
+
+    lost = next(run for run in comparison.worse if run.harm is Harm.LOSS)
+    assert "delete_segment is lost" in "; ".join(comparison.shrink(lost).steps)
+
+
+@pytest.mark.slow
+def test_guided_runs_go_back_to_the_steps_that_a_fix_changes():
+    trial = Trial(0, arranged=list(CASES).index("F83"))
+    unchanged = Comparison(TODAY, TODAY)
+
+    places = FixWatcher(comparison_for("low-horizon")).watch(trial).places
+    try_guided_runs(unchanged, 3)
+
+    assert places[0].lead == ("restart",)
+    assert not FixWatcher(unchanged).watch(trial).places
+    assert not unchanged.worse
+
+
+@pytest.mark.slow
+def test_a_step_that_does_harm_is_recorded_with_a_run_that_shows_it(monkeypatch):
+    for name, value in {"CASES": {"F83": CASES["F83"]}, "RANDOM_RUNS": 1, "GUIDED_RUNS": 0}.items():
+        monkeypatch.setattr(fix_steps, name, value)
+    monkeypatch.setattr(fix_check, "STARTS", ())
+    step = replace(FIX_ORDER[0], changes=("low-horizon",))
+
+    result = fix_steps.compare_step(step, ())
+
+    assert list(result.harms) == [Harm.OUTAGE]
+    assert "got WORSE" in trials_in_words(result)
+    assert fix_steps.replay_step(step, result, ()) == result
+
+
+def test_a_script_that_the_comparison_never_sees_confirms_the_place_of_open_at_edge():
+    """In the script, retention deletes two segments, and the deletion of the older one is lost."""
     table = tomllib.loads((ROOT / "tests/data/half-sweep.toml").read_text("utf-8"))
     script = settings_of("half-sweep", table["half-sweep"]["world"], {}).script
 
@@ -117,8 +187,8 @@ def test_a_script_that_the_check_never_sees_confirms_the_prerequisites(option):
         return bool(search(scripted_model("sweep", script, 0, todays_rules_with(changes))).trace)
 
     assert not is_harmful(())
-    assert is_harmful(option.alone)
-    assert not is_harmful(option.with_prerequisites)
+    assert is_harmful({"fetch-topic", "open-at-edge"})
+    assert not is_harmful(step_of(BUGS["counter-off-edge"]).after)
 
 
 def test_the_fix_of_counter_off_edge_needs_and_states_its_guard_for_a_range_without_segments(
@@ -138,110 +208,37 @@ def test_the_fix_of_counter_off_edge_needs_and_states_its_guard_for_a_range_with
     assert "if the range lists no segment" in BUGS["counter-off-edge"].instead
 
 
-def test_a_lesser_harm_without_the_fix_does_not_excuse_a_loss_with_it():
-    """A loss is worse than an outage, which is worse than one refused request.
-
-    A refusal counts as an outage if it happens in the audit, the final check of a run.
-    """
+def test_a_refusal_is_an_outage_only_in_the_audit():
     refusal = ["no_request_fails_without_a_cause"]
-    outage, loss = harms_of(refusal, is_audit=True), harms_of(["no_acknowledged_record_is_lost"])
 
     assert KINDS.keys() <= INVARIANTS.keys()
-    assert added_harms(loss, without=outage) == {Harm.LOSS}
-    assert added_harms(outage, without=harms_of(refusal)) == {Harm.OUTAGE}
-    assert not added_harms(outage, without=loss)
+    assert harms_of(refusal, is_audit=True) - harms_of(refusal) == {Harm.OUTAGE}
 
 
-def test_an_option_has_prerequisites_only_if_they_make_it_safe():
-    for option in (each for each in OPTIONS if each.needs_first):
-        assert RESULTS[option.alone].harms
-        assert not RESULTS[option.with_prerequisites].harms
-    for bug in BUGS.values():
-        is_unsafe = any(RESULTS[changes].harms for changes in change_sets_of([bug]))
-        assert bool(why_unsafe(bug)) == is_unsafe, bug.name
+@pytest.mark.parametrize("bug", WARNED, ids=lambda bug: bug.name)
+def test_option_a_makes_the_run_of_its_warning_worse_and_the_advised_fix_does_not(bug):
+    comparison = comparison_for(bug.name)
 
+    comparison.try_script(script_named(bug.warning_run))
 
-@pytest.mark.slow
-def test_the_small_fix_of_refused_command_needs_each_of_its_prerequisites():
-    """Without any one prerequisite, a stored run adds a harm to a result that begins empty."""
-    option = options_of(BUGS["refused-command"])[0]
-
-    for left_out in option.needs_first:
-        fewer = option.with_prerequisites - {left_out}
-        assert with_further_runs(fewer, FixResult((), {}, (), 0), HARMFUL_RUNS).harms
-
-
-def test_the_recommendation_passes_over_an_option_that_is_unsafe_or_closes_nothing():
-    bug = replace(BUGS["low-horizon"], warning="")
-    small, large = options_of(bug)
-    unsafe = replace(RESULTS[small.alone], harms={Harm.LOSS: "a run"})
-    useless = replace(RESULTS[small.alone], closes=())
-
-    assert recommended_option(bug, RESULTS) == small
-    assert recommended_option(bug, {**RESULTS, small.alone: unsafe}) == large
-    assert recommended_option(bug, {**RESULTS, small.alone: useless}) == large
-    assert recommended_option(bug, {small.alone: unsafe, large.alone: unsafe}) is None
-
-
-WARNED = {
-    "counter-off-edge": (
-        Harm.LOSS,
-        (
-            "3: f1 rolls; 3: goes on; 4: f2 fails over from b1 at once; 3: goes on;"
-            " 5: f1 produces c0 at once"
-        ),
-    ),
-    "low-horizon": (Harm.OUTAGE, "3: b3 stops; 4: f1 restarts at once"),
-}
-"""The harm of each warning, and the steps that cause it after a batch has missed the followers."""
-
-
-@pytest.mark.parametrize("name", [name for name, bug in BUGS.items() if bug.warning])
-def test_an_option_with_a_warning_does_that_harm_and_the_recommended_one_does_not(name):
-    bug, (harm, steps) = BUGS[name], WARNED[name]
-    example = (
-        "run:callers=today,brokers=3,replicas=3,frontends=3,steps=1: f1 produces a0 at once;"
-        f" 2: f1 produces b0 at once, but it misses every follower; {steps}"
-    )
-    warned, recommended = options_of(bug)[0], recommended_option(bug, RESULTS)
-
-    assert harm not in harms_today(example)
-    assert harm in harms_in(example, todays_rules_with(warned.with_prerequisites))
-    assert harm not in harms_in(example, todays_rules_with(recommended.with_prerequisites))
+    assert comparison.worse
+    assert bug.warning_run in HARMFUL_RUNS
     assert bug.warning in bug_report(bug, None)
+    if step := step_of(bug):
+        assert not harms_in(bug.warning_run, todays_rules_with(step.after)) & UNSAFE
 
 
-def test_the_bug_reports_and_the_site_have_the_verdict_on_each_option():
-    site = known_bugs_page().astext().replace("`", "")
+@pytest.mark.parametrize("bug", BUGS.values(), ids=lambda bug: bug.name)
+def test_a_report_fits_two_screens_and_gives_the_place_in_the_order(bug, capsys):
+    lines_of_the_searches = 2
+    show_any_bug(bug, {}, {}, is_whole=False)
+    printed, step = capsys.readouterr().out, step_of(bug)
 
-    for option in OPTIONS:
-        assert option_verdict(option, RESULTS, has_ids=False) in bug_report(option.bug, None)
-        assert option_verdict(option, RESULTS).replace("`", "") in site
-
-
-@pytest.mark.parametrize("bug", BUGS.values(), ids=lambda it: it.name)
-def test_a_report_keeps_its_warnings_from_the_plan_to_the_pull_request(bug):
-    """A report has a plan, a verification and a pull request's text.
-
-    The plan says what is unsafe or untried, the verification gives the command, and the request
-    names every change that is needed.
-    """
-    plan, verification, request = re.split("## Verification|## PR", bug_report(bug, None))
-    options = plan.partition("Do nothing")[0]
-
-    assert "repairs=" not in verification
-    assert (f"{bug.name} --fixes" in verification) == bool(change_sets_of([bug]))
-    assert (f"unsafe alone.* {why_unsafe(bug)}" in options) == bool(why_unsafe(bug))
-    if chosen := recommended_option(bug, RESULTS):
-        assert all(f"`{name}`" in request for name in chosen.with_prerequisites - {bug.name})
-        assert ("We did not try it on" in plan) == bool(untried_counterexamples(bug))
-        assert all(f"`{name}`" in plan.partition("**A.")[0] for name in scripts_of(bug).values())
-
-
-def test_a_verdict_begins_with_all_changes_of_its_option():
-    for option in OPTIONS:
-        opening = option_verdict(option, RESULTS).partition("Checked")[0]
-        assert all(f"`{name}`" in opening for name in option.alone - {option.bug.name})
+    assert len(printed.splitlines()) + lines_of_the_searches <= 48
+    for text in (" ".join(printed.split()), bug_report(bug, None)):
+        assert (f"as step {step.number} of" if step else "No step") in text
+        assert ("We compared our model" in text) == bool(step)
+        assert not re.search(r"(?i)\b(un)?safe\b", text)
 
 
 def test_the_name_of_a_case_leads_to_a_command_that_shows_its_run(capsys):
@@ -256,61 +253,55 @@ def test_the_name_of_a_case_leads_to_a_command_that_shows_its_run(capsys):
     assert "rec-" in capsys.readouterr().out
 
 
-def test_the_manual_names_the_option_that_no_prerequisite_makes_safe():
-    page = (ROOT / "docs/reference/holes.md").read_text("utf-8")
-    unsafe = [it for it in OPTIONS if it.changes and RESULTS[it.alone].harms]
-    (option,) = (it for it in unsafe if not it.needs_first)
-
-    assert f"Option {option.letter} of `{option.bug.name}` stays unsafe" in page
-
-
 @pytest.fixture
-def known_results(monkeypatch):
-    """Give the command the results that the tests above confirm, instead of searching again."""
+def compared_steps(monkeypatch):
+    """Give the command the recorded results, and collect the steps that it would compare."""
+    steps = []
+
+    def compare_step(step, _runs):
+        steps.append(step)
+        return RESULTS[step.after]
+
     monkeypatch.setattr(findings_fixes.output, "cores", lambda: 1)
-    monkeypatch.setattr(fix_check, "check_fix", lambda changes, *_: RESULTS[changes])
+    monkeypatch.setattr(fix_steps, "compare_step", compare_step)
+    monkeypatch.setattr(fix_steps, "replay_step", lambda _step, result, _runs: result)
+    return steps
 
 
-@pytest.mark.slow
-@pytest.mark.usefixtures("known_results")
-def test_the_command_names_what_a_fix_leaves_open_and_prints_its_harm(capsys, golden):
-    assert run(["findings", "refused-command", "--fixes"]) == 0
+def test_the_command_prints_the_step_and_the_run_against_option_a(compared_steps, capsys, golden):
+    assert run(["findings", "counter-off-edge", "--fixes"]) == 0
 
     printed = capsys.readouterr().out
-    assert "leaves F8" in " ".join(printed.partition("Check of B")[0].split())
-    assert "Without it, no client is harmed" in printed
+    assert compared_steps == [step_of(BUGS["counter-off-edge"])]
+    assert "the copies of rec-c0" in printed
     golden("findings", printed)
 
 
-@pytest.mark.usefixtures("known_results")
-@pytest.mark.parametrize("name", ["expired-range", "refused-command", "counter-off-edge"])
-def test_a_run_that_loses_a_record_names_it(name, capsys):
-    """The line after each reported loss must name a record, such as rec-a0."""
-    assert run(["findings", name, "--fixes"]) == 0
+@pytest.mark.slow
+def test_recording_compares_only_the_outdated_steps(compared_steps, monkeypatch, capsys, tmp_path):
+    monkeypatch.setattr(fix_steps, "is_current", lambda step, _: step != FIX_ORDER[-1])
 
-    details = re.findall(r"With the fix, an acknowledged.*\n(.*)", capsys.readouterr().out)
-    assert details
-    assert all("rec-" in each for each in details)
-
-
-@pytest.mark.usefixtures("known_results")
-def test_the_command_writes_json_and_the_record(capsys, tmp_path):
-    """Option A of this bug leaves the counterexample F8 open, and option B leaves none."""
-    options = ["--fixes", "--format", "json", "--out", str(tmp_path)]
-    assert run(["findings", "refused-command", *options]) == 0
+    assert run(["findings", "--fixes", "--format", "json", "--out", str(tmp_path)]) == 0
 
     report = json.loads(capsys.readouterr().out)
     validator("fixes").validate(report)
-    assert [it["checks"][0]["leaves_open"] for it in report["fixes"]] == [["F8"], []]
+    assert compared_steps == [FIX_ORDER[-1]]
+    assert all(fix["is_recommended"] == bool(fix["checks"]) for fix in report["fixes"])
     assert (tmp_path / "fix_results.json").read_text("utf-8") == recorded().as_text()
 
 
-@pytest.mark.usefixtures("known_results")
-def test_the_command_fails_if_a_fix_no_longer_does_what_its_report_says(monkeypatch, capsys):
-    monkeypatch.setattr(fix_check, "check_fix", lambda it, *_: replace(RESULTS[it], closes=()))
+@pytest.mark.usefixtures("compared_steps")
+@pytest.mark.parametrize(
+    ("change", "said"),
+    [({"closes": ()}, "leaves F85 open"), ({"costs": (Harm.RETENTION,)}, "now adds retention")],
+)
+def test_the_command_fails_if_a_step_differs_from_its_report(change, said, monkeypatch, capsys):
+    monkeypatch.setattr(
+        fix_steps, "replay_step", lambda _, result, _runs: replace(result, **change)
+    )
 
-    assert run(["findings", "low-horizon", "--fixes"]) == 1
-    assert "no longer closes F83" in capsys.readouterr().out
+    assert run(["findings", "late-binding", "--fixes"]) == 1
+    assert said in capsys.readouterr().out
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,112 @@
+"""Compares a step of the advised order with the step before it, for the record."""
+
+import ast
+import inspect
+import re
+from collections.abc import Sequence
+from dataclasses import replace
+
+from malachi_model.checker.model.edits.fix_watcher import try_guided_runs
+from malachi_model.checker.model.malachi.bugs.bugs import FIRST
+from malachi_model.checker.model.malachi.bugs.plan import FixStep, bugs_closed_by
+from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
+from malachi_model.checker.model.malachi.fixes.fix_check import (
+    CASES,
+    Comparison,
+    closed_cases,
+    script_named,
+)
+from malachi_model.checker.model.malachi.fixes.fix_results import FixResult, Harm, name_of
+from malachi_model.checker.model.malachi.fixes.local_fixes import LOCAL_FIXES, todays_rules_with
+from malachi_model.checker.model.malachi.scopes.naming import name_of_run
+from malachi_model.checker.search.report import collector_paused
+from malachi_model.checker.versions.definitions import form_of, hash_of_text, parse_stripped
+from malachi_model.checker.versions.recorded_rules import TARGET, current_sources
+
+RANDOM_RUNS = 200
+GUIDED_RUNS = 400
+SEEDS_OF_A_STEP = 10_000
+"""Each step has seeds of its own, so that the order as a whole meets more runs."""
+
+
+def guided_runs_for(step: FixStep) -> int:
+    """Return how many guided runs a step gets: none once the leading bugs are closed."""
+    return 0 if FIRST.keys() <= set(bugs_closed_by(step.before)) else GUIDED_RUNS
+
+
+def comparison_of(step: FixStep) -> Comparison:
+    """Return a new comparison of the rules before and after a step."""
+    return Comparison(todays_rules_with(step.before), todays_rules_with(step.after))
+
+
+def compare_step(step: FixStep, stored_runs: Sequence[str]) -> FixResult:
+    """Run all trials on a step."""
+    comparison, seed = comparison_of(step), step.number * SEEDS_OF_A_STEP
+    with collector_paused():
+        prefixes = comparison.try_prefixes((*CASES.values(), *stored_runs))
+        comparison.try_short_runs()
+        comparison.try_random_runs(RANDOM_RUNS, seed)
+        if guided_runs := guided_runs_for(step):
+            try_guided_runs(comparison, guided_runs, seed + RANDOM_RUNS)
+        harms = {}
+        for harm in Harm:
+            if runs := [run for run in comparison.worse if run.harm is harm]:
+                shortest = min(runs, key=lambda run: len(run.player.played))
+                harms[harm] = name_of_run(comparison.shrink(shortest), ())
+    return FixResult(
+        closed_cases(comparison.after),
+        harms,
+        tuple(harm for harm in Harm if harm in comparison.costs),
+        RANDOM_RUNS,
+        guided_runs,
+        prefixes,
+        len(comparison.worse),
+        rules_hash(step),
+    )
+
+
+def replay_step(step: FixStep, result: FixResult, stored_runs: Sequence[str]) -> FixResult:
+    """Return a step's result with what the cases and the stored runs show now."""
+    comparison = comparison_of(step)
+    found: dict[Harm, str] = {}
+    for name in dict.fromkeys((*result.harms.values(), *stored_runs)):
+        comparison.try_script(script_named(name))
+        if comparison.worse:
+            found.setdefault(comparison.worse.pop().harm, name)
+    harms = {harm: found[harm] for harm in Harm if harm in found}
+    worse_runs = max(result.worse_runs, len(harms))
+    return replace(
+        result, closes=closed_cases(comparison.after), harms=harms, worse_runs=worse_runs
+    )
+
+
+def is_current(step: FixStep, result: FixResult) -> bool:
+    """Return whether a result is for the present rules and fixes, and has all its runs."""
+    has_all_runs = (result.random_runs, result.guided_runs) == (RANDOM_RUNS, guided_runs_for(step))
+    return has_all_runs and result.rules_hash == rules_hash(step)
+
+
+def rules_hash(step: FixStep) -> str:
+    """Hash the code of Malachi's rules and of the fixes up to a step, without its comments.
+
+    A function that cites only later repairs is left out, so editing it outdates no earlier step.
+    """
+    in_force = todays_rules_with(step.after).repairs
+    later = {repair.rule_id for repair in REPAIRS.values() if repair.name not in in_force}
+    sources = [
+        text.decode() for path, text in current_sources().items() if not path.startswith(TARGET)
+    ]
+    for name in sorted(step.after & LOCAL_FIXES.keys()):
+        sources += (inspect.getsource(fix) for fix in LOCAL_FIXES[name].values() if callable(fix))
+    forms = [name_of(step.before), step.name]
+    for source in sources:
+        unused = {node.lineno for node in ast.parse(source).body if _cites_only(node, later)}
+        code = parse_stripped(source, is_typed=False).body
+        forms += (form_of(node) for node in code if node.lineno not in unused)
+    return hash_of_text("\n".join(forms))
+
+
+def _cites_only(node: ast.stmt, rule_ids: set[str]) -> bool:
+    docstring = ast.get_docstring(node) if isinstance(node, ast.FunctionDef) else None
+    cited = re.match(r"\[(.+?)\]", docstring or "")
+    return cited is not None and rule_ids.issuperset(cited[1].split(", "))
