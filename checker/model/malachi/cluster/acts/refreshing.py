@@ -230,7 +230,7 @@ def _restart_lines(now: Situation) -> Lines:
 
 
 @act("F restarts( and then recovers)?", "restart", _restart_lines, is_searched=True)
-def restart(cluster: Cluster, recovers_later: str | None) -> None:
+def restart(cluster: Cluster, recovers_later: str | None = None) -> None:
     """[RFR-28] Restart a frontend, which then reads the control plane and learns where ranges end.
 
     Its waiting produces fail, and it keeps only its options.
