@@ -23,7 +23,7 @@ from malachi_model.spec.commands import (
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Failed, MetadataUnavailable, NoSuchSegment, Ok
 from malachi_model.spec.values import replace
-from malachi_model.spec.vocabulary import START, Cursor, RangeId, SegmentId, State
+from malachi_model.spec.vocabulary import START, Cursor, Page, RangeId, SegmentId, State
 
 R0 = RangeId("t", 0)
 S0, S1 = SegmentId(R0, 0), SegmentId(R0, 1)
@@ -251,7 +251,7 @@ def test_a_consumer_passes_an_unrecovered_ancestor():
     cluster, child = after(WRITE, "f1 splits r0 at once"), RangeId("t", 1)
     front = replace(cluster.frontend("f1"), offsets=Map(), unrecovered=frozenset({R0}))
 
-    assert consume(cluster.rules, cluster, front, child).cursor == Cursor(1, 0)
+    assert consume(cluster.rules, cluster, front, child) == Page((), Cursor(1, 0), ())
     assert consume(cluster.rules, cluster, front, R0) == MetadataUnavailable()
     assert consume(RAFT, cluster, front, child) == MetadataUnavailable()
 
