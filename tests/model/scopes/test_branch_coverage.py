@@ -37,8 +37,8 @@ RARE_MIXES = (
 """Few seeds draw these acts and faults together. They lead to an unrecovered ancestor, to a split
 of a head without replicas or entry, and to the order to delete a copy that never was."""
 NOT_DRAWN = {"demand_service", "plan_at_the_leader", "probes_are_answered", "nothing_arrives"}
-NOT_DRAWN |= {"finish_healing", "open_idle_stream"}
-"""The audit's own acts, the tasks of today's callers, and a step that a script has wrong."""
+NOT_DRAWN |= {"finish_healing", "come_back_blank", "open_idle_stream"}
+"""The audit's own acts, the tasks of today's callers, and what only a script does."""
 WITHIN_A_STEP = {
     *("has_healed", "finish_settling", "has_settled", "release", "sweep_again"),
     *("orphans_are_held", "parent_answers", "primary_answers", "send_failover"),

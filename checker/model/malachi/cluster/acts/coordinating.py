@@ -95,7 +95,7 @@ def come_back(cluster: Cluster, broker: Broker) -> None:
             cluster.set_copy("copy", segment_id, broker, kept)
 
 
-@act(r"(b\d) comes back without its disk", "")
+@act(r"(b\d) comes back without its disk", "", lambda _: ())
 def come_back_blank(cluster: Cluster, broker: Broker) -> None:
     """Bring a broker back without its copies, and let nobody notice. Only scripts do this."""
     for segment_id, copies in sorted(cluster.disks.items()):
