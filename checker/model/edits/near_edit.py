@@ -277,7 +277,8 @@ class NearEdit:
         self._endings = _Endings()
         self._differing = _Places(self._dice, self._endings)
         """The places at which the edited code has given another result."""
-        self._others = _Places(self._dice, self._endings)
+        # Known bugs do not count here: they lead to the rare states in which an edit may differ.
+        self._others = _Places(self._dice, _Endings())
         """The places at which it has run, and has given the recorded result."""
         self._suspect = _Places(self._dice, self._endings)
         """The places at which it has sent a message that violates its guarantee."""
