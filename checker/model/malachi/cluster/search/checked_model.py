@@ -20,10 +20,11 @@ from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
 from malachi_model.checker.model.malachi.invariants.known_counterexamples import Tolerance
 from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.search.model import Guard, Model, Outcome, Parts, Step, StepLaw, Verdicts
+from malachi_model.checker.versions.patching import register_cache
 from malachi_model.spec.maps import Map
 from malachi_model.spec.premises import Judgement, clause_cited, in_words
 
-_CACHE_IGNORES = ("create_cluster_search",)  # like the general search, it is no part of a model
+_CACHE_IGNORES = ("create_cluster_search", "register_cache")  # they are no part of a model
 
 
 class Way(NamedTuple):
@@ -44,6 +45,11 @@ class JudgedRule:
         self.space, self.step = space, step
         self._last: Sequence[Way] = ()
         self._values: Sequence[Hashable] = ()
+        register_cache(self)
+
+    def cache_clear(self) -> None:
+        """Forget the latest outcomes, which refer to results in the stepper's memos."""
+        self._last, self._values = (), ()
 
     def __reduce__(self) -> tuple[object, ...]:
         """Pickle the rule without its caches, which change no result.
