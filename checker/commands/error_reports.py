@@ -1,6 +1,8 @@
 """What a command reports when it ends with an exception: the message, the run and the edits."""
 
+import re
 from dataclasses import dataclass
+from traceback import extract_tb
 
 import click
 
@@ -10,6 +12,11 @@ from malachi_model.checker.support.job_logs import is_on_github
 from malachi_model.checker.support.output import complain
 from malachi_model.checker.support.rule_errors import as_rule_error
 from malachi_model.checker.versions import edits
+
+WRONG_TYPE = (
+    "The checker's own code raised this. To rule out that an edited function returns a wrong type,"
+    " run `mypy`."
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,11 +45,7 @@ class ErrorReport:
 
 
 def error_report(error: BaseException) -> ErrorReport:
-    """Return the report of an exception.
-
-    A failure of the checker counts as the user's error if a rule was edited: a wrong result of a
-    rule fails only where it is used.
-    """
+    """Return the report of an exception. Only its traceback can put the blame on a rule."""
     line, code = error_line(error)
     if isinstance(error, CommandError):
         return ErrorReport(line, code, error.details)
@@ -50,19 +53,27 @@ def error_report(error: BaseException) -> ErrorReport:
     if rule is None and code is not Exit.INTERNAL:
         return ErrorReport(line, code)
     edited = edits.edited_definitions()
+    rule = rule or _unusable_result(error, edited)
     if rule is None:
-        suspect = next((each for each in edited if each.is_rule), None)
-        if suspect is None:
-            return ErrorReport(line, code)
-        failure = (
-            str(error) if isinstance(error, ModelError) else f"{type(error).__name__}: {error}"
-        )
-        said = f"the model fails after an edit, so check what {suspect.name} takes and returns"
-        rule = RuleError(f"{said}: {failure}", suspect.path, suspect.line, suspect.name)
-        rule.run = error.run if isinstance(error, ModelError) else None
+        run = error.run if isinstance(error, ModelError) else None
+        hints = [WRONG_TYPE] if any(edit.is_rule for edit in edited) else []
+        return ErrorReport(line, code, (*(run.lines() if run else ()), *hints))
     details = [*rule.run.lines()] if rule.run else []
     details += [edits.edits_sentence(edited, first=[rule.function])] if edited else []
     return ErrorReport(str(rule), Exit.USAGE, tuple(details), rule)
+
+
+def _unusable_result(error: BaseException, edited: list[edits.Edit]) -> RuleError | None:
+    """Return the error of an edited rule, if the very line that calls that rule has failed."""
+    frames = extract_tb((error.__cause__ or error).__traceback__)
+    called = re.findall(r"(\w+)\(", frames[-1].line or "") if frames else []
+    edit = next((it for it in edited if it.is_rule and it.name in called), None)
+    if edit is None:
+        return None
+    said = f"a call of {edit.name} fails, so check what it takes and returns: {error}"
+    rule = RuleError(said, edit.path, edit.line, edit.name)
+    rule.run = error.run if isinstance(error, ModelError) else None
+    return rule
 
 
 def show_error(report: ErrorReport) -> None:

@@ -18,6 +18,7 @@ from malachi_model.checker.support.process_memory import resident_bytes
 from malachi_model.checker.support.processes import REQUEST
 from malachi_model.checker.versions.evidence import Evidence, gathering
 
+Control = Literal["new", "inherited", "undecided"]
 Verdict = Literal["holds", "broken", "unfinished"]
 SAMPLED_COORDINATOR = "the coordinator"
 """In `Report.sampled`: only random runs show that the search covers all that a coordinator does."""
@@ -124,6 +125,8 @@ class Trace:
     """The number of moves before the cycle; the remaining moves repeat for ever."""
     remark: str = ""
     """A note for the reader on what happens after the trace's last step, or empty."""
+    control: Control | None = field(default=None, compare=False)
+    """After an edit, what the same run has shown on the recorded rules."""
 
 
 @dataclass(frozen=True, slots=True)

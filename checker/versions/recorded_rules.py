@@ -119,6 +119,8 @@ def are_rules_edited() -> bool:
 
     These are all modules of `reference` outside the folder of the target protocol.
     """
+    if any(isinstance(finder, _RecordFinder) for finder in sys.meta_path):
+        return False  # this process runs the recorded rules
     return any(not name.startswith(TARGET) for name in edited_files())
 
 
@@ -165,37 +167,36 @@ def _replaced_by(sources: Mapping[str, bytes]) -> dict[str, bytes]:
     return replaced or dict(_read_record().replaced)
 
 
-def import_recorded_rules() -> None:
+def import_recorded_rules(*, is_whole: bool = False) -> None:
     """Let this process, which has not yet imported any rule, import the recorded ones instead.
 
     A module that the record lacks cannot be imported, since otherwise the edit would be compared
     with itself.
 
-    Two parts stay the current ones: the target's modules, and the hash function in `hashing`. An
+    Unless `is_whole`, the target's modules and the hash function stay the current ones. An
     implementation may choose any hash function (PLC-21). But under another one the replicas would
     be placed elsewhere, so the same faults would hit other copies, and the runs could not be
     compared.
     """
     package = import_module("malachi_model.reference")
-    # Import the parts that stay current before the record takes over.
-    import_module("malachi_model.reference.target")
-    import_module("malachi_model.reference.hashing")
-    sys.meta_path.insert(0, _RecordFinder(recorded_sources()))
+    kept = () if is_whole else (TARGET, "hashing.py")
+    sources = {name: text for name, text in recorded_sources().items() if not name.startswith(kept)}
+    sys.meta_path.insert(0, _RecordFinder(sources))
     for name in current_sources().keys() - recorded_sources().keys():
-        if not name.startswith(TARGET):
+        if not name.startswith(kept):
+            module = name.removesuffix(".py").replace("/", ".")
             # None in `sys.modules` makes the import of that name fail.
-            sys.modules[f"{package.__name__}.{name.removesuffix('.py')}"] = None  # type: ignore[assignment] # Python allows it
+            sys.modules[f"{package.__name__}.{module}"] = None  # type: ignore[assignment] # Python allows it
 
 
 class _RecordFinder:
-    """An import hook that finds the modules of Malachi's protocol in the record."""
+    """An import hook that finds modules of the rules in the record."""
 
     def __init__(self, sources: Mapping[str, bytes]) -> None:
         self._loaders: dict[str, _TextLoader] = {}
         for file, source in sources.items():
-            if not file.startswith(TARGET):
-                name = "malachi_model.reference." + file.removesuffix(".py").replace("/", ".")
-                self._loaders[name] = _TextLoader(name, str(PATH / file), source)
+            name = "malachi_model.reference." + file.removesuffix(".py").replace("/", ".")
+            self._loaders[name] = _TextLoader(name, str(PATH / file), source)
 
     def find_spec(self, name: str, _path: object, _target: object = None) -> ModuleSpec | None:
         """Return how to import a recorded module; None for any other module."""

@@ -11,6 +11,7 @@ from dataclasses import MISSING, fields
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.target.invariants.client_results import ClientHarm
 from malachi_model.checker.model.target.invariants.harms import subject_of
+from malachi_model.checker.model.target.invariants.invariant_checker import OWN
 from malachi_model.checker.model.target.invariants.ranking import worst_first
 from malachi_model.checker.model.target.invariants.truth import (
     Call,
@@ -81,10 +82,10 @@ SETTING_MEANINGS = {
 """A setting that an edit has added is missing here, and is printed without a meaning."""
 
 
-def counterexample_lines(run: Run) -> Iterator[str]:
+def counterexample_lines(run: Run, *, marks_cause: bool = True) -> Iterator[str]:
     """Yield the story of a run, and then each invariant that it violates."""
     violations = worst_first(run.player.violations)
-    yield from story_lines(run, violations[0].harm, cause_of(run))
+    yield from story_lines(run, violations[0].harm, cause_of(run) if marks_cause else None)
     yield from wording.harm_lines((), violations)
 
 
@@ -96,18 +97,21 @@ def story_in_scope(scope: Scope, trace: Trace, *, is_named: bool) -> tuple[list[
     """
     model, invariant = scope.build(), trace.law.name
     run, origin = run_of(model, trace), ""
+    # With a user's own invariant, the edit may be the feature that should have kept it.
+    is_own = any(own.__name__ == invariant for some in OWN.added.values() for own in some)
+    cause = None if trace.control == "inherited" and not is_own else cause_of(run)
     if invariant not in run.broken:
         if trace.loop != len(trace.moves) and not is_at_rest(trace):
             return None
         # The run is stuck, which none of its steps shows.
         harm = harm_of(model, trace)
-        return story_lines(run, harm, cause_of(run), f", in {scope.name}"), f"{harm}."
+        return story_lines(run, harm, cause, f", in {scope.name}"), f"{harm}."
     if is_named:
         origin = f", in {scope.name}"
     elif not scope.again:  # A random run has been simplified before it became a scope.
         run, origin = simplified(run, invariant), f", shrunk from one in {scope.name}"
     harm = dict(run.player.violations)[invariant]
-    return story_lines(run, harm, cause_of(run), origin), f"{harm}."
+    return story_lines(run, harm, cause, origin), f"{harm}."
 
 
 def stuck_lines(scope: Scope, trace: Trace) -> list[str]:

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 from junitparser import Skipped, TestCase
 
-from malachi_model.checker.commands.core.checking.check_edit import EditCheck, probe_text
+from malachi_model.checker.commands.core.checking.check_edit import VIOLATED, EditCheck, probe_text
 from malachi_model.checker.commands.core.checking.check_functions import difference_lines
 from malachi_model.checker.commands.core.checking.check_state import CheckState
 from malachi_model.checker.commands.core.checking.check_summary import (
@@ -181,7 +181,7 @@ def _expected_failure(causes: Sequence[str]) -> Skipped:
 def _edit_test(check: EditCheck) -> TestCase:
     """Return the JUnit test case for the outcome of an edit."""
     case, text = junit_case("the rules behave as recorded", "edit"), "\n".join(check.lines())
-    if check.outcome in {"not exercised", "unfinished"}:
+    if check.outcome in {"inherited", "not exercised", "unfinished"}:
         case.result = [Skipped(check.sentence)]
     elif check.outcome == "not equivalent" and not check.is_recorded:
         case.result = [Skipped(f"{check.sentence} {check.next_step}")]
@@ -311,7 +311,7 @@ def _unreached_lines(searched: Searched) -> Iterator[str]:
 
 def _edit_section(check: EditCheck | None) -> Iterator[str]:
     """Yield the part of the summary on an edit that breaks no invariant."""
-    if check is not None and check.outcome != "broken":
+    if check is not None and check.outcome not in VIOLATED:
         block = code_block("\n".join(check.lines()))
         yield from ("", f"### The edit: {check.outcome}", "", "\n".join(block))
 

@@ -99,7 +99,11 @@ def _violations(run: CheckState) -> Iterator[Failed]:
         for name in dict.fromkeys([broken.scope.name, *broken.scopes]):
             is_random = failed_run is not None and name == failed_run.scope.name
             subject = "the random runs" if is_random else short_name(name)
-            yield Failed(subject, f"a run violates {broken.invariant.name}", "broken")
+            reason = f"a run violates {broken.invariant.name}"
+            if check_report.is_inherited(broken.trace):
+                yield Failed(subject, f"{reason}, as it did before your edit", "inherited")
+            else:
+                yield Failed(subject, reason, "broken")
     for name, analyses in run.seen.items():
         if analyses.complaints:
             reason = "the rules or the invariants are not deterministic"

@@ -169,6 +169,12 @@ class CheckState:
         return self.campaigns.failed_run is not None or any(each.trace for each in reports)
 
     @property
+    def is_inherited(self) -> bool:
+        """Whether there are violations, and the recorded rules have them all."""
+        traces = [report.trace for _, report in self.reports if report.trace]
+        return bool(traces) and all(map(check_report.is_inherited, traces))
+
+    @property
     def lists_branches(self) -> bool:
         """Whether the report lists the branches of the reference that were never taken."""
         is_whole = self.campaigns.has_passed_documented_runs and not self.is_broken
@@ -199,7 +205,11 @@ class CheckState:
         if self.edited is None:
             has_failed = conclusion.verdict == "FAIL" or bool(self.error and self.error.rule)
             self.edited = check_report.suspected_edits(self.reports) if has_failed else []
-            if has_failed and not self.edited and self.edit_check is not None:
+            if (
+                has_failed
+                and not (self.edited or self.is_inherited)
+                and self.edit_check is not None
+            ):
                 self.edited = self.edit_check.edit.edits
         return self.edited
 

@@ -32,6 +32,7 @@ EDIT_RESULTS = {
     "not exercised": UNDECIDED,
     "not equivalent": UNDECIDED,
     "unfinished": UNFINISHED,
+    "inherited": UNFINISHED,
     "broken": UNFINISHED,  # by another protocol, which has ended the check
 }
 """The result of an edited protocol that has violated nothing, for each outcome of the edit."""

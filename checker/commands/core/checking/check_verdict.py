@@ -125,7 +125,7 @@ def _further_reading(run: CheckState, *, has_known_bugs: bool) -> str:
 def _remedy(run: CheckState, items: Sequence[Item]) -> str:
     """Return what to do after a check that has not passed. A counterexample has its own advice."""
     if run.is_broken or run.error is not None:
-        return ""
+        return "Fix that fault first, and then check your edit again." if run.is_inherited else ""
     if run.recording_advice:
         return run.recording_advice
     if is_only_changed(items) and (advice := _how_to_record(run)):

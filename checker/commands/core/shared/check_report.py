@@ -36,8 +36,9 @@ from malachi_model.checker.report.malachi.runs.malachi_stories import story_of_s
 from malachi_model.checker.report.run_harm import describe_harm
 from malachi_model.checker.search.audit import AuditError
 from malachi_model.checker.search.report import GoalReport, InvariantReport, Report, Trace
+from malachi_model.checker.support.output import complain
 from malachi_model.checker.support.verdicts import Untested
-from malachi_model.checker.support.wording import counted
+from malachi_model.checker.support.wording import counted, printable
 from malachi_model.checker.versions import edits
 from malachi_model.checker.versions.edits import Edit
 from malachi_model.spec.premises import laws_read
@@ -48,6 +49,12 @@ if TYPE_CHECKING:
 
 INCOMPLETE = "no violation found in the states checked, but the search is incomplete"
 """A search that stops early may have collected states that it has not checked."""
+CONTROLS = {
+    "inherited": "This fault was there before your edit: the recorded rules violate the same"
+    " invariant in this run, for the same record or request.",
+    "undecided": "This fault may have been there before your edit: a replay on the recorded rules"
+    " could not decide that.",
+}
 
 
 def size_mismatch(scope: Scope, report: Report) -> str | None:
@@ -260,6 +267,8 @@ def as_json(scope: Scope, report: Report) -> dict[str, object]:
         content["without"] = list(scope.without)
     if report.trace is not None:
         content["trace"] = trace_json(displayed_trace(scope, report.trace))
+        if report.trace.control:
+            content["control"] = report.trace.control
     return content
 
 
@@ -368,11 +377,43 @@ def broken_invariants(searched: Searched) -> tuple[BrokenInvariant, ...]:
             found.setdefault(report.trace.law.name, []).append(place)
     invariants = []
     for places in found.values():
-        _, _, scope, trace = min(places, key=lambda each: each[:2])
+        _, _, scope, trace = min(places, key=lambda each: (is_inherited(each[3]), *each[:2]))
         invariants.append(
             BrokenInvariant(trace.law, scope, trace, tuple(each[2].name for each in places))
         )
-    return tuple(sorted(invariants, key=_sort_key))
+    return tuple(sorted(invariants, key=lambda it: (is_inherited(it.trace), _sort_key(it))))
+
+
+def is_inherited(trace: Trace) -> bool:
+    """Return whether the recorded rules have a violation too. The edit's own are shown first."""
+    return trace.control == "inherited"
+
+
+def with_controls(searched: Searched) -> list[tuple[Scope, Report]]:
+    """After an edit, give counterexamples their `control`, until one is not inherited."""
+    results = list(searched)
+    if not broken_invariants(results):
+        return results
+    edited = [edit for edit in edits.edited_definitions() if edit.is_rule]
+    while edited and (first := broken_invariants(results)[0]).trace.control is None:
+        from malachi_model.checker.report.control import control_of  # noqa: PLC0415 - slow to import
+
+        trace = replace(first.trace, control=control_of(first.scope, first.trace, edited))
+        results = [
+            (scope, replace(report, trace=trace) if report.trace is first.trace else report)
+            for scope, report in results
+        ]
+    return results
+
+
+def control_lines(trace: Trace) -> list[str]:
+    """Return what the recorded rules did in a run, unless that confirms the edit as its cause."""
+    return [wrap_sentence(CONTROLS[trace.control])] if trace.control in CONTROLS else []
+
+
+def edits_to_blame(trace: Trace) -> list[Edit]:
+    """Return the edits that may have caused a violation. A control clears only those of rules."""
+    return [it for it in edits.edited_definitions() if not (it.is_rule and is_inherited(trace))]
 
 
 def _sort_key(broken: BrokenInvariant) -> tuple[bool, int, int]:
@@ -474,9 +515,36 @@ def failure_lines(
         )
     if len(shown) < len(others):
         yield f"also violated: {len(others) - len(shown)} more invariants; -v lists them"
-    if first.scope.is_target and (story := _target_story_lines(first, is_named=is_named)):
-        yield from story
-        return
+    yield from control_lines(first.trace)
+    try:
+        story = _target_story_lines(first, is_named=is_named) if first.scope.is_target else []
+        which = " to the most harmful one" if others else ""
+        story = story or [*_story_lines(first, which, is_whole=is_whole, is_named=is_named)]
+    except Exception as error:  # noqa: BLE001 - the violation matters more than its story
+        complain(
+            "the checker could not explain a failing run, so the report has only its steps. The"
+            " failure itself is real.",
+            [shorten(repr(error), LONGEST)],
+        )
+        story = plain_failure_lines(first)
+    yield from story
+
+
+def plain_failure_lines(broken: BrokenInvariant) -> list[str]:
+    """Return a counterexample as the search has left it, without running any rule again."""
+    invariant, moves = broken.invariant, broken.trace.moves
+    return [
+        f"The run has {counted(len(moves), 'step')}:",
+        *(printable(f"{number:>2}. {move.label}") for number, move in enumerate(moves, 1)),
+        f"broken: {invariant.name} [{invariant.clause}]",
+        f"See it again: {broken.scope.command}",
+    ]
+
+
+def _story_lines(
+    first: BrokenInvariant, which: str, *, is_whole: bool, is_named: bool
+) -> Iterator[str]:
+    """Yield the report on a counterexample. `which` is as in `heading_line`."""
     invariant, scope, trace, source = first.invariant, first.scope, first.trace, ""
     if scope.script and not (is_named and scope.is_one_run):
         from malachi_model.checker.report.malachi.runs.shrunk_runs import shrunk_counterexample  # noqa: PLC0415 - slow to import
@@ -484,11 +552,10 @@ def failure_lines(
         if shrunk := shrunk_counterexample(scope, trace):
             source, is_whole = "" if scope.is_one_run else scope.name, False
             scope, trace = shrunk
-    edited = edits.edited_definitions()
+    edited = edits_to_blame(first.trace)
     effect = first_changed_step(scope, trace, edited)
     told = story_of_scope(scope, trace, edited)
     is_abridged = told.is_long and not is_whole
-    which = " to the most harmful one" if others else ""
     # The harm of a broken rule may need the acts that shrinking has removed.
     harmful = (
         (first.scope, first.trace)
@@ -504,7 +571,8 @@ def failure_lines(
     if more := [name for name in first.scopes if name != first.scope.name]:
         yield names_line("  Also in: ", more)
     yield from () if effect else known_counterexample_hint(scope, invariant.name)
-    yield from _experiment_lines(scope, invariant.name)
+    if not is_inherited(first.trace):
+        yield from _experiment_lines(scope, invariant.name)
     yield from edit_lines(edited, effect.functions if effect else ())
     if not scope.again:
         yield f"To see which other invariants are violated, add --without {invariant.name}"
@@ -534,7 +602,7 @@ def _target_story_lines(broken: BrokenInvariant, *, is_named: bool) -> list[str]
     lines = ["", *story, "", *broken_lines(scope, invariant, harm)]
     if more := [name for name in broken.scopes if name != scope.name]:
         lines.append(names_line("  Also in: ", more))
-    lines += edit_lines(edits.edited_definitions())
+    lines += edit_lines(edits_to_blame(broken.trace))
     if not scope.again:
         lines.append(f"To see which other invariants are violated, add --without {invariant.name}")
     return [*lines, f"See it again: {scope.command}"]
@@ -568,6 +636,7 @@ def suspected_edits(searched: Searched) -> list[Edit]:
     """Return the edits, beginning with those that change the most harmful counterexample."""
     edited = edits.edited_definitions()
     for broken in broken_invariants(searched)[:1]:
+        edited = edits_to_blame(broken.trace)
         if effect := first_changed_step(broken.scope, broken.trace, edited):
             return edits.ranked(edited, effect.functions)
     return edited

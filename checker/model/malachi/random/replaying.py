@@ -5,8 +5,8 @@ and the detectors of known bugs import the reference too, so replacing a few fun
 enough. A child process therefore imports the recorded rules in the place of today's, and then
 imports the checker.
 
-The two processes exchange pickles over pipes. For example, the parent sends a `Replay` with a
-failing script, and the child answers with a `Replayed` that names the violated invariants.
+The two processes exchange pickles over pipes. For example, the parent sends a call that plays a
+`Replay`, and the child answers with a `Replayed` that names the violated invariants.
 """
 
 import atexit
@@ -14,9 +14,10 @@ import os
 import pickle
 import subprocess
 import sys
+from collections.abc import Callable
 from contextlib import suppress
-from functools import cache
-from typing import NamedTuple
+from functools import cache, partial
+from typing import NamedTuple, TypeVar
 
 from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.calls.todays_rules import OF_TODAY, rules_for_callers
@@ -26,11 +27,12 @@ from malachi_model.checker.model.malachi.random.player import Player
 from malachi_model.checker.model.malachi.random.rule_invariants import TracedPlayer
 from malachi_model.checker.support.output import complain
 
+Answer = TypeVar("Answer")
 PROGRAM = f"""
 import sys
-sys.path[:] = sys.argv[1:]
+sys.path[:] = sys.argv[2:]
 from malachi_model.checker.versions.recorded_rules import import_recorded_rules
-import_recorded_rules()
+import_recorded_rules(is_whole=sys.argv[1] == "True")
 from {__name__} import serve_replays
 serve_replays()
 """
@@ -72,17 +74,24 @@ class Replayed(NamedTuple):
 
 def replay_on_recorded_rules(replay: Replay) -> Replayed | None:
     """Play a run on the recorded rules; return None if they cannot play it."""
-    process = _replaying_process(os.getpid())
+    answer = call_on_recorded_rules(partial(_replayed, replay), is_whole=False)
+    if answer is None:
+        _warn_once()
+    return answer
+
+
+def call_on_recorded_rules(call: Callable[[], Answer], *, is_whole: bool) -> Answer | None:
+    """Make a call in the child; return None if it fails there. See `import_recorded_rules`."""
+    process = _replaying_process(os.getpid(), is_whole=is_whole)
     assert process.stdin is not None, "it has a pipe"
     assert process.stdout is not None, "it has a pipe"
     try:
-        pickle.dump(replay, process.stdin)
+        # The outer pickle keeps the pipe in step if the child lacks a class of the inner one.
+        pickle.dump(pickle.dumps(call), process.stdin)
         process.stdin.flush()
-        answer: Replayed | None = pickle.load(process.stdout)  # noqa: S301 - from our own process
+        answer: Answer | None = pickle.load(process.stdout)  # noqa: S301 - from our own process
     except (OSError, EOFError, pickle.UnpicklingError):
         answer = None  # the checker imports something that the recorded rules lack
-    if answer is None:
-        _warn_once()
     return answer
 
 
@@ -96,13 +105,13 @@ def _warn_once() -> None:
 
 
 @cache
-def _replaying_process(_parent: int) -> subprocess.Popen[bytes]:
+def _replaying_process(_parent: int, *, is_whole: bool) -> subprocess.Popen[bytes]:
     """Start the child that has the recorded rules, or return the one that is running.
 
     `_parent` is the caller's process id. As the key of the cache, it gives each fork its own child.
     """
     process = subprocess.Popen(  # noqa: S603 - our own program
-        [sys.executable, "-c", PROGRAM, *sys.path],
+        [sys.executable, "-c", PROGRAM, str(is_whole), *sys.path],
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         stderr=subprocess.DEVNULL,
@@ -120,21 +129,20 @@ def _end_process(process: subprocess.Popen[bytes]) -> None:
 
 
 def serve_replays() -> None:
-    """Answer each `Replay` on standard input with its `Replayed`, or None, until the input ends."""
+    """Answer each call on standard input with its result, or None, until the input ends."""
     answers, sys.stdout = sys.stdout.buffer, sys.stderr  # a rule may print
     with suppress(EOFError):
         while True:
             request = pickle.load(sys.stdin.buffer)  # noqa: S301 - from our own process
-            pickle.dump(_replayed(request), answers)
+            answer = None
+            with suppress(Exception):  # such as an act that needs a rule which is newer
+                answer = pickle.loads(request)()  # noqa: S301 - as above
+            pickle.dump(answer, answers)
             answers.flush()
 
 
-def _replayed(replay: Replay) -> Replayed | None:
-    """Play a run in the child. Return None if the recorded rules cannot play it."""
-    try:
-        player = replay.play()
-    except Exception:  # noqa: BLE001 - such as an act that needs a rule which is newer
-        return None
+def _replayed(replay: Replay) -> Replayed:
+    player = replay.play()
     return Replayed(
         player.broken,
         player.doubted,
