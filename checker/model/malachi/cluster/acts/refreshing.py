@@ -260,10 +260,13 @@ def start(cluster: Cluster, *, recovers_later: bool = False) -> None:
         each for each in heads if not any(one.fenced for one in cluster.copies(each).values())
     )
     cluster.report(facts.Restarted(frozenset(unfenced)))
-    if recovers_later:
-        cluster.then(recover)
-    else:
+    if not recovers_later:
         _recover_at_once(cluster)
+        return
+    # Today's Malachi serves nobody before its first recovery, but waits only briefly for answers.
+    if cluster.setup.is_today:
+        _recover_at_once(cluster, are_primaries_slow=True)
+    cluster.then(recover)
 
 
 def _begin_lines(now: Situation) -> Lines:
@@ -306,10 +309,10 @@ def _first_unused_number(numbers: Collection[int]) -> int:
     return next(each for each in count() if each not in numbers)
 
 
-def _recover_at_once(cluster: Cluster) -> None:
+def _recover_at_once(cluster: Cluster, *, are_primaries_slow: bool = False) -> None:
     """Learn where the ranges end within this step; today's Malachi also raises durable marks."""
     cluster.report(facts.RecoveryBegan(AT_ONCE))
-    _apply_recovery(cluster, AT_ONCE, _ask_for_ends(cluster))
+    _apply_recovery(cluster, AT_ONCE, _ask_for_ends(cluster, are_primaries_slow=are_primaries_slow))
     if cluster.setup.is_today:
         _raise_durable_marks(cluster, _durable_marks(cluster))
 
@@ -342,7 +345,7 @@ def _replica_ends(
     return {each: end_of(copies.get(each, empty)) for each in live}
 
 
-def _ask_for_ends(cluster: Cluster) -> Heard:
+def _ask_for_ends(cluster: Cluster, *, are_primaries_slow: bool = False) -> Heard:
     """[RFR-29] Find each range's end for a recovery; a primary may send records to followers.
 
     A sealed segment ends as the view lists it. For an active one the replicas are asked, and the
@@ -354,7 +357,7 @@ def _ask_for_ends(cluster: Cluster) -> Heard:
         topic, number = segment_id.range_id
         fault = cluster.about(topic, f"the primary of r{number} is mute")
         is_asked = end is None and replicas and cluster.is_up(replicas[0])
-        if is_asked and not cluster.injects_fault("recoveries", fault):
+        if is_asked and not are_primaries_slow and not cluster.injects_fault("recoveries", fault):
             _send_tail_to_followers(cluster, segment_id, segment)
             answers = _replica_ends(cluster, segment_id, segment)
             end, own = cluster.rules.recovered_end(segment, answers), answers[replicas[0]]
