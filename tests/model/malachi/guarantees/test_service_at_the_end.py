@@ -10,12 +10,14 @@ from malachi_model.checker.model.malachi.calls.rules import with_changes
 from malachi_model.checker.model.malachi.calls.todays_rules import rules_for_callers
 from malachi_model.checker.model.malachi.cluster.search.ordered import parse_step
 from malachi_model.checker.model.malachi.cluster.settings import Script
+from malachi_model.checker.model.malachi.fixes.local_fixes import todays_rules_with
 from malachi_model.checker.model.malachi.mechanisms.freedoms import keep_unlisted_heads
 from malachi_model.checker.model.malachi.random import drawing
 from malachi_model.checker.model.malachi.random.arguments import is_offered
 from malachi_model.checker.model.malachi.random.dice import Dice
 from malachi_model.checker.model.malachi.random.mixes import Theme
 from malachi_model.checker.model.malachi.random.player import Player
+from malachi_model.checker.model.parallel.campaign import ClusterSampler
 from malachi_model.reference import coordinating
 from malachi_model.spec.replies import Failed
 from malachi_model.spec.vocabulary import Cursor
@@ -60,6 +62,38 @@ def test_an_expired_head_that_stays_cached_locks_out_consumers_and_producers():
 
     assert played(*lines, rules=rules, leaders="alternating").broken == {STUCK}
     assert played(*lines, rules=rules, leaders="alternating", without={STUCK}).broken == {FAILED}
+
+
+@pytest.mark.parametrize(
+    ("bug", "fix", "broken", "acts"),
+    [
+        # f1 still takes itself for the leader, and serves only up to its old mark.
+        (
+            "stale-head",
+            "stale-head",
+            "no_consumer_is_caught_up_while_records_are_stored",
+            "f2 produces a0; f2 rolls; f2 produces c0; f2 drops r0.s0",
+        ),
+        # f2 gives out a cursor for an r5 that has more ancestors than the real r5.
+        (
+            "split-ids",
+            "fetch-topic",
+            STUCK,
+            (
+                "f2 splits r0; f1 splits r1; f2 splits r2; f2 merges r3 and r4;"
+                " consumer 2 reads through f2"
+            ),
+        ),
+    ],
+)
+def test_a_known_bug_denies_service_until_it_is_fixed(bug, fix, broken, acts):
+    player = played(*acts.split("; "), leaders="alternating")
+    fixed = played(*acts.split("; "), leaders="alternating", rules=todays_rules_with([fix]))
+    tolerance = ClusterSampler(frozenset(), "today").tolerance
+
+    assert player.broken == {broken}
+    assert tolerance.protocol_bug_of(broken, player.history.holes) == bug
+    assert not fixed.broken
 
 
 def test_a_circle_of_redirects_that_a_refresh_ends_is_excused():
@@ -130,14 +164,17 @@ def test_healing_may_take_many_passes_but_must_not_starve_a_segment(monkeypatch,
         assert all("b1" not in segment.replica_set for _, segment in player.situation().sealed)
 
 
-def test_a_restarted_frontend_knows_no_end_until_its_recovery_is_answered():
-    player, ends = Player(THREE_NODES, TODAY), []
+@pytest.mark.parametrize(("callers", "rules"), [("today", TODAY), ("documented", REPAIRED)])
+def test_a_restarted_frontend_knows_no_end_until_its_recovery_is_answered(callers, rules):
+    player, ends = Player(replace(THREE_NODES, callers=callers), rules), []
     steps = ("1: f1 produces a0 at once", "2: f1 restarts and then recovers", *["2: goes on"] * 2)
     for step in steps:
         player.play(parse_step(step))
-        ends.append([*player.frontend("f1").offsets.values()])
+        ends.append(sum(player.frontend("f1").offsets.values()))
+        player.play(parse_step("3: the consumer reads through f1"))
+        assert not player.broken
 
-    assert ends == [[1], [], [], [1]]
+    assert ends == [1, 0, 0, 1]
 
 
 def test_a_stream_that_sends_nothing_leaves_a_head_without_copies():
