@@ -1,71 +1,157 @@
-"""How much CPU time does `check` take, cold and after a correct edit, beside the last release?
+"""How much CPU time does `check` take, beside the last release?
 
-    python -m bench.speed.check_speed RELEASE [PATCH]
+    python -m bench.speed.check_speed RELEASE [--only PART] [--seed N]
 
-RELEASE is a checkout of 8c3ac871, and the rules of this checkout have to be recorded. Each of the
-two runs a cold check, and then a check after the patch, with the cache of the cold one as a user's
-has. The patch should be a correct change, since a violation ends a check early. The default one
-changes a step of most runs. The checks after the edit have no proof. Each check runs once.
+RELEASE is a checkout of 317a1a99, and the rules of this checkout have to be recorded. Each check
+runs once, with one job and without the proof. The exit code is 1 if a ratio misses its goal.
+
+    cold  a check with an empty cache, and then an unchanged one
+    edit  both of those, and then a check after a correct edit of the target, with their cache
+    news  the median time until a check without -x first tells of a violation, for eight stored
+          harmful edits that the seed draws. A check is stopped once it cannot change the result.
 """
 
+import math
+import os
+import re
 import shutil
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from pathlib import Path
+from random import Random
+from statistics import median, median_high
 from tempfile import TemporaryDirectory
+
+import psutil
 
 from bench.arguments import new_parser
 from malachi_model.checker.support.checkouts import has_sources
-from malachi_model.checker.versions.recorded_rules import are_rules_edited
-from testbed.checkouts import ROOT, Checkout, cpu_seconds_of_children
-from testbed.outcomes import outcome_of
+from malachi_model.checker.versions.recorded_rules import edited_files
+from testbed.checkouts import COMMAND, ROOT, Checkout, cpu_seconds_of_children
 from testbed.pinned_patches import change_rules
+from testbed.stored_edits import Edit, listed_edits
 
+CHECK = "check", "--jobs", "1", "--no-proof"
 PATCH = ROOT / "tests/data/earlier_changes/correct-followers-survive-restart.patch"
-MOST_COLD, MOST_AFTER_AN_EDIT = 1.1, 1.3
+GOALS = {"cold": 0.9, "unchanged": 0.15, "after a correct edit": 1.0, "first news": 0.5}
+NEWS = re.compile(r".*(violates an invariant|an invariant is broken|FAIL \(broken\)).*")
+EDITS, MOST_SECONDS = 8, 90
 
 
-def cpu_seconds(title: str, copy: Checkout, expected: str, *options: str) -> float:
-    """Measure a check. It has to end with the expected outcome, or its time says nothing."""
+def meets_goal(title: str, new: float, old: float) -> bool:
+    """Print a ratio, and return whether it is low enough."""
+    ratio = f"{new:.1f} / {old:.1f} CPU s = {new / old:.2f}"
+    print(f"{title}: {ratio} (goal {GOALS[title]})", flush=True)
+    return new <= GOALS[title] * old
+
+
+def cpu_seconds(copy: Checkout, verdict: str) -> float:
+    """Measure a check. It has to end with the expected verdict, or its time says nothing."""
     begun = cpu_seconds_of_children()
-    done = copy.run("check", "--format", "json", *options)
+    done = copy.run(*CHECK)
     seconds = cpu_seconds_of_children() - begun
-    outcome, evidence = outcome_of(done)
-    if outcome != expected or (outcome == "no edit" and done.returncode):
-        said = f"{title}: {outcome}, exit {done.returncode}, {seconds:.0f} CPU s: {evidence}"
-        raise SystemExit(said)
-    print(f"{title:<28} {seconds:5.0f} CPU s", flush=True)
+    if f"\n{verdict}" not in done.stdout:
+        said = done.stderr[-500:] + done.stdout[-2_000:]
+        raise SystemExit(f"{said}\nno {verdict} in {copy.root}, after {seconds:.0f} CPU s")
     return seconds
 
 
+def whole_checks(new: Checkout, old: Checkout, *, with_edit: bool) -> Iterator[bool]:
+    """Measure the checks that run to their end, and yield whether each meets its goal."""
+    for title in ("cold", "unchanged"):
+        yield meets_goal(title, cpu_seconds(new, "PASS"), cpu_seconds(old, "PASS"))
+    if with_edit:
+        for copy in (new, old):
+            change_rules(copy.root, PATCH)
+        times = (cpu_seconds(copy, "FAIL (changed)") for copy in (new, old))
+        yield meets_goal("after a correct edit", *times)
+
+
+def first_news(copy: Checkout, edit: Edit, most_seconds: float) -> float:
+    """Return the CPU seconds until the news of a violation; infinity if there is none in time."""
+    # A pinned patch outdates the whole cache, where a user has the other protocols' results.
+    protocol = "target" if edit.is_of_target else edit.protocol
+    command = [*COMMAND, *CHECK, *(["--protocol", protocol] if protocol else [])]
+    variables = os.environ | copy.variables | {"MALACHI_MODEL_CACHE": f"{copy.cache}-news"}
+    shutil.rmtree(f"{copy.cache}-news/verdicts", ignore_errors=True)
+    log, seconds = copy.root.parent / "log", 0.0
+    with edit.applied_to(copy), log.open("w") as output:
+        process = psutil.Popen(command, cwd=copy.root, env=variables, stdout=output, stderr=output)
+        try:
+            while process.poll() is None and seconds < most_seconds:
+                time.sleep(0.1)
+                with suppress(psutil.Error):
+                    family = process, *process.children(recursive=True)
+                    seconds = sum(sum(each.cpu_times()[:4]) for each in family)
+                if NEWS.search(log.read_text()):
+                    break
+        finally:
+            with suppress(psutil.Error):
+                process.kill()
+            process.wait()
+    news = NEWS.search(text := log.read_text())
+    if not (news or seconds >= most_seconds or "\nFAIL (changed)" in text):
+        raise SystemExit(f"{text[-2_000:]}\n{edit.name} cannot be checked in {copy.root}")
+    said = news[0][:110] if news else "no news"
+    print(f"  {copy.root.parent.name} {edit.name}: {seconds:.1f} CPU s, {said}", flush=True)
+    return seconds if news else math.inf
+
+
+def is_news_early(new: Checkout, old: Checkout, edits: Sequence[Edit]) -> bool:
+    """Compare the median times to the first news. The release's may be only a lower bound."""
+    times = [math.inf] * len(edits)
+    for at, edit in enumerate(edits):
+        times[at] = first_news(new, edit, min(MOST_SECONDS, median_high(times)))
+    if (needed := median(times) / GOALS["first news"]) == math.inf:
+        print(f"first news: half of the edits take more than {MOST_SECONDS} CPU s")
+        return False
+    least, exact = [0.0] * len(edits), set[int]()
+    # The median lies between two times. If only the lower is known, the others need more time.
+    for limit in (needed, 2 * needed):
+        for at, edit in enumerate(edits):
+            if at not in exact and median(least) < needed:
+                least[at] = min(limit, first_news(old, edit, limit))
+                if least[at] < limit:
+                    exact.add(at)
+        if 2 * len(exact) > len(edits):
+            break
+    if median(least) >= needed:
+        print("The release's median is a lower bound, so the ratio is an upper bound.")
+    return meets_goal("first news", median(times), median(least))
+
+
+def drawn_edits(release: Path, seed: int) -> list[Edit]:
+    """Draw from the harmful edits that both checkouts have stored."""
+    harmful = [
+        edit
+        for edit in listed_edits()
+        if edit.method == "check" and "broken" in edit.expected
+        if (release / f"tests/data/{edit.name}.patch").exists()
+    ]
+    return Random(seed).sample(sorted(harmful, key=lambda it: it.name), EDITS)  # noqa: S311 - no secret
+
+
 def main() -> None:
-    """Print the four times and their ratios, and fail if a ratio is too high."""
+    """Print the times and their ratios, and fail if a ratio is too high."""
     parser = new_parser(__doc__)
     parser.add_argument("release", type=Path)
-    parser.add_argument("patch", type=Path, nargs="?", default=PATCH)
-    parser.add_argument("--cold-edit", action="store_true", help="empty the caches before the edit")
+    parser.add_argument("--only", choices=["cold", "edit", "news"])
+    parser.add_argument("--seed", type=int, default=0)
     given = parser.parse_args()
     if not has_sources(given.release):
         parser.error(f"{given.release} is no checkout: make one with `git worktree add`")
-    if not given.patch.is_file():
-        parser.error(f"{given.patch} is no file")
-    if are_rules_edited():
+    if edited_files():
         parser.error("a cold check would also try the edit of the rules: run `make record` first")
+    results = []
     with TemporaryDirectory() as folder:
         new = Checkout(Path(folder) / "new")
         old = Checkout(Path(folder) / "old", given.release.resolve())
-        cold = cpu_seconds("cold", new, "no edit")
-        old_cold = cpu_seconds("cold, the release", old, "no edit")
-        print(f"cold: {cold / old_cold:.2f} times the release's (at most {MOST_COLD})", flush=True)
-        for copy in (new, old) if given.cold_edit else ():
-            shutil.rmtree(copy.cache)
-        for copy in (new, old):
-            change_rules(copy.root, given.patch)
-        edited = cpu_seconds("after the edit", new, "changed", "--no-proof")
-        old_edited = cpu_seconds("after the edit, the release", old, "changed", "--no-proof")
-    print(
-        f"after the edit: {edited / old_edited:.2f} times the release's (at most"
-        f" {MOST_AFTER_AN_EDIT}), and {edited / old_cold:.2f} times the release's cold check"
-    )
-    raise SystemExit(cold > MOST_COLD * old_cold or edited > MOST_AFTER_AN_EDIT * old_edited)
+        if given.only in {None, "news"}:
+            results.append(is_news_early(new, old, drawn_edits(given.release, given.seed)))
+        if given.only != "news":
+            results += whole_checks(new, old, with_edit=given.only != "cold")
+    raise SystemExit(not all(results))
 
 
 if __name__ == "__main__":
