@@ -105,6 +105,11 @@ def test_rules_that_can_read_other_inputs_are_checked_each_time(check, text):
     assert not check().is_repeated
 
 
+@pytest.mark.slow
+def test_the_shipped_rules_allow_the_repeat():
+    assert last_report.are_rules_self_contained()
+
+
 def test_a_check_is_not_repeated_if_it_was_interrupted_or_a_file_changed_meanwhile(check):
     check(meanwhile=lambda: setattr(REQUEST, "is_made", True))
     assert not check(meanwhile=Path("reference/store.py").touch).is_repeated
@@ -165,6 +170,11 @@ samples = [each.sampler().sample(range(1), None) for each in (REPAIRED, TARGET)]
 with collector_paused(), Searches() as searches:
     print(*(int(searches.has_result(task)) for task in (*jobs, *samples)))
 """
+FILL = """
+    [*searches.run_all(jobs, 1)]
+    assert searches.untaken_branches(), "work that is only planned does not hide them"
+    [*searches.run_all([], 1, samples)]
+"""
 
 
 def cached(copy, more=""):
@@ -177,7 +187,7 @@ def cached(copy, more=""):
 def copy(tmp_path_factory):
     """A copy of the project, in which one process has cached results of both protocols."""
     made = Checkout(tmp_path_factory.mktemp("cached"))
-    assert cached(made, "    [*searches.run_all(jobs, 1, samples)]") == "0 0 0 0\n"
+    assert cached(made, FILL) == "0 0 0 0\n"
     return made
 
 

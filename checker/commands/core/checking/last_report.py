@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import wraps
 from hashlib import blake2b
+from os.path import isdir
 from pathlib import Path
 
 import click
@@ -31,8 +32,11 @@ PLAIN_OPTIONS = {
 }
 """The options that neither read nor write a file, and leave the report a plain text."""
 OF_THE_SHELL = {"_", "OLDPWD", "SHLVL"}
-LOADERS = {"reference/__init__.py", "spec/__init__.py", "spec/clauses.py", "spec/laws/__init__.py"}
-"""The modules that load other files of the sources."""
+LOADERS = {
+    *("reference/__init__.py", "spec/__init__.py", "spec/laws/__init__.py"),
+    *("spec/clauses.py", "spec/values.py"),
+}
+"""The modules that load other files of the sources, or generate code."""
 
 
 def repeating(check: Callable[..., int]) -> Callable[..., int]:
@@ -40,21 +44,26 @@ def repeating(check: Callable[..., int]) -> Callable[..., int]:
 
     @wraps(check)
     def repeat_or_check(*arguments: object, **options: object) -> int:
-        key = click.get_current_context().meta[__name__] = current_key()
-        code = _repeat(key) if key else None
+        code = None
+        if _is_plain_command() and (sources := _hash_of_sources()):
+            key = f"verdicts/{digest(sources + _surroundings())}"
+            click.get_current_context().meta[__name__] = key, sources
+            code = _repeat(key)
         return check(*arguments, **options) if code is None else code
 
     return repeat_or_check
 
 
-def current_key() -> str | None:
-    """Return the key of this check, or None if its report must not be repeated."""
-    if not _is_plain_command():
-        return None
+def _surroundings() -> str:
     variables = sorted(it for it in os.environ.items() if it[0] not in OF_THE_SHELL)
+    packages = [sorted(Path(folder).glob("*.dist-info")) for folder in filter(isdir, sys.path)]
+    return ascii((sys.orig_argv, sys.version, variables, packages))
+
+
+def _hash_of_sources() -> str | None:
+    """Return None if a file cannot be read, or was saved after this process began."""
+    key = blake2b()
     try:
-        packages = [sorted(Path(folder).glob("*.dist-info")) for folder in sys.path]
-        key = blake2b(ascii((sys.orig_argv, sys.version, variables, packages)).encode())
         for path in _files_in(*FOLDERS):
             content = path.read_bytes()
             if path.stat().st_ctime >= STARTED:  # the code that runs may be older
@@ -62,7 +71,7 @@ def current_key() -> str | None:
             key.update(f"{path!a} {len(content)} ".encode() + content)
     except OSError:
         return None
-    return f"verdicts/{key.hexdigest()[:32]}"
+    return key.hexdigest()
 
 
 def _repeat(key: str) -> Exit | None:
@@ -79,11 +88,12 @@ def _repeat(key: str) -> Exit | None:
 def store(code: Exit, report: str) -> None:
     """Store a report, if the key that the check began with covers all that it has read."""
     context = click.get_current_context(silent=True)
-    if context is None or (key := context.meta.get(__name__)) is None:
+    if context is None or __name__ not in context.meta:
         return
+    key, sources = context.meta[__name__]
     content = f"{int(code)}\n{report}"
     with suppress(OSError, SyntaxError, ValueError):
-        if all(map(_is_self_contained, _files_in("spec", "reference"))) and key == current_key():
+        if are_rules_self_contained() and sources == _hash_of_sources():
             write_file(key, f"{digest(key + content)}\n{content}")
 
 
@@ -110,8 +120,12 @@ def _files_in(*folders: str) -> Iterator[Path]:
             yield from (Path(folder, name) for name in sorted(names) if not name.startswith("."))
 
 
+def are_rules_self_contained() -> bool:
+    """Return whether the rules and invariants use only the sources and pure libraries."""
+    return all(map(_is_self_contained, _files_in("spec", "reference")))
+
+
 def _is_self_contained(path: Path) -> bool:
-    """Return whether a file of rules or invariants uses only the sources and pure libraries."""
     if path.suffix != ".py" or path.relative_to(INSTALLED).as_posix() in LOADERS:
         return True
     modules = set()
