@@ -237,13 +237,13 @@ def test_only_with_several_vnodes_a_frontend_rolls_a_head_that_it_lacks(vnodes, 
     assert (S0 in ranges.metadata(front).segments) == is_listed
 
 
-def consume(rules, cluster, front, range_id):
-    """Return the reply to a new consumer's first read."""
+def consume(rules, cluster, front, range_id, cursor=START):
+    """Return the reply to a consumer's read."""
 
     def serve(broker, segment_id, offset, most):
         return RAFT.serve(cluster.copies(segment_id), (), broker, offset, most)
 
-    return rules.read_consume(front, range_id, START, 5, serve)
+    return rules.read_consume(front, range_id, cursor, 5, serve)
 
 
 def test_a_consumer_passes_an_unrecovered_ancestor():
@@ -264,6 +264,7 @@ def test_a_consumer_gets_nothing_behind_a_gap_and_an_empty_segment():
     front = cluster.frontend("f1")
 
     assert len(consume(cluster.rules, cluster, front, R0).records) == 2
+    assert len(consume(cluster.rules, cluster, front, R0, Cursor(0, 3)).records) == 1
     assert len(consume(RAFT, cluster, front, R0).records) == 3
 
 
