@@ -2,7 +2,7 @@ name: malachi-model
 description: Check the invariants of Malachi's broker protocol, or test a broker against it.
 inputs:
   command:
-    description: "`check`, `prove`, `conform run` or `conform live`."
+    description: "`check`, `prove`, `conform run` or `conform live`. `check` and `conform run` read your malachi-conform.toml."
     default: check
   arguments:
     description: "Options and arguments, as in a shell: `roll faults`, or `-- python3 adapter.py`."

@@ -10,6 +10,8 @@ from malachi_model.checker.support.errors import EndlessRuleError, FailedRun, Mo
 PACKAGE = "malachi_model."
 RULES = ("reference.", "spec.laws.", "spec.own_invariants.")
 """The packages of the rules and the invariants."""
+OWN_RULES = "malachi_own.reference."
+"""How the module name of a user's file of rules begins."""
 NO_RESULT = "returns nothing, although it is declared to return a value: add the `return`"
 """The message of the TypeError that `rule_loader` makes such a rule raise."""
 MOST_CALLERS = 3
@@ -109,7 +111,9 @@ def _raised_by_rule(error: BaseException) -> RuleError | None:
     is_called = callers and frames[-1].f_code.co_name != "<module>"
     said = f"{name}{through if is_called else ''} {_misbehaviour(error)}"
     line = next(line for frame, line in places if frame is frames[0])
-    return RuleError(said, path_in_model(frames[0].f_code.co_filename), line, name)
+    file = frames[0].f_code.co_filename
+    is_own = frames[0].f_globals["__name__"].startswith(OWN_RULES)
+    return RuleError(said, file if is_own else path_in_model(file), line, name)
 
 
 def _function_name(frame: FrameType) -> str:

@@ -364,7 +364,7 @@ def test_make_check_installs_the_tools_for_development_only_when_tests_need_them
 
 
 def test_no_workflow_of_the_manual_is_green_without_a_pass():
-    page = (ROOT / "docs/reference/ci.md").read_text("utf-8")
+    page = (ROOT / "docs/guides/check-malachi-in-ci.md").read_text("utf-8")
     workflows = re.findall(r"(?s)```yaml\n(.*?)```", page)
 
     assert workflows

@@ -24,6 +24,7 @@ from malachi_model.checker.conform.frontend.selection import (
     ConformSettings,
 )
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
+from malachi_model.checker.model.malachi.fixes.declared_fixes import NO_FIXES
 from malachi_model.checker.support.exits import Exit, unknown_name
 from malachi_model.checker.support.report_files import CONFIGURATION
 from malachi_model.checker.support.verdicts import (
@@ -61,7 +62,7 @@ def with_configured_options(given: dict[str, Any]) -> dict[str, Any]:
     `config` is the file that applies, and `folder` is the working directory of its program.
     """
     path = given["config"] or (CONFIGURATION if CONFIGURATION.exists() else None)
-    merged = {**given, "config": path, "folder": None, "configured": frozenset()}
+    merged = {**given, "config": path, "folder": None, "fixed": NO_FIXES, "configured": frozenset()}
     if path is None:
         return merged
     names_adapter = any(given[name] for name in NAMES_ADAPTER)

@@ -15,6 +15,7 @@ from malachi_model.checker.conform.frontend.runner import known_failures, parall
 from malachi_model.checker.conform.frontend.runner.configuration import (
     is_file,
 )
+from malachi_model.checker.conform.frontend.runner.fixed_bugs import unseen_fixes
 from malachi_model.checker.conform.frontend.runner.hashes import detect_wrong_hashes
 from malachi_model.checker.conform.frontend.runner.parallel import MakeBench, Placed, WorkerError
 from malachi_model.checker.conform.frontend.runner.suite_run import (
@@ -72,6 +73,7 @@ def play_selected(
     unmatched = asked.unmatched_options(available, scenarios)
     left_out = [one.id for one in scenarios if needs_missing_hash(welcome, one)]
     scenarios = [one for one in scenarios if one.id not in left_out]
+    scenarios = [one for one in scenarios if not one.demanded & asked.imitated_repairs(welcome)]
     unmet = tuple(unmet_items(asked, unmet_requests(asked, available, exhausted, scenarios)))
     found: dict[int, known_failures.CheckedResult] = {}
     stream = event_stream.Writer(asked.reports.events_path, welcome.implementation, level)
@@ -81,7 +83,7 @@ def play_selected(
         scenarios = with_demanded_repairs(asked, bench, scenarios, level)
         METER.announce(f"testing {welcome.implementation} in {counted(len(scenarios), 'scenario')}")
         METER.expect(dict.fromkeys(range(len(scenarios)), 1))
-        with METER.running():
+        with METER.running(), asked.adapter.fixed.blaming_files(StartError, WorkerError):
             for place, result in play_scenarios(asked, bench, make, scenarios, level):
                 found[place] = known_failures.compare_with_known(result, known, today())
                 stream.add(place, found[place])
@@ -91,6 +93,10 @@ def play_selected(
             probed = bench.detect_repairs(level)
         hashes += detect_wrong_hashes(bench, [each.result for each in found.values()], level)
         bench.finish()
+        played = [
+            each.result.scenario for each in found.values() if each.result.calls and not each.known
+        ]
+        unmet += tuple(unseen_fixes(asked.adapter.fixed, welcome, played, level))
     except (KeyboardInterrupt, WorkerError, StartError) as error:
         trouble = error
     weighed = tuple(found[place] for place in sorted(found))
@@ -113,6 +119,7 @@ def play_selected(
         opaque=tuple(sorted(welcome.capabilities.opaque)) if level == "L3" else (),
         bad_endings=tuple(bench.bad_endings),
         unmet=unmet,
+        fixed=asked.adapter.fixed,
     )
     if isinstance(trouble, WorkerError):
         summary = replace(summary, errors=(Untested("a worker", str(trouble), Exit.INTERNAL),))
@@ -146,6 +153,7 @@ def with_demanded_repairs(
         return scenarios
     probed = {name for each in scenarios for name in each.demanded}
     lacking = {name for name in probed if not bench.detect_repairs(level).has_repair(name)}
+    lacking |= asked.imitated_repairs(bench.welcome())
     return [
         replace(each, demanded=each.demanded | asked.required_repairs - lacking)
         for each in scenarios

@@ -31,6 +31,10 @@ from malachi_model.checker.commands.core.known_bugs.findings_selection import (
     select_counterexamples,
     statuses_of,
 )
+from malachi_model.checker.commands.core.shared.configured_fixes import (
+    config_option,
+    configured_fixes,
+)
 from malachi_model.checker.commands.options import FOLDER, Format, format_option, out_option
 from malachi_model.checker.model.malachi.bugs.bugs import (
     BUGS,
@@ -45,6 +49,7 @@ from malachi_model.checker.model.malachi.counterexamples.catalogue import (
     KnownCounterexample,
     counterexample_named,
 )
+from malachi_model.checker.model.malachi.fixes.declared_fixes import NO_FIXES, DeclaredFixes
 from malachi_model.checker.report.common.endings import (
     end_listing,
     end_with_json,
@@ -58,6 +63,7 @@ from malachi_model.checker.report.malachi.bugs.bug_overview import (
     overview_lines,
     plan_lines,
     summary_lines,
+    table_lines,
 )
 from malachi_model.checker.report.malachi.bugs.bug_reports import (
     bug_report,
@@ -72,7 +78,7 @@ from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.output import say, write_json
 from malachi_model.checker.support.progress import METER
-from malachi_model.checker.support.wording import counted
+from malachi_model.checker.support.wording import counted, printable
 
 COUNTEREXAMPLES_AND_BUGS = "Each shows a bug or flaw, and a bug can have several."
 
@@ -126,6 +132,7 @@ COUNTEREXAMPLES_AND_BUGS = "Each shows a bug or flaw, and a bug can have several
     " even if no caller triggers it today. Choose a folder in your checkout of Malachi, such as"
     " test/holes, and run the tests with `mix test`.",
 )
+@config_option
 @out_option
 @format_option
 @METER.running("searching for the counterexamples")
@@ -140,6 +147,7 @@ def findings(
     tests: Path | None,
     folder: Path | None,
     form: Format,
+    config: Path | None = None,
 ) -> int:
     """List the bugs that Malachi has today, and the five that matter most.
 
@@ -153,6 +161,9 @@ def findings(
     modes = {"--exunit": tests is not None, "--plan": is_plan, "--issue": is_issue}
     forbid_mixing(modes, has_others=any((is_account, are_closed, is_whole, folder)))
     forbid_json(modes, form)
+    fixed = configured_fixes(config) or NO_FIXES
+    if fixed and form == "text" and not is_issue:
+        say("\n".join(map(printable, (*fixed.lines(), f"Next: {fixed.advice()}", ""))))
     if checks_fixes:
         if any((*modes.values(), is_account, are_closed, is_whole)):
             raise CommandError("--fixes goes only with --out and --format: leave out the others")
@@ -172,7 +183,7 @@ def findings(
         return try_remedies(names, chosen, form)
     if tests is not None:
         return write_exunit_tests(statuses_of(chosen), tests)
-    return reproduce_and_show(names, chosen, folder, form, is_whole=is_whole)
+    return reproduce_and_show(names, chosen, folder, form, is_whole=is_whole, fixed=fixed)
 
 
 def reproduce_and_show(
@@ -182,6 +193,7 @@ def reproduce_and_show(
     form: Format,
     *,
     is_whole: bool,
+    fixed: DeclaredFixes = NO_FIXES,
 ) -> Exit:
     """Search for the chosen counterexamples again, and describe what `names` asks for."""
     subjects = [SUBJECTS[each] for each in dict.fromkeys(map(str.lower, names)) if each in SUBJECTS]
@@ -189,6 +201,10 @@ def reproduce_and_show(
     if form == "text" and not names:
         # The overview needs no search, so the reader has it while the searches run.
         lines = (*overview_lines(), *all_descriptions()) if is_whole else brief_lines()
+        if fixed and not is_whole:
+            left = [bug for bug in BUGS.values() if bug.name not in fixed.bugs]
+            heading = f"{len(left)} of the {len(BUGS)} known bugs are left, the worst first:"
+            lines = (heading, "", *table_lines(left, "trigger"))
         say("\n".join((*lines, "")))
     METER.announce(f"searching the model for {counted(len(chosen), 'known counterexample')}")
     searched = expectations.search_recorded([expectations.expectation_of(each) for each in chosen])
@@ -203,6 +219,8 @@ def reproduce_and_show(
             chosen, subjects if names else [*BUGS.values()]
         )
         content = {"findings": searched.rows(), **content}
+        if fixed:
+            content["fixed"] = fixed.as_json()
         if items:
             return end_with_json(recorded_checklist(items), "findings", content)
         write_json("findings", content)

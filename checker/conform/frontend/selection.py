@@ -32,10 +32,12 @@ from malachi_model.checker.conform.frontend.scenarios.selected_walks import (
     selected_walk_names,
 )
 from malachi_model.checker.conform.frontend.scenarios.walks import WalkKind, walk, walks
-from malachi_model.checker.conform.transport.messages import Level, Limits
+from malachi_model.checker.conform.transport.messages import Level, Limits, Welcome
 from malachi_model.checker.model.common.terms import MalformedError
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS
 from malachi_model.checker.model.malachi.calls.calls import PROFILES
 from malachi_model.checker.model.malachi.calls.rules import Profile
+from malachi_model.checker.model.malachi.fixes.declared_fixes import NO_FIXES, DeclaredFixes
 from malachi_model.checker.support.exits import CommandError, unknown_name
 
 WALK = re.compile(r"walk-([a-z]+)-([0-9]{1,9})")
@@ -72,7 +74,12 @@ class ConformSettings:
     @property
     def required_repairs(self) -> frozenset[str]:
         """The repairs that the user required and that change a frontend."""
-        return OF_FRONTENDS.intersection(self.repairs)
+        return OF_FRONTENDS.intersection(self.repairs + self.adapter.fixed.repairs)
+
+    def imitated_repairs(self, welcome: Welcome) -> frozenset[str]:
+        """Return the repairs that only `fixed` asks for, and that this adapter cannot show."""
+        declared = self.required_repairs.difference(self.repairs)
+        return declared.intersection(welcome.capabilities.unseen)
 
     def available_scenarios(self) -> list[Scenario]:
         """Return the scenarios to select from: the user's files, or else the built-in ones."""
@@ -137,12 +144,19 @@ class ConformSettings:
         ]
 
 
-def load_known_failures(path: Path | None) -> tuple[KnownFailure, ...]:
-    """Read the list of known failures, if a path is given. Raises CommandError."""
+def load_known_failures(
+    path: Path | None, fixed: DeclaredFixes = NO_FIXES
+) -> tuple[KnownFailure, ...]:
+    """Read any list of known failures, without those of the fixed bugs. Raises CommandError."""
     try:
-        return () if path is None else read_known(path)
+        known = () if path is None else read_known(path)
     except KnownError as error:
         raise CommandError(str(error)) from None
+    must_pass = {scenario for bug in fixed.bugs for scenario in BUGS[bug].scenarios}
+    must_pass.update(probe.scenario.id for probe in probes() if probe.repair in fixed.repairs)
+    return tuple(
+        entry for entry in known if must_pass.isdisjoint({entry.id, *(entry.scenarios or ())})
+    )
 
 
 def profiles_named(names: Sequence[str]) -> tuple[Profile, ...]:

@@ -61,7 +61,7 @@ def selected_scenarios(settings: ConformSettings) -> list[Scenario]:
 
 def read_known_failures(settings: ConformSettings) -> known_failures.KnownFailures:
     """Read the known failures that the settings name, as a dict. Raises CommandError."""
-    known = selection.load_known_failures(settings.known_path)
+    known = selection.load_known_failures(settings.known_path, settings.adapter.fixed)
     selection.check_known_names(known, settings.available_scenarios() if settings.files else ())
     return known_failures.index_entries(known)
 
@@ -170,6 +170,8 @@ class ScenarioPlayer:
         welcome = self.welcome()
         if needs_missing_hash(welcome, scenario):
             pytest.skip("topics are routed by another hash there")
+        if scenario.demanded & self.settings.imitated_repairs(welcome):
+            pytest.skip("the adapter imitates the code that this repair changes")
         level = self.settings.level or welcome.level
         result = run_scenario(self._bench, scenario, level)
         checked = known_failures.compare_with_known(result, self._known, datetime.now(UTC).date())

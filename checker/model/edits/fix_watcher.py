@@ -4,6 +4,7 @@
 bugs' cases. No run counts as broken here: the comparison keeps each that the fix makes worse.
 """
 
+from collections.abc import Callable
 from dataclasses import replace
 
 from malachi_model.checker.model.edits.cluster_watcher import (
@@ -93,9 +94,11 @@ class FixWatcher:
         return player
 
 
-def try_guided_runs(comparison: Comparison, runs: int, first_seed: int = 0) -> None:
-    """Add so many guided runs to a comparison."""
+def try_guided_runs(
+    comparison: Comparison, runs: int, first_seed: int = 0, is_done: Callable[[], bool] = bool
+) -> None:
+    """Add so many guided runs to a comparison, or fewer once it `is_done`."""
     guide = NearEdit(FixWatcher(comparison), first_seed)
-    while guide.tally.spent < runs and not REQUEST.is_made:
+    while guide.tally.spent < runs and not (REQUEST.is_made or is_done()):
         # The comparison is in this process, so the runs have to be too.
         guide.play_round(runs - guide.tally.spent, workers=1)

@@ -19,7 +19,7 @@ appends. `turns` then compares the adapter's messages with these behaviours.
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from functools import cache
+from functools import cache, partial
 from itertools import permutations
 from typing import Any, NamedTuple
 
@@ -28,6 +28,7 @@ from malachi_model.checker.conform.frontend.checking.variants import (
     NONE,
     Repairs,
     Variant,
+    apply_to_view,
     call_variants,
 )
 from malachi_model.checker.model.common.wire_codecs import Memoized
@@ -297,7 +298,8 @@ def with_view_update(operation: operations.Operation, bring: Function) -> Run:
             answer = effects.exchanges[-1].answer
             assert isinstance(answer, CommandAnswer)
             if effects.backend.mode == "raft" and answer.view == "apply":
-                brought = bring(None, effects.backend.authority, view, command, reply)
+                apply = partial(apply_to_view, effects.backend.repairs, effects.now)
+                brought = bring(apply, effects.backend.authority, view, command, reply)
             return brought, reply
 
         return operation.run(frontend, args, Forwarder(effects, command=command))

@@ -14,12 +14,13 @@ change a call, it may run with both, with either, or with neither.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cache, partial
 from itertools import combinations, islice, product
 from typing import NamedTuple, cast
 
 from malachi_model.checker.conform.frontend.checking import forms_of_repairs as forms
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS
 from malachi_model.checker.model.malachi.calls.calls import CALLS, Arguments
 from malachi_model.checker.model.malachi.calls.environment import Backend, ReadEffect
 from malachi_model.checker.model.malachi.calls.operations import ALIKE, Operation, wrap_operation
@@ -29,13 +30,19 @@ from malachi_model.checker.model.malachi.calls.repairs import (
     READS,
     REPAIRS,
     Repair,
+    decide_command,
 )
-from malachi_model.checker.model.malachi.calls.rules import Function
+from malachi_model.checker.model.malachi.calls.rules import Changes, Function
 from malachi_model.checker.model.malachi.calls.wire_values import as_view
+from malachi_model.checker.model.malachi.fixes.declared_fixes import DeclaredFixes
+from malachi_model.checker.model.malachi.fixes.local_fixes import LOCAL_FIXES
 from malachi_model.reference import repairs as reference
-from malachi_model.reference import vnodes
+from malachi_model.reference import today, vnodes
 from malachi_model.reference.frontend import Frontend
-from malachi_model.spec.vocabulary import TopicName
+from malachi_model.reference.vnodes import View
+from malachi_model.spec.commands import Command
+from malachi_model.spec.replies import CommandReply
+from malachi_model.spec.vocabulary import Millis, TopicName
 
 FETCH, HORIZON, STEADY = "fetch-topic", "read-horizon", "steady-horizon"
 AT_EDGE, PAST_CLOSED = "open-at-edge", "pass-closed"
@@ -48,6 +55,70 @@ A read may stop at different offsets, and a refresh may keep different sets of t
 """
 
 
+@dataclass(frozen=True, eq=False)
+class LocalFix:
+    """A fix in the setting `fixed` that is no repair: a small one of ours, or the user's own."""
+
+    bug: str
+    rules: Changes
+    is_demanded: bool
+    """Whether every call must follow it. Otherwise a call may follow it or not."""
+
+    def is_imitated(self, unseen: Collection[str]) -> bool:
+        """Return whether it changes the update of views, which an adapter only imitates."""
+        return "bring" in self.rules and FETCH in unseen
+
+
+LocalFixes = tuple[LocalFix, ...]
+
+
+@cache
+def local_fixes_of(fixed: DeclaredFixes) -> LocalFixes:
+    """Return the declared fixes that are no repairs, innermost first."""
+    ours = [bug for bug in dict.fromkeys((*LOCAL_FIXES, *BUGS)) if bug in fixed.changes]
+    rules_by_bug = {bug: LOCAL_FIXES.get(bug, {}) for bug in ours}
+    for fix in {fix.file: fix for fix in fixed.own}.values():
+        rules_by_bug[fix.bug.name] = fix.functions
+    found = []
+    for bug, rules in rules_by_bug.items():
+        is_in_frontend = bool(rules) and rules.keys() <= {*CALLS, "bring"}
+        is_workaround = bug in ours and not BUGS[bug].fix_in
+        # A bug with scenarios departs from the documented rule, so that rule is a fix too.
+        is_demanded = is_in_frontend and not (is_workaround or BUGS[bug].scenarios)
+        found.append(LocalFix(bug, rules, is_demanded))
+    return tuple(found)
+
+
+def fix_wrappers(rule: str, fixes: Iterable[LocalFix]) -> tuple[Function, ...]:
+    """Return the wrappers that some fixes put around a call or `bring`, innermost first."""
+    found = (fix.rules.get(ALIKE.get(rule, rule)) for fix in fixes)
+    return tuple(wrapper for wrapper in found if callable(wrapper))
+
+
+def apply_to_view(repairs: Collection[str], now: Millis, view: View, command: Command) -> View:
+    """Return a view after a frontend with these repairs has applied its own command to it."""
+    return decide_command(repairs, partial(vnodes.submit, now=now), view, command)[0]
+
+
+def bring_through(
+    wrappers: Iterable[Function],
+    apply: Callable[[View, Command], View],
+    newest: View,
+    held: View,
+    request: Command,
+    reply: CommandReply,
+) -> View:
+    """Return the view after a reply, as some wrappers of the rule `bring` compute it."""
+
+    def documented(_newest: View, view: View, command: Command, _reply: object) -> View:
+        return apply(view, command)
+
+    bring: Callable[..., View] = documented
+    for wrapper in wrappers:
+        bring = partial(wrapper, bring)
+    return bring(newest, held, request, reply)
+
+
 @dataclass(frozen=True, slots=True)
 class Repairs:
     """The repairs that a tested frontend may have, and those that it must have."""
@@ -56,10 +127,11 @@ class Repairs:
     """The repairs that the frontend was seen to have. A call may follow each of them or not."""
     demanded: frozenset[str] = frozenset()
     """The repairs that every call must follow."""
+    fixes: LocalFixes = ()
 
     def __bool__(self) -> bool:
-        """Return whether any repair is allowed or demanded."""
-        return bool(self.allowed or self.demanded)
+        """Return whether any repair or fix is allowed or demanded."""
+        return bool(self.allowed or self.demanded or self.fixes)
 
     @property
     def all_names(self) -> frozenset[str]:
@@ -78,7 +150,7 @@ class Repairs:
 
     def with_optional(self, names: Collection[str]) -> "Repairs":
         """Return a copy in which the named repairs are optional instead of required."""
-        return Repairs(self.all_names, self.demanded.difference(names))
+        return replace(self, allowed=self.all_names, demanded=self.demanded.difference(names))
 
 
 NONE = Repairs()
@@ -125,6 +197,35 @@ def call_variants(
 
     The way with all repairs comes first. `reads` are the frontend's store reads in this call.
     """
+    for variant in _repaired_variants(op, repairs, frontend, args, backend, reads):
+        yield from _with_fixes(op, variant, repairs.fixes) if repairs.fixes else (variant,)
+
+
+@cache
+def _with_fixes(op: str, variant: Variant, fixes: LocalFixes) -> tuple[Variant, ...]:
+    """Return a variant with the demanded fixes, and with each choice among the others."""
+    found: list[Variant] = []
+    relevant = [fix for fix in fixes if fix.rules.keys() & {ALIKE.get(op, op), "bring"}]
+    for choice in product(*([fix] if fix.is_demanded else [None, fix] for fix in relevant)):
+        chosen = [fix for fix in choice if fix]
+        changes, brings = fix_wrappers(op, chosen) + variant.changes, fix_wrappers("bring", chosen)
+        if brings and variant.bring is None and "command" in CALLS[op].effects:
+            # The fix may be made in the documented rule, or in today's.
+            forms_of_fix = (brings, (*brings, today.keep_view_if_refused))
+            found += [Variant(changes, partial(bring_through, form)) for form in forms_of_fix]
+        else:
+            found.append(Variant(changes, variant.bring))
+    return tuple(found)
+
+
+def _repaired_variants(
+    op: str,
+    repairs: Repairs,
+    frontend: Frontend,
+    args: Arguments,
+    backend: Backend,
+    reads: Iterable[ReadEffect],
+) -> Iterator[Variant]:
     topics = {*vnodes.merged(frontend.view).topics, *vnodes.merged(backend.authority).topics}
     has_several_topics = len(topics) > 1
     repaired = _repair_combinations(op, repairs)
@@ -232,7 +333,10 @@ def repair_wrappers(op: str, names: Collection[str]) -> tuple[Function, ...]:
 
 
 def with_repairs(
-    operations: Mapping[str, Operation], names: Collection[str]
+    operations: Mapping[str, Operation], names: Collection[str], fixes: LocalFixes = ()
 ) -> Mapping[str, Operation]:
-    """Return the table of operations with the named repairs applied to each."""
-    return {op: wrap_operation(each, repair_wrappers(op, names)) for op, each in operations.items()}
+    """Return the table of operations with the named repairs and some fixes applied to each."""
+    return {
+        op: wrap_operation(each, fix_wrappers(op, fixes) + repair_wrappers(op, names))
+        for op, each in operations.items()
+    }

@@ -43,6 +43,8 @@ def conclusion_of(summary: Summary) -> Conclusion:
     if summary.known_count:
         claim += f", apart from {counted(summary.known_count, 'known failure')}"
     protocol = protocol_with(summary.repairs)
+    if summary.fixed:
+        protocol += f"; {summary.fixed.title}"
     return conclude(Checklist(protocol, claim, items, next_step=_next_step(summary)))
 
 

@@ -44,6 +44,7 @@ from malachi_model.checker.conform.frontend.scenarios.scenarios import (
 from malachi_model.checker.conform.transport.messages import LEVELS
 from malachi_model.checker.conform.transport.pipes_and_sockets import BadEnding
 from malachi_model.checker.model.malachi.calls.calls import PROFILES
+from malachi_model.checker.model.malachi.fixes.declared_fixes import NO_FIXES, DeclaredFixes
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.verdicts import (
     Failed,
@@ -353,7 +354,11 @@ class Summary:
     errors: tuple[Failed | Untested, ...] = ()
     """What else went wrong outside the scenarios, such as a malformed welcome."""
     unmet: tuple[Untested, ...] = ()
-    """The requested profiles, random runs, scopes and files of which nothing is selected."""
+    """The requested profiles, random runs, scopes and files of which nothing is selected.
+
+    The declared fixes that the run could not see come last.
+    """
+    fixed: DeclaredFixes = NO_FIXES
 
     @cached_property
     def shared_defects(self) -> Mistakes:

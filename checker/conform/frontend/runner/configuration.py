@@ -11,6 +11,7 @@ from typing import Any
 
 import click
 
+from malachi_model.checker.conform.frontend.checking.variants import local_fixes_of
 from malachi_model.checker.conform.frontend.runner.suite_run import Bench, Connect
 from malachi_model.checker.conform.frontend.stand_ins.serving import reference_adapter
 from malachi_model.checker.conform.transport.channel import InProcess
@@ -19,6 +20,11 @@ from malachi_model.checker.conform.transport.pipes_and_sockets import (
     connect,
     start_over_pipes,
     start_over_tcp,
+)
+from malachi_model.checker.model.malachi.fixes.declared_fixes import (
+    NO_FIXES,
+    DeclaredFixes,
+    read_fixes,
 )
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.inputs import UnreadableError, read_toml
@@ -40,6 +46,8 @@ class AdapterSpec:
     """The working directory of the program; None for the current directory."""
     repairs: tuple[str, ...] = ()
     """The repairs that the reference runs with, if the reference itself is being tested."""
+    fixed: DeclaredFixes = NO_FIXES
+    """The fixes that the frontend is said to have."""
 
     def connector(self, limits: Limits) -> Connect:
         """Return a function that starts the adapter or connects to it. Raises CommandError.
@@ -51,7 +59,8 @@ class AdapterSpec:
             reason = "name a program to start, or --connect HOST:PORT, or --reference: one of them"
             raise CommandError(reason)
         if self.reference:
-            adapter = reference_adapter(repairs=self.repairs)
+            repairs = tuple(dict.fromkeys(self.repairs + self.fixed.repairs))
+            adapter = reference_adapter(repairs=repairs, fixes=local_fixes_of(self.fixed))
             return lambda: InProcess(adapter, limits.effects)
         if self.address is not None:
             return partial(connect, *parse_address(self.address), limits)
@@ -60,7 +69,8 @@ class AdapterSpec:
 
     def new_bench(self, limits: Limits, *, keep_lines: bool = False) -> Bench:
         """Return a `Bench`, which starts this adapter on first use and plays scenarios on it."""
-        return Bench(self.connector(limits), limits, keep_lines=keep_lines)
+        fixes = local_fixes_of(self.fixed)
+        return Bench(self.connector(limits), limits, keep_lines=keep_lines, fixes=fixes)
 
     @property
     def arguments(self) -> tuple[str, ...]:
@@ -118,6 +128,7 @@ KEYS: dict[str, tuple[str, Any]] = {
     "walks": ("walks", int),
     "seed": ("seed", int),
     "exhaustive": ("scopes", list),
+    "fixed": ("fixed", list),
     "level": ("level", str),
     "known": ("known_path", str),
     "events": ("events_path", str),
@@ -146,6 +157,7 @@ EXAMPLES = {
     "only": '["core-a-topic-needs-a-name"]',
     "scenarios": '["incident.toml"]',
     "exhaustive": '["roll"]',
+    "fixed": '["refused-command", "low-horizon:my_fix.py"]',
 }
 """An example value for each setting that is a list, for error messages."""
 BOUNDS = {
@@ -194,6 +206,11 @@ def read_configuration(path: Path) -> dict[str, Any]:
             options[option] = tuple(value) if kind is list else value
     if "argv" in options:
         options["folder"] = working_directory(options["argv"], path.parent)
+    if "fixed" in options:
+        try:
+            options["fixed"] = read_fixes(options["fixed"], path.parent)
+        except CommandError as error:
+            raise CommandError(f"{path}: fixed: {error}") from None
     return options
 
 

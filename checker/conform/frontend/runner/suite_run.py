@@ -28,7 +28,11 @@ from malachi_model.checker.conform.frontend.checking.mismatches import (
 from malachi_model.checker.conform.frontend.checking.oracles import OracleAnswers
 from malachi_model.checker.conform.frontend.checking.session import AdapterSession, greet
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, Step
-from malachi_model.checker.conform.frontend.checking.variants import Repairs, missing_repair
+from malachi_model.checker.conform.frontend.checking.variants import (
+    LocalFixes,
+    Repairs,
+    missing_repair,
+)
 from malachi_model.checker.conform.frontend.scenarios.defensive import realistic_scenario
 from malachi_model.checker.conform.frontend.scenarios.probes import (
     ProbeResults,
@@ -139,6 +143,8 @@ class Bench:
     """The results of the scenarios that detect the frontend's repairs; None until then."""
     bad_endings: list[BadEnding] = field(default_factory=list)
     """What `finish` has found, here or in the workers that played for this bench."""
+    fixes: LocalFixes = ()
+    """The fixes that the user has declared, other than repairs."""
     _bugs: dict[tuple[str, Level], CauseKey | None] = field(default_factory=dict)
     """The results of `cause_of_bug` so far."""
     _channel: Channel | None = None
@@ -209,6 +215,10 @@ class Bench:
         except ChannelError as error:
             not_started = CallMismatch(error.outcome, 0, "", "", str(error))
             return PlayResult(not_started, 0, self.stderr_tail())
+        if self.fixes:
+            unseen = welcome.capabilities.unseen
+            fixes = tuple(fix for fix in self.fixes if not fix.is_imitated(unseen))
+            repairs = repairs_of(repairs.allowed, repairs.demanded, fixes)
         recorder = RecordingChannel(channel) if self.keep_lines else None
         session = AdapterSession(
             recorder or channel, welcome, scenario.backend, level, self._oracle_answers, repairs

@@ -15,7 +15,14 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, BinaryIO, cast
 
-from malachi_model.checker.conform.frontend.checking.variants import FETCH, with_repairs
+from malachi_model.checker.conform.frontend.checking.variants import (
+    FETCH,
+    LocalFixes,
+    apply_to_view,
+    bring_through,
+    fix_wrappers,
+    with_repairs,
+)
 from malachi_model.checker.conform.transport import messages, reported_state
 from malachi_model.checker.conform.transport.channel import AnswerFun
 from malachi_model.checker.conform.transport.messages import Message
@@ -33,7 +40,6 @@ from malachi_model.checker.model.malachi.calls.environment import (
 )
 from malachi_model.checker.model.malachi.calls.operations import OPERATIONS, Operation
 from malachi_model.checker.model.malachi.calls.recorded_calls import metadata_of_vnode
-from malachi_model.checker.model.malachi.calls.repairs import decide_command
 from malachi_model.checker.model.malachi.calls.wire_values import as_view, ring
 from malachi_model.checker.support.wording import counted
 from malachi_model.reference import vnodes
@@ -41,6 +47,7 @@ from malachi_model.reference.frontend import Frontend, Options
 from malachi_model.reference.repairs import with_topic
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command
+from malachi_model.spec.replies import CommandReply
 from malachi_model.spec.vocabulary import Millis, PolicyName, TopicPolicy
 
 IMPLEMENTATION = "malachi-model reference"
@@ -58,11 +65,19 @@ class CrashError(Exception):
 class HarnessEffects(environment.Environment):
     """The control plane and stores as seen by one call: each request goes to the harness."""
 
-    def __init__(self, number: Term, now: Millis, ask: AnswerFun, repairs: Collection[str]) -> None:
+    def __init__(
+        self,
+        number: Term,
+        now: Millis,
+        ask: AnswerFun,
+        repairs: Collection[str],
+        fixes: LocalFixes = (),
+    ) -> None:
         super().__init__(ELSEWHERE, (), now)
         self._number = number
         self._ask = ask
         self._repairs = repairs
+        self._brings = fix_wrappers("bring", fixes)
         self._count = 0
 
     def carry_out(self, kind: Kind, effect: Effect, view: View) -> Performed:
@@ -77,7 +92,7 @@ class HarnessEffects(environment.Environment):
                 case environment.Installed(told):
                     view = as_view(told)
                 case "apply":
-                    view = self._view_after(view, effect.command)
+                    view = self._view_after(view, effect.command, answer.reply)
                 case "keep":
                     pass
         return Performed(self.backend, answer, view)
@@ -88,18 +103,21 @@ class HarnessEffects(environment.Environment):
         asked: Message = {"type": "effect", "id": self._count, "call": self._number, "kind": kind}
         return self._ask(asked | {"args": args})["value"]
 
-    def _view_after(self, view: View, command: Command) -> View:
+    def _view_after(self, view: View, command: Command, reply: CommandReply) -> View:
         """Return the view after the control plane has answered a command.
 
         With the repair REP-1 the command's topic is fetched; otherwise the command is applied to
         the view.
         """
         topic = vnodes.topic_of(command)
-        if FETCH in self._repairs and topic is not None:
+        apply = partial(apply_to_view, self._repairs, self.now)
+        if (FETCH in self._repairs or self._brings) and topic is not None:
             answer = self._send_request(messages.FETCH, {"topic": topic})
             if (listed := messages.FETCHED.decode(answer, "answer")) is not None:
-                return with_topic(view, as_view(listed), topic)
-        return decide_command(self._repairs, partial(vnodes.submit, now=self.now), view, command)[0]
+                if FETCH in self._repairs:
+                    return with_topic(view, as_view(listed), topic)
+                return bring_through(self._brings, apply, as_view(listed), view, command, reply)
+        return apply(view, command)
 
     def policy(self, name: PolicyName) -> TopicPolicy | None:
         """Ask the harness for the topic policy with this name; None if there is none."""
@@ -122,6 +140,7 @@ class ReferenceAdapter:
     token: str = ""
     blank: Frontend = reported_state.BLANK
     repairs: Collection[str] = ()
+    fixes: LocalFixes = ()
 
     def handle(self, message: Message, effect: AnswerFun) -> Message | None:
         """Handle one message and return the reply, or None for `bye`."""
@@ -164,7 +183,7 @@ class ReferenceAdapter:
         args = operation.decode(message["args"])
         now = Millis(count(message["now"], "now"))
         frontend = self.blank if operation.name == "open" else self.brokers[name]
-        effects = HarnessEffects(message["id"], now, effect, self.repairs)
+        effects = HarnessEffects(message["id"], now, effect, self.repairs, self.fixes)
         try:
             frontend, reply = operation.run(frontend, args, effects)
         except CrashError as error:
@@ -222,13 +241,16 @@ def reference_adapter(
     operations: Mapping[str, Operation] = OPERATIONS,
     implementation: str = IMPLEMENTATION,
     repairs: Collection[str] = (),
+    fixes: LocalFixes = (),
 ) -> ReferenceAdapter:
-    """Return an adapter for the reference, with the given operations and repairs."""
+    """Return an adapter for the reference, with the given operations, repairs and fixes."""
+    fixes = tuple(fix for fix in fixes if fix.is_demanded)
+    if repairs or fixes:
+        operations = with_repairs(operations, repairs, fixes)
     if repairs:
-        operations = with_repairs(operations, repairs)
         implementation += f" with {counted(len(repairs), 'repair')}"
     token = os.environ.get(TOKEN, "")
-    return ReferenceAdapter(operations, {}, implementation, token, repairs=repairs)
+    return ReferenceAdapter(operations, {}, implementation, token, repairs=repairs, fixes=fixes)
 
 
 def serve(adapter: ReferenceAdapter, incoming: BinaryIO, outgoing: BinaryIO) -> None:

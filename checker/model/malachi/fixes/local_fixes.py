@@ -237,13 +237,13 @@ CHANGES = frozenset({*LOCAL_FIXES, STALE_END, *REPAIRS})
 """The names of all changes that the model can make."""
 
 
-def todays_rules_with(changes: Collection[str]) -> Rules:
-    """Return today's rules with exactly these local fixes and repairs."""
+def todays_rules_with(changes: Collection[str], own: Mapping[str, Changes] | None = None) -> Rules:
+    """Return today's rules with exactly these local fixes and repairs, and a user's `own` fixes."""
     assert CHANGES.issuperset(changes), "each is a local fix or a repair"
     fixes = {name: fix for name, fix in LOCAL_FIXES.items() if name in changes}
     if "known-ends" in changes:
         fixes.setdefault("mute-ancestor", {})  # the repair replaces the code that has this bug
-    rules = with_todays_behaviour(RAFT, REPAIRS.keys() & changes, fixes)
+    rules = with_todays_behaviour(RAFT, REPAIRS.keys() & changes, {**fixes, **(own or {})})
     if STALE_END in changes:
         rules = with_changes(rules, {"install": partial(recover_sealed_ends, rules)})
     return rules

@@ -1,0 +1,275 @@
+"""`check` with the setting `fixed`: today's Malachi with a maintainer's fixes.
+
+`fix_trial` judges the runs. Nothing is cached, so no result can outlive the maintainer's files.
+"""
+
+import shlex
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+from pathlib import Path
+from typing import NamedTuple
+
+from malachi_model.checker.commands.options import Format
+from malachi_model.checker.model.edits.fix_watcher import try_guided_runs
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS
+from malachi_model.checker.model.malachi.fixes.declared_fixes import (
+    DeclaredFixes,
+    label,
+)
+from malachi_model.checker.model.malachi.fixes.fix_check import CASES, TODAY, closed_cases
+from malachi_model.checker.model.malachi.fixes.fix_options import cases_of
+from malachi_model.checker.model.malachi.fixes.fix_results import Harm, recorded
+from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
+from malachi_model.checker.model.malachi.scopes.naming import name_of_run, settings_named
+from malachi_model.checker.model.scopes.fix_trial import ADDED, Counterexample, FixTrial
+from malachi_model.checker.model.scopes.own_scopes import definitions_in
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.model.target.own_design import has_own_invariants
+from malachi_model.checker.report.malachi.bugs.fix_reports import HARMS, compared_lines
+from malachi_model.checker.search.report import collector_paused
+from malachi_model.checker.support import ci_formats
+from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.support.job_logs import is_on_github
+from malachi_model.checker.support.output import say, write_file, write_json
+from malachi_model.checker.support.processes import REQUEST, map_in_workers
+from malachi_model.checker.support.progress import METER
+from malachi_model.checker.support.verdicts import (
+    Checklist,
+    Conclusion,
+    Failed,
+    Item,
+    Passed,
+    Untested,
+    conclude,
+)
+from malachi_model.checker.support.wording import counted, printable
+from malachi_model.checker.versions.evidence import Evidence, gathering
+from malachi_model.checker.versions.recorded_rules import edited_files
+
+BATCH = 18
+"""How many random runs are one part of the check."""
+GUIDED_RUNS = 200
+"""How many guided runs a maintainer's own fixes get."""
+
+
+class Part(NamedTuple):
+    """A piece of work for one core."""
+
+    item: Passed
+    """What it adds to the checklist if it finds nothing."""
+    run: Callable[[FixTrial], object]
+
+
+class PartResult(NamedTuple):
+    """What a part's `FixTrial` has found, and which of the maintainer's functions ran."""
+
+    counterexample: Counterexample | None
+    costs: set[Harm]
+    skipped_runs: int
+    evidence: Evidence
+
+
+@dataclass
+class FixedCheck:
+    """One check of declared fixes. It ends at the first counterexample."""
+
+    fixed: DeclaredFixes
+    config: Path | None
+    """The value of `--config`."""
+    scopes: Sequence[Scope]
+    seeds: range
+    is_whole: bool
+    """False if the user has named the scopes. Nothing else is tried then."""
+    items: list[Item] = field(default_factory=list)
+    results: list[PartResult] = field(default_factory=list)
+    counterexample: Counterexample | None = None
+    story: list[str] = field(default_factory=list)
+    """The counterexample as text."""
+
+    def parts(self) -> Iterator[Part]:
+        """Yield the work, with what is most likely to fail first."""
+        named = {scope.name for scope in self.scopes}
+        for bug in self.fixed.bugs:
+            for case, name in cases_of(BUGS[bug]).items():
+                if self.is_whole or name in named:
+                    try_case = partial(FixTrial.try_case, case=case, bug=bug)
+                    yield Part(Passed(f"the case {case}", 1, "case"), try_case)
+        if self.is_whole:
+            yield from self._single_runs()
+        for scope in self.scopes:
+            name = "the script" if scope.is_one_run else scope.name
+            yield Part(Passed(name, 1, "scope"), partial(_try_scope, scope))
+        if self.is_whole and self.fixed.own:
+            guide = partial(_try_guided_runs, self.seeds.stop)
+            yield Part(Passed("the guided runs", GUIDED_RUNS, "guided run"), guide)
+
+    def _single_runs(self) -> Iterator[Part]:
+        for number, name in enumerate((*recorded().harmful_runs, *CASES.values()), 1):
+            try_prefixes = partial(FixTrial.try_prefixes, scopes=[name])
+            yield Part(Passed(f"stored script {number}", 1, "stored script"), try_prefixes)
+        for first in self.seeds[::BATCH]:
+            count = min(BATCH, self.seeds.stop - first)
+            item = Passed(f"seeds {first} to {first + count - 1}", count, "random run")
+            yield Part(item, partial(FixTrial.try_random_runs, count=count, first_seed=first))
+
+    def run(self, workers: int) -> None:
+        """Do the parts, and collect the checklist."""
+        parts = list(self.parts())
+        METER.expect(dict.fromkeys(range(len(parts)), 1))
+        METER.show("trying the fixes")
+        with self.fixed.blaming_files():
+            with REQUEST:
+                self._collect(parts, workers)
+            if self.counterexample:
+                self._tell(self.counterexample)
+            elif len(self.results) < len(parts):
+                self.items.append(Untested("the check", "it was interrupted", Exit.UNFINISHED))
+            else:
+                self.items += self._gaps()
+
+    def _collect(self, parts: Sequence[Part], workers: int) -> None:
+        """Take the results in order, so that any number of cores gives one counterexample."""
+        ended: dict[int, PartResult | None] = {}
+        for index, answer in map_in_workers(self._result_of, parts, workers):
+            ended[index] = answer
+            METER.advance(index)
+            while result := ended.get(len(self.results)):
+                item = parts[len(self.results)].item
+                self.results.append(result)
+                if result.counterexample:
+                    self.counterexample = result.counterexample
+                    harm, reason = result.counterexample.objection
+                    reason = f"{HARMS[harm]}, {reason}" if harm else reason
+                    self.items.append(Failed(item.name, reason, "broken"))
+                    return
+                self.items.append(item)
+
+    def _result_of(self, part: Part) -> PartResult | None:
+        """Do one part. Return None if an interrupt may have cut it short."""
+        trial = FixTrial(self.fixed)
+        with self.fixed.blaming_files(), collector_paused(), gathering() as evidence:
+            if not REQUEST.is_made:
+                part.run(trial)
+        result = PartResult(trial.counterexample, trial.costs, trial.skipped_runs, evidence)
+        return None if REQUEST.is_made else result
+
+    def _tell(self, found: Counterexample) -> None:
+        trial = FixTrial(self.fixed)
+        if self.is_whole and not found.case:
+            METER.show("shrinking the counterexample")
+            found = trial.shortened(found)
+        if found.run.steps:
+            self.story += compared_lines(found.run, TODAY, trial.after)
+        options = ["--config", str(self.config)] if self.config else []
+        scope = CASES[found.case] if found.case else name_of_run(found.run, ())
+        self.story.append(f"Replay it: malachi-model check {shlex.join([*options, scope])}")
+
+    def _gaps(self) -> Iterator[Untested]:
+        """Yield what a check without a counterexample has not shown."""
+        evidence = sum((result.evidence for result in self.results), Evidence())
+        for fix in self.fixed.entries:
+            names = [label(fix.file, rule) for rule in fix.functions]
+            # One scope need not call every function, but it says nothing of a file that never ran.
+            is_optional = not self.is_whole and any(evidence[name] for name in names)
+            for name in names:
+                if not evidence[name]:
+                    yield Untested(name, "no run called it", is_optional=is_optional)
+            if not self.is_whole:
+                continue
+            cases = tuple(cases_of(fix.bug))
+            if not cases:
+                reason = "no run of our model shows this bug to a client"
+                yield Untested(fix.entry, reason, is_optional=not fix.file)
+            elif (
+                fix.file and closed_cases(self.fixed.without_file(fix.file).rules(), cases) == cases
+            ):
+                yield Untested(fix.entry, "the other entries close its cases without this file")
+        if edited_files():
+            yield Untested("your edit of reference/", "check it without `fixed`, and record it")
+        if has_own_invariants():
+            yield Untested("your own invariants", "check them without `fixed`", is_optional=True)
+        if skipped := sum(result.skipped_runs for result in self.results):
+            yield Untested(counted(skipped, "harmful run"), "no script can replay them")
+
+    def conclusion(self) -> Conclusion:
+        """Return the verdict."""
+        limits = ["This checks a model, not Malachi's code. A rare harm can escape it."]
+        costs = [HARMS[cost] for cost in Harm if any(cost in it.costs for it in self.results)]
+        limits += (f"The fixes have a cost: in some run {cost}." for cost in costs)
+        return conclude(
+            Checklist(
+                f"present-day protocol; {self.fixed.title}",
+                "nothing is broken apart from the remaining known bugs",
+                self.items,
+                "" if self.counterexample else " ".join(limits),
+                self._next_step(),
+            )
+        )
+
+    def _next_step(self) -> str:
+        if self.counterexample is None:
+            has_gaps = any(
+                isinstance(item, Untested) and not item.is_optional for item in self.items
+            )
+            return "" if has_gaps else self.fixed.advice()
+        if self.counterexample.objection.reason == ADDED:
+            return f"Even a right fix can do harm if it comes too early. {self.fixed.advice()}"
+        return "`malachi-model findings BUG` describes the complete fix of a bug."
+
+    def report(self, form: Format, junit: Path | None, markdown: Path | None) -> Exit:
+        """Write the files for CI, print the report, and return the exit code."""
+        conclusion = self.conclusion()
+        lines = [printable(line) for line in self.fixed.lines()]
+        if self.story:
+            lines += ["", *map(printable, self.story)]
+        text = "\n".join(lines)
+        if junit:
+            write_file(junit, _junit_report(conclusion, printable(self.fixed.title), text))
+        if markdown:
+            page = [f"## Invariants: {conclusion.verdict}", ""]
+            page += [ci_formats.markdown_verdict(conclusion), "", *ci_formats.code_block(text), ""]
+            write_file(markdown, "\n".join(page))
+        if form == "json":
+            write_json("check", self._as_json(conclusion))
+            return conclusion.exit_code
+        if self.counterexample and is_on_github():
+            message = f"{conclusion.lines[0]}\n{text}"
+            say(ci_formats.github_annotation("error", message, title=self.fixed.title))
+        say(f"{text}\n")
+        return conclusion.show()
+
+    def _as_json(self, conclusion: Conclusion) -> dict[str, object]:
+        verdicts = {Exit.OK: "holds", Exit.BROKEN: "broken", Exit.UNFINISHED: "unfinished"}
+        return {
+            "scopes": [],
+            "unsearched": [part.item.name for part in self.parts()][len(self.results) :],
+            "verdict": verdicts.get(conclusion.exit_code, "undetermined"),
+            "conclusion": conclusion.as_json(),
+            "fixed": {**self.fixed.as_json(), "counterexample": self.story},
+        }
+
+
+def _try_scope(scope: Scope, trial: FixTrial) -> None:
+    settings = settings_named(scope.name) or definitions_in(scope.file, scope.name)[0].settings
+    assert isinstance(settings, ScopeSettings), "it is no scope of the target"
+    assert settings.script is not None, "today's callers are a setting of a script"
+    scope.build()  # it refuses a script with a mistake
+    trial.try_scope(settings.script, settings.faults)
+
+
+def _try_guided_runs(first_seed: int, trial: FixTrial) -> None:
+    try_guided_runs(
+        trial, GUIDED_RUNS, first_seed, is_done=lambda: trial.counterexample is not None
+    )
+
+
+def _junit_report(conclusion: Conclusion, suite: str, text: str) -> str:
+    tests = []
+    for item in conclusion.items:
+        if isinstance(item, Failed):
+            failure = ci_formats.junit_failure(item.reason, item.kind, text)
+            tests.append(ci_formats.junit_case(item.name, suite, failure))
+        elif isinstance(item, Passed):
+            tests.append(ci_formats.junit_case(item.name, suite))
+    return ci_formats.junit_xml({suite: tests, **ci_formats.junit_verdict_suite(conclusion)})

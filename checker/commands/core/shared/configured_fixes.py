@@ -1,0 +1,30 @@
+"""Finds the setting `fixed` for `check` and `findings`."""
+
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from malachi_model.checker.commands.options import FILE
+from malachi_model.checker.support.report_files import CONFIGURATION
+
+if TYPE_CHECKING:
+    from malachi_model.checker.model.malachi.fixes.declared_fixes import DeclaredFixes
+
+config_option = click.option(
+    "--config",
+    type=FILE,
+    metavar="FILE",
+    help="Read the list `fixed` of the bugs that you have fixed from this file. The default is"
+    f" {CONFIGURATION}. See docs/guides/check-malachi-in-ci.md.",
+)
+
+
+def configured_fixes(config: Path | None) -> "DeclaredFixes | None":
+    """Return the fixes in the named or the default configuration. Raises CommandError."""
+    if config is None and not CONFIGURATION.exists():
+        return None
+    from malachi_model.checker.conform.frontend.runner.configuration import read_configuration  # noqa: PLC0415 - slow to import
+
+    # The whole file is checked, so that a mistyped key cannot mean that nothing is fixed.
+    return read_configuration(config or CONFIGURATION).get("fixed") or None

@@ -1,0 +1,275 @@
+"""The setting `fixed`, in which Malachi's maintainers say which known bugs they have fixed.
+
+    fixed = ["low-horizon", "expired-range:A", "mute-ancestor:fixes/ancestors.py"]
+
+These are the fix that we advise, one option of a bug's report, and the maintainer's own rules.
+Their file looks like `local_fixes.py`, but each function has the name of the rule that it replaces.
+"""
+
+import inspect
+import sys
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field, fields
+from functools import partial
+from pathlib import Path
+from traceback import extract_tb
+from types import CodeType, ModuleType
+
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS, Bug
+from malachi_model.checker.model.malachi.bugs.plan import (
+    FIX_ORDER,
+    advised_changes,
+    bugs_closed_by,
+    next_step,
+)
+from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
+from malachi_model.checker.model.malachi.calls.rules import COMPOSITE, RAFT, Function, Rules
+from malachi_model.checker.model.malachi.calls.todays_rules import CODE_BUGS
+from malachi_model.checker.model.malachi.fixes.fix_options import options_of
+from malachi_model.checker.model.malachi.fixes.local_fixes import LOCAL_FIXES, todays_rules_with
+from malachi_model.checker.support.errors import EndlessRuleError
+from malachi_model.checker.support.exits import CommandError, unknown_name
+from malachi_model.checker.support.inputs import UnreadableError, read_text
+from malachi_model.checker.support.rule_errors import OWN_RULES, as_rule_error
+from malachi_model.checker.support.rule_loader import RuleLoader
+from malachi_model.checker.support.wording import DataFileError, listed, unknown
+from malachi_model.checker.versions.evidence import note
+
+RULE_NAMES = COMPOSITE.union(
+    rule.name for rule in fields(Rules) if callable(rule.default) or rule.default is None
+)
+"""The rules that a file may replace."""
+
+
+@dataclass(frozen=True, eq=False)
+class DeclaredFix:
+    """One entry of the setting."""
+
+    entry: str
+    bug: Bug
+    changes: frozenset[str] = frozenset()
+    """The names of our local fixes and repairs that it stands for."""
+    file: Path | None = None
+    functions: dict[str, Function] = field(default_factory=dict)
+    """The rules in `file`. Each notes its `label` as evidence when it is called."""
+
+
+@dataclass(frozen=True)
+class DeclaredFixes:
+    """All entries of the setting."""
+
+    entries: tuple[DeclaredFix, ...] = ()
+
+    def __bool__(self) -> bool:
+        """Return whether any bug is declared fixed."""
+        return bool(self.entries)
+
+    @property
+    def own(self) -> list[DeclaredFix]:
+        """The entries that name a file."""
+        return [fix for fix in self.entries if fix.file]
+
+    @property
+    def changes(self) -> frozenset[str]:
+        """Our changes. If one builds on a local fix, a file for that bug takes its place."""
+        ours = frozenset[str]().union(*(fix.changes for fix in self.entries))
+        return ours.difference(fix.bug.name for fix in self.own)
+
+    @property
+    def repairs(self) -> tuple[str, ...]:
+        """The repairs among our changes."""
+        return tuple(name for name in REPAIRS if name in self.changes)
+
+    @property
+    def bugs(self) -> tuple[str, ...]:
+        """The named bugs, and then the others that the same changes close."""
+        named = (fix.bug.name for fix in self.entries)
+        return tuple(dict.fromkeys((*named, *bugs_closed_by(self.changes))))
+
+    @property
+    def title(self) -> str:
+        """How a verdict names the combination."""
+        return f"fixed: {', '.join(fix.entry for fix in self.entries)}"
+
+    def rules(self) -> Rules:
+        """Return today's rules with exactly these fixes. A file is applied only once."""
+        return todays_rules_with(self.changes, {str(fix.file): fix.functions for fix in self.own})
+
+    def without_file(self, file: Path | None) -> "DeclaredFixes":
+        """Return the same claims, but with no rules in one of the files."""
+        return DeclaredFixes(
+            tuple(
+                DeclaredFix(fix.entry, fix.bug, file=file) if fix.file == file else fix
+                for fix in self.entries
+            )
+        )
+
+    @contextmanager
+    def blaming_files(self, *unrelated: type[Exception]) -> Iterator[None]:
+        """Turn an error of the model into a CommandError about the maintainer's functions."""
+        try:
+            yield
+        except (CommandError, DataFileError, MemoryError, *unrelated):
+            raise
+        except (Exception, SystemExit, EndlessRuleError) as error:
+            if not self.own:
+                raise
+            rule = as_rule_error(error)
+            if rule is not None and rule.path in {str(fix.file) for fix in self.own}:
+                raise CommandError(str(rule)) from None
+            # A wrong result fails only where it is used.
+            suspects = listed([label(fix.file, signatures(fix.functions)) for fix in self.own])
+            raise CommandError(
+                f"check the arguments and the result of {suspects}:"
+                f" the model fails with {type(error).__name__}: {error}"
+            ) from None
+
+    def as_json(self) -> dict[str, object]:
+        """Return the field `fixed` of a JSON report."""
+        return {
+            "entries": [fix.entry for fix in self.entries],
+            "changes": sorted(self.changes),
+            "bugs": list(self.bugs),
+            "next": self.advice(),
+        }
+
+    def lines(self) -> list[str]:
+        """Return what each entry stands for, and which further bugs that closes."""
+        lines = []
+        for fix in self.entries:
+            if fix.file:
+                lines.append(f"Fixed: {fix.bug.name}, by {listed([*fix.functions])} in {fix.file}.")
+            else:
+                changes = listed(sorted(fix.changes & self.changes))
+                lines.append(f"Fixed: {fix.entry}, by our changes: {changes}.")
+        if others := self.bugs[len(self.entries) :]:
+            lines.append(f"These changes also fix {listed(others)}.")
+        return lines
+
+    def advice(self) -> str:
+        """Return a sentence on the next step of the advised order."""
+        if (step := next_step(self.bugs)) is None:
+            return "Every step of our order of fixes is done."
+        bug = next(name for name in step.closes if name not in self.bugs)
+        return f"Step {step.number} of our order fixes {bug}: `malachi-model findings {bug}`."
+
+
+NO_FIXES = DeclaredFixes()
+
+
+def read_fixes(entries: Sequence[str], folder: Path) -> DeclaredFixes:
+    """Parse the setting, and load its files from `folder`. Raises CommandError."""
+    fixes: dict[str, DeclaredFix] = {}
+    for entry in entries:
+        name, colon, choice = (part.strip() for part in entry.partition(":"))
+        if name.endswith(".py"):
+            raise CommandError(f'say which bug this file fixes: write "BUG:{name}"')
+        if name not in BUGS:
+            raise unknown_name("bug", name, BUGS, "malachi-model findings")
+        if name in fixes:
+            raise CommandError(f"{name} is named twice: keep one entry")
+        bug = BUGS[name]
+        if choice.endswith(".py"):
+            file = folder / choice
+            fixes[name] = DeclaredFix(entry, bug, file=file, functions=_rules_in(file, bug))
+        else:
+            fixes[name] = DeclaredFix(entry, bug, _our_changes(bug, choice if colon else None))
+    return DeclaredFixes(tuple(fixes.values()))
+
+
+def _our_changes(bug: Bug, letter: str | None) -> frozenset[str]:
+    """Return the changes of one option, or else of the advised fix."""
+    options = {option.letter: option.changes for option in options_of(bug) if option.changes}
+    changes = advised_fix(bug) if letter is None else frozenset(options.get(letter.upper(), ()))
+    if changes:
+        return changes
+    lacking = "complete fix" if letter is None else f"option {letter!r}"
+    forms = " or ".join(f'"{bug.name}:{choice}"' for choice in (*options, "FILE.py"))
+    raise CommandError(f"our model has no {lacking} of {bug.name}: write {forms}, or leave it out")
+
+
+def advised_fix(bug: Bug) -> frozenset[str]:
+    """Return the steps of the order that a bug needs. Each is whole, as a part can do harm."""
+    changes = set(advised_changes(bug))
+    for step in reversed(FIX_ORDER):
+        if changes.intersection(step.changes):
+            changes.update(step.changes, *(advised_changes(BUGS[name]) for name in step.closes))
+    return frozenset(changes)
+
+
+def label(file: Path | None, rule: str) -> str:
+    """Return the name of one function of a maintainer's file."""
+    return f"{rule} in {file}"
+
+
+def signatures(rules: Iterable[str]) -> str:
+    """Return how a file declares some rules, such as `durable_mark(original, segment, answers)`."""
+    declared = []
+    for name in rules:
+        rule = getattr(RAFT, name)
+        parameters = inspect.signature(rule).parameters if rule else ["..."]
+        declared.append(f"{name}({', '.join(['original', *(p.lstrip('_') for p in parameters)])})")
+    return listed(declared)
+
+
+def _where_to_begin(bug: Bug) -> str:
+    """Return the rules that have a bug, or that our smallest fix of it changes."""
+    of_repairs = [rule for repair in bug.repairs for rule in REPAIRS[repair].changes]
+    for changed in (LOCAL_FIXES.get(bug.name, ()), CODE_BUGS.get(bug.name, ()), of_repairs):
+        if rules := sorted(RULE_NAMES.intersection(changed)):
+            return f"our fix of {bug.name} changes {signatures(rules)}"
+    return f"`python -m inspect {Rules.__module__}:Rules` lists the rules"
+
+
+def _rules_in(file: Path, bug: Bug) -> dict[str, Function]:
+    """Return the rules that a file defines. Raises CommandError."""
+    module = _load(file)
+    functions: dict[str, Function] = {}
+    for name, value in vars(module).items():
+        if name.startswith("_") or inspect.isclass(value) or not callable(value):
+            continue
+        if getattr(getattr(value, "func", value), "__module__", None) != module.__name__:
+            continue  # the file has only imported it
+        if name not in RULE_NAMES:
+            # A mistyped rule must not pass for a helper.
+            reason = unknown("rule", name, sorted(RULE_NAMES))
+            raise CommandError(
+                f"{file}: {reason} (begin a helper's name with _; {_where_to_begin(bug)})"
+            )
+        functions[name] = partial(_call_noted, label(file, name), value)
+    if not functions:
+        raise CommandError(f"{file} defines no rule: {_where_to_begin(bug)}")
+    return functions
+
+
+def _call_noted(name: str, function: Function, *given: object) -> object:
+    note(name)
+    return function(*given)
+
+
+class _UncachedLoader(RuleLoader):
+    """Keeps no byte code, which would hide an edit of equal length within the same second."""
+
+    def get_code(self, _name: str) -> CodeType:
+        """Compile the file."""
+        return compile(read_text(Path(self.path)), self.path, "exec")
+
+
+def _load(file: Path) -> ModuleType:
+    """Run a file. Under this module name, its functions are supervised like our own rules."""
+    module = ModuleType(OWN_RULES + file.stem)
+    module.__file__ = str(file)
+    sys.modules[module.__name__] = module  # `dataclass` looks it up
+    try:
+        read_text(file)
+        _UncachedLoader(module.__name__, str(file)).exec_module(module)
+    except UnreadableError as error:
+        raise CommandError(error.with_location(file)) from None
+    except SyntaxError as error:
+        raise CommandError(f"{file}:{error.lineno or 1}: no valid Python: {error.msg}") from None
+    except (Exception, SystemExit) as error:  # noqa: BLE001 - a user's code may raise anything
+        frames = [frame for frame in extract_tb(error.__traceback__) if frame.filename == str(file)]
+        place = f"{file}:{frames[-1].lineno}" if frames else file
+        raise CommandError(f"{place}: the file raises {type(error).__name__}: {error}") from None
+    return module

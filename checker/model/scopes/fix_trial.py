@@ -1,0 +1,201 @@
+"""Judges runs of today's Malachi with the fixes that a maintainer has declared.
+
+Dropping the excuses of the fixed bugs is not enough, because another known bug is often triggered
+in the same run. So a harmful run is also played on other rules. It counts against the fixes if:
+
+1. it does harm that it does not do today;
+2. no bug that is left explains its violation;
+3. it meets a bug that a maintainer's file fixes, and does harm that our fix of that bug ends; or
+4. such a file makes it violate the invariant of a repair, which shows harm before a client does.
+
+Some of our own fixes have a *cost*: a request fails for a while, or records expire late. A cost is
+only reported, unless a maintainer's file has it in a run in which our fix does not.
+"""
+
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+from functools import partial
+from typing import NamedTuple
+
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import bugs_left_in
+from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
+from malachi_model.checker.model.malachi.calls.rules import Rules
+from malachi_model.checker.model.malachi.cluster.monitors import Monitors, monitored_names
+from malachi_model.checker.model.malachi.cluster.search.model import ScriptSpace
+from malachi_model.checker.model.malachi.cluster.search.open_search import OpenSpace
+from malachi_model.checker.model.malachi.cluster.settings import Script
+from malachi_model.checker.model.malachi.cluster.steps.stepping import Stepper
+from malachi_model.checker.model.malachi.fixes.declared_fixes import DeclaredFixes
+from malachi_model.checker.model.malachi.fixes.fix_check import (
+    CASES,
+    TODAY,
+    Comparison,
+    closed_cases,
+    script_named,
+)
+from malachi_model.checker.model.malachi.fixes.fix_options import options_of
+from malachi_model.checker.model.malachi.fixes.fix_results import UNSAFE, Harm
+from malachi_model.checker.model.malachi.fixes.local_fixes import todays_rules_with
+from malachi_model.checker.model.malachi.fixes.paired_runs import Damage, HarmPlayer, harms_of
+from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
+from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS
+from malachi_model.checker.model.malachi.random.paths import script_of_tasks
+from malachi_model.checker.model.malachi.random.player import Player
+from malachi_model.checker.model.malachi.random.shrinking import PathShrinker, script_of
+from malachi_model.checker.model.malachi.scopes.building import tolerance_for
+from malachi_model.checker.model.scopes.excused_runs import harmful_paths
+from malachi_model.spec.premises import clause_cited
+
+ADDED = "which does not happen without the fixes"
+UNEXPLAINED = "and none of the remaining bugs explains that"
+
+
+class Objection(NamedTuple):
+    """Why a run counts against the fixes."""
+
+    harm: Harm | None
+    reason: str
+    """The rest of a sentence that begins with the harm, if a client sees any."""
+
+
+class Counterexample(NamedTuple):
+    """A run that counts against the fixes."""
+
+    run: Script
+    objection: Objection
+    case: str = ""
+    """The case of a fixed bug that it is a run of, if any."""
+
+
+class FixTrial(Comparison):
+    """Tries declared fixes on some runs, and keeps the first counterexample.
+
+    The rules `before` have our smallest fix in the place of each file. So guided runs aim at the
+    steps in which a maintainer's fix differs from ours.
+    """
+
+    def __init__(self, fixed: DeclaredFixes) -> None:
+        self.fixed = fixed
+        smallest = (
+            next((option.changes for option in options_of(fix.bug) if option.changes), ())
+            for fix in fixed.own
+        )
+        super().__init__(todays_rules_with(fixed.changes.union(*smallest)), fixed.rules())
+        self.counterexample: Counterexample | None = None
+        self.skipped_runs = 0
+        """How many harmful paths of a search could not be written as a script."""
+
+    def try_case(self, case: str, bug: str) -> None:
+        """Search a case of a fixed bug. No other bug excuses its harm."""
+        if closed_cases(self.after, [case]):
+            return
+        script = script_named(CASES[case])
+        runs = self._harmful_runs(script, faults=0)
+        harms = {run: HarmPlayer(run, self.after).play_script().harms for run in runs}
+        worst_first = ((run, harm) for harm in Harm for run in harms if harm in harms[run])
+        run, harm = next(worst_first, (script, Harm.WRONG_ANSWER))
+        self.counterexample = Counterexample(run, Objection(harm, f"so {bug} is not fixed"), case)
+
+    def try_scope(self, script: Script, faults: int) -> None:
+        """Search a scope, and judge a run to each of its violations."""
+        for run in self._harmful_runs(script, faults):
+            self.try_script(run)
+            if self.counterexample:
+                return
+
+    def _harmful_runs(self, script: Script, faults: int) -> Iterator[Script]:
+        if script.steps:
+            yield script
+            return
+        stepper = Stepper(replace(script.setup, bugs=None), self.after)
+        space = (OpenSpace if script.acts else ScriptSpace)(script, faults, stepper)
+        for tasks in harmful_paths(space):
+            if run := script_of_tasks(script, self.after, tasks):
+                yield run
+            else:
+                self.skipped_runs += 1
+
+    def try_script(self, script: Script) -> None:
+        """Play and judge one run."""
+        if not self.counterexample:
+            self.compare(HarmPlayer(script, self.after).play_script())
+
+    def compare(self, player: HarmPlayer) -> None:
+        """Judge a finished run."""
+        if not self.counterexample and (objection := self._objection_to(player)):
+            self.counterexample = Counterexample(script_of(player), objection)
+
+    def _objection_to(self, player: HarmPlayer) -> Objection | None:
+        if player.damage and (objection := self._objection_to_harm(player)):
+            return objection
+        if self.fixed.own:
+            run = script_of(player)
+            broken = _broken_repairs(run, self.after)
+            if broken:
+                broken -= _broken_repairs(run, TODAY) | _broken_repairs(run, self.before)
+            if broken:
+                return Objection(None, f"only with your fix, the run violates {min(broken)}")
+        return None
+
+    def _objection_to_harm(self, player: HarmPlayer) -> Objection | None:
+        run = script_of(player)
+        beyond_ours: frozenset[Damage] = frozenset()
+        if self.fixed.own:
+            beyond_ours = self.added_to(player, frozenset(Harm))
+
+        added = Comparison(TODAY, self.after).added_to(player, frozenset(Harm))
+        if harms := [new.harm for new in added if new.harm in UNSAFE or new in beyond_ours]:
+            return Objection(_worst(harms), ADDED)
+        self.costs.update(damage.harm for damage in added)
+
+        unexplained = player.harms & UNSAFE and _unexplained(run, self.after, self.fixed.bugs)
+        # Not every bug has a detector, so a run can lack an explanation today as well.
+        if unexplained and not _unexplained(run, TODAY, ()):
+            return Objection(_worst(unexplained), UNEXPLAINED)
+
+        if beyond_ours:
+            triggered = Player(run, TODAY, without=INVARIANTS).play_script().history.holes
+            for fix in self.fixed.own:
+                if fix.bug.name in triggered:
+                    harm = _worst(damage.harm for damage in beyond_ours)
+                    return Objection(harm, "which our fix prevents and yours does not")
+        return None
+
+    def shortened(self, found: Counterexample) -> Counterexample:
+        """Return a short run with the same objection."""
+
+        def still_fails(player: Player) -> bool:
+            assert isinstance(player, HarmPlayer), "the shrinker gets no other"
+            return self._objection_to(player) == found.objection
+
+        new_player = partial(HarmPlayer, rules=self.after)
+        shrinker = PathShrinker(new_player(found.run).play_script(), new_player, still_fails)
+        run = script_of(shrinker.shrink())
+        return found._replace(run=run) if still_fails(new_player(run).play_script()) else found
+
+
+def _worst(harms: Iterable[Harm]) -> Harm:
+    return min(harms, key=list(Harm).index)
+
+
+def _broken_repairs(run: Script, rules: Rules) -> frozenset[str]:
+    """Return the first invariants that a run violates, of the repairs that the rules have.
+
+    An ordinary check leaves out those that open bugs can violate. A comparison need not.
+    """
+    rule_ids = {REPAIRS[name].rule_id for name in rules.repairs}
+    names = monitored_names(frozenset(REPAIRS), is_today=True)
+    player = Player(run, rules, without=INVARIANTS)
+    player.monitors = Monitors(
+        frozenset(name for name in names if clause_cited(OF_REPAIRS[name]) in rule_ids)
+    )
+    return player.play_script().broken
+
+
+def _unexplained(run: Script, rules: Rules, fixed: Iterable[str]) -> frozenset[Harm]:
+    """Return the harm of a run's first violation, unless it is a cost or that of an open bug."""
+    tolerance = tolerance_for(set(bugs_left_in(rules)).difference(fixed), rules, is_today=True)
+    player = Player(run, rules).play_script()
+    triggered = player.history.holes
+    broken = [name for name in player.broken if not tolerance.protocol_bug_of(name, triggered)]
+    return harms_of(broken, is_audit=player.is_audited) & UNSAFE

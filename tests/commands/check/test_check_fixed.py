@@ -1,0 +1,276 @@
+"""The setting `fixed`, as a maintainer uses it with `check`, `findings` and `conform`."""
+
+import json
+import pkgutil
+import random
+import re
+import shlex
+from pathlib import Path
+
+import pytest
+
+from malachi_model.checker.commands.core.checking.check_fixed import FixedCheck
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.conform.frontend.runner import configuration
+from malachi_model.checker.conform.frontend.selection import load_known_failures
+from malachi_model.checker.conform.frontend.stand_ins.serving import reference_adapter
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS
+from malachi_model.checker.model.malachi.bugs.plan import FIX_ORDER
+from malachi_model.checker.model.malachi.fixes.declared_fixes import read_fixes
+from malachi_model.checker.model.malachi.fixes.fix_check import CASES, script_named
+from malachi_model.checker.model.scopes.fix_trial import FixTrial
+from malachi_model.checker.support.exits import CommandError, Exit
+from tests.support.outputs.schemas import validator
+
+GUIDE = (Path(__file__).parents[3] / "docs/guides/check-malachi-in-ci.md").read_text("utf-8")
+WRONG_HORIZON, RIGHT_ANCESTORS = re.findall(r"(?s)```python\n(.*?)```", GUIDE)
+NO_CHANGE = "def read_consume(original, *given):\n    return original(*given)\n"
+KEEP_VIEW = """
+from malachi_model.spec.replies import Refusal
+
+def bring(original, newest, held, request, reply):
+    return held if isinstance(reply, Refusal) else original(newest, held, request, reply)
+"""
+
+
+@pytest.fixture(autouse=True)
+def in_a_repository(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+@pytest.fixture
+def only_cases(monkeypatch):
+    """A whole check tries only the cases of the fixed bugs."""
+    parts = FixedCheck.parts
+    monkeypatch.setattr(
+        FixedCheck, "parts", lambda self: (it for it in parts(self) if it.item.unit == "case")
+    )
+
+
+def declare(*entries, mine=None):
+    Path("malachi-conform.toml").write_text(f"fixed = {json.dumps(entries)}\n")
+    if mine is not None:
+        Path("mine.py").write_text(mine)
+
+
+def check(*arguments):
+    return run(["check", "--jobs", "1", *arguments])
+
+
+def replay_in(report):
+    return shlex.split(re.search("Replay it: malachi-model check (.*)", report)[1])
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("only_cases")
+def test_every_report_names_the_combination(capsys):
+    declare("empty-before-last", "mute-ancestor:mine.py", mine=RIGHT_ANCESTORS)
+
+    assert check("--format=json", "--junit=junit.xml", "--markdown=page.md") == Exit.OK
+
+    report = capsys.readouterr().out
+    validator("check").validate(json.loads(report))
+    for text in (report, Path("junit.xml").read_text(), Path("page.md").read_text()):
+        assert "fixed: empty-before-last, mute-ancestor:mine.py" in text
+
+
+@pytest.mark.slow
+def test_a_fix_that_changes_nothing_fails_and_its_replay_follows_the_file(capsys):
+    """The detector of stale-end fires in this case too, and must not excuse it."""
+    declare("mute-ancestor:mine.py", mine=NO_CHANGE)
+
+    assert check() == Exit.BROKEN
+    report = capsys.readouterr().out
+    assert "so mute-ancestor is not fixed" in report
+    assert check(*replay_in(report)) == Exit.BROKEN
+    Path("mine.py").write_text(RIGHT_ANCESTORS)
+    assert check(*replay_in(report)) == Exit.OK
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("bug", "case", "reason"),
+    [("mute-ancestor", "mute-ancestor", "our fix prevents"), ("low-horizon", "F83", "explains")],
+)
+def test_a_fixed_bug_is_not_excused_in_an_ordinary_scope(bug, case, reason):
+    Path("mine.py").write_text(NO_CHANGE)
+    trial = FixTrial(read_fixes([f"{bug}:mine.py"], Path()))
+
+    trial.try_scope(script_named(CASES[case]), faults=0)
+
+    assert reason in trial.counterexample.objection.reason
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("bug", "mine", "script", "words"),
+    [
+        (
+            "refused-command",
+            KEEP_VIEW,
+            (
+                "steps=1: f1 produces q0 at once; 2: f1 rolls at once;"
+                " 3: f2 expires what is more than 0 records; 4: f2 produces i0"
+            ),
+            "does not happen without the fixes",
+        ),
+        (
+            "low-horizon",
+            WRONG_HORIZON,
+            (
+                "brokers=2,replicas=2,steps=1: f1 produces a0 at once;"
+                " 2: f1 produces b0 at once, but it misses b2; 3: f1 restarts at once"
+            ),
+            "a_majority_holds_what_a_frontend_takes_for_durable",
+        ),
+    ],
+    ids=["through another known bug", "before a client sees it"],
+)
+def test_new_harm_of_an_own_fix_fails(bug, mine, script, words, capsys):
+    declare(f"{bug}:mine.py", mine=mine)
+
+    assert check(f"run:callers=today,{script}") == Exit.BROKEN
+    report = capsys.readouterr().out
+    assert words in report
+    assert check(*replay_in(report)) == Exit.BROKEN
+
+
+@pytest.mark.long
+def test_the_configuration_of_the_guide_passes():
+    Path("malachi-conform.toml").write_text(re.search(r"```toml\n(.*)", GUIDE)[1])
+
+    assert check() == Exit.OK
+
+
+@pytest.mark.slow
+def test_an_option_of_ours_fails_if_it_leaves_a_case_open(capsys):
+    declare("refused-command:A")
+
+    assert check() == Exit.BROKEN
+    assert "FAIL (broken): the case F8:" in capsys.readouterr().out
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("only_cases")
+@pytest.mark.parametrize(
+    ("others", "mine", "reason"),
+    [
+        ((), f"{RIGHT_ANCESTORS}\ndef remake(*_): ...", "remake in mine.py: no run called it"),
+        (("stale-end",), NO_CHANGE, "close its cases without this file"),
+    ],
+    ids=["never called", "not needed"],
+)
+def test_a_pass_needs_evidence_of_the_own_function(others, mine, reason, capsys):
+    declare("mute-ancestor:mine.py", *others, mine=mine)
+
+    assert check() == Exit.UNDETERMINED
+    assert reason in capsys.readouterr().out
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("entry", "mine", "words"),
+    [
+        ("refused-comand", None, "did you mean refused-command?"),
+        ("low-horizon:Z", None, 'write "low-horizon:A" or'),
+        ("stale-ring", None, "no complete fix of stale-ring"),
+        ("mine.py", None, 'write "BUG:mine.py"'),
+        ("low-horizon:mine.py", None, "mine.py cannot be read"),
+        ("low-horizon:mine.py", "def (", "mine.py:1: no valid Python"),
+        ("low-horizon:mine.py", "\n1 / 0", "mine.py:2: the file raises ZeroDivisionError"),
+        ("low-horizon:mine.py", "raise SystemExit(0)", "mine.py:1: the file raises SystemExit"),
+        ("low-horizon:mine.py", "def durable_mrak(): ...", "did you mean durable_mark?"),
+        ("low-horizon:mine.py", "def durable_mark(): ...", "(original, segment, answers)"),
+        ("low-horizon:mine.py", "def durable_mark(*_): 1 / 0", "mine.py:1: durable_mark"),
+        ("low-horizon:mine.py", "def durable_mark(*_): raise SystemExit(0)", "SystemExit"),
+        ("low-horizon:mine.py", "def produce_plan(*_): ...", "the result of produce_plan("),
+    ],
+)
+def test_a_mistake_gets_one_line(entry, mine, words, capsys):
+    declare(entry, mine=mine)
+
+    assert check() == Exit.USAGE
+    (line,) = capsys.readouterr().err.splitlines()
+    assert words in line
+
+
+def test_an_option_that_would_be_ignored_is_refused(capsys):
+    declare("low-horizon")
+
+    assert check("--max-states=5") == Exit.USAGE
+    assert "--max-states does not go with" in capsys.readouterr().err
+
+
+def test_any_entry_is_read_or_refused():
+    dice = random.Random(0)
+    choices = [":", ":A", ":b", ":", ".py", "/", " ", "\0", "é", "x" * 300]
+    for _ in range(300):
+        bug = dice.choice([*BUGS, ""])
+        entry = bug + "".join(dice.choices(choices, k=dice.randrange(4)))
+        try:
+            fixed = read_fixes([entry], Path())
+        except CommandError:
+            continue
+        assert fixed.bugs[0] == bug
+        assert fixed.changes
+
+
+def test_the_guide_finds_the_rules(capsys):
+    declare("low-horizon:horizon.py")
+    Path("horizon.py").touch()
+
+    assert check() == Exit.USAGE
+    assert re.search(r"```text\n(.*)", GUIDE)[1] in capsys.readouterr().err
+    assert all(map(pkgutil.resolve_name, re.findall(r"python -m inspect (\S+)", GUIDE)))
+
+
+def test_findings_names_the_next_step(capsys):
+    first, second, *_ = (step for step in FIX_ORDER if step.closes)
+    declare(*first.closes)
+
+    assert run(["findings", "--plan"]) == Exit.OK
+    report = capsys.readouterr().out
+    assert report.startswith(f"Fixed: {first.closes[0]}")
+    assert f"Next: Step {second.number} of our order fixes {second.closes[0]}" in report
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("entry", "scenario"),
+    [
+        ("unread-vnode", "repair-*"),
+        ("counter-off-edge:A", "recover-an-end-above-the-last-edge"),
+        ("refused-command:mine.py", "core-*-raft"),
+    ],
+)
+def test_conform_accepts_the_fixed_behaviour_and_fails_the_old(
+    entry, scenario, capsys, monkeypatch
+):
+    declare(entry, mine=KEEP_VIEW)
+    command = ["conform", "run", "--reference", "--no-shrink", "--only", scenario]
+
+    assert run(command) == Exit.OK
+    assert "Not tested" not in capsys.readouterr().out
+    monkeypatch.setattr(configuration, "reference_adapter", lambda **_: reference_adapter())
+    assert run(command) == Exit.BROKEN
+
+
+@pytest.mark.slow
+def test_conform_says_which_fixes_it_cannot_see(capsys):
+    declare("low-horizon:A", "counter-off-edge:A")
+
+    assert run(["conform", "run", "--reference", "--only", "core-a-topic-needs-a-name"]) == Exit.OK
+    report = capsys.readouterr().out
+    assert "the fix of low-horizon (an adapter shows only" in report
+    assert "the fix of counter-off-edge (no scenario of this run" in report
+
+
+def test_a_fixed_bug_is_no_longer_a_known_failure():
+    known = Path("known.toml")
+    known.write_text(
+        f'[[known]]\nid = "{BUGS["expired-fence"].scenarios[0]}"\nuntil = 2999-01-01\n'
+        'signature = "fail/reply record_fence reply"\nreason = "a bug"\nissue = "1"\n'
+    )
+
+    assert load_known_failures(known, read_fixes(["low-horizon"], Path()))
+    assert not load_known_failures(known, read_fixes(["expired-fence"], Path()))
