@@ -80,7 +80,7 @@ GROUPS = MappingProxyType(
             "judge": "Check a saved run, a client history or an event log.",
         },
         "See what we found": {
-            "findings": "List the bugs that Malachi has today, and the five to fix first.",
+            "findings": "List the bugs that Malachi has today, and the five that matter most.",
             "assumptions": "Show what breaks if a disk, a network or an operator fails.",
         },
         "Try our redesign": {

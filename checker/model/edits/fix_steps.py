@@ -24,7 +24,7 @@ from malachi_model.checker.versions.definitions import form_of, hash_of_text, pa
 from malachi_model.checker.versions.recorded_rules import TARGET, current_sources
 
 RANDOM_RUNS = 200
-GUIDED_RUNS = 400
+GUIDED_RUNS = 800
 SEEDS_OF_A_STEP = 10_000
 """Each step has seeds of its own, so that the order as a whole meets more runs."""
 

@@ -120,7 +120,7 @@ REPOSITORY: str = LISTED["repository"]
 BUGS: Mapping[str, Bug] = {name: _parse_bug(name, each) for name, each in LISTED["bugs"].items()}
 """Malachi's bugs by name, the worst first."""
 FIRST: Mapping[str, str] = LISTED["first"]
-"""The names of the bugs to fix first, in that order, each with the reason for its rank."""
+"""The names of the leading bugs, in that order, each with the reason for its rank."""
 NOT_FIRST: str = LISTED["not_first"]
 """Why a bug that does as much harm as those in `FIRST` is not among them."""
 FIXED: Mapping[str, str] = LISTED["fixed"]

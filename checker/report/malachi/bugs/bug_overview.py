@@ -107,7 +107,7 @@ def evidence_sentences() -> str:
 
 
 def brief_lines() -> Iterator[str]:
-    """Yield one screen: the bugs to fix first, the names of the others, and where to read more."""
+    """Yield one screen: the leading bugs, the names of the others, and where to read more."""
     yield fill(f"{bug_count_sentence()} These five matter most:", WIDTH)
     yield from ("", *table_lines([BUGS[name] for name in FIRST], "trigger"), "")
     yield fill(evidence_sentences(), WIDTH)
@@ -120,7 +120,7 @@ def brief_lines() -> Iterator[str]:
 
 
 def overview_lines() -> Iterator[str]:
-    """Yield the bugs to fix first, then a table of the others, and the commands that say more."""
+    """Yield the leading bugs, then a table of the others, and the commands that say more."""
     yield fill(bug_count_sentence(), WIDTH)
     yield fill(FIX_FIRST, WIDTH)
     for rank, (name, reason) in enumerate(FIRST.items(), 1):
