@@ -646,7 +646,9 @@ def _stored(
     """Return what a range has ever had from `start` up to `end`: offsets, records and requests."""
     found: list[tuple[Offset, Record, RequestId]] = []
     for segment in truth.segments_ever(range_id.topic):
-        if segment.id.range_id == range_id and segment.start < end:
+        if segment.seal is not None and segment.seal.end <= start:
+            continue
+        if segment.start < end and segment.id.range_id == range_id:
             content = truth.content(segment)
             for offset in range(max(start, content.start), min(end, content.end)):
                 place = offset - content.start

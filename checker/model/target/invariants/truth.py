@@ -195,6 +195,7 @@ def _fields_except(kind: type, *names: str) -> Callable[[object], object]:
     return attrgetter(*(field.name for field in fields(kind) if field.name not in names))
 
 
+_EMPTY_LOG = Log()
 _REST_OF_LISTING = _fields_except(Listing, "topic", "positions")
 _REST_OF_CALL = _fields_except(Call, "request")
 
@@ -242,7 +243,7 @@ class Truth:
 
     def log(self, range_id: RangeId) -> Log:
         """Return the segments that a range has now."""
-        return self.topic(range_id.topic).logs.get(range_id, Log())
+        return self.topic(range_id.topic).logs.get(range_id, _EMPTY_LOG)
 
     def block(self, range_id: RangeId) -> Range | None:
         """Return a range, also one of a deleted topic, or None if there has never been one."""
@@ -272,8 +273,10 @@ class Truth:
 
     def content(self, segment: Segment) -> Span:
         """Return a segment's records: those below its seal, or all of them if it is active."""
-        written = self.written.get(segment.id, Span(segment.start))
-        return written if segment.seal is None else written.between(written.start, segment.seal.end)
+        written = self.written.get(segment.id) or Span(segment.start)
+        if segment.seal is None or segment.seal.end == written.end:
+            return written
+        return written.between(written.start, segment.seal.end)
 
     def copy_on(self, disk: Disk, segment: Segment) -> Copy | None:
         """Return a disk's copy of a segment, or None if the disk is lost or the copy damaged.
