@@ -154,7 +154,7 @@ class FixTrial(Comparison):
             return Objection(_worst(unexplained), UNEXPLAINED)
 
         if beyond_ours:
-            triggered = Player(run, TODAY, without=INVARIANTS).play_script().history.holes
+            triggered = bugs_met_in(run, TODAY)
             for fix in self.fixed.own:
                 if fix.bug.name in triggered:
                     harm = _worst(damage.harm for damage in beyond_ours)
@@ -172,6 +172,11 @@ class FixTrial(Comparison):
         shrinker = PathShrinker(new_player(found.run).play_script(), new_player, still_fails)
         run = script_of(shrinker.shrink())
         return found._replace(run=run) if still_fails(new_player(run).play_script()) else found
+
+
+def bugs_met_in(run: Script, rules: Rules) -> frozenset[str]:
+    """Return the known bugs that a run triggers, even after its first violation."""
+    return frozenset(Player(run, rules, {*INVARIANTS, *OF_REPAIRS}).play_script().history.holes)
 
 
 def _worst(harms: Iterable[Harm]) -> Harm:

@@ -112,7 +112,7 @@ def test_a_fixed_bug_is_not_excused_in_an_ordinary_scope(bug, case, reason):
                 "steps=1: f1 produces q0 at once; 2: f1 rolls at once;"
                 " 3: f2 expires what is more than 0 records; 4: f2 produces i0"
             ),
-            "does not happen without the fixes",
+            "The run also meets expired-range",
         ),
         (
             "low-horizon",

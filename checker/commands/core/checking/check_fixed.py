@@ -22,7 +22,12 @@ from malachi_model.checker.model.malachi.fixes.fix_options import cases_of
 from malachi_model.checker.model.malachi.fixes.fix_results import Harm, recorded
 from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
 from malachi_model.checker.model.malachi.scopes.naming import name_of_run, settings_named
-from malachi_model.checker.model.scopes.fix_trial import ADDED, Counterexample, FixTrial
+from malachi_model.checker.model.scopes.fix_trial import (
+    ADDED,
+    Counterexample,
+    FixTrial,
+    bugs_met_in,
+)
 from malachi_model.checker.model.scopes.own_scopes import definitions_in
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.target.own_design import has_own_invariants
@@ -43,7 +48,7 @@ from malachi_model.checker.support.verdicts import (
     Untested,
     conclude,
 )
-from malachi_model.checker.support.wording import counted, printable
+from malachi_model.checker.support.wording import counted, listed, printable
 from malachi_model.checker.versions.evidence import Evidence, gathering
 from malachi_model.checker.versions.recorded_rules import edited_files
 
@@ -158,7 +163,7 @@ class FixedCheck:
         trial = FixTrial(self.fixed)
         if self.is_whole and not found.case:
             METER.show("shrinking the counterexample")
-            found = trial.shortened(found)
+            found = self.counterexample = trial.shortened(found)
         if found.run.steps:
             self.story += compared_lines(found.run, TODAY, trial.after)
         options = ["--config", str(self.config)] if self.config else []
@@ -214,8 +219,10 @@ class FixedCheck:
             )
             return "" if has_gaps else self.fixed.advice()
         if self.counterexample.objection.reason == ADDED:
-            return f"Even a right fix can do harm if it comes too early. {self.fixed.advice()}"
-        return "`malachi-model findings BUG` describes the complete fix of a bug."
+            met = bugs_met_in(self.counterexample.run, self.fixed.rules())
+            if left := [bug for bug in BUGS if bug in met and bug not in self.fixed.bugs]:
+                return f"The run also meets {listed(left)}, which you may have to fix first."
+        return "`malachi-model findings --plan` lists our complete fixes, in order."
 
     def report(self, form: Format, junit: Path | None, markdown: Path | None) -> Exit:
         """Write the files for CI, print the report, and return the exit code."""
