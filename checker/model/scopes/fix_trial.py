@@ -8,10 +8,12 @@ in the same run. So a harmful run is also played on other rules. It counts again
 3. it meets a bug that a maintainer's file fixes, and does harm that our fix of that bug ends; or
 4. such a file makes it violate the invariant of a repair, which shows harm before a client does.
 
-Some of our own fixes have a *cost*: a request fails for a while, or records expire late. A cost is
-only reported, unless a maintainer's file has it in a run in which our fix does not.
+Some of our own fixes have a *cost*: a request fails for a while, records expire late, or a read
+fails that today misses a record in silence. A cost is only reported, unless a maintainer's file has
+it in a run in which our fix does not.
 """
 
+from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from functools import partial
@@ -144,7 +146,8 @@ class FixTrial(Comparison):
             beyond_ours = self.added_to(player, frozenset(Harm))
 
         added = Comparison(TODAY, self.after).added_to(player, frozenset(Harm))
-        if harms := [new.harm for new in added if new.harm in UNSAFE or new in beyond_ours]:
+        serious = UNSAFE - {Harm.OUTAGE} if added and _reveals_a_loss(player) else UNSAFE
+        if harms := [new.harm for new in added if new.harm in serious or new in beyond_ours]:
             return Objection(_worst(harms), ADDED)
         self.costs.update(damage.harm for damage in added)
 
@@ -177,6 +180,16 @@ class FixTrial(Comparison):
 def bugs_met_in(run: Script, rules: Rules) -> frozenset[str]:
     """Return the known bugs that a run triggers, even after its first violation."""
     return frozenset(Player(run, rules, {*INVARIANTS, *OF_REPAIRS}).play_script().history.holes)
+
+
+def _reveals_a_loss(player: HarmPlayer) -> bool:
+    """Return whether each request that fails in a run misses a record today, or fails as well."""
+    today = HarmPlayer(script_of(player), TODAY).play_script()
+    wrong_today = Counter(
+        step.line for step in today.log if harms_of(step.broken) & {Harm.LOSS, Harm.ERRORS}
+    )
+    failing = Counter(step.line for step in player.log if Harm.ERRORS in harms_of(step.broken))
+    return Harm.LOSS in today.harms and failing <= wrong_today
 
 
 def _worst(harms: Iterable[Harm]) -> Harm:

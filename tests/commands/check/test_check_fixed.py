@@ -135,6 +135,17 @@ def test_new_harm_of_an_own_fix_fails(bug, mine, script, words, capsys):
     assert check(*replay_in(report)) == Exit.BROKEN
 
 
+@pytest.mark.slow
+def test_an_error_in_the_place_of_a_silent_loss_is_no_new_harm():
+    declare("low-horizon")
+    steps = (
+        "1: f1 produces a0 at once; 2: b1 stops at once;"
+        " 3: b1 comes back without its disk at once; 4: f1 restarts at once"
+    )
+
+    assert check(f"run:brokers=3,replicas=3,frontends=3,callers=today,steps={steps}") == Exit.OK
+
+
 @pytest.mark.long
 def test_the_configuration_of_the_guide_passes():
     Path("malachi-conform.toml").write_text(re.search(r"```toml\n(.*)", GUIDE)[1])

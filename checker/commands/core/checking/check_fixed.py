@@ -52,6 +52,7 @@ from malachi_model.checker.support.wording import counted, listed, printable
 from malachi_model.checker.versions.evidence import Evidence, gathering
 from malachi_model.checker.versions.recorded_rules import edited_files
 
+COSTS = {**HARMS, Harm.OUTAGE: "a read keeps failing that today misses a record in silence"}
 BATCH = 18
 """How many random runs are one part of the check."""
 GUIDED_RUNS = 200
@@ -200,8 +201,9 @@ class FixedCheck:
     def conclusion(self) -> Conclusion:
         """Return the verdict."""
         limits = ["This checks a model, not Malachi's code. A rare harm can escape it."]
-        costs = [HARMS[cost] for cost in Harm if any(cost in it.costs for it in self.results)]
-        limits += (f"The fixes have a cost: in some run {cost}." for cost in costs)
+        costs = [COSTS[cost] for cost in Harm if any(cost in it.costs for it in self.results)]
+        if costs:
+            limits.append(f"The fixes have a cost: in some run {', or '.join(costs)}.")
         return conclude(
             Checklist(
                 f"present-day protocol; {self.fixed.title}",
