@@ -15,6 +15,7 @@ from types import CellType, CodeType, FrameType, FunctionType, ModuleType
 from typing import Any
 
 from malachi_model.checker.model.malachi.calls.rules import Function
+from malachi_model.checker.versions.tracing import tracing_calls
 
 LIBRARIES = tuple(sysconfig.get_path(name) for name in ("stdlib", "purelib", "platlib"))
 
@@ -67,15 +68,8 @@ class Redirection:
 
         @wraps(function)
         def observing(*values: object, **named: object) -> object:
-            before: Any = sys.getprofile()
-            sys.setprofile(self._note_call)
-            try:
+            with tracing_calls(self._note_call):
                 return function(*values, **named)
-            finally:
-                if before is None or callable(before):
-                    sys.setprofile(before)
-                else:
-                    before.enable()  # cProfile
 
         return observing
 

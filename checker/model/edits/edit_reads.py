@@ -4,11 +4,11 @@ For example, an edited read picks the follower b3 of r1.s0. If that choice is wr
 b3 or that segment has a fault. What a function has picked is in its variables when it returns.
 """
 
-import sys
 from collections.abc import Callable, Iterator
 from types import FrameType
 
 from malachi_model.checker.versions.rule_edits import RuleEdit
+from malachi_model.checker.versions.tracing import tracing_calls
 from malachi_model.spec.vocabulary import RangeId, SegmentId
 
 NAMING_FIELDS = ("id", "segment", "segment_id", "range_id", "broker", "sender", "message")
@@ -24,12 +24,8 @@ def read_by(edit: RuleEdit, step: Callable[[], object]) -> frozenset[object]:
         if event == "return" and frame.f_code.co_qualname in edited:
             found.update(_names_in([*frame.f_locals.values()]))
 
-    before = sys.getprofile()
-    sys.setprofile(note)
-    try:
+    with tracing_calls(note):
         step()
-    finally:
-        sys.setprofile(before)
     return frozenset(found)
 
 

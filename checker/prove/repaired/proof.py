@@ -2,8 +2,8 @@
 
 import time
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Mapping
-from contextlib import closing, contextmanager, nullcontext
+from collections.abc import Collection, Mapping
+from contextlib import AbstractContextManager, closing, nullcontext
 from dataclasses import dataclass, field, replace
 from functools import partial
 from importlib import import_module
@@ -35,8 +35,8 @@ from malachi_model.checker.prove.repaired import (
 from malachi_model.checker.prove.repaired.invariant import Part, segment_facts
 from malachi_model.checker.prove.repaired.scenes import Scene, Step, any_integer, lifetime_of
 from malachi_model.checker.prove.repaired.symbols import symbolic_ids, symbolic_records
-from malachi_model.checker.search.verdict_cache import track_call
 from malachi_model.checker.support.formulas import Formula, all_of, any_of, smtlib
+from malachi_model.checker.versions.tracing import noting_first_calls
 from malachi_model.reference import commanding
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command
@@ -86,21 +86,14 @@ def functions_of_reference() -> dict[str, FunctionType]:
     return found
 
 
-@contextmanager
-def _recording_calls(ran: set[str]) -> Iterator[None]:
+def _recording_calls(ran: set[str]) -> AbstractContextManager[None]:
     """Within the block, record in `ran` which functions of the reference are called.
 
     Generator functions cannot be watched, so they are never recorded.
     """
     functions = functions_of_reference().items()
-    undo = [
-        track_call(each, name, ran) for name, each in functions if not isgeneratorfunction(each)
-    ]
-    try:
-        yield
-    finally:
-        for restore in undo:
-            restore()
+    names = {each: name for name, each in functions if not isgeneratorfunction(each)}
+    return noting_first_calls(names, ran)
 
 
 @dataclass(slots=True)

@@ -6,14 +6,13 @@ proof tracks which functions have returned at least once, and does not pass if o
 crashes.
 """
 
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager
 from traceback import walk_tb
 
 from malachi_model import reference
 from malachi_model.checker.prove.target.bounds.constants import modules_in
-from malachi_model.checker.search.verdict_cache import track_call
 from malachi_model.checker.support.rule_loader import functions_in
+from malachi_model.checker.versions.tracing import noting_first_calls, track_call
 
 
 class Returns:
@@ -33,19 +32,11 @@ class Returns:
         }
         self._called_on_this_path: set[str] = set()
         """The patched functions add their own names to this set."""
-        self._undo: dict[str, Callable[[], None]] = {}
-        """For each patched function, a function that removes the patch."""
 
-    @contextmanager
-    def tracking(self) -> Iterator[None]:
+    def tracking(self) -> AbstractContextManager[None]:
         """Within the block, note the calls. `end_path` has to follow each path."""
-        try:
-            for name in self._functions:
-                self._track(name)
-            yield
-        finally:
-            for restore in self._undo.values():
-                restore()
+        names = {function: name for name, function in self._functions.items()}
+        return noting_first_calls(names, self._called_on_this_path)
 
     def end_path(self, error: BaseException | None) -> None:
         """Note that each function that was called has returned, unless `error` has ended it."""
@@ -56,7 +47,7 @@ class Returns:
         called.clear()
         # Tracking stops at a function's first call. Track these again, since they may return later.
         for name in ended:
-            self._track(name)
+            track_call(self._functions[name], name, called)
 
     def ended_by(self, error: BaseException) -> list[str]:
         """Return the functions that an error has passed through, the innermost last."""
@@ -66,7 +57,3 @@ class Returns:
             for frame, _ in walk_tb(error.__traceback__)
         )
         return [name for name in names if name in self._functions]
-
-    def _track(self, name: str) -> None:
-        """Patch a function so that its next call adds its name to `_called_on_this_path`."""
-        self._undo[name] = track_call(self._functions[name], name, self._called_on_this_path)

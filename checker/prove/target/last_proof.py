@@ -69,7 +69,7 @@ _FILES = {
         *(f"checker/model/target/invariants/{name}.py" for name in ("guarantees", "history")),
         "checker/model/target/invariants/terms.py",
         "checker/model/target/simulator/nodes.py",
-        *(f"checker/versions/{name}.py" for name in ("branches", "patching", "probes")),
+        *(f"checker/versions/{name}.py" for name in ("branches", "patching", "probes", "tracing")),
         "checker/support/formulas.py",
     ),
 }

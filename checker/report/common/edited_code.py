@@ -1,24 +1,23 @@
 """Prints the edited lines that have run in a counterexample, as a diff of each function."""
 
 import ast
-import sys
 from collections.abc import Collection, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, suppress
 from difflib import SequenceMatcher
 from pathlib import Path
-from types import FrameType
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from malachi_model.checker.support.checkouts import INSTALLED
 from malachi_model.checker.versions.definitions import definitions, is_docstring
 from malachi_model.checker.versions.edits import Edit
+from malachi_model.checker.versions.tracing import tracing_lines
 
 CONTEXT = 2
 """How many unchanged lines are shown around an edited one."""
 MOST_LINES = 60
 GAP = "..."
 
-Places = set[tuple[Path, int]]
+Places = set[tuple[str, int]]
 """Lines of source, each as its file and its number."""
 
 
@@ -39,22 +38,9 @@ class SourceLine(NamedTuple):
     """Whether it belongs to a simple statement that has not run. A header such as `else:` stays."""
 
 
-@contextmanager
-def noting_lines(places: Places) -> Iterator[None]:
+def noting_lines(places: Places) -> AbstractContextManager[None]:
     """Add each line that the `with` block runs to `places`."""
-    seen: set[tuple[str, int]] = set()  # a `Path` for each executed line would slow a long run
-
-    def note(frame: FrameType, _event: str, _value: object) -> Any:  # noqa: ANN401 - itself
-        seen.add((frame.f_code.co_filename, frame.f_lineno))
-        return note
-
-    before = sys.gettrace()
-    sys.settrace(note)
-    try:
-        yield
-    finally:
-        sys.settrace(before)
-        places.update((Path(file), number) for file, number in seen)
+    return tracing_lines(lambda frame, *_: places.add((frame.f_code.co_filename, frame.f_lineno)))
 
 
 def edited_code_lines(edits: Sequence[Edit], ran: Ran | None = None) -> list[str]:
@@ -77,7 +63,7 @@ def edited_code_lines(edits: Sequence[Edit], ran: Ran | None = None) -> list[str
 
 
 def _numbers_in(path: Path, places: Places) -> set[int]:
-    return {number for file, number in places if file == path}
+    return {number for file, number in places if Path(file) == path}
 
 
 def _source_of(name: str, text: str, ran: Collection[int] | None) -> list[SourceLine]:

@@ -5,7 +5,6 @@ whose result differs from the other version's for the same arguments.
 """
 
 import re
-import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -17,6 +16,7 @@ from malachi_model.checker.tools.compare.changed_code import current_path
 from malachi_model.checker.tools.compare.results import Origin
 from malachi_model.checker.tools.compare.structural import ValueComparer, field_paths
 from malachi_model.checker.tools.compare.versions import Pair, SpecVersion
+from malachi_model.checker.versions.tracing import tracing_calls
 
 CITED = re.compile(r"\[([A-Z]+-\d+(?:, [A-Z]+-\d+)*)\]")
 RECORDED = (*MODELLED, "checker/world")
@@ -83,16 +83,12 @@ def record_calls(version: SpecVersion) -> Iterator[list[FunctionCall]]:
         if event == "call":
             rule_ids = rule_ids_of(code) or (stack[-1].rule_ids if stack else ())
             stack.append(FunctionCall(path, code, rule_ids, dict(frame.f_locals)))
-        elif event == "return":
+        else:
             stack[-1].answer = answer
             calls.append(stack.pop())
 
-    before = sys.getprofile()
-    sys.setprofile(record_call_or_return)
-    try:
+    with tracing_calls(record_call_or_return):
         yield calls
-    finally:
-        sys.setprofile(before)
 
 
 def find_cause(

@@ -1,9 +1,7 @@
 """Finds the first step of a counterexample that the functions before an edit do not take."""
 
-import sys
-from collections.abc import Collection, Iterator, Mapping
-from contextlib import contextmanager, suppress
-from types import CodeType, FrameType
+from collections.abc import Collection
+from contextlib import suppress
 from typing import NamedTuple
 
 from malachi_model.checker.model.scopes.scope_types import Scope
@@ -12,6 +10,7 @@ from malachi_model.checker.search.report import Trace
 from malachi_model.checker.search.traces import holds_at_the_end, is_move_possible
 from malachi_model.checker.versions.edits import Edit, old_functions
 from malachi_model.checker.versions.patching import clear_caches
+from malachi_model.checker.versions.tracing import tracing_calls
 
 
 class Effect(NamedTuple):
@@ -32,16 +31,18 @@ def first_changed_step(scope: Scope, trace: Trace, edits: Collection[Edit]) -> E
     """
     if not edits:
         return None
+    called: dict[str | None, None] = {}  # an ordered set, with None for any unedited function
     with suppress(Exception), old_functions(edits) as names:
         model, before = scope.build(), trace.initial
         for number, move in enumerate(trace.moves, 1):
             is_last = number == len(trace.moves)
             clear_caches()  # a memoised step calls no function
-            with _record_calls(names) as called:
+            called.clear()
+            with tracing_calls(lambda frame, *_: called.setdefault(names.get(frame.f_code))):
                 if not is_move_possible(model, before, move) or (
                     is_last and _keeps_invariant(model, trace, before)
                 ):
-                    return Effect(number, tuple(called))
+                    return Effect(number, tuple(filter(None, called)))
             before = move.parts
     return None
 
@@ -58,20 +59,3 @@ def _keeps_invariant(model: Model, trace: Trace, before: Parts) -> bool:
     )
     broken = [each for each in invariants if each.name == trace.law.name]
     return bool(broken) and all(holds_at_the_end(each, trace, step, before) for each in broken)
-
-
-@contextmanager
-def _record_calls(names: Mapping[CodeType, str]) -> Iterator[dict[str, None]]:
-    """Collect the names of those of the given functions that are called in the `with` block."""
-    called: dict[str, None] = {}
-
-    def note_called_function(frame: FrameType, _event: str, _value: object) -> None:
-        if frame.f_code in names:
-            called[names[frame.f_code]] = None
-
-    before = sys.getprofile()
-    sys.setprofile(note_called_function)
-    try:
-        yield called
-    finally:
-        sys.setprofile(before)

@@ -4,10 +4,9 @@ As in `target_causes`, the correct rules take each step again from the same stat
 mattered if the results differ. In an audit, each of its acts is compared by itself.
 """
 
-import sys
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
+from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass, replace
 from difflib import SequenceMatcher
 from functools import partial
@@ -37,6 +36,7 @@ from malachi_model.checker.search.tables import run_rule
 from malachi_model.checker.support.differences import Names, differences, shown
 from malachi_model.checker.support.wording import cut_middle
 from malachi_model.checker.versions.edits import Edit, old_functions
+from malachi_model.checker.versions.tracing import tracing_calls
 from malachi_model.spec.vocabulary import Record
 
 MOST_LINES = 4
@@ -134,7 +134,7 @@ def _marked(
         marked[action.step] = _with_mark(marked[action.step], action.act, tuple(lines))
         numbers.append(action.step + 1)
         if change.edits:
-            with _noting_calls(lambda frame: functions.add(frame.f_code.co_qualname)):
+            with tracing_calls(lambda frame, *_: functions.add(frame.f_code.co_qualname)):
                 action.take(model)
     return MarkedRun(marked, sorted(set(numbers)), frozenset(functions))
 
@@ -213,12 +213,12 @@ def _look_at_end(trace: Trace, model: Model) -> Result:
     """Return what the violated invariant sees in a run's last state, or else what can happen."""
     end, seen = trace.moves[-1].parts, list[dict[str, object]]()
 
-    def note(frame: FrameType) -> None:
-        if frame.f_code.co_name == trace.law.name:
+    def note(frame: FrameType, event: str, _value: object) -> None:
+        if event == "call" and frame.f_code.co_name == trace.law.name:
             seen.append(dict(frame.f_locals))
 
     for invariant in (each for each in model.laws if each.name == trace.law.name):
-        with _noting_calls(note):
+        with tracing_calls(note):
             verdict = (
                 "holds"
                 if invariant.holds(*(end[name] for name in invariant.reads))
@@ -291,21 +291,3 @@ def _with_mark(step: ShownStep, act: ShownStep | None, lines: tuple[str, ...]) -
     acts = {each.place: each for each in (act, *step.acts)}
     acts[act.place] = replace(acts[act.place], mark=lines)
     return replace(step, acts=tuple(acts[place] for place in sorted(acts)))
-
-
-@contextmanager
-def _noting_calls(note: Callable[[FrameType], None]) -> Iterator[None]:
-    """Give `note` each call that the `with` block makes, also within another such block."""
-    before = sys.getprofile()
-
-    def profile(frame: FrameType, event: Any, value: object) -> None:  # noqa: ANN401 - passed on
-        if event == "call":
-            note(frame)
-        if callable(before):
-            before(frame, event, value)
-
-    sys.setprofile(profile)
-    try:
-        yield
-    finally:
-        sys.setprofile(before)

@@ -7,17 +7,16 @@ This module quotes those of the lines that ran. It knows no rule and no message.
 import ast
 import linecache
 import re
-import sys
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, fields, is_dataclass
 from functools import cache
 from types import CodeType, FrameType
-from typing import Any
 
 from malachi_model.checker.model.target.simulator.actions import Action
 from malachi_model.checker.model.target.simulator.transport import Network, Played
 from malachi_model.checker.support.checkouts import path_in_model
 from malachi_model.checker.tools.explorer.stepping.screen_types import Reason
+from malachi_model.checker.versions.tracing import tracing_lines
 from malachi_model.reference.target.messages import Send
 from malachi_model.spec.clauses import TARGET, Clause, clauses
 
@@ -152,25 +151,20 @@ def _watched(step: Callable[[], Played]) -> tuple[Played, list[Visit]]:
     entered: dict[CodeType, Visit] = {}
     returned: dict[CodeType, Visit] = {}
 
-    def watch(frame: FrameType, event: str, result: object) -> Any:  # noqa: ANN401 - itself
+    def watch(frame: FrameType, event: str, result: object) -> None:
         code = frame.f_code
         source = _sources_in(code.co_filename).get((code.co_name, code.co_firstlineno))
         if source is None:
-            return None
+            return
         visit = entered.setdefault(code, Visit(source))
         if event == "line":
             visit.ran.add(frame.f_lineno)
         elif event == "return":
             visit.results.append(result)
             returned[code] = visit
-        return watch
 
-    before = sys.gettrace()
-    sys.settrace(watch)
-    try:
+    with tracing_lines(watch, _sources_in):
         played = step()
-    finally:
-        sys.settrace(before)
     return played, list(returned.values())
 
 
