@@ -13,10 +13,11 @@ from inspect import Parameter, signature
 from types import FunctionType, MethodType
 from typing import Any
 
-from malachi_model.checker.library.redirection import codes_in, named_by
+from malachi_model.checker.library.redirection import named_by
 from malachi_model.checker.model.malachi.calls.rules import Function
 from malachi_model.checker.model.target.simulator.nodes import Roles
 from malachi_model.checker.model.target.simulator.revisions import FIRST, classes_added_since
+from malachi_model.checker.support.rule_loader import codes_in
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target.events import Delivery
 from malachi_model.reference.target.jobs import Job

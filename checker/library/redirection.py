@@ -11,10 +11,11 @@ import sysconfig
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from functools import partial, update_wrapper, wraps
-from types import CellType, CodeType, FrameType, FunctionType, ModuleType
+from types import CellType, FrameType, FunctionType, ModuleType
 from typing import Any
 
 from malachi_model.checker.model.malachi.calls.rules import Function
+from malachi_model.checker.support.rule_loader import codes_in
 from malachi_model.checker.versions.tracing import tracing_calls
 
 LIBRARIES = tuple(sysconfig.get_path(name) for name in ("stdlib", "purelib", "platlib"))
@@ -158,11 +159,3 @@ def _holds_code(cell: CellType) -> bool:
     with suppress(ValueError):  # the cell is empty
         return isinstance(cell.cell_contents, FunctionType | ModuleType | partial)
     return False
-
-
-def codes_in(code: CodeType) -> Iterator[CodeType]:
-    """Yield some code, and that of each function inside it."""
-    yield code
-    for constant in code.co_consts:
-        if isinstance(constant, CodeType):
-            yield from codes_in(constant)

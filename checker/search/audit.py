@@ -20,12 +20,13 @@ import random
 import warnings
 from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 from functools import partial
-from types import BuiltinFunctionType, CodeType, FunctionType, MethodType, ModuleType
+from types import BuiltinFunctionType, FunctionType, MethodType, ModuleType
 from typing import Literal, NamedTuple, cast
 
 from malachi_model.checker.search import contract, tables
 from malachi_model.checker.search.model import Guard, Model, Outcome, Parts, Step, StepLaw
 from malachi_model.checker.support.errors import ModelError
+from malachi_model.checker.support.rule_loader import codes_in
 
 Kind = Literal[
     "names",
@@ -231,7 +232,7 @@ def assigned_outer_names(rule: object) -> tuple[str, ...]:
         str(instruction.argval)
         for function in _reachable_functions(rule)
         if isinstance(function, FunctionType)
-        for code in _code_and_nested_code(function.__code__)
+        for code in codes_in(function.__code__)
         for instruction in dis.get_instructions(code)
         if instruction.opname in {"STORE_GLOBAL", "DELETE_GLOBAL"}
         # STORE_DEREF also assigns a local variable that an inner function captures, which is
@@ -292,17 +293,9 @@ def _function_references(function: FunctionType) -> Iterator[tuple[str, object]]
             continue
     yield from (("a default", value) for value in function.__defaults__ or ())
     yield from (function.__kwdefaults__ or {}).items()
-    names = {name for inner in _code_and_nested_code(code) for name in inner.co_names}
+    names = {name for inner in codes_in(code) for name in inner.co_names}
     for name in sorted(names & function.__globals__.keys()):
         yield name, function.__globals__[name]
-
-
-def _code_and_nested_code(code: CodeType) -> Iterator[CodeType]:
-    """Yield a code object, and those of all functions and comprehensions inside it."""
-    yield code
-    for constant in code.co_consts:
-        if isinstance(constant, CodeType):
-            yield from _code_and_nested_code(constant)
 
 
 def _is_function_or_module(value: object) -> bool:

@@ -73,6 +73,11 @@ def _model_files(root: Path, suffixes: tuple[str, ...]) -> Iterator[Path]:
         yield from (each for each in (root / folder).rglob("[!.]*") if each.suffix in suffixes)
 
 
+def module_name(path: str, package: str = "malachi_model") -> str:
+    """Return the full name of the module at a path in a package, such as `reference/store.py`."""
+    return f"{package}.{path.removesuffix('.py').replace('/', '.')}"
+
+
 def path_in_model(file: str) -> str | None:
     """Return a file's path relative to the installed sources, or None if it is not in the model."""
     path = Path(file).resolve()

@@ -72,11 +72,16 @@ def functions_in(module: ModuleType) -> Iterator[FunctionType]:
         if isinstance(each, type) and each.__module__ == module.__name__:
             # From Python 3.14 on, the compiler adds a function that computes the annotations.
             values += (it for name, it in vars(each).items() if not name.startswith("__annotate"))
-    for each in values:
-        inner = each.fget if isinstance(each, property) else each
-        function = unwrap(inner) if callable(inner) and not isinstance(inner, type) else None
-        if isinstance(function, FunctionType) and function.__code__.co_filename == module.__file__:
+    for function in filter(None, map(plain_function, values)):
+        if function.__code__.co_filename == module.__file__:
             yield function
+
+
+def plain_function(value: object) -> FunctionType | None:
+    """Return a function without its decorators, or that of a property; None for other values."""
+    inner = value.fget if isinstance(value, property) else value
+    function = unwrap(inner) if callable(inner) and not isinstance(inner, type) else None
+    return function if isinstance(function, FunctionType) else None
 
 
 def _needs_result(function: FunctionType) -> bool:
@@ -115,7 +120,7 @@ def _guard_results(module: ModuleType) -> None:
             continue
         node.body = [*map(_RequireResult().visit, node.body), _raising(node.body[-1])]
         compiled = compile(ast.fix_missing_locations(tree), old.co_filename, "exec")
-        for code in _nested_code(compiled):
+        for code in codes_in(compiled):
             if (code.co_qualname, code.co_firstlineno) == (old.co_qualname, old.co_firstlineno):
                 function.__code__ = code
 
@@ -184,9 +189,9 @@ def _raising(place: ast.AST) -> ast.stmt:
     return ast.copy_location(ast.Raise(error), place)
 
 
-def _nested_code(code: CodeType) -> Iterator[CodeType]:
-    """Yield the code of all functions and classes in a piece of code."""
-    for each in code.co_consts:
-        if isinstance(each, CodeType):
-            yield each
-            yield from _nested_code(each)
+def codes_in(code: CodeType) -> Iterator[CodeType]:
+    """Yield some code, and that of all functions, classes and comprehensions inside it."""
+    yield code
+    for constant in code.co_consts:
+        if isinstance(constant, CodeType):
+            yield from codes_in(constant)

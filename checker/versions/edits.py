@@ -13,13 +13,13 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from copy import copy
 from importlib import import_module
-from inspect import unwrap
 from itertools import zip_longest
 from operator import attrgetter
 from types import CodeType, FunctionType, ModuleType
 from typing import Any, NamedTuple
 
 from malachi_model.checker.support.exits import CommandError
+from malachi_model.checker.support.rule_loader import plain_function
 from malachi_model.checker.versions.bases import Base, bases, git
 from malachi_model.checker.versions.definitions import (
     changed_definitions,
@@ -212,7 +212,5 @@ def _patches_of_function(current: Any, old: FunctionType) -> Iterator[Patch]:  #
     """Yield the patches that give a function the code and the defaults of `old`."""
     if hasattr(current, "cache_clear"):
         register_cache(current)  # it may be outside `reference`
-    # Find the plain function behind a property (its `fget`) or a decorator.
-    function = unwrap(getattr(current, "fget", current))
     for part in ("__code__", "__defaults__", "__kwdefaults__"):
-        yield Patch(function, part, getattr(old, part))
+        yield Patch(plain_function(current), part, getattr(old, part))

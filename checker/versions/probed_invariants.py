@@ -14,6 +14,7 @@ from types import CodeType, FunctionType
 from typing import Any, NamedTuple
 
 from malachi_model.checker.support.checkouts import path_in_model
+from malachi_model.checker.support.rule_loader import codes_in
 from malachi_model.checker.support.verdicts import Item, Passed, Untested
 from malachi_model.checker.versions.branches import Kind, branches_in
 from malachi_model.checker.versions.data_flow import DataFlow, Way
@@ -111,13 +112,6 @@ def _can_feed(given: object, file: str) -> bool:
     return helper.__code__.co_filename == file or not path_in_model(helper.__code__.co_filename)
 
 
-def _codes_in(code: CodeType) -> Iterator[CodeType]:
-    yield code
-    for constant in code.co_consts:
-        if isinstance(constant, CodeType):
-            yield from _codes_in(constant)
-
-
 class _Source:
     """A file with invariants or their helpers, and the probes that it is to get."""
 
@@ -144,7 +138,7 @@ class _Source:
         self._labels: dict[int, str] = {}
 
     def _compile(self) -> list[CodeType]:
-        return list(_codes_in(compile(self._tree, self._file, "exec", dont_inherit=True)))
+        return list(codes_in(compile(self._tree, self._file, "exec", dont_inherit=True)))
 
     def definition_of(self, code: CodeType) -> Function | None:
         """Return the syntax of some code, or None if the file does not say what that code does."""

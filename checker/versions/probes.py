@@ -8,25 +8,34 @@ A *probe* is an inserted call that adds a label to a set. A tool chooses some of
                                            return notebook.decide(size < 8, "fits", "too large")
 
 That costs far less than a tracer, which doubles the time of a search. `insert_probes` changes the
-syntax tree, and `reporting_to` then connects the compiled code with a set.
+syntax tree, and `reporting_to` then connects the compiled code with a set. `ProbedModules` does
+both for modules that are loaded already.
 
 A tool that needs more than a branch, such as by how much a comparison was false, passes values
 through an observer of its own: see `insert_observers`.
 """
 
 import ast
-import tokenize
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from types import CodeType, FunctionType
-from typing import Any, NamedTuple, TypeVar
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from itertools import chain
+from operator import attrgetter
+from pathlib import Path
+from types import CodeType, FunctionType, ModuleType
+from typing import Any, Generic, NamedTuple, TypeVar
 
+from malachi_model.checker.support.checkouts import path_in_model
+from malachi_model.checker.support.rule_loader import codes_in, functions_in
 from malachi_model.checker.versions.branches import Branch, Kind, branches_in
 from malachi_model.checker.versions.definitions import definitions_by_name, is_docstring
+from malachi_model.checker.versions.patching import code_patches, patched
 
 Label = str | int
 Labels = Mapping[int, Label]
 """The label of each branch that gets a probe, by the number of the branch."""
 Value = TypeVar("Value")
+Point = TypeVar("Point")
+_FILE_AND_NAME = attrgetter("co_filename", "co_qualname")
 _NOTEBOOK = "replaced by a _Notebook"
 _OBSERVER = "_observer"
 
@@ -255,44 +264,69 @@ def _with_notebook(notebook: object, code: CodeType) -> CodeType:
     return code.replace(co_consts=tuple(map(filled, code.co_consts)))
 
 
-class ProbedFile:
-    """The functions and methods of a source file, compiled both with and without probes."""
+class ProbedModules(Generic[Point]):
+    """Some loaded modules, compiled again with probes at the branches that a tool has chosen."""
 
-    def __init__(self, file: str, label: Callable[[str, ast.FunctionDef], Labels]) -> None:
-        """`label` gets the name and the definition of each function, and chooses its probes."""
-        with tokenize.open(file) as source:
-            tree = ast.parse(source.read())
-        self._plain = _functions_in(compile(tree, file, "exec", dont_inherit=True))
-        """The code of each function without probes, by qualified name."""
-        names = []
-        for name, definition in definitions_by_name(tree).items():
-            node = definition.node
-            if isinstance(node, ast.FunctionDef) and (labels := label(name, node)):
-                insert_probes(node, labels)
-                names.append(name)
-        probed = _functions_in(compile(tree, file, "exec", dont_inherit=True))
-        self._probed = {name: probed[name] for name in names if name in probed}
-        """The code with probes, of those functions that have any."""
+    def __init__(
+        self,
+        modules: Iterable[ModuleType],
+        choose: Callable[[Probe, ast.FunctionDef], Mapping[int, Point]],
+        *,
+        replaces_patches: bool = False,
+    ) -> None:
+        """`choose` gets the probe for a function's call, and its definition.
 
-    def is_source_of(self, function: FunctionType) -> bool:
-        """Whether a loaded function runs what the file says, unlike one that was patched."""
-        return self._plain.get(function.__code__.co_qualname) == function.__code__
+        It returns a *point* for each chosen branch, by the branch's number. A `Probe` reports its
+        name, and any other point its index in `points`. A function that no longer runs what its
+        file says, as after a patch, gets probes only with `replaces_patches`.
+        """
+        self.points: list[Point] = []
+        self._modules, self._replaces_patches = list(modules), replaces_patches
+        self._plain: dict[tuple[str, str], CodeType] = {}
+        self._probed: dict[tuple[str, str], CodeType] = {}
+        for module in self._modules:
+            file = str(module.__file__)
+            tree, path = ast.parse(Path(file).read_bytes()), path_in_model(file) or file
+            self._plain |= _compiled(tree, file)
+            chosen = set()
+            for name, definition in definitions_by_name(tree).items():
+                if isinstance(node := definition.node, ast.FunctionDef):
+                    full_name = f"{module.__name__}.{name}"
+                    call = Probe(full_name, None, path, node.lineno, name, "never called")
+                    if points := choose(call, node):
+                        insert_probes(node, {at: self._add(it) for at, it in points.items()})
+                        chosen.add((file, name))
+            self._probed |= {key: it for key, it in _compiled(tree, file).items() if key in chosen}
 
-    def codes(
-        self, functions: Iterable[FunctionType], taken: set[Any]
-    ) -> dict[FunctionType, CodeType]:
-        """Return the code that reports to `taken`, for each of the functions that has probes."""
+    def _add(self, point: Point) -> Label:
+        self.points.append(point)
+        return point.name if isinstance(point, Probe) else len(self.points) - 1
+
+    def functions(self) -> Iterator[FunctionType]:
+        """Yield the loaded functions that may get probes."""
+        for function in chain.from_iterable(map(functions_in, self._modules)):
+            code = function.__code__
+            if self._replaces_patches or self._plain.get(_FILE_AND_NAME(code)) == code:
+                yield function
+
+    def codes(self, taken: set[Any]) -> dict[FunctionType, CodeType]:
+        """Return the code that reports to `taken`, for each function that has probes."""
         return {
-            function: reporting_to(taken, self._probed[name])
-            for function in functions
-            if (name := function.__code__.co_qualname) in self._probed
+            function: reporting_to(taken, code)
+            for function in self.functions()
+            if (code := self._probed.get(_FILE_AND_NAME(function.__code__)))
         }
 
+    @contextmanager
+    def measuring(self) -> Iterator[set[Any]]:
+        """Within the block, the probes report to the yielded set."""
+        taken: set[Any] = set()
+        with patched(code_patches(self.codes(taken))):
+            yield taken
 
-def _functions_in(code: CodeType) -> dict[str, CodeType]:
-    """Return the code of all that is defined in a module, by qualified name."""
-    found: dict[str, CodeType] = {}
-    for constant in code.co_consts:
-        if isinstance(constant, CodeType):
-            found |= {constant.co_qualname: constant, **_functions_in(constant)}
-    return found
+
+def _compiled(tree: ast.Module, file: str) -> dict[tuple[str, str], CodeType]:
+    """Return the code of all that is defined in a module, by file and qualified name."""
+    return {
+        _FILE_AND_NAME(it): it for it in codes_in(compile(tree, file, "exec", dont_inherit=True))
+    }

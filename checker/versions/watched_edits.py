@@ -11,9 +11,8 @@ from collections.abc import Iterator
 from contextlib import AbstractContextManager, nullcontext
 from importlib import import_module
 from pathlib import PurePath
-from typing import TYPE_CHECKING
 
-from malachi_model.checker.support.rule_loader import functions_in
+from malachi_model.checker.support.checkouts import module_name
 from malachi_model.checker.support.verdicts import Untested
 from malachi_model.checker.support.wording import listed
 from malachi_model.checker.versions.branches import OUTCOMES, edited_branches
@@ -21,11 +20,13 @@ from malachi_model.checker.versions.definitions import stripped_definitions
 from malachi_model.checker.versions.edits import Edit, edits_of_rules
 from malachi_model.checker.versions.evidence import Evidence, Noting
 from malachi_model.checker.versions.patching import code_patches, patched
-from malachi_model.checker.versions.probes import Labels, Probe, ProbedFile, probes_for, unexercised
+from malachi_model.checker.versions.probes import (
+    Probe,
+    ProbedModules,
+    probes_for,
+    unexercised,
+)
 from malachi_model.checker.versions.recorded_rules import differing_texts
-
-if TYPE_CHECKING:
-    from types import CodeType, FunctionType
 
 TARGET = "reference/target/"
 
@@ -64,33 +65,26 @@ class WatchedEdits:
 
     def __init__(self, *, can_probe: bool = True) -> None:
         self._edits = _edits_of_behaviour()
-        self._probes: dict[Edit, list[Probe]] = {}
-        self._codes: dict[FunctionType, CodeType] = {}
-        if can_probe:
-            for path in dict.fromkeys(edit.path for edit in self._edits):
-                self._probe_file(path)
+        self._texts = differing_texts() if self._edits else {}
+        paths = dict.fromkeys(edit.path for edit in self._edits if can_probe)
+        probed = ProbedModules(map(import_module, map(module_name, paths)), self._choose)
+        self._codes = probed.codes(Noting())
+        running = {(it.__module__, it.__qualname__) for it in self._codes}
+        self._probes = {
+            edit: [it for it in probed.points if (it.path, it.function) == (edit.path, edit.name)]
+            for edit in self._edits
+            if (module_name(edit.path), edit.name) in running
+        }
 
-    def _probe_file(self, path: str) -> None:
-        old, new = map(stripped_definitions, differing_texts()[path.removeprefix("reference/")])
-        edits = {edit.name: edit for edit in self._edits if edit.path == path}
-        found: dict[str, list[Probe]] = {}
-
-        def choose_probes(name: str, _definition: ast.FunctionDef) -> Labels:
-            if name not in edits or not isinstance(function := new[name].node, ast.FunctionDef):
-                return {}
-            branches = edited_branches(function, old[name].node if name in old else None)
-            lines = [it for it in branches if not (it.is_failure or it.kind in OUTCOMES)]
-            call = Probe(f"{path} {name}", None, path, function.lineno, name, "never called")
-            probes = probes_for(lines, call)
-            found[name] = list(probes.values())
-            return {number: probe.name for number, probe in probes.items()}
-
-        module = import_module(f"malachi_model.{path.removesuffix('.py').replace('/', '.')}")
-        file = ProbedFile(str(module.__file__), choose_probes)
-        codes = file.codes(filter(file.is_source_of, functions_in(module)), Noting())
-        self._codes |= codes
-        for code in codes.values():
-            self._probes[edits[code.co_qualname]] = found[code.co_qualname]
+    def _choose(self, call: Probe, _definition: ast.FunctionDef) -> dict[int, Probe]:
+        texts = self._texts[call.path.removeprefix("reference/")]
+        old, new = (stripped_definitions(text).get(call.function) for text in texts)
+        if not (new and isinstance(new.node, ast.FunctionDef)) or (old and old.form == new.form):
+            return {}
+        branches = edited_branches(new.node, old.node if old else None)
+        return probes_for(
+            [it for it in branches if not (it.is_failure or it.kind in OUTCOMES)], call
+        )
 
     def probing(self) -> AbstractContextManager[None]:
         """Let the edited lines note that they run, within a block."""

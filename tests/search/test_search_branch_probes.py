@@ -1,7 +1,8 @@
 """Probes note the branches that a function takes, and change nothing else."""
 
-import runpy
+import sys
 import traceback
+from importlib import import_module
 
 import pytest
 
@@ -26,10 +27,18 @@ def halves(numbers):
 
 
 @pytest.fixture
-def probed(tmp_path):
-    """Return the probed functions, and a function that lists what they have not done."""
+def module(tmp_path, monkeypatch):
+    """The globals of an imported module with `SOURCE`."""
     (tmp_path / "rules.py").write_text(SOURCE)
-    module, taken = runpy.run_path(str(tmp_path / "rules.py")), {"sign", "halves"}
+    monkeypatch.syspath_prepend(tmp_path)
+    yield vars(import_module("rules"))
+    del sys.modules["rules"]
+
+
+@pytest.fixture
+def probed(module):
+    """Return the probed functions, and a function that lists what they have not done."""
+    taken = {"sign", "halves"}
     found = with_probes({module[name]: name for name in taken}, taken)
     for function, code in found.code.items():
         function.__code__ = code
@@ -65,10 +74,8 @@ def test_an_error_keeps_its_line(probed):
     assert [line for _, line in traceback.walk_tb(raised.tb)][-1] == 10
 
 
-def test_a_function_that_differs_from_its_file_gets_no_probes(tmp_path):
+def test_a_function_that_differs_from_its_file_gets_no_probes(module, tmp_path):
     """`sign` is edited on disk after loading, so only `halves` still matches its source."""
-    (tmp_path / "rules.py").write_text(SOURCE)
-    module = runpy.run_path(str(tmp_path / "rules.py"))
     (tmp_path / "rules.py").write_text(SOURCE.replace("< 0", "< 1"))
 
     found = with_probes({module[name]: name for name in ("sign", "halves")}, set())

@@ -6,29 +6,22 @@ guard a `raise` are left out, because no correct run takes them.
 
 Only the steps of a search count. The setup steps of a scope, its samples of liveness and the
 invariants run the same functions, but they try one order of events and not all of them.
-
-To measure this, each module of the roles is compiled again with a *probe* at each outcome. A probe
-is an added call that puts the outcome's *label*, a unique name, into a set when the outcome
-happens. A `ProbedFile` holds the code with probes, and `patched` lets the loaded functions run that
-code for a while.
 """
 
 import ast
 import sys
-from collections.abc import Collection, Iterator
+from collections.abc import Collection
 from dataclasses import dataclass, field, replace
 from functools import cache
-from types import CodeType, FunctionType, ModuleType
+from types import ModuleType
 from typing import NamedTuple
 
 from malachi_model.checker.model.target.scope_model import build_model
 from malachi_model.checker.model.target.scopes.bounds import Bounds
 from malachi_model.checker.model.target.simulator.nodes import Event, Node, Roles
 from malachi_model.checker.search.explore import Options, search
-from malachi_model.checker.support.rule_loader import functions_in
 from malachi_model.checker.versions.branches import OUTCOMES, Kind, branches_in
-from malachi_model.checker.versions.patching import code_patches, patched
-from malachi_model.checker.versions.probes import Labels, Probe, ProbedFile
+from malachi_model.checker.versions.probes import Probe, ProbedModules
 from malachi_model.reference import target
 from malachi_model.reference.target.messages import Sends
 from malachi_model.reference.target.values import Address
@@ -71,14 +64,8 @@ class _CountingRoles(Roles):
 
 def reached_in(name: str, bounds: Bounds) -> frozenset[str]:
     """Search a scope with probes in the roles, and return the labels of the outcomes it reaches."""
-    roles = _CountingRoles()
-    codes: dict[FunctionType, CodeType] = {}
-    for module in _modules():
-        file = _probed(module).file
-        # A function that was replaced at run time no longer matches its file, and is left alone.
-        unpatched = filter(file.is_source_of, functions_in(module))
-        codes |= file.codes(unpatched, roles.reported)
-    with patched(code_patches(codes)):
+    with _probed(_modules()).measuring() as reported:
+        roles = _CountingRoles(reported=reported)
         model = build_model(name, replace(bounds, service_samples=0), roles)
         search(model, max_states=bounds.most_states, options=Options(workers=1))
     return frozenset(roles.reached)
@@ -86,7 +73,7 @@ def reached_in(name: str, bounds: Bounds) -> frozenset[str]:
 
 def all_outcomes() -> list[Probe]:
     """Return the outcomes of the roles, by file and function."""
-    return [probe for module in _modules() for probe in _probed(module).probes]
+    return _probed(_modules()).points
 
 
 def coverage_of(reached: Collection[str]) -> RoleCoverage:
@@ -95,43 +82,21 @@ def coverage_of(reached: Collection[str]) -> RoleCoverage:
     return RoleCoverage(len(outcomes), [each for each in outcomes if each.name not in reached])
 
 
-def _modules() -> Iterator[ModuleType]:
-    """Yield the imported modules of `reference/target` that nodes run."""
+def _modules() -> tuple[ModuleType, ...]:
+    """Return the imported modules of `reference/target` that nodes run."""
     prefix = f"{target.__name__}."
     names = sorted(sys.modules.keys() - {f"{prefix}client"})
-    return (sys.modules[name] for name in names if name.startswith(prefix))
-
-
-class _ProbedModule(NamedTuple):
-    """The code of a module with its probes, and a description of each probe."""
-
-    file: ProbedFile
-    probes: list[Probe]
+    return tuple(sys.modules[name] for name in names if name.startswith(prefix))
 
 
 @cache
-def _probed(module: ModuleType) -> _ProbedModule:
-    """Return a module's source with a probe at each branch outcome, and those probes."""
-    path, probes = str(module.__file__), list[Probe]()
+def _probed(modules: tuple[ModuleType, ...]) -> ProbedModules[Probe]:
+    return ProbedModules(modules, _outcomes_in)
 
-    def choose_probes(function: str, node: ast.FunctionDef) -> Labels:
-        """Return the labels of a function's outcomes by number, and add each to `probes`."""
-        labels = {}
-        for branch in branches_in(node):
-            if branch.kind in KINDS and not branch.is_failure:  # A failure only guards a `raise`.
-                label = f"{module.__name__}.{function}:{branch.number}"
-                labels[branch.number] = label
-                probes.append(
-                    Probe(
-                        name=label,
-                        within=None,
-                        path=path,
-                        line=branch.line,
-                        function=function,
-                        missing=branch.missing,
-                    )
-                )
-        return labels
 
-    file = ProbedFile(path, choose_probes)  # It calls `choose_probes` for each function.
-    return _ProbedModule(file, probes)
+def _outcomes_in(call: Probe, function: ast.FunctionDef) -> dict[int, Probe]:
+    return {
+        it.number: call._replace(name=f"{call.name}:{it.number}", line=it.line, missing=it.missing)
+        for it in branches_in(function)
+        if it.kind in KINDS and not it.is_failure  # A failure only guards a `raise`.
+    }

@@ -7,19 +7,18 @@ A branch reaches the rules that its comment or docstring cites.
 """
 
 import ast
-import inspect
+import linecache
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager
-from functools import cache, partial
+from functools import cache
 from importlib import import_module
-from types import CodeType, FunctionType, ModuleType
 from typing import NamedTuple
 
-from malachi_model.checker.support.rule_loader import functions_in
+from malachi_model.checker.support.checkouts import INSTALLED
 from malachi_model.checker.versions.branches import Branch, Kind, branches_in
-from malachi_model.checker.versions.patching import code_patches, patched
-from malachi_model.checker.versions.probes import Labels, ProbedFile
+from malachi_model.checker.versions.patching import Patch, code_patches, patched
+from malachi_model.checker.versions.probes import Probe, ProbedModules
 
 CHAPTERS = (
     *("frontend", "ranges", "placing", "producing", "rolling", "refreshing", "healing", "reading"),
@@ -53,8 +52,11 @@ def first_match_test(node: ast.AST) -> ast.If | None:
             return None
 
 
-def points_in(function: ast.FunctionDef, file: str, lines: list[str]) -> dict[int, CoveragePoint]:
-    """Return the points of coverage of a function, by the numbers of their branches."""
+def points_in(call: Probe, function: ast.FunctionDef) -> dict[int, CoveragePoint]:
+    """Return the points of an undecorated function of a module, by their branches' numbers."""
+    if "." in call.function or function.decorator_list:
+        return {}
+    file, lines = call.path, linecache.getlines(str(INSTALLED / call.path))
     # Whether a search passes over an entry depends on the order of a map, and so on the process.
     searches = set(map(first_match_test, ast.walk(function)))
     points = {}
@@ -78,37 +80,11 @@ def _citation(branch: Branch, lines: list[str]) -> str:
 
 
 @cache
-def probed_reference() -> tuple[list[CoveragePoint], dict[ModuleType, ProbedFile]]:
-    """Return the points of coverage, and each chapter with a probe at them, labelled by index.
-
-    Only the undecorated functions of a module have probes.
-    """
-    found: list[CoveragePoint] = []
-
-    def label(file: str, lines: list[str], name: str, function: ast.FunctionDef) -> Labels:
-        """Add a function's points to `found`, and map each branch's number to its index there."""
-        if "." in name or function.decorator_list:
-            return {}
-        points, first = points_in(function, file, lines), len(found)
-        found.extend(points.values())
-        return {number: index for index, number in enumerate(points, first)}
-
-    files = {}
-    for chapter in CHAPTERS:
-        module = import_module(f"malachi_model.reference.{chapter}")
-        labels = partial(label, f"reference/{chapter}.py", inspect.getsource(module).splitlines())
-        files[module] = ProbedFile(inspect.getfile(module), labels)
-    return found, files
-
-
-@cache
-def _measured_code() -> tuple[set[int], dict[FunctionType, CodeType]]:
-    """Return the code with probes for each function, and the set to which all of them report."""
-    hit: set[int] = set()
-    codes: dict[FunctionType, CodeType] = {}
-    for module, probed in probed_reference()[1].items():
-        codes |= probed.codes(functions_in(module), hit)
-    return hit, codes
+def _probed_reference() -> tuple[list[CoveragePoint], set[int], list[Patch]]:
+    """Return the points of coverage, a set, and the patches that report their indexes to it."""
+    modules = (import_module(f"malachi_model.reference.{chapter}") for chapter in CHAPTERS)
+    probed, hit = ProbedModules(modules, points_in, replaces_patches=True), set[int]()
+    return probed.points, hit, code_patches(probed.codes(hit))
 
 
 def bits_in(number: int) -> Iterator[int]:
@@ -123,7 +99,7 @@ class ReferenceCoverage:
     """The branches, rules and pairs of rules of the reference that all runs have reached."""
 
     def __init__(self) -> None:
-        self.branches = probed_reference()[0]
+        self.branches = _probed_reference()[0]
         self.reached: set[int] = set()
         self.pairs = 0
         """The number of distinct pairs of rules that were reached one after the other.
@@ -151,10 +127,10 @@ class ReferenceCoverage:
     @contextmanager
     def measuring(self) -> Iterator[None]:
         """Measure the reference's coverage while the `with` block runs."""
-        self._hit, codes = _measured_code()
+        _, self._hit, patches = _probed_reference()
         self._last.clear()
         try:
-            with patched(code_patches(codes)):
+            with patched(patches):
                 yield
         finally:
             self.begin_call()

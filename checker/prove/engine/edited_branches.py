@@ -7,16 +7,18 @@ proof is undecided. For the roles of the target, `branches` asks for more.
 """
 
 import ast
-from collections.abc import Collection, Iterator, Mapping
-from contextlib import contextmanager
-from functools import cache, partial
+from collections.abc import Collection, Mapping
+from contextlib import AbstractContextManager
+from functools import cache
 from importlib import import_module
 
-from malachi_model.checker.support.rule_loader import functions_in
-from malachi_model.checker.versions.patching import Patch, code_patches, patched
-from malachi_model.checker.versions.probes import Labels, Probe, ProbedFile, unexercised
+from malachi_model.checker.support.checkouts import module_name
+from malachi_model.checker.versions.probes import (
+    Probe,
+    ProbedModules,
+    unexercised,
+)
 from malachi_model.checker.versions.recorded_rules import are_rules_edited
-from malachi_model.checker.versions.rule_copies import module_of
 from malachi_model.checker.versions.rule_edits import rule_edit
 
 EXERCISED = "exercised"
@@ -29,9 +31,9 @@ def _probes_by_function() -> Mapping[tuple[str, str], Mapping[int, Probe]]:
     return {} if edit is None else edit.current_probes
 
 
-def edited_probes_in(path: str, function: str) -> Mapping[int, Probe]:
+def edited_probes_in(call: Probe, _function: ast.FunctionDef) -> Mapping[int, Probe]:
     """Return the probes of an edited function by the numbers of their branches; else none."""
-    return _probes_by_function().get((path, function), {})
+    return _probes_by_function().get((call.path, call.function), {})
 
 
 def edited_probes() -> list[Probe]:
@@ -41,21 +43,10 @@ def edited_probes() -> list[Probe]:
     return [it for it in probes if not it.path.startswith("reference/target/")]
 
 
-@contextmanager
-def probing_edits() -> Iterator[set[str]]:
+def probing_edits() -> AbstractContextManager[set[str]]:
     """Within the block, edited code adds the probes that it passes to the yielded set."""
-    taken: set[str] = set()
-    patches: list[Patch] = []
-    for path in {probe.path for probe in edited_probes()}:
-        module = import_module(module_of(path.removeprefix("reference/")))
-        probed = ProbedFile(str(module.__file__), partial(_labels, path))
-        patches += code_patches(probed.codes(functions_in(module), taken))
-    with patched(patches):
-        yield taken
-
-
-def _labels(path: str, function: str, _node: ast.FunctionDef) -> Labels:
-    return {number: probe.name for number, probe in edited_probes_in(path, function).items()}
+    modules = {import_module(module_name(probe.path)) for probe in edited_probes()}
+    return ProbedModules(modules, edited_probes_in, replaces_patches=True).measuring()
 
 
 def complaint_about(probe: Probe) -> str:

@@ -115,7 +115,7 @@ def _untaken_branches(known: Collection[str], exercised: Collection[str]) -> lis
     branches all count as taken. `exercised` names the edited branches elsewhere that were taken.
     """
     untaken = [
-        Doubt("a branch", branch.complaint, (branch.function,))
+        Doubt("a branch", f"{branch.path}:{branch.line}: {branch.missing}", (branch.function,))
         for branch in branches_of(modules_in(target))
         if branch.name not in known and branch.function not in known
     ]

@@ -15,11 +15,13 @@ from operator import itemgetter
 from types import CodeType, FunctionType, ModuleType
 from typing import Any
 
+from malachi_model.checker.support.checkouts import module_name
+from malachi_model.checker.support.rule_loader import plain_function
 from malachi_model.checker.tools.mutants.mutants import OUTSIDE, Mutant
 from malachi_model.checker.tools.mutants.operators import Module, named_functions
+from malachi_model.checker.versions import probes
 from malachi_model.checker.versions.branches import Kind, branches_in
-from malachi_model.checker.versions.patching import Patch, patched
-from malachi_model.checker.versions.probes import Labels, insert_probes, reporting_to
+from malachi_model.checker.versions.patching import Patch, code_patches, patched
 from malachi_model.spec.maps import Map
 
 PLAIN = (int, str, bytes, tuple, frozenset, re.Pattern, Map, itemgetter)
@@ -44,27 +46,19 @@ def _module_patches(name: str, code: CodeType) -> Iterator[Patch]:
         old = vars(real).get(key)
         if isinstance(old, type) and old.__module__ == real.__name__:
             yield from _patch_methods(old, new)
-        elif (function := unwrap_function(old)) is not None:
+        elif (function := plain_function(old)) is not None:
             if function.__module__ == real.__name__:
-                yield from _patch_function(function, unwrap_function(new))
+                yield from _patch_function(function, plain_function(new))
         elif isinstance(new, PLAIN) and old != new:
             yield from _replace_constant(key, old, new)
-
-
-def unwrap_function(value: object) -> FunctionType | None:
-    """Unwrap a function, a property or a cached function to its plain function, or return None."""
-    if isinstance(value, property):
-        value = value.fget
-    inner = getattr(value, "__wrapped__", value)
-    return inner if isinstance(inner, FunctionType) else None
 
 
 def _patch_methods(old: type, new: Any) -> Iterator[Patch]:  # noqa: ANN401 - whatever the changed module has
     """Give each method of the class `old` the code and defaults of its namesake in `new`."""
     for key, value in vars(new).items():
-        function = unwrap_function(vars(old).get(key))
+        function = plain_function(vars(old).get(key))
         if function is not None:
-            yield from _patch_function(function, unwrap_function(value))
+            yield from _patch_function(function, plain_function(value))
 
 
 def _patch_function(old: FunctionType, new: FunctionType | None) -> Iterator[Patch]:
@@ -134,29 +128,23 @@ def probe_of(mutant: Mutant) -> Probe | None:
     return page.name, max(around, key=page.start).lineno
 
 
+def _statements_in(call: probes.Probe, function: ast.FunctionDef) -> dict[int, Probe]:
+    module = module_name(call.path).removeprefix(f"{REFERENCE}.")
+    return {
+        it.number: (module, it.line) for it in branches_in(function) if it.kind is Kind.STATEMENT
+    }
+
+
 class CoverageProbes:
     """Instruments each statement of the reference to record whether it runs."""
 
     def __init__(self, pages: Sequence[Module]) -> None:
-        self.known: list[Probe] = []
+        modules = (import_module(f"{REFERENCE}.{page.name}") for page in pages)
+        probed = probes.ProbedModules(modules, _statements_in, replaces_patches=True)
+        self.known = probed.points
         self._taken: set[int] = set()
         """The indexes in `known` of the statements that have run."""
-        self._patches: list[Patch] = []
-        for page in pages:
-            tree = ast.parse(page.source)
-            for _, function in named_functions(tree):
-                insert_probes(function, self._label_statements(page, function))
-            code = compile(tree, str(page.path), "exec")
-            self._patches += _module_patches(page.name, reporting_to(self._taken, code))
-
-    def _label_statements(self, page: Module, function: ast.FunctionDef) -> Labels:
-        """Add a function's statements to `known`; return the index that each probe is to report."""
-        labels = {}
-        for branch in branches_in(function):
-            if branch.kind is Kind.STATEMENT:
-                labels[branch.number] = len(self.known)
-                self.known.append((page.name, branch.line))
-        return labels
+        self._patches = code_patches(probed.codes(self._taken))
 
     def measuring(self) -> AbstractContextManager[None]:
         """Forget which statements have run, and record those that run within the block."""

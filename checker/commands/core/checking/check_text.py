@@ -15,7 +15,6 @@ from malachi_model.checker.commands.core.shared.check_report import (
 from malachi_model.checker.commands.core.shared.long_runs import abridged
 from malachi_model.checker.model.scopes.counts import count_problem
 from malachi_model.checker.report.malachi.runs.modes import mode_in_words
-from malachi_model.checker.support.checkouts import path_in_model
 from malachi_model.checker.support.verdicts import Conclusion
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.versions.probes import Probe
@@ -157,5 +156,4 @@ def _role_coverage_lines(run: CheckState) -> Iterator[str]:
 
 def _probe_lines(probes: Sequence[Probe]) -> Iterator[str]:
     for each in probes:
-        place = path_in_model(each.path) or each.path
-        yield f"  {place}:{each.line} in {each.function}: {each.missing}"
+        yield f"  {each.path}:{each.line} in {each.function}: {each.missing}"
