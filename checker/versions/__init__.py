@@ -8,10 +8,11 @@ that were last accepted, and has that code run? Each question has one answer, in
 - The diff: `definitions` finds the functions and constants that differ, and `branches` the parts of
   a function. `declarations` picks the edits that no run would show, and `edited_numbers` the
   limits that runs should try.
-- The loader: `rule_copies` runs another version beside the imported one. `frozen_rules` uses it for
-  a released revision. `checkout_imports` imports a whole checkout instead, with its own checker.
+- The loader: `loading` makes a module from a source. With it, `rule_copies` runs another version
+  beside the imported one, and `frozen_rules` a released revision.
 - The prober: `probes` makes the branches that a tool has chosen report when they are taken.
   `watched_edits` and `probed_invariants` use it to gather `evidence` that a user's code has run.
+  `tracing` watches code that has no probes.
 - The patcher: `patching` changes loaded functions for a while, and clears the caches around that.
 - The fuzzer: `function_comparison` calls both versions of a function, with arguments from
   `real_calls` and `mutated_values`. `step_counts` limits each call.

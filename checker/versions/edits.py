@@ -18,6 +18,7 @@ from operator import attrgetter
 from types import CodeType, FunctionType, ModuleType
 from typing import Any, NamedTuple
 
+from malachi_model.checker.support.checkouts import module_name
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.rule_loader import plain_function
 from malachi_model.checker.versions.bases import Base, bases, git
@@ -181,8 +182,7 @@ def old_functions(edits: Collection[Edit]) -> Iterator[dict[CodeType, str]]:
         for path, base in base_of_path.items():
             if not (source := base.text_of(path)):
                 continue  # the file is new
-            dotted = path.removesuffix(".py").removesuffix("/__init__").replace("/", ".")
-            module = import_module(f"malachi_model.{dotted}")
+            module = import_module(module_name(path).removesuffix(".__init__"))
             edited = {each.name for each in edits if each.path == path}
             for name, old in stripped_definitions(source).items():
                 # The edit has removed this name, but the old code may need it.

@@ -8,11 +8,6 @@ archive, which no search and replace can touch. The archive has the paths of the
 A frozen module runs only frozen functions and methods. It shares just the public classes with
 today's code, so that today's network and invariants can read its states and messages. For example,
 a frozen store gets today's `Append`, and it never looks at a field that was added since.
-
-The base class `RuleCopy` does the loading. It runs each module of the archive outside
-`sys.modules`, sends the module's imports to `import_from`, and passes each class that the module
-defines through `_share`. Its `_files` has the names of the archive's modules, and `_module` loads
-one by its name.
 """
 
 import ast
@@ -52,7 +47,7 @@ class FrozenRules(RuleCopy):
     """The modules in one archive. Raises DataFileError if it cannot be read."""
 
     def __init__(self, archive: Path) -> None:
-        self._archive = archive
+        self.package, self.folder = "malachi_model", archive
         try:
             with ZipFile(archive) as opened:
                 self.texts = {name: opened.read(name).decode() for name in opened.namelist()}
@@ -64,14 +59,10 @@ class FrozenRules(RuleCopy):
         for file in trees:
             # Tracebacks and the explorer quote these lines, which are in no file on disk. An entry
             # of `linecache` is (size, time, lines, path), and one without a time never expires.
-            path, text = str(self._path_of(file)), self.texts[file]
+            path, text = str(archive / file), self.texts[file]
             linecache.cache[path] = (len(text), None, text.splitlines(keepends=True), path)
         # All methods are the frozen ones. The code has no probes, so nothing is added to `taken`.
         super().__init__(trees, methods=set(_method_names(trees)), taken=set())
-
-    def module(self, name: str) -> Any:  # noqa: ANN401 - its names are those of the release
-        """Return the frozen module of this full name. It is empty if the release had none."""
-        return self._module(name)
 
     def import_from(
         self,
@@ -88,21 +79,13 @@ class FrozenRules(RuleCopy):
         """
         if not name.startswith(CHECKER):
             return super().import_from(name, importer, _locals, names, level)
-        module = self._module(name)
+        module = self.module(name)
         for each in names or ():
             if f"{name}.{each}" in self._files:
-                setattr(module, each, self._module(f"{name}.{each}"))
+                setattr(module, each, self.module(f"{name}.{each}"))
             elif name not in self._files:
                 setattr(module, each, _Unused(each, (), {}))
         return module
-
-    def _name_of(self, file: str) -> str:
-        """Return the module name for a path in the archive, which begins above `reference`."""
-        return f"malachi_model.{file.removesuffix('.py').replace('/', '.')}"
-
-    def _path_of(self, file: str) -> Path:
-        """Return the path that tracebacks give for a file: one inside the archive."""
-        return self._archive / file
 
     def _share(self, own: type) -> type:
         """Return today's class in the place of a public one, and keep any other class frozen."""

@@ -17,16 +17,14 @@ import zlib
 from collections.abc import Mapping
 from contextlib import suppress
 from functools import cache
-from importlib import import_module
-from importlib.machinery import ModuleSpec, SourceFileLoader
-from importlib.util import spec_from_loader
 from zipfile import BadZipFile
 
 from malachi_model.checker.support.atomic_files import locked
-from malachi_model.checker.support.checkouts import GENERATED, INSTALLED
+from malachi_model.checker.support.checkouts import GENERATED, INSTALLED, module_name
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.output import write_file
 from malachi_model.checker.versions.definitions import form_of, parse_stripped
+from malachi_model.checker.versions.loading import Importer, Source
 from malachi_model.checker.versions.record_format import (
     RulesRecord,
     decode_record,
@@ -44,6 +42,8 @@ It then holds what that user has accepted, so it is the record until the next on
 """
 ZIP_PATH = INSTALLED / ZIP_FILE
 TARGET = "target/"
+_IMPORTED: dict[str, Source] = {}
+"""The recorded modules that this process imports in place of the current ones, by name."""
 
 
 def current_sources() -> dict[str, bytes]:
@@ -119,7 +119,7 @@ def are_rules_edited() -> bool:
 
     These are all modules of `reference` outside the folder of the target protocol.
     """
-    if any(isinstance(finder, _RecordFinder) for finder in sys.meta_path):
+    if _IMPORTED:
         return False  # this process runs the recorded rules
     return any(not name.startswith(TARGET) for name in edited_files())
 
@@ -178,39 +178,15 @@ def import_recorded_rules(*, is_whole: bool = False) -> None:
     be placed elsewhere, so the same faults would hit other copies, and the runs could not be
     compared.
     """
-    package = import_module("malachi_model.reference")
     kept = () if is_whole else (TARGET, "hashing.py")
-    sources = {name: text for name, text in recorded_sources().items() if not name.startswith(kept)}
-    sys.meta_path.insert(0, _RecordFinder(sources))
-    for name in current_sources().keys() - recorded_sources().keys():
-        if not name.startswith(kept):
-            module = name.removesuffix(".py").replace("/", ".")
+    recorded = recorded_sources()
+    for file in {*recorded, *current_sources()}:
+        if file.startswith(kept):
+            continue
+        name = module_name(f"reference/{file}")
+        if file in recorded:
+            _IMPORTED[name] = Source(name, PATH / file, recorded[file])
+        else:
             # None in `sys.modules` makes the import of that name fail.
-            sys.modules[f"{package.__name__}.{module}"] = None  # type: ignore[assignment] # Python allows it
-
-
-class _RecordFinder:
-    """An import hook that finds modules of the rules in the record."""
-
-    def __init__(self, sources: Mapping[str, bytes]) -> None:
-        self._loaders: dict[str, _TextLoader] = {}
-        for file, source in sources.items():
-            name = "malachi_model.reference." + file.removesuffix(".py").replace("/", ".")
-            self._loaders[name] = _TextLoader(name, str(PATH / file), source)
-
-    def find_spec(self, name: str, _path: object, _target: object = None) -> ModuleSpec | None:
-        """Return how to import a recorded module; None for any other module."""
-        loader = self._loaders.get(name)
-        return None if loader is None else spec_from_loader(name, loader)
-
-
-class _TextLoader(SourceFileLoader):
-    """Loads a module from memory. No file has its path, so Python caches no byte code for it."""
-
-    def __init__(self, name: str, path: str, source: bytes) -> None:
-        super().__init__(name, path)
-        self._source = source
-
-    def get_data(self, path: str) -> bytes:
-        """Return the content of a file, which for the module's own path is its source."""
-        return self._source if path == self.path else super().get_data(path)
+            sys.modules[name] = None  # type: ignore[assignment] # Python allows it
+    sys.meta_path.insert(0, Importer(_IMPORTED.get))

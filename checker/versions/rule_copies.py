@@ -20,11 +20,11 @@ from contextlib import suppress
 from importlib import import_module
 from importlib.machinery import SourceFileLoader
 from importlib.util import resolve_name
-from pathlib import Path
 from types import CodeType, ModuleType
 from typing import Any
 
-from malachi_model.checker.support.checkouts import INSTALLED
+from malachi_model.checker.support.checkouts import INSTALLED, module_name
+from malachi_model.checker.versions.loading import Source
 from malachi_model.checker.versions.probes import reporting_to
 
 PACKAGE = "malachi_model.reference"
@@ -33,11 +33,14 @@ SHARE, MEMBER = "__share__", "__member__"
 
 def module_of(file: str) -> str:
     """Return the name of the module in a file of `reference`, such as `target/store.py`."""
-    return f"{PACKAGE}.{file.removesuffix('.py').replace('/', '.')}"
+    return module_name(file, PACKAGE)
 
 
 class RuleCopy:
     """One version of the modules of `reference`. Each is loaded when it is first needed."""
+
+    package, folder = PACKAGE, INSTALLED / "reference"
+    """Where the paths of its files begin: for the names of modules, and for tracebacks."""
 
     def __init__(
         self, trees: Mapping[str, ast.Module], methods: Collection[str], taken: set[str]
@@ -50,7 +53,7 @@ class RuleCopy:
         self.trees = dict(trees)
         """The trees that are not compiled yet. Compiling changes a tree, and removes it here."""
         self._methods, self._taken = methods, taken
-        self._files = {self._name_of(file): file for file in trees}
+        self._files = {module_name(file, self.package): file for file in trees}
         """The file of each module, by the module's full name."""
         self._modules: dict[str, ModuleType] = {}
         """The modules that are loaded so far."""
@@ -80,7 +83,7 @@ class RuleCopy:
         if not getattr(function, "__module__", "").startswith(f"{PACKAGE}."):
             return function
         with suppress(Exception):
-            found: Callable[..., Any] = vars(self._module(function.__module__))[function.__name__]
+            found: Callable[..., Any] = vars(self.module(function.__module__))[function.__name__]
             return found
 
         def missing(*_arguments: object, **_options: object) -> None:
@@ -94,25 +97,17 @@ class RuleCopy:
         They import each other in the new form too. Raises whatever their imports raise.
         """
         self._callers.update(names)
-        return {name: self._module(name) for name in names}
+        return {name: self.module(name) for name in names}
 
     def evaluate(self, module: str, expression: str) -> object:
         """Return the value of an expression, such as a constant's name, in one of its modules."""
-        return eval(expression, vars(self._module(module)))  # noqa: S307 - the project's own rules
+        return eval(expression, vars(self.module(module)))  # noqa: S307 - the project's own rules
 
     def own_class(self, shared: type) -> type:
         """Return a shared class as this version declares it, once its module is loaded."""
         return self._own_classes.get(shared, shared)
 
-    def _name_of(self, file: str) -> str:
-        """Return the name of the module in a file."""
-        return module_of(file)
-
-    def _path_of(self, file: str) -> Path:
-        """Return the path that tracebacks give for a file."""
-        return INSTALLED / "reference" / file
-
-    def _module(self, name: str) -> ModuleType:
+    def module(self, name: str) -> ModuleType:
         """Return the copy's module of this name, and run its code on the first call.
 
         A package, or a module that this version lacks, is an empty module.
@@ -120,8 +115,7 @@ class RuleCopy:
         if name not in self._modules:
             module = ModuleType(name)
             if (code := self._code_of(name)) is not None:
-                vars(module)["__builtins__"] = self._builtins
-                exec(code, vars(module))  # noqa: S102 - the project's own code
+                module = Source(name, code.co_filename, code).load(__builtins__=self._builtins)
             self._modules[name] = module
         return self._modules[name]
 
@@ -132,7 +126,7 @@ class RuleCopy:
         if (file := self._files.get(name)) is None:
             return None
         tree = ast.fix_missing_locations(_Sharing(self._methods).visit(self.trees.pop(file)))
-        code = compile(tree, self._path_of(file), "exec", dont_inherit=True)
+        code = compile(tree, self.folder / file, "exec", dont_inherit=True)
         return reporting_to(self._taken, code)
 
     def import_from(
@@ -150,16 +144,16 @@ class RuleCopy:
         """
         name = resolve_name("." * level + name, importer["__name__"].rpartition(".")[0])
         if name in self._callers:
-            return self._module(name)
+            return self.module(name)
         if not f"{name}.".startswith(f"{PACKAGE}."):
             return __import__(name, fromlist=names or ())
         if not names:
             raise ImportError(f"write `from {name} import ...`")
-        module = self._module(name)
+        module = self.module(name)
         # In `from package import module`, the name is a submodule that has to be loaded first.
         for each in names:
             if f"{name}.{each}" in self._files:
-                setattr(module, each, self._module(f"{name}.{each}"))
+                setattr(module, each, self.module(f"{name}.{each}"))
         return module
 
     def _share(self, own: type) -> type:

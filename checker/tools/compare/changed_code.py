@@ -15,7 +15,7 @@ from pathlib import Path
 from tokenize import open as open_source
 from types import CodeType
 
-from malachi_model.checker.support.checkouts import FOLDERS
+from malachi_model.checker.support.checkouts import FOLDERS, module_name
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.tools.compare.results import SIDES, Gap, Subject
 from malachi_model.checker.versions.branches import OUTCOMES, Branch, edited_branches
@@ -65,7 +65,7 @@ def role_of(path: str) -> Subject | None:
 
 def current_path(path: str) -> str:
     """Return the path that a module has now, given its path in any older or newer version."""
-    new = MOVED.places().get(f"{PACKAGE}.{path.removesuffix('.py').replace('/', '.')}")
+    new = MOVED.places().get(module_name(path))
     return f"{new.partition('.')[2].replace('.', '/')}.py" if new else path
 
 

@@ -1,7 +1,8 @@
 """Loads the versions to compare: commits, folders, or the working copy with a defect or remedy.
 
 Each version is imported under a package name of its own, so that two run side by side in one
-process. They share `checker.search.model` with this program, whose search runs the models of both.
+process, each with its own scopes, invariants and classes. They share `checker.search.model` with
+this program, whose search runs the models of both.
 """
 
 import re
@@ -9,25 +10,31 @@ import subprocess
 import sys
 from collections import Counter
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass, replace
 from importlib import import_module
 from io import BytesIO
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from traceback import extract_tb
-from types import CodeType, ModuleType
+from types import ModuleType
 from typing import Any
 from zipfile import ZipFile
 
 from malachi_model.checker.model.cases.case_types import Setup
 from malachi_model.checker.search import model as contract
 from malachi_model.checker.search.model import Model, Parts, Step
-from malachi_model.checker.support.checkouts import FOLDERS, INSTALLED, has_sources, working_copy
+from malachi_model.checker.support.checkouts import (
+    FOLDERS,
+    INSTALLED,
+    has_sources,
+    module_name,
+    working_copy,
+)
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.tools.compare.changed_code import PACKAGE, Sources, source_of
 from malachi_model.checker.tools.compare.results import error_line
-from malachi_model.checker.versions.checkout_imports import CheckoutImporter
+from malachi_model.checker.versions.loading import Importer, Source
 from malachi_model.old_names import MOVED
 
 PACKAGES = ("malachi_older", "malachi_newer")
@@ -140,7 +147,7 @@ class SpecVersion:
 
     def has_imported(self, path: str) -> bool:
         """Return whether this version has imported the file so far."""
-        return f"{self.package}.{path.removesuffix('.py').replace('/', '.')}" in sys.modules
+        return module_name(path, self.package) in sys.modules
 
     def classes(self) -> set[type]:
         """Return the classes in all modules that this version has imported."""
@@ -215,16 +222,20 @@ def invariant_of(counterexample: object) -> str:
     return str(field_of(counterexample, "invariant"))
 
 
-def importer_for(sources: Sources, side: int) -> CheckoutImporter:
-    """Return the importer of one version, whose changed code reports when it runs."""
+def importer_for(sources: Sources, side: int) -> AbstractContextManager[str]:
+    """Within the block, one version can be imported. Its changed code reports when it runs."""
     root, package = sources.roots[side], PACKAGES[side]
 
-    def code_of(file: Path) -> CodeType:
-        path = file.relative_to(root).as_posix()
-        return sources.compile_module(side, path, source_of(file, package))
+    def find(name: str) -> Source | None:
+        first, _, stem = name.replace(".", "/").partition("/")
+        for path in (f"{stem}/__init__.py", f"{stem}.py"):
+            if first == package and (file := root / path).is_file():
+                code = sources.compile_module(side, path, source_of(file, package))
+                return Source(name, file, code)
+        return None
 
     shared = {"checker.search.model": contract, "old_names": sys.modules[f"{PACKAGE}.old_names"]}
-    return CheckoutImporter(root, package, code_of, shared)
+    return Importer(find).as_package(package, shared)
 
 
 def git(*arguments: str) -> subprocess.CompletedProcess[bytes]:

@@ -12,7 +12,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager
 from importlib import import_module
 from operator import itemgetter
-from types import CodeType, FunctionType, ModuleType
+from types import CodeType, FunctionType
 from typing import Any
 
 from malachi_model.checker.support.checkouts import module_name
@@ -21,6 +21,7 @@ from malachi_model.checker.tools.mutants.mutants import OUTSIDE, Mutant
 from malachi_model.checker.tools.mutants.operators import Module, named_functions
 from malachi_model.checker.versions import probes
 from malachi_model.checker.versions.branches import Kind, branches_in
+from malachi_model.checker.versions.loading import Source
 from malachi_model.checker.versions.patching import Patch, code_patches, patched
 from malachi_model.spec.maps import Map
 
@@ -39,9 +40,7 @@ def mutated(name: str, code: CodeType) -> AbstractContextManager[None]:
 def _module_patches(name: str, code: CodeType) -> Iterator[Patch]:
     """Run a mutant's `code` as a module of its own, and yield the patches for the loaded one."""
     real = import_module(f"{REFERENCE}.{name}")
-    other = ModuleType(real.__name__)
-    other.__file__ = real.__file__
-    exec(code, other.__dict__)  # noqa: S102 - that is what a mutant is
+    other = Source(real.__name__, code.co_filename, code).load()
     for key, new in list(vars(other).items()):
         old = vars(real).get(key)
         if isinstance(old, type) and old.__module__ == real.__name__:
@@ -95,7 +94,7 @@ def _replace_constant(key: str, old: object, new: object) -> Iterator[Patch]:
 def loads_cleanly(name: str, code: CodeType) -> bool:
     """Return whether a mutated module of the reference can be loaded without an exception."""
     try:
-        exec(code, ModuleType(f"{REFERENCE}.{name}").__dict__)  # noqa: S102 - a mutant
+        Source(f"{REFERENCE}.{name}", code.co_filename, code).load()
     except Exception:  # noqa: BLE001 - whatever the change raises
         return False
     return True

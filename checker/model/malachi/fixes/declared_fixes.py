@@ -7,14 +7,13 @@ Their file looks like `local_fixes.py`, but each function has the name of the ru
 """
 
 import inspect
-import sys
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, fields
 from functools import partial
 from pathlib import Path
 from traceback import extract_tb
-from types import CodeType, ModuleType
+from types import ModuleType
 
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS, Bug
 from malachi_model.checker.model.malachi.bugs.plan import (
@@ -35,6 +34,7 @@ from malachi_model.checker.support.rule_errors import OWN_RULES, as_rule_error
 from malachi_model.checker.support.rule_loader import RuleLoader
 from malachi_model.checker.support.wording import DataFileError, listed, unknown
 from malachi_model.checker.versions.evidence import note
+from malachi_model.checker.versions.loading import Source
 
 RULE_NAMES = COMPOSITE.union(
     rule.name for rule in fields(Rules) if callable(rule.default) or rule.default is None
@@ -248,22 +248,15 @@ def _call_noted(name: str, function: Function, *given: object) -> object:
     return function(*given)
 
 
-class _UncachedLoader(RuleLoader):
-    """Keeps no byte code, which would hide an edit of equal length within the same second."""
-
-    def get_code(self, _name: str) -> CodeType:
-        """Compile the file."""
-        return compile(read_text(Path(self.path)), self.path, "exec")
+class _GuardedSource(Source, RuleLoader):
+    """A maintainer's file, whose functions get the guards of the reference."""
 
 
 def _load(file: Path) -> ModuleType:
     """Run a file. Under this module name, its functions are supervised like our own rules."""
-    module = ModuleType(OWN_RULES + file.stem)
-    module.__file__ = str(file)
-    sys.modules[module.__name__] = module  # `dataclass` looks it up
     try:
-        read_text(file)
-        _UncachedLoader(module.__name__, str(file)).exec_module(module)
+        source = _GuardedSource(OWN_RULES + file.stem, file, read_text(file))
+        return source.load(is_importable=True)  # `dataclass` looks the module up
     except UnreadableError as error:
         raise CommandError(error.with_location(file)) from None
     except SyntaxError as error:
@@ -272,4 +265,3 @@ def _load(file: Path) -> ModuleType:
         frames = [frame for frame in extract_tb(error.__traceback__) if frame.filename == str(file)]
         place = f"{file}:{frames[-1].lineno}" if frames else file
         raise CommandError(f"{place}: the file raises {type(error).__name__}: {error}") from None
-    return module

@@ -13,6 +13,7 @@ from malachi_model.checker.model.target.defects import (  # noqa: F401 # what th
 from malachi_model.checker.model.target.defects.seeding import SEEDED, TargetDefect
 from malachi_model.checker.model.target.simulator.nodes import Event, Node, Roles, roles_in
 from malachi_model.checker.model.target.simulator.revisions import LATEST, frozen
+from malachi_model.checker.support.checkouts import module_name
 from malachi_model.reference.target.messages import Sends
 
 TARGET_DEFECTS: tuple[TargetDefect, ...] = tuple(sorted(SEEDED, key=lambda it: int(it.name[1:])))
@@ -31,7 +32,7 @@ def defects_in(revision: int) -> dict[str, TargetDefect]:
     # The archive of a revision has this module too, under the path that it had in that release.
     archive = frozen(revision)
     (file,) = (each for each in archive.texts if each.endswith("/catalogue.py"))
-    released = archive.module(f"malachi_model.{file.removesuffix('.py').replace('/', '.')}")
+    released = archive.module(module_name(file))
     return {each.name: each for each in released.TARGET_DEFECTS}
 
 
