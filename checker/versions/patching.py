@@ -57,7 +57,7 @@ def _cached_functions_in(packages: Iterable[str]) -> Iterator[object]:
 
 
 class Patch(NamedTuple):
-    """A new value for one attribute of a function or a module."""
+    """A new value for one attribute of a function, a class or a module."""
 
     owner: object
     attribute: str
@@ -75,15 +75,25 @@ def patched(patches: Iterable[Patch], packages: tuple[str, ...] = RULES) -> Iter
 
     Each patch is applied before the next is read. `packages` is passed to `clear_caches`.
     """
+    try:
+        with replaced(patches):
+            clear_caches(packages)
+            yield
+    finally:
+        clear_caches(packages)
+
+
+@contextmanager
+def replaced(patches: Iterable[Patch]) -> Iterator[None]:
+    """Apply some patches within the block, and leave the caches as they are."""
     with ExitStack() as undo:
-        undo.callback(clear_caches, packages)  # runs last, when the real code is back
         for owner, attribute, value in patches:
-            if hasattr(owner, attribute):
+            # What a class has inherited must not become its own.
+            if attribute in vars(owner) if isinstance(owner, type) else hasattr(owner, attribute):
                 undo.callback(assign, owner, attribute, getattr(owner, attribute))
             else:
                 undo.callback(delattr, owner, attribute)
             assign(owner, attribute, value)
-        clear_caches(packages)
         yield
 
 

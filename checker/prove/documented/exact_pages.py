@@ -37,7 +37,7 @@ itself. A cursor is an index into them, and an offset.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager
 from dataclasses import dataclass, fields, replace
 from enum import Enum
 from typing import TYPE_CHECKING, cast
@@ -75,6 +75,7 @@ from malachi_model.checker.prove.documented.readers import (
 )
 from malachi_model.checker.prove.engine.paths import Draw
 from malachi_model.checker.prove.engine.stand_ins import AnyRun
+from malachi_model.checker.versions.patching import Patch, replaced
 from malachi_model.reference import reading as machine
 from malachi_model.reference.vnodes import metadata_of
 from malachi_model.spec.laws import reading
@@ -421,13 +422,9 @@ def _run_iteration(reader: AnyReader, sofar: Partial) -> tuple[Page | Refusal, b
     return answer, True
 
 
-@contextmanager
-def patched_for_one_iteration(page: Page | None) -> Iterator[None]:
+def patched_for_one_iteration(page: Page | None) -> AbstractContextManager[None]:
     """Within the block, make `read_consume` resume from `page` and run one loop iteration."""
-    names = vars(machine)
-    own: dict[str, Callable[..., object]] = {
-        name: names[name] for name in ("_consume", *ENDS_OF_A_TURN)
-    }
+    own = dict(vars(machine))
 
     def consume_from_partial_page(
         front: object, sources: object, block: object, walk: _WalkFields, *others: object
@@ -437,12 +434,8 @@ def patched_for_one_iteration(page: Page | None) -> Iterator[None]:
             walk = replace(walk, **held)
         return own["_consume"](front, sources, block, walk, *others)
 
-    names["_consume"] = consume_from_partial_page
-    names |= {name: _stop_after(own[name]) for name in ENDS_OF_A_TURN}
-    try:
-        yield
-    finally:
-        names |= own
+    stops = (Patch(machine, name, _stop_after(own[name])) for name in ENDS_OF_A_TURN)
+    return replaced([Patch(machine, "_consume", consume_from_partial_page), *stops])
 
 
 @dataclass(frozen=True)

@@ -24,6 +24,7 @@ from malachi_model.checker.prove.engine.stand_ins import (
     symbolic_lengths,
 )
 from malachi_model.checker.search.model import Model, Parts, Step
+from malachi_model.checker.versions.patching import Patch, replaced
 from malachi_model.reference import store
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.producing import RECORD_OVERHEAD
@@ -298,18 +299,13 @@ def symbolic_batches() -> Iterator[None]:
     `len` counts an `AnyRun` as many records, caches are bypassed, and a log's records can be sliced
     at symbolic indexes.
     """
-    called, longer = IdentityCached.__call__, store.append_past_latch
-    with symbolic_lengths():
-        shown = projection.copy_of
-        vars(projection)["copy_of"] = _sliceable_copy(shown)
-        vars(store)["append_past_latch"] = _sliceable_append(longer)
-        IdentityCached.__call__ = _call_uncached  # type: ignore[method-assign,assignment] # the cache is turned off inside this block
-        try:
-            yield
-        finally:
-            IdentityCached.__call__ = called  # type: ignore[method-assign] # this turns the cache on again
-            vars(store)["append_past_latch"] = longer
-            vars(projection)["copy_of"] = shown
+    with (
+        symbolic_lengths(),
+        replaced([Patch(projection, "copy_of", _sliceable_copy(projection.copy_of))]),
+        replaced([Patch(store, "append_past_latch", _sliceable_append(store.append_past_latch))]),
+        replaced([Patch(IdentityCached, "__call__", _call_uncached)]),
+    ):
+        yield
 
 
 def _sliceable_append(

@@ -9,7 +9,7 @@ While paths are explored, the modules of the reference see a `len` that counts t
 import builtins
 import sys
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import AbstractContextManager
 from dataclasses import dataclass, fields, is_dataclass
 from enum import Enum
 from functools import _lru_cache_wrapper, lru_cache
@@ -26,6 +26,7 @@ from malachi_model.checker.model.malachi.mechanisms.variables import RANGE, TOPI
 from malachi_model.checker.prove.engine.integers import is_symbolic, value_of
 from malachi_model.checker.prove.engine.paths import Draw, active_draw
 from malachi_model.checker.support.checkouts import SCOPED
+from malachi_model.checker.versions.patching import Patch, replaced
 from malachi_model.reference import store
 from malachi_model.reference.controlplane import segments_of
 from malachi_model.reference.frontend import Frontend
@@ -411,41 +412,30 @@ def _modules_to_patch(modules: tuple[str, ...]) -> list[str]:
     return [name for name in modules if name.startswith((*MEASURED, JUDGING, *KEEPING))]
 
 
-@contextmanager
-def symbolic_lengths() -> Iterator[None]:
+def symbolic_lengths() -> AbstractContextManager[None]:
     """Within the `with` block, patch the reference so that it can run on symbolic records.
 
     `len` then counts an `AnyRun` (one value for many records) as that many records, and caches are
     bypassed. A nested block has no further effect.
     """
+    return replaced(_symbolic_patches())
+
+
+def _symbolic_patches() -> Iterator[Patch]:
     if "len" in vars(store):
-        yield
         return
-    # Each entry is (namespace, name, old value), where None means that the name was not defined.
-    undone: list[tuple[dict[str, object], str, object]] = []
     keepers = _lru_cache_wrapper, IdentityCached
     for name in _modules_to_patch(tuple(sys.modules)):
         module = sys.modules[name]
         if name.startswith(MEASURED) and name not in UNMEASURED and "len" not in vars(module):
-            vars(module)["len"] = symbolic_len
-            undone.append((vars(module), "len", None))
+            yield Patch(module, "len", symbolic_len)
         if name.startswith(JUDGING) and vars(module).get("replace") is replace:
-            vars(module)["replace"] = lazy_replace
-            undone.append((vars(module), "replace", replace))
+            yield Patch(module, "replace", lazy_replace)
         if name.startswith(KEEPING) and name not in UNMEASURED:
             for word, value in list(vars(module).items()):
                 memo = value.__self__ if isinstance(value, MethodType) else value
                 if isinstance(memo, keepers):
-                    vars(module)[word] = INSTEAD.get(memo, memo.__wrapped__)
-                    undone.append((vars(module), word, value))
-    try:
-        yield
-    finally:
-        for namespace, word, value in undone:
-            if value is None:
-                del namespace[word]
-            else:
-                namespace[word] = value
+                    yield Patch(module, word, INSTEAD.get(memo, memo.__wrapped__))
 
 
 def with_concrete_integers(value: object, values: Mapping[str, int]) -> object:

@@ -12,7 +12,7 @@ stub that may do anything the lemma allows, which includes what the helper reall
 
 import sys
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import AbstractContextManager
 from dataclasses import fields
 from functools import partial
 from typing import Any, NamedTuple, cast
@@ -26,6 +26,7 @@ from malachi_model.checker.prove.repaired.invariant import Claim
 from malachi_model.checker.prove.repaired.scenes import RANGE, AnySubset, Scene, any_integer
 from malachi_model.checker.prove.repaired.symbols import broker_number, broker_numbers
 from malachi_model.checker.support.formulas import any_of, ascending, equal
+from malachi_model.checker.versions.patching import Patch, replaced
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.coordinating import FenceAnswer, seal_at_highest
 from malachi_model.reference.frontend import Frontend
@@ -254,22 +255,15 @@ def _seal_stub(
     return plan
 
 
-@contextmanager
-def stubbed(stubs: Mapping[str, object]) -> Iterator[None]:
+def stubbed(stubs: Mapping[str, object]) -> AbstractContextManager[None]:
     """Within the block, replace functions of the reference, named like `store.cut`, by stubs."""
     # A function may be imported into several modules, so find every name that is bound to it.
-    places = [
-        (vars(module), word, value, stub)
+    patches = [
+        Patch(module, word, stub)
         for name, stub in stubs.items()
         for module_name, module in [*sys.modules.items()]
         if module_name.startswith(f"{reference.__name__}.")
         for word, value in vars(module).items()
         if value is _reference_function(name)
     ]
-    for namespace, word, _, stub in places:
-        namespace[word] = stub
-    try:
-        yield
-    finally:
-        for namespace, word, function, _ in places:
-            namespace[word] = function
+    return replaced(patches)

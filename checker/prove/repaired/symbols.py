@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, cast
@@ -13,13 +13,14 @@ from malachi_model.checker.prove.engine.paths import active_draw
 from malachi_model.checker.prove.engine.stand_ins import AnyRun, Blob, SymbolicLength, symbolic_len
 from malachi_model.checker.prove.repaired.invariant import ListEntry
 from malachi_model.checker.support.formulas import ascending, equal
+from malachi_model.checker.versions.patching import Patch, replaced
 from malachi_model.reference import producing, store
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.repairs import MovedSegment
 from malachi_model.reference.store import Log
 from malachi_model.spec.vocabulary import Broker, Count, Offset, RangeId, Record, Segment, SegmentId
 
-_CACHE_IGNORES = ("id", "vars")  # they tell listings apart, and reach modules
+_CACHE_IGNORES = ("id",)  # it tells listings apart
 
 
 MOST_GROUPS = 5
@@ -300,29 +301,15 @@ def _symbolic_enumerate(values: Iterable[object], start: int = 0) -> object:
     return values.enumerated(start) if isinstance(values, RunList) else enumerate(values, start)
 
 
-@contextmanager
-def symbolic_records() -> Iterator[None]:
+def symbolic_records() -> AbstractContextManager[None]:
     """Within the block, let `tuple` and `enumerate` in `producing` and `store` take a `RunList`."""
-    for module in (producing, store):
-        vars(module).update(tuple=_tuple_or_run_list, enumerate=_symbolic_enumerate)
-    try:
-        yield
-    finally:
-        for module in (producing, store):
-            del vars(module)["tuple"], vars(module)["enumerate"]
+    names = {"tuple": _tuple_or_run_list, "enumerate": _symbolic_enumerate}
+    return replaced(Patch(module, *each) for module in (producing, store) for each in names.items())
 
 
-@contextmanager
-def symbolic_ids() -> Iterator[None]:
+def symbolic_ids() -> AbstractContextManager[None]:
     """Within the block, give all ids of ranges and segments the same hash.
 
     A symbolic sequence number cannot be hashed, so maps then have to compare the ids instead.
     """
-    kinds: Any = RangeId, SegmentId
-    for kind in kinds:
-        kind.__hash__ = lambda _: 0
-    try:
-        yield
-    finally:
-        for kind in kinds:
-            del kind.__hash__
+    return replaced(Patch(kind, "__hash__", lambda _: 0) for kind in (RangeId, SegmentId))

@@ -14,12 +14,11 @@ import ast
 import builtins
 import dataclasses
 from collections.abc import Iterable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import AbstractContextManager
 from functools import partial
 from inspect import getsource, unwrap
 from textwrap import dedent
 from typing import Any, cast
-from unittest.mock import patch
 
 from malachi_model.checker.model.target import defects as seeded_defects
 from malachi_model.checker.prove.engine.paths import active_draw
@@ -31,6 +30,7 @@ from malachi_model.checker.prove.target.inputs.typed import field_types, special
 from malachi_model.checker.prove.target.symbolic.lazy import Few, lazy_replace
 from malachi_model.checker.prove.target.symbolic.records import Chunk, Records, Requests
 from malachi_model.checker.versions.definitions import hash_of_tree, parse_stripped
+from malachi_model.checker.versions.patching import Patch, replaced
 from malachi_model.reference import controlplane, target
 from malachi_model.reference.target import placement, values
 from malachi_model.reference.target.messages import Send
@@ -133,25 +133,21 @@ _SUBSTITUTES = {
 }
 
 
-@contextmanager
-def substituted() -> Iterator[None]:
+def substituted() -> AbstractContextManager[None]:
     """Within the block, let the roles run on unknown integers, records and lazy values."""
-    with ExitStack() as stack:
-        for module in (*modules_in(target), *modules_in(seeded_defects)):
-            stack.enter_context(patch.dict(vars(module), _SUBSTITUTES))
-        stack.enter_context(patch.dict(vars(controlplane), replace=lazy_replace))
-        stack.enter_context(patch.dict(vars(values), encoded_size=Chunk.encoded_size))
-        if ranking := vars(placement).get("ranking"):
-            any_ranking = partial(ranking, rank_fun=_any_rank)
-            stack.enter_context(patch.dict(vars(placement), ranking=any_ranking))
-        stack.enter_context(patch.object(RequestId, "part_for", _part_for, create=True))
-        # On exit, put the original defaults of `Span` back.
-        stack.callback(setattr, Span.__init__, "__defaults__", Span.__init__.__defaults__)
-        Span.__init__.__defaults__ = _defaults_of_a_span()
+    modules = (*modules_in(target), *modules_in(seeded_defects))
+    patches = [
+        *(Patch(module, *each) for module in modules for each in _SUBSTITUTES.items()),
+        Patch(controlplane, "replace", lazy_replace),
+        Patch(values, "encoded_size", Chunk.encoded_size),
+        Patch(RequestId, "part_for", _part_for),
+        Patch(Span.__init__, "__defaults__", _defaults_of_a_span()),
         # An unknown cannot be hashed. With one hash for all ids, a map compares its keys instead.
-        for kind in _IDS:
-            stack.enter_context(patch.object(kind, "__hash__", lambda _: 0))
-        yield
+        *(Patch(kind, "__hash__", lambda _: 0) for kind in _IDS),
+    ]
+    if ranking := vars(placement).get("ranking"):
+        patches.append(Patch(placement, "ranking", partial(ranking, rank_fun=_any_rank)))
+    return replaced(patches)
 
 
 def _defaults_of_a_span() -> tuple[object, ...]:
