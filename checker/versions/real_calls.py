@@ -143,7 +143,7 @@ class RealCalls:
         """Return a function's parameters, or None unless both versions take the same arguments."""
         if name not in self._current:
             return None
-        self.edit.recorded.evaluate(self._modules[name], "None")  # this loads the module
+        self.edit.recorded.module(self._modules[name])  # loading it fills `_recorded`
         if name not in self._recorded:
             return None
         old = list(self._recorded[name].signature.parameters)

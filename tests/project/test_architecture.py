@@ -188,6 +188,20 @@ def test_only_one_module_inserts_probes() -> None:
     assert rewriters == REWRITERS.keys(), "choose branches, and give them to `insert_probes`"
 
 
+@pytest.mark.parametrize(
+    ("pattern", "expected"),
+    [
+        (r"sys\.set(trace|profile)", {"versions/tracing.py"}),
+        (r"SourceFileLoader\):", {"versions/loading.py", "support/rule_loader.py"}),
+    ],
+    ids=["tracer", "loader"],
+)
+def test_the_checker_has_no_further_tracer_or_loader(pattern, expected) -> None:
+    found = {name_of(it) for it in modules() if re.search(pattern, it.read_text("utf-8"))}
+
+    assert found == {f"checker/{it}" for it in expected}, "see docs/maintainers/mechanisms.md"
+
+
 CORE = ("generated", "support", "versions", "search", "model", "report")
 
 

@@ -155,7 +155,7 @@ def test_only_the_edited_lines_that_ran_are_shown():
     line = "        return self.start + self.requests.index(request)"
     old = now.replace(line, "        return 0")
     edit = Edit("Span.offset_of", path, 1, OldVersion("", "", lambda _: old))
-    place = {(INSTALLED / path, now.splitlines().index(line) + 1)}
+    place = {(str(INSTALLED / path), now.splitlines().index(line) + 1)}
 
     assert edited_code_lines([edit], Ran(set(), set())) == []
     assert edited_code_lines([edit], Ran(set(), place))[-2:] == ["-     ...", f"+ {line[4:]}"]
