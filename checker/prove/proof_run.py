@@ -43,6 +43,7 @@ from malachi_model.checker.prove.engine.edited_branches import (
     edited_probes,
     probing_edits,
 )
+from malachi_model.checker.prove.engine.implication import condition_json
 from malachi_model.checker.prove.engine.paths import ReplayedDraw, using_draw
 from malachi_model.checker.prove.engine.solving import QueryWriter
 from malachi_model.checker.prove.engine.stand_ins import AnyRun, symbolic_lengths
@@ -134,20 +135,9 @@ def result_json(stage: Obligation, worked: ObligationResult) -> Plain:
 def _invariant_json(stage: Obligation, worked: ObligationResult, judged: Attempt) -> Plain:
     """Return one invariant's result as JSON. It is never "proved" in an undecided obligation."""
     unknown = judged.unknown or worked.unknown
-    verdict = judged.verdict
-    if verdict == "proved" and unknown is not None:
-        verdict = "unknown"
-    return {
-        "law": judged.invariant,
-        "clause": judged.rule_id,
-        "verdict": verdict,
-        "paths": judged.paths,
-        "seconds": round(judged.seconds, 3),
-        "unknown": unknown if verdict == "unknown" else None,
-        "refuted": None
-        if judged.refuted is None
-        else counterexample_json(stage, judged.refuted, judged.invariant),
-    }
+    name = judged.invariant
+    refuted = judged.refuted and counterexample_json(stage, judged.refuted, name)
+    return condition_json(name, judged.rule_id, judged.paths, judged.seconds, unknown, refuted)
 
 
 def counterexample_json(stage: Obligation, refuted: StepCounterexample, invariant: str) -> Plain:

@@ -3,11 +3,14 @@
 import re
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Sequence
+from typing import Any
 
 import z3
 
+from malachi_model.checker.prove.engine.integers import formula_of
+from malachi_model.checker.prove.engine.paths import CodePath
 from malachi_model.checker.prove.engine.solving import NO_LIMIT, Hearer, UndecidedError
-from malachi_model.checker.support.formulas import Formula, all_of, negation, smtlib
+from malachi_model.checker.support.formulas import Formula, all_of, any_of, negation, smtlib
 
 _CACHE_IGNORES = ("ClaimSolver",)  # the key has this text and the version of Z3
 
@@ -21,6 +24,38 @@ For a formula, the value is 0 or 1.
 def unknowns_in(texts: Iterable[str]) -> list[str]:
     """Return the sorted names of the unknowns, written as `|name|`, in some SMT-LIB terms."""
     return sorted({name for text in texts for name in re.findall(r"\|[^|]*\|", text)})
+
+
+def as_facts(formulas: Iterable[Formula]) -> dict[str, None]:
+    """Return formulas as an ordered set of SMT-LIB texts, without those that are plainly true."""
+    return dict.fromkeys(smtlib(each) for each in formulas if each is not True)
+
+
+def path_facts(
+    path: CodePath[Any], assumed: Iterable[Formula], hints: Collection[Formula] = ()
+) -> dict[str, None]:
+    """Return some assumptions, and what a path assumes and has decided.
+
+    A *hint* only prunes paths. It is left out, because it is also a claim that has to be proved.
+    """
+    narrowed = (any_of(*(all_of(*map(formula_of, one)) for one in each)) for each in path.assumed)
+    decided = map(formula_of, (*path.domain, *path.condition))
+    return as_facts((*assumed, *(each for each in narrowed if each not in hints), *decided))
+
+
+def condition_json(
+    name: str, rule_id: str | None, paths: int, seconds: float, unknown: str | None, refuted: object
+) -> dict[str, object]:
+    """Return the result for one invariant. A counterexample counts even if a path is `unknown`."""
+    return {
+        "law": name,
+        "clause": rule_id,
+        "verdict": "refuted" if refuted else "unknown" if unknown else "proved",
+        "paths": paths,
+        "seconds": round(seconds, 3),
+        "unknown": None if refuted else unknown,
+        "refuted": refuted,
+    }
 
 
 def _smt_script(formulas: Collection[str]) -> str:

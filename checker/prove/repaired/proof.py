@@ -5,7 +5,6 @@ from collections import defaultdict
 from collections.abc import Collection, Mapping
 from contextlib import AbstractContextManager, closing, nullcontext
 from dataclasses import dataclass, field, replace
-from functools import partial
 from importlib import import_module
 from inspect import isfunction, isgeneratorfunction, unwrap
 from pkgutil import iter_modules
@@ -16,8 +15,14 @@ from malachi_model import reference
 from malachi_model.checker.model.malachi.calls.repairs import add_repairs
 from malachi_model.checker.model.malachi.calls.rules import RAFT, Changes, Rules, with_changes
 from malachi_model.checker.prove.engine.formulas import smt_term
-from malachi_model.checker.prove.engine.implication import ClaimSolver, Valuation, unknowns_in
-from malachi_model.checker.prove.engine.integers import NotSymbolicError, formula_of
+from malachi_model.checker.prove.engine.implication import (
+    ClaimSolver,
+    Valuation,
+    condition_json,
+    path_facts,
+    unknowns_in,
+)
+from malachi_model.checker.prove.engine.integers import NotSymbolicError
 from malachi_model.checker.prove.engine.paths import CodePath, Explorer
 from malachi_model.checker.prove.engine.solving import Hearer, Solver, UndecidedError
 from malachi_model.checker.prove.engine.stand_ins import symbolic_lengths
@@ -35,7 +40,7 @@ from malachi_model.checker.prove.repaired import (
 from malachi_model.checker.prove.repaired.invariant import Part, segment_facts
 from malachi_model.checker.prove.repaired.scenes import Scene, Step, any_integer, lifetime_of
 from malachi_model.checker.prove.repaired.symbols import symbolic_ids, symbolic_records
-from malachi_model.checker.support.formulas import Formula, all_of, any_of, smtlib
+from malachi_model.checker.support.formulas import smtlib
 from malachi_model.checker.versions.tracing import noting_first_calls
 from malachi_model.reference import commanding
 from malachi_model.reference.vnodes import View
@@ -114,7 +119,7 @@ class _StepResults:
         # A counterexample to the claim False exists exactly if the facts can hold. So such a query
         # asks whether some valid state takes this path.
         scene, error = path.outcome
-        facts = _path_facts(path, scene)
+        facts = path_facts(path, scene.assumed)
         if isinstance(error, NotSymbolicError | TypeError):
             if self.unknown is None and self.solver.counterexample(facts, [False]):
                 self.unknown = f"the reference cannot run on unknown values: {error}"
@@ -168,14 +173,6 @@ def _run_step(step: Step, scene: Scene) -> tuple[Scene, Exception | None]:
     ) as error:
         return scene, error
     return scene, None
-
-
-def _path_facts(path: CodePath[Any], scene: Scene) -> dict[str, None]:
-    """Return a path's assumptions and branch conditions as an ordered set of SMT-LIB texts."""
-    assumed = (any_of(*(all_of(*map(formula_of, one)) for one in each)) for each in path.assumed)
-    of_path = map(formula_of, (*path.domain, *path.condition))
-    facts: tuple[Formula, ...] = (*scene.assumed, *assumed, *of_path)
-    return dict.fromkeys(smtlib(each) for each in facts if each is not True)
 
 
 def _stubs_for(step: str) -> dict[str, object]:
@@ -232,9 +229,12 @@ def prove_step(
     if unknown is None and not judged.is_taken:
         unknown = "no state takes this step, so nothing is proved of it"
     seconds = time.process_time() - started
-    invariant = partial(
-        _condition_json, judged, unknown, judging / max(1, sum(judged.paths.values()))
-    )
+    # The solver checks all conditions at once, so its time is divided among them.
+    each, refuted = judging / max(1, sum(judged.paths.values())), judged.refuted
+    conditions = [
+        condition_json(it.__name__, clause_cited(it), times, times * each, unknown, refuted.get(it))
+        for it, times in judged.paths.items()
+    ]
     return {
         "step": name,
         "shapes": len(shapes),
@@ -242,27 +242,8 @@ def prove_step(
         "seconds": round(seconds, 3),
         "drawing": round(max(0.0, seconds - judging), 3),
         "unknown": unknown,
-        "laws": [*map(invariant, judged.paths)],
+        "laws": conditions,
         "functions": sorted(ran),
-    }
-
-
-def _condition_json(
-    judged: _StepResults, unknown: str | None, seconds_each: float, part: Part
-) -> Plain:
-    """Return the proof result for one condition of the invariant, as a dict for JSON.
-
-    The solver checks all conditions at once, so its time is divided among them.
-    """
-    refuted = judged.refuted.get(part)
-    return {
-        "law": part.__name__,
-        "clause": clause_cited(part),
-        "verdict": "refuted" if refuted else "unknown" if unknown else "proved",
-        "paths": judged.paths[part],
-        "seconds": round(seconds_each * judged.paths[part], 3),
-        "unknown": None if refuted else unknown,
-        "refuted": refuted,
     }
 
 

@@ -21,8 +21,14 @@ from typing import Any, NamedTuple
 from malachi_model.checker.model.target.simulator.nodes import Roles
 from malachi_model.checker.prove.engine.branches import probing
 from malachi_model.checker.prove.engine.edited_branches import EXERCISED, probing_edits
-from malachi_model.checker.prove.engine.implication import ClaimSolver, Valuation
-from malachi_model.checker.prove.engine.integers import NotSymbolicError, formula_of
+from malachi_model.checker.prove.engine.implication import (
+    ClaimSolver,
+    Valuation,
+    as_facts,
+    condition_json,
+    path_facts,
+)
+from malachi_model.checker.prove.engine.integers import NotSymbolicError
 from malachi_model.checker.prove.engine.paths import CodePath, ExcludedError, Explorer
 from malachi_model.checker.prove.engine.solving import Hearer, Solver, UndecidedError
 from malachi_model.checker.prove.proof_run import rule_error_json
@@ -38,7 +44,7 @@ from malachi_model.checker.prove.target.inputs.typed import UncoveredError
 from malachi_model.checker.prove.target.substitutes import substituted
 from malachi_model.checker.prove.target.symbolic.records import Piece, Requests
 from malachi_model.checker.support.errors import RuleError
-from malachi_model.checker.support.formulas import Formula, all_of, any_of, smtlib
+from malachi_model.checker.support.formulas import smtlib
 from malachi_model.checker.support.rule_errors import NO_RESULT, as_rule_error
 from malachi_model.reference import target
 from malachi_model.reference.target.values import RequestId
@@ -129,21 +135,7 @@ def _may_come_from_a_stand_in(error: Exception) -> bool:
 def _facts(path: CodePath[Outcome]) -> dict[str, None]:
     """Return what a path assumes and has decided, as an ordered set of SMT-LIB texts."""
     scene = path.outcome.scene
-    # Each assumption of the explorer is an OR of ANDs. A *hint* is an assumption that only prunes
-    # paths. Hints are left out, because they are also claims that have to be proved. `domain` has
-    # the lower bounds of the unknowns, and `condition` has the results of the comparisons.
-    narrowed = (any_of(*(all_of(*map(formula_of, one)) for one in each)) for each in path.assumed)
-    facts = (
-        *scene.assumed,
-        *(each for each in narrowed if each not in scene.hints),
-        *map(formula_of, (*path.domain, *path.condition)),
-    )
-    return _texts(facts)
-
-
-def _texts(formulas: Iterable[Formula]) -> dict[str, None]:
-    """Return formulas as an ordered set of SMT-LIB texts, without those that are plainly true."""
-    return dict.fromkeys(smtlib(each) for each in formulas if each is not True)
+    return path_facts(path, scene.assumed, scene.hints)
 
 
 class _Results:
@@ -210,7 +202,7 @@ class _Results:
         claims = [each.formula for each in scene.claims]
         if self.solver.counterexample(facts, claims) is None:
             return
-        facts = facts | _texts(scene.invariant())
+        facts = facts | as_facts(scene.invariant())
         value_of = self.solver.counterexample(facts, claims)
         if value_of is None:
             return
@@ -218,7 +210,7 @@ class _Results:
 
         def solve(wishes: Iterable[str]) -> Valuation | None:
             """Find a counterexample that also satisfies some formulas, such as small numbers."""
-            return self.solver.counterexample(facts | _texts(wishes), [broken.formula])
+            return self.solver.counterexample(facts | as_facts(wishes), [broken.formula])
 
         shown = counterexample_json(self.name, scene, broken.condition, value_of, solve)
         self.refuted[broken.condition] = {**shown, "picks": dict(path.picks)}
@@ -273,7 +265,7 @@ class _Results:
 
         A counterexample to the claim `False` is any solution of the facts.
         """
-        return self.solver.counterexample(facts | _texts(scene.invariant()), [False]) is not None
+        return self.solver.counterexample(facts | as_facts(scene.invariant()), [False]) is not None
 
     def as_json(self, condition: Condition, seconds_each: float) -> Plain:
         """Return the result for one condition. `seconds_each` is the average time of a claim."""
@@ -282,15 +274,8 @@ class _Results:
         unknown = self.unknown or None
         if unknown is None and self.refuted:
             unknown = "the step breaks another condition"
-        return {
-            "law": condition.name,
-            "clause": condition.rule_id,
-            "verdict": "refuted" if refuted else "unknown" if unknown else "proved",
-            "paths": self.paths[condition],
-            "seconds": round(seconds_each * self.paths[condition], 3),
-            "unknown": None if refuted else unknown,
-            "refuted": refuted,
-        }
+        paths, seconds = self.paths[condition], seconds_each * self.paths[condition]
+        return condition_json(condition.name, condition.rule_id, paths, seconds, unknown, refuted)
 
 
 def prove_obligation(

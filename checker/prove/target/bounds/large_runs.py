@@ -27,6 +27,7 @@ from malachi_model.checker.model.target.playing.wording import step_text
 from malachi_model.checker.model.target.simulator.actions import Action, Ask, Deliver
 from malachi_model.checker.model.target.simulator.nodes import Layout, OldTopic, Roles
 from malachi_model.checker.model.target.simulator.transport import Network, Played
+from malachi_model.checker.prove.engine.implication import condition_json
 from malachi_model.checker.prove.proof_run import crashed_result
 from malachi_model.checker.prove.target.bounds.constants import large_constants
 from malachi_model.checker.prove.target.symbolic.lazy import FEW
@@ -237,22 +238,15 @@ def refuted_by_a_run(
     stated = re.match(r"\[(TGT-\d+).*?\] (.*)", ON_RECORDS[violation.invariant].__doc__ or "")
     assert stated is not None, "an invariant's docstring begins with the ids of its rules"
     rule_id, sentence = stated.groups()
-    invariant = {
-        "law": violation.invariant,
-        "clause": rule_id,
-        "verdict": "refuted",
-        "paths": 0,
-        "seconds": 0.0,
-        "unknown": None,
-        "refuted": {
-            "label": f"{what}: {sentence}",
-            "before": [cut_middle(each, LONGEST_LINE) for each in lines],
-            "changes": [],
-            "after": [cut_middle(violation.harm, LONGEST_LINE)],
-            "excluded_by": [],
-            "picks": {},
-            "values": {},
-        },
+    refuted = {
+        "label": f"{what}: {sentence}",
+        "before": [cut_middle(each, LONGEST_LINE) for each in lines],
+        "changes": [],
+        "after": [cut_middle(violation.harm, LONGEST_LINE)],
+        "excluded_by": [],
+        "picks": {},
+        "values": {},
     }
+    invariant = condition_json(violation.invariant, rule_id, 0, 0.0, None, refuted)
     empty_result = crashed_result(name)
     return {**empty_result, "unknown": None, "laws": [invariant]}
