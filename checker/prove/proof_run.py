@@ -1,27 +1,20 @@
 """Proves obligations in several processes, and caches the results.
 
-Each process takes the next obligation as soon as it is free: it reads names, one per line, and
-writes results as JSON. If a process ends before it answers, the obligation's result is `unknown`,
-and a new process replaces it.
+If a process ends before it answers, the obligation's result is `unknown`. All processes hash
+strings with the same seed. A rule that stops early in a `Map` follows the order of its keys'
+hashes, so with a random seed the number of paths would vary.
 
 The process that decides an obligation also caches the result. The cache key is a hash of the code
 that this process has loaded: see `search.verdict_cache`.
 """
 
 import json
-import os
-import signal
-import subprocess
-import sys
-from collections import deque
-from collections.abc import Callable, Hashable, Iterable, Mapping
-from dataclasses import asdict, dataclass, replace
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
+from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
-from queue import SimpleQueue
-from threading import Thread
 from typing import Any
 
-import malachi_model
 from malachi_model.checker.model.malachi.calls.rules import REFERENCE, Rules
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
 from malachi_model.checker.model.malachi.mechanisms.formatting import format_one_range
@@ -54,7 +47,14 @@ from malachi_model.checker.search.verdict_cache import VerdictCache
 from malachi_model.checker.support.differences import differences
 from malachi_model.checker.support.differences import shown as words
 from malachi_model.checker.support.errors import RuleError
-from malachi_model.checker.support.rule_errors import as_rule_error
+from malachi_model.checker.support.output import complain
+from malachi_model.checker.support.pool import (
+    HASH_SEED,
+    NewPython,
+    Pool,
+    Serve,
+    WorkerError,
+)
 from malachi_model.checker.support.supervision import supervise_rules
 from malachi_model.spec.vocabulary import Record
 
@@ -93,19 +93,6 @@ class ProofSetup:
         return invariant not in self.without and (
             self.invariants is None or invariant in self.invariants
         )
-
-    def as_plain(self) -> Plain:
-        """Return the settings as a dict that can be written as JSON."""
-        invariants = None if self.invariants is None else sorted(self.invariants)
-        return {**asdict(self), "invariants": invariants, "without": sorted(self.without)}
-
-
-def parse_proof_setup(given: Mapping[str, Any]) -> ProofSetup:
-    """Restore proof settings from the dict that `ProofSetup.as_plain` returns."""
-    invariants = None if given["invariants"] is None else frozenset(given["invariants"])
-    repairs = None if given["repairs"] is None else tuple(given["repairs"])
-    sets: dict[str, Any] = {"invariants": invariants, "without": frozenset(given["without"])}
-    return ProofSetup(**{**given, **sets, "repairs": repairs})
 
 
 def run_obligation(name: str, asked: ProofSetup, rules: Rules = REFERENCE) -> Plain:
@@ -191,12 +178,19 @@ def _brief_records(records: tuple[Record, ...]) -> tuple[Record, ...]:
     return (Record(key=None, value=said),) if count else ()
 
 
-PAUSE = 0.1
-"""The interval in seconds at which a process is polled for its exit."""
-ROOT = str(Path(malachi_model.__file__).parent.parent)
-"""The folder from which this process imported `malachi_model`."""
-Done = Callable[[Plain], None]
-"""A callback that receives each result as it arrives."""
+Prover = Callable[[ProofSetup, str | None], Callable[[str], Plain]]
+"""Takes the settings and a seeded defect, and returns what proves an obligation by its name."""
+
+
+def cached_prover(asked: ProofSetup, defect: str | None) -> Callable[[str], Plain]:
+    """Be the `Prover` of Malachi's protocol. `UNCACHED` in a result says why it is not kept."""
+    proofs = Proofs(asked, asked.rules(defect))
+
+    def prove(name: str) -> Plain:
+        result, reason = proofs.prove_and_cache(name)
+        return result | ({UNCACHED: reason} if reason else {})
+
+    return prove
 
 
 def prove_in_parallel(
@@ -204,129 +198,44 @@ def prove_in_parallel(
     asked: ProofSetup,
     defect: str | None,
     jobs: int,
-    done: Done,
-    module: str = __name__,
-    details: Mapping[str, Plain] | None = None,
+    done: Callable[[Plain], None],
+    prover: Prover = cached_prover,
 ) -> None:
     """Prove the named obligations in `jobs` processes, and pass each result to `done`.
 
-    Each process runs the `main` of `module`. If a name alone does not say what to do, `details`
-    has the rest under that name. Raises RuleError if a rule misbehaves.
+    Raises RuleError if a rule misbehaves.
     """
-    waiting = deque(names)
-    results: SimpleQueue[Plain] = SimpleQueue()
-    left = len(waiting)
-    workers = [
-        ProverThread(waiting, asked, defect, results, module, details)
-        for _ in range(min(jobs, left))
-    ]
-    try:
-        for worker in workers:
-            worker.start()
-        while left:
-            result: Any = results.get()
-            if BROKEN_RULE in result:
-                raise RuleError(*result[BROKEN_RULE])
+    main = partial(_serve_proofs, prover, asked, defect)
+    with Pool(partial(NewPython, main, is_seeded=True), jobs) as pool:
+        for result in _results(pool, list(names)):
             done(result)
-            left -= 1
-    finally:
-        waiting.clear()
-        for worker in workers:
-            while worker.is_alive():
-                worker.kill()
-                worker.join(PAUSE)
 
 
-class ProverThread(Thread):
-    """A thread that feeds obligations to one prover process."""
-
-    def __init__(
-        self,
-        waiting: deque[str],
-        asked: ProofSetup,
-        defect: str | None,
-        results: "SimpleQueue[Plain]",
-        module: str = __name__,
-        details: Mapping[str, Plain] | None = None,
-    ) -> None:
-        super().__init__(daemon=True)
-        self.waiting = waiting
-        self.asked = asked
-        self.defect = defect
-        self.results = results
-        self.module = module
-        self.details = dict(details or {})
-        self.process: subprocess.Popen[str] | None = None
-
-    def run(self) -> None:
-        """Have the prover process decide the waiting obligations, and queue their results."""
-        while self.waiting:
-            try:
-                name = self.waiting.popleft()
-            except IndexError:
-                break
-            self.results.put(self.prove_one(name))
-        self.kill()
-        self._close_process()
-
-    def kill(self) -> None:
-        """Kill the prover process, if any. This thread's `run` closes its pipes afterwards."""
-        process = self.process
-        if process is not None:
-            process.kill()
-
-    def _close_process(self) -> None:
-        """Kill the prover process, if any, wait for it to end, and forget it."""
-        process, self.process = self.process, None
-        if process is not None:
-            process.kill()
-            process.communicate()
-
-    def prove_one(self, name: str) -> Plain:
-        """Have the process prove one obligation; the result is `unknown` if the process fails."""
-        try:
-            process = self.ensure_process()
-        except OSError as error:
-            return crashed_result(name, f"no process could be started for it: {error}")
-        try:
-            assert process.stdin is not None, "the process is started with a pipe to it"
-            assert process.stdout is not None, "and with one from it"
-            process.stdin.write(name + "\n")
-            process.stdin.flush()
-            line = process.stdout.readline()
-            answer: Plain = json.loads(line)
-        except (OSError, ValueError):
-            # It was killed, or it ran out of memory.
-            self._close_process()
-            return crashed_result(name)
-        return answer
-
-    def ensure_process(self) -> "subprocess.Popen[str]":
-        """Return this worker's process, and start it if necessary."""
-        if self.process is None:
-            self.process = subprocess.Popen(  # noqa: S603 - this very program
-                self.command(),
-                stdin=subprocess.PIPE,
-                stdout=subprocess.PIPE,
-                text=True,
-                env=os.environ | {"PYTHONPATH": prover_pythonpath(), "PYTHONHASHSEED": HASH_SEED},
-                # A terminal's Ctrl-C is for us alone: it reaches no process of another group.
-                process_group=0,
-            )
-        return self.process
-
-    def command(self) -> list[str]:
-        """Return the command that starts a prover process; its last argument holds the settings."""
-        given = json.dumps(
-            {"asked": self.asked.as_plain(), "defect": self.defect, "details": self.details}
-        )
-        # Not what stands in the current folder: -P keeps it off the path.
-        return [sys.executable, "-P", "-c", f"from {self.module} import main; main()", given]
+def _results(pool: Pool, names: list[str]) -> Iterator[Plain]:
+    """Yield one result for each obligation, whatever becomes of the processes."""
+    left = dict(enumerate(names))
+    try:
+        for index, answer in pool.map(names):
+            name = left.pop(index)
+            if isinstance(answer, RuleError):
+                raise RuleError(*rule_error_json(answer, name))
+            if isinstance(answer, WorkerError):
+                # One that was killed, or ran out of memory, has left no traceback.
+                for traceback in getattr(answer, "__notes__", ()):
+                    complain(f"the proof of `{name}` has crashed", traceback.splitlines())
+                yield crashed_result(name)
+            else:
+                yield json.loads(answer)
+    except OSError as error:
+        for name in left.values():
+            yield crashed_result(name, f"no process could be started for it: {error}")
 
 
-def prover_pythonpath() -> str:
-    """Return a prover process's PYTHONPATH: this package's root, then the inherited path."""
-    return os.pathsep.join(filter(None, (ROOT, os.environ.get("PYTHONPATH"))))
+def _serve_proofs(prover: Prover, asked: ProofSetup, defect: str | None, serve: Serve) -> None:
+    """Be a worker that answers the name of an obligation with its result, as JSON."""
+    supervise_rules()
+    prove = prover(asked, defect)
+    serve(lambda name: json.dumps(prove(name)))
 
 
 def crashed_result(name: str, why: str = "the process that worked on it ended") -> Plain:
@@ -335,38 +244,10 @@ def crashed_result(name: str, why: str = "the process that worked on it ended") 
     return {**nothing, "unknown": why, "laws": []}
 
 
-def main() -> None:
-    """Prove each obligation named on standard input, and write its result as JSON.
-
-    If a result was not cached, its `UNCACHED` field says why.
-    """
-    # An interrupt is for whoever started this, also where somebody sends it to this process.
-    signal.signal(signal.SIGINT, signal.SIG_IGN)
-    supervise_rules()
-    answers, sys.stdout = sys.stdout, sys.stderr  # a rule may print
-    given = json.loads(sys.argv[1])
-    asked = parse_proof_setup(given["asked"])
-    proofs = Proofs(asked, asked.rules(given["defect"]))
-    for name in map(str.strip, sys.stdin):
-        try:
-            result, reason = proofs.prove_and_cache(name)
-        except BaseException as error:
-            if (rule := as_rule_error(error)) is None:
-                raise
-            result, reason = {BROKEN_RULE: rule_error_json(rule, name)}, None
-        answers.write(json.dumps(result | ({UNCACHED: reason} if reason else {})) + "\n")
-        answers.flush()
-
-
-HASH_SEED = "0"
-"""Every prover process hashes strings with this seed. A rule that stops early in a `Map` follows
-the order of its keys' hashes, so with a random seed the number of paths would vary."""
 UNCACHED = "uncached"
-BROKEN_RULE = "broken rule"
-"""The only field of a result if a rule has misbehaved: the arguments of its RuleError."""
 
 
-def rule_error_json(rule: RuleError, step: str) -> list[object]:
+def rule_error_json(rule: RuleError, step: str) -> list[Any]:
     """Return the arguments of a RuleError that also names the step of the proof."""
     said = f"{rule.args[0]}, in the proof of the step `{step}`"
     return [said, rule.path, rule.line, rule.function]

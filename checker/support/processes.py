@@ -8,14 +8,16 @@ import sys
 import threading
 import time
 import warnings
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import suppress
+from abc import ABC, abstractmethod
+from collections import deque
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
+from contextlib import closing, suppress
 from dataclasses import dataclass
 from io import TextIOWrapper
 from itertools import islice
 from selectors import EVENT_READ, DefaultSelector
 from types import FrameType
-from typing import Generic, Self, TypeVar
+from typing import IO, Any, NoReturn, Self, TypeVar
 
 from malachi_model.checker.support.cgroups import cpu_quotas
 from malachi_model.checker.support.errors import EndlessRuleError, ModelError
@@ -87,7 +89,24 @@ def map_in_workers(
         batches = [range(share, len(tasks), workers) for share in range(min(workers, len(tasks)))]
     if min(workers, len(batches)) <= 1 or threading.active_count() > 1 or not hasattr(os, "fork"):
         return ((index, work(tasks[index])) for batch in batches for index in batch)
-    return _collect_results((_Worker(work, tasks, batch) for batch in batches), workers)
+    return _map_in_forks(work, tasks, workers, batches)
+
+
+def _map_in_forks(
+    work: Callable[[Task], Answer],
+    tasks: Sequence[Task],
+    most: int,
+    batches: Iterable[Sequence[int]],
+) -> Iterator[tuple[int, Answer]]:
+    forks = (Fork(work, tasks, batch) for batch in batches if batch)
+    with closing(collect_answers(forks, most, lambda: REQUEST.is_made)) as answers:
+        for worker, index, answer in answers:
+            if not worker.owed:
+                worker.stop()
+            if not isinstance(answer, BaseException):
+                yield index, answer
+            elif not (isinstance(answer, WorkerDiedError) and REQUEST.is_made):
+                raise answer
 
 
 def fork() -> int:
@@ -97,73 +116,84 @@ def fork() -> int:
         return os.fork()
 
 
-class _Worker(Generic[Task, Answer]):
-    """A forked process that runs some tasks and writes each result to a pipe when it is ready."""
+def send(value: object, pipe: IO[bytes]) -> None:
+    """Write a value to a pipe: all of it, or nothing if it cannot be pickled."""
+    pipe.write(pickle.dumps(value))
+    pipe.flush()
+
+
+class Worker(ABC):
+    """A child process that writes an answer to a pipe for each of its tasks, in their order."""
+
+    def __init__(self, answers: IO[bytes]) -> None:
+        self.answers = answers
+        self.owed: deque[int] = deque()
+        """The indices of the tasks that it has not answered yet."""
+        self.has_failed = False
+
+    def receive(self) -> Any:  # noqa: ANN401 - whatever the work returns
+        """Wait for the next answer, which is an exception if the task raised or the worker died."""
+        try:
+            answer = pickle.load(self.answers)  # noqa: S301 - written by our own child
+        except (EOFError, pickle.UnpicklingError):
+            answer = self.death()
+        self.has_failed = isinstance(answer, BaseException)
+        return answer
+
+    def death(self) -> Exception:
+        """Return the error that stands for an answer which never came."""
+        return WorkerDiedError(ENDED)
+
+    @abstractmethod
+    def stop(self) -> None:
+        """End the process, and wait for that."""
+
+
+class Fork(Worker):
+    """A copy of this process, which runs the tasks whose indices are in `batch`."""
 
     def __init__(
-        self, work: Callable[[Task], Answer], tasks: Sequence[Task], batch: Sequence[int]
+        self, work: Callable[[Task], object], tasks: Sequence[Task], batch: Sequence[int]
     ) -> None:
-        self.pipe, ours = os.pipe()
+        source, sink = os.pipe()
         sys.stdout.flush()
         sys.stderr.flush()
         # What comes in between is heard here only: a fork that heard it might leave by our endings.
         before = signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)
         self.pid = fork()
         if self.pid == 0:
-            os.close(self.pipe)
-            _run_worker(work, [tasks[index] for index in batch], batch, ours, before)
+            os.close(source)
+            _run_fork(work, [tasks[index] for index in batch], sink, before)
         signal.pthread_sigmask(signal.SIG_SETMASK, before)
-        os.close(ours)
-        self.stream = os.fdopen(self.pipe, "rb")
-        self.owed = len(batch)
-        """The number of results that the worker has not sent yet."""
+        os.close(sink)
+        super().__init__(os.fdopen(source, "rb"))
+        self.owed.extend(batch)
 
-    def read_result(self) -> Iterator[tuple[int, Answer]]:
-        """Yield the worker's next (index, result), if any; re-raise a task's exception.
-
-        Raises WorkerDiedError if it exited before it sent all its results.
-        """
-        try:
-            index, answer = pickle.load(self.stream)  # noqa: S301 - written by this program's fork
-        except (EOFError, pickle.UnpicklingError):
-            if self.owed and not REQUEST.is_made:
-                raise WorkerDiedError(ENDED) from None
-            return
-        self.owed -= 1
-        if isinstance(answer, BaseException):
-            raise answer
-        yield index, answer
-
-    def kill(self) -> None:
-        """Kill the worker process and wait for it to exit."""
-        self.stream.close()
+    def stop(self) -> None:
+        """Kill the process, and wait for it to exit."""
+        self.answers.close()
         with suppress(ProcessLookupError):
             os.kill(self.pid, signal.SIGKILL)
         with suppress(ChildProcessError):
             os.waitpid(self.pid, 0)
 
 
-def _run_worker(
-    work: Callable[[Task], Answer],
-    tasks: Sequence[Task],
-    places: Sequence[int],
-    pipe: int,
-    mask: Iterable[int],
-) -> None:
-    """Run the tasks, write each (index, result or exception) to `pipe`, and end the process."""
+def _run_fork(
+    work: Callable[[Task], object], tasks: Sequence[Task], pipe: int, mask: Iterable[int]
+) -> NoReturn:
+    """Run the tasks, write each result or exception to `pipe`, and end the process."""
     with suppress(BaseException), os.fdopen(pipe, "wb") as stream:
         signal.pthread_sigmask(signal.SIG_SETMASK, mask)
         WATCHDOG.resume()
         for each in (sys.stdout, sys.stderr):
             if isinstance(each, TextIOWrapper):
                 each.reconfigure(line_buffering=True)  # a worker is killed, and flushes nothing
-        for index, task in zip(places, tasks, strict=True):
+        for task in tasks:
             try:
-                answer: object = work(task)
+                answer = work(task)
             except BaseException as error:  # noqa: BLE001 - it is raised where somebody hears it
                 answer = _portable(error)
-            pickle.dump((index, answer), stream)
-            stream.flush()
+            send(answer, stream)
     os._exit(0)
 
 
@@ -175,25 +205,30 @@ def _portable(error: BaseException) -> BaseException:
     return sent
 
 
-def _collect_results(
-    waiting: Iterator[_Worker[Task, Answer]], most: int
-) -> Iterator[tuple[int, Answer]]:
-    """Run at most `most` workers at once, and yield their results until done or interrupted."""
+def collect_answers(
+    waiting: Iterator[Worker], most: int, is_stopped: Callable[[], bool]
+) -> Generator[tuple[Worker, int, Any], None, None]:
+    """Keep `most` workers busy, and yield each answer after its worker and its task's index.
+
+    Taking a worker from `waiting` sets it to work. Those that are busy at the end are stopped.
+    """
     with DefaultSelector() as ready:
         try:
-            while not REQUEST.is_made:
+            while not is_stopped():
                 for worker in islice(waiting, most - len(ready.get_map())):
-                    ready.register(worker.stream, EVENT_READ, worker)
+                    ready.register(worker.answers, EVENT_READ, worker)
                 if not ready.get_map():
                     return
                 for key, _ in ready.select(BREATH):
-                    came = list(key.data.read_result())
-                    yield from came
-                    if not came:
-                        ready.unregister(key.fileobj).data.kill()
+                    worker = key.data
+                    answer = worker.receive()
+                    index = worker.owed.popleft()
+                    if not worker.owed:
+                        ready.unregister(worker.answers)
+                    yield worker, index, answer
         finally:
             for key in ready.get_map().values():
-                key.data.kill()
+                key.data.stop()
 
 
 @dataclass(slots=True)

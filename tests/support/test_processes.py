@@ -5,11 +5,13 @@ import signal
 import threading
 import time
 from collections.abc import Iterator
+from functools import partial
 
 import psutil
 import pytest
 
 from malachi_model.checker.support.exits import Exit, error_line
+from malachi_model.checker.support.pool import NewPython, Pool, WorkerError, make_calls
 from malachi_model.checker.support.processes import REQUEST, WorkerDiedError, map_in_workers
 
 
@@ -81,3 +83,30 @@ def test_a_worker_that_is_killed_is_not_taken_for_one_that_is_done(golden) -> No
         list(map_in_workers(lambda _: os.kill(os.getpid(), signal.SIGKILL), range(4), workers=2))
 
     assert error_line(raised.value)[1] is Exit.UNFINISHED
+
+
+@pytest.mark.slow
+def test_a_pool_reuses_a_worker_until_it_fails_and_then_replaces_it(capfd) -> None:
+    before = children()
+    prints, raises, dies = partial(print, "noise"), partial(divmod, 1, 0), partial(os._exit, 0)
+    tasks = [os.getpid, prints, os.getpid, raises, dies, os.getpid]
+
+    with Pool(partial(NewPython, make_calls), 1) as pool:
+        first, _, second, raised, died, last = (answer for _, answer in pool.map(tasks))
+
+    assert first == second != last
+    assert str(raised).startswith("ZeroDivisionError: ")
+    assert (type(raised), type(died), type(last)) == (WorkerError, WorkerError, int)
+    assert capfd.readouterr() == ("", "noise\n")
+    assert children() == before
+
+
+@pytest.mark.slow
+def test_a_pool_that_is_left_early_ends_its_busy_workers() -> None:
+    before = children()
+
+    with Pool(partial(NewPython, make_calls), 2) as pool:
+        answers = pool.map([partial(time.sleep, 600), int])
+        assert next(answers) == (1, 0)
+
+    assert children() == before

@@ -17,7 +17,7 @@ from malachi_model.checker.conform.frontend.runner.configuration import (
 )
 from malachi_model.checker.conform.frontend.runner.fixed_bugs import unseen_fixes
 from malachi_model.checker.conform.frontend.runner.hashes import detect_wrong_hashes
-from malachi_model.checker.conform.frontend.runner.parallel import MakeBench, Placed, WorkerError
+from malachi_model.checker.conform.frontend.runner.parallel import MakeBench, Placed
 from malachi_model.checker.conform.frontend.runner.suite_run import (
     Bench,
     needs_missing_hash,
@@ -35,6 +35,7 @@ from malachi_model.checker.conform.frontend.unmet_requests import unmet_requests
 from malachi_model.checker.conform.transport.messages import LEVELS, Level
 from malachi_model.checker.conform.transport.pipes_and_sockets import StartError
 from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.support.pool import WorkerError
 from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.verdicts import (
     Untested,

@@ -13,7 +13,7 @@ from malachi_model.checker.commands.proofs.reaching import NEAR_RUNS, look_for_h
 from malachi_model.checker.model.target.defects.catalogue import target_defect_named
 from malachi_model.checker.prove import proof_run
 from malachi_model.checker.prove.proof_run import Plain, ProofSetup, crashed_result
-from malachi_model.checker.prove.target import last_proof, worker
+from malachi_model.checker.prove.target import last_proof
 from malachi_model.checker.prove.target.bounds.constants import untested_constants
 from malachi_model.checker.prove.target.bounds.large_runs import LARGE_RUNS
 from malachi_model.checker.prove.target.bounds.narrowing import (
@@ -34,6 +34,7 @@ from malachi_model.checker.prove.target.guards import (
 )
 from malachi_model.checker.prove.target.induction.lemmas import CONCLUSION
 from malachi_model.checker.prove.target.induction.obligations import ROLES, obligations
+from malachi_model.checker.prove.target.worker import target_prover
 from malachi_model.checker.report.common.edited_code import edited_code_lines
 from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.support.exits import CommandError
@@ -201,7 +202,7 @@ def _results_of_runs(asked: ProofSetup, defect: str | None, runs: int, jobs: int
     """Return the result of the first run that does harm: with large sizes, or near the edit."""
     complain(f"the proof is undecided: trying {LARGE_RUNS}")
     found: list[Plain] = []
-    proof_run.prove_in_parallel([LARGE_RUNS], asked, defect, 1, found.append, worker.__name__)
+    proof_run.prove_in_parallel([LARGE_RUNS], asked, defect, 1, found.append, target_prover)
     if _is_refuted(found):
         return found
     if runs:
@@ -259,7 +260,7 @@ def prove_until_refuted(
 ) -> list[Any]:
     """Return the results of the tasks, until one is refuted or they took `limit` CPU seconds."""
     names = names_of(tasks)
-    details = {task.name: task._asdict() for task in tasks if isinstance(task, Sample)}
+    prover = partial(target_prover, samples=[task for task in tasks if isinstance(task, Sample)])
     results: dict[str, Any] = {}
     _expect(names)
     with METER.running(f"0 of {len(names)} obligations"), suppress(_EndError):
@@ -272,9 +273,7 @@ def prove_until_refuted(
             if is_late or any(invariant["refuted"] for invariant in result["laws"]):
                 raise _EndError
 
-        proof_run.prove_in_parallel(
-            names, asked, defect, jobs, note_result, worker.__name__, details
-        )
+        proof_run.prove_in_parallel(names, asked, defect, jobs, note_result, prover)
     return [results[name] for name in names if name in results]
 
 

@@ -1,7 +1,6 @@
 """The worker process of mutation testing: it collects all tests, and forks for each mutant.
 
-It reads requests as lines of JSON on standard input, one at a time, and answers each with a line on
-standard output. Forks cannot affect each other.
+Forks cannot affect each other.
 """
 
 import json
@@ -12,6 +11,7 @@ import time
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import asdict, dataclass
+from functools import partial
 from itertools import chain
 from pathlib import Path
 from types import FrameType
@@ -24,7 +24,8 @@ from _pytest.runner import runtestprotocol
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search.explore import Options, search
-from malachi_model.checker.support.processes import fork
+from malachi_model.checker.support.pool import Serve
+from malachi_model.checker.support.processes import Fork
 from malachi_model.checker.tools.mutants.operators import modules_in
 from malachi_model.checker.tools.mutants.patches import CoverageProbes, mutated
 
@@ -185,13 +186,11 @@ Answer = dict[str, Any]
 class MutantServer:
     """A pytest plugin that replaces the test loop with a loop that answers requests."""
 
-    def __init__(self, root: Path) -> None:
+    def __init__(self, root: Path, serve: Serve) -> None:
         self.root = root
+        self.serve = serve
         self.failures = FailureRecorder(root)
         self.items: dict[str, pytest.Item] = {}
-        self.requests = os.fdopen(os.dup(0), encoding="utf-8")
-        self.answers = os.fdopen(os.dup(1), "w", encoding="utf-8")
-        os.dup2(os.open(os.devnull, os.O_WRONLY), 1)
 
     def pytest_sessionstart(self, session: pytest.Session) -> None:
         """Register the plugin that records failures, and turn off Hypothesis's shrinking.
@@ -209,16 +208,19 @@ class MutantServer:
         settings.load_profile("mutants")
 
     def pytest_runtestloop(self, session: pytest.Session) -> bool:
-        """Report the collected tests, and then answer each request until the input ends."""
+        """Answer each request until the input ends."""
         self.items = {item.nodeid: item for item in session.items}
-        self.send_answer({"tests": list(self.items), "failed": session.testsfailed})
-        for line in self.requests:
-            request = json.loads(line)
-            answer = run_in_fork(self.handle_request, request)
-            if "probe" in request:
-                self.repeat_failed_tests(answer.get("probed", ()))
-            self.send_answer(answer)
+        self.serve(lambda request: (request, self.answer(session, request)))
         return True
+
+    def answer(self, session: pytest.Session, request: Request) -> Answer:
+        """Report the collected tests, or carry out another request in a fork."""
+        if "collect" in request:
+            return {"tests": list(self.items), "failed": session.testsfailed}
+        answer = run_in_fork(self.handle_request, request)
+        if "probe" in request:
+            self.repeat_failed_tests(answer.get("probed", ()))
+        return answer
 
     def repeat_failed_tests(self, measured: Sequence[Answer]) -> None:
         """Mark each measured test that has failed, but passes alone and without the probes.
@@ -234,11 +236,6 @@ class MutantServer:
         """Run one test on the unchanged reference. Runs in a forked process."""
         runtestprotocol(self.items[test["name"]], log=False, nextitem=None)
         return {"passed": not self.failures.raised}
-
-    def send_answer(self, answer: Answer) -> None:
-        """Write one answer to the parent process, as a line of JSON."""
-        self.answers.write(json.dumps(answer) + "\n")
-        self.answers.flush()
 
     def handle_request(self, request: Request) -> Answer:
         """Carry out a request to measure coverage or to try a mutant. Runs in a forked process."""
@@ -307,32 +304,20 @@ def verdict_of(notice: Catch | None) -> Answer:
 
 def run_in_fork(action: Callable[[Request], Answer], request: Request) -> Answer:
     """Run `action(request)` in a fork. Return its answer, or the verdict `raised` if it dies."""
-    source, sink = os.pipe()
-    child = fork()
-    if child == 0:
-        os.close(source)
-        code = 1
-        try:
-            with os.fdopen(sink, "w", encoding="utf-8") as stream:
-                stream.write(json.dumps(_answer_or_error(action, request)))
-            code = 0
-        finally:
-            os._exit(code)
-    os.close(sink)
-    with os.fdopen(source, encoding="utf-8") as stream:
-        text = stream.read()
-    os.waitpid(child, 0)
-    return (
-        dict(json.loads(text)) if text else verdict_of(Catch("the end of the process", "exception"))
-    )
+    child = Fork(partial(_answer_or_error, action), [request], [0])
+    text = child.receive()
+    child.stop()
+    if child.has_failed:
+        return verdict_of(Catch("the end of the process", "exception"))
+    return dict(json.loads(text))
 
 
-def _answer_or_error(action: Callable[[Request], Answer], request: Request) -> Answer:
-    """Return `action(request)`, or an answer with an `error` field if it raises."""
+def _answer_or_error(action: Callable[[Request], Answer], request: Request) -> str:
+    """Return `action(request)` as JSON for the journal, or an `error` field if it raises."""
     try:
-        return action(request)
+        return json.dumps(action(request))
     except Exception as error:  # noqa: BLE001 - whatever it is, somebody has to hear of it
-        return {"error": f"{type(error).__name__}: {error}"}
+        return json.dumps({"error": f"{type(error).__name__}: {error}"})
 
 
 def _scope_named(name: str) -> Scope:
@@ -341,13 +326,10 @@ def _scope_named(name: str) -> Scope:
     return scope
 
 
-def main() -> None:
-    """Collect the tests named on the command line, and answer requests to run them."""
-    server = MutantServer(Path.cwd())
+def main(root: Path, files: Sequence[str], serve: Serve) -> None:
+    """Collect the tests in some files of a checkout, and answer requests to run them."""
+    os.chdir(root)
+    sys.path.insert(0, str(root))
     quiet = ["-p", "no:cacheprovider", "-p", "no:xdist", "--tb=native"]
     without_sweeps = ["-m", "not long"]  # measuring their coverage would take most of a run
-    sys.exit(pytest.main([*quiet, *without_sweeps, *sys.argv[1:]], plugins=[server]))
-
-
-if __name__ == "__main__":
-    main()
+    pytest.main([*quiet, *without_sweeps, *files], plugins=[MutantServer(root, serve)])

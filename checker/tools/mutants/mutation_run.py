@@ -7,15 +7,13 @@ truncated when a process died is ignored.
 import hashlib
 import json
 import os
-import selectors
-import signal
-import subprocess
 import sys
 import time
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
+from contextlib import ExitStack
 from dataclasses import dataclass
+from functools import partial
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Literal, Self
@@ -24,6 +22,8 @@ from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.support.atomic_files import replace_atomically
 from malachi_model.checker.support.exits import CommandError
+from malachi_model.checker.support.pool import NewPython, Serve
+from malachi_model.checker.support.pool import Pool as WorkerPool
 from malachi_model.checker.tools.mutants.mutants import (
     OUTSIDE,
     Mutant,
@@ -105,97 +105,41 @@ class PoolError(CommandError):
     """Raised if the workers cannot run the tests, or if a test fails without any mutant."""
 
 
-class Pool:
-    """A pool of worker processes that run the same tests. Each handles one request at a time."""
+class Pool(WorkerPool):
+    """A pool of worker processes that run the same tests."""
 
     def __init__(self, root: Path, files: Sequence[str], workers: int) -> None:
-        worker = "malachi_model.checker.tools.mutants.mutant_worker"
-        command = [sys.executable, "-m", worker, *files]
+        main = partial(_serve_tests, root, files)
         # The order in which sets are walked is a test's own affair: it is to be the same tomorrow.
-        surroundings = os.environ | {"PYTHONHASHSEED": "0"}
-        self.servers = [
-            subprocess.Popen(  # noqa: S603 - this interpreter, and files of this project
-                command,
-                cwd=root,
-                env=surroundings,
-                text=True,
-                stdin=subprocess.PIPE,
-                stdout=subprocess.PIPE,
-                stderr=subprocess.PIPE,
-                start_new_session=True,
-            )
-            for _ in range(workers)
-        ]
+        super().__init__(partial(NewPython, main, is_seeded=True, is_quiet=True), workers)
         self.tests: tuple[str, ...] = ()
 
     def __enter__(self) -> Self:
         """Wait until every worker has collected the tests, and store their names in `tests`."""
-        try:
-            for server in self.servers:
-                self.tests = _collected_tests(self._read_answer(server))
-        except BaseException:
-            self.close()
-            raise
+        with ExitStack() as on_error:
+            on_error.callback(self.close)
+            for _, answer in self.run_requests([{"collect": True}] * self._size):
+                if answer["failed"] or not answer["tests"]:
+                    raise PoolError("the tests cannot be collected: see what `make test` says")
+                self.tests = tuple(answer["tests"])
+            on_error.pop_all()
         return self
-
-    def __exit__(self, *_: object) -> None:
-        self.close()
-
-    def close(self) -> None:
-        """Kill every worker and its forks, even if they are busy."""
-        for server in self.servers:
-            with suppress(ProcessLookupError, PermissionError):  # macOS, if all have ended
-                os.killpg(server.pid, signal.SIGKILL)
-            server.wait()
-            for stream in (server.stdin, server.stdout, server.stderr):
-                if stream is not None:
-                    stream.close()
 
     def run_requests(self, requests: Iterable[Request]) -> Iterator[tuple[Request, Answer]]:
         """Distribute requests to idle workers, and yield each request with its answer."""
-        waiting = iter(requests)
-        with selectors.DefaultSelector() as selector:
-            for server in self.servers:
-                self._send_next_request(waiting, server, selector)
-            while selector.get_map():
-                for key, _ in selector.select():
-                    server, request = key.data
-                    answer = self._read_answer(server)
-                    selector.unregister(server.stdout)
-                    self._send_next_request(waiting, server, selector)
-                    yield request, answer
-
-    def _send_next_request(
-        self,
-        waiting: Iterator[Request],
-        server: "subprocess.Popen[str]",
-        selector: selectors.BaseSelector,
-    ) -> None:
-        request = next(waiting, None)
-        if request is None or server.stdin is None or server.stdout is None:
-            return
-        server.stdin.write(json.dumps(request) + "\n")
-        server.stdin.flush()
-        selector.register(server.stdout, selectors.EVENT_READ, (server, request))
-
-    def _read_answer(self, server: "subprocess.Popen[str]") -> Answer:
-        assert server.stdout is not None
-        assert server.stderr is not None
-        line = server.stdout.readline()
-        if not line:
-            said = server.stderr.read().strip().splitlines()
-            raise PoolError(f"the tests cannot be served: {said[-1] if said else 'no reason'}")
-        answer = dict(json.loads(line))
-        if "error" in answer:
-            raise PoolError(f"a test server fails: {answer['error']}")
-        return answer
+        for _, outcome in self.map(requests):
+            if isinstance(outcome, Exception):
+                raise PoolError(f"the tests cannot be served ({outcome}): try `make test`")
+            request, answer = outcome
+            if "error" in answer:
+                raise PoolError(f"a test server fails: {answer['error']}")
+            yield request, answer
 
 
-def _collected_tests(answer: Answer) -> tuple[str, ...]:
-    """Return the names of the tests that a worker collected. Raises PoolError if it failed."""
-    if answer["failed"] or not answer["tests"]:
-        raise PoolError("the tests cannot be collected: see what `make test` says")
-    return tuple(answer["tests"])
+def _serve_tests(root: Path, files: Sequence[str], serve: Serve) -> None:
+    from malachi_model.checker.tools.mutants import mutant_worker  # noqa: PLC0415 - it needs pytest
+
+    mutant_worker.main(root, files, serve)
 
 
 ROOT = Path(__file__).resolve().parents[3]

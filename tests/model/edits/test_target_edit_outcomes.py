@@ -192,9 +192,8 @@ def test_a_difference_on_a_mutated_input_is_undecided_until_it_is_recorded(
 
 
 def test_a_comparison_that_fails_gives_no_pass(record_fences, capsys, monkeypatch):
-    """The comparison starts its module by name in a subprocess, so a wrong name makes it fail."""
     record_fences(SAME_FENCES)
-    monkeypatch.setattr(check_functions, "__name__", "no_such_module")
+    monkeypatch.setattr(check_functions, "make_calls", sys.exit)
 
     assert run([*CHECK, "--record"]) == Exit.UNFINISHED
     assert "the checker could not compare the edited functions" in capsys.readouterr().err

@@ -38,9 +38,10 @@ from malachi_model.checker.prove.documented.refuting import (
     search_violating_runs,
 )
 from malachi_model.checker.prove.documented.start_states import TAKEN_OUT
-from malachi_model.checker.prove.proof_run import Plain, ProofSetup, ProverThread
+from malachi_model.checker.prove.proof_run import ProofSetup
 from malachi_model.checker.prove.proof_run import run_obligation as run_task
 from malachi_model.checker.search.explore import Options, search
+from malachi_model.checker.support import pool
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.frontend import Frontend
 from malachi_model.spec.vocabulary import Dispatch, Offset
@@ -281,13 +282,9 @@ def test_an_invariant_that_is_made_false_is_refuted_by_the_command(
         f"    '''[ROL-44] It is not.'''\n    return {change}",
         "changed.__name__ = 'nobody_counts_before_the_first_segment'",
         "claims.FRONT_INVARIANTS = (changed,)",
-        "from malachi_model.checker.prove.proof_run import main; main()",
+        pool.PROGRAM,
     ]
-    program = "\n".join(lines)
-    original = ProverThread.command
-    monkeypatch.setattr(
-        ProverThread, "command", lambda self: [original(self)[0], "-c", program, original(self)[-1]]
-    )
+    monkeypatch.setattr(pool, "PROGRAM", "\n".join(lines))
     only("f1.1 is answered")
 
     code, report = report_of(
@@ -309,14 +306,14 @@ def test_a_process_that_is_killed_makes_its_step_unknown_and_exits_with_3(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     only("f1 sweeps", "initially")
-    original = ProverThread.prove_one
+    original = pool.NewPython.send
 
-    def killed(worker: ProverThread, name: str) -> Plain:
-        if name == "f1 sweeps":
-            worker.ensure_process().kill()
-        return original(worker, name)
+    def killed(worker: pool.NewPython, task: object) -> None:
+        if task == "f1 sweeps":
+            worker.process.kill()
+        original(worker, task)
 
-    monkeypatch.setattr(ProverThread, "prove_one", killed)
+    monkeypatch.setattr(pool.NewPython, "send", killed)
 
     code, report = report_of([], capsys)
 

@@ -5,7 +5,6 @@ of a scope (a small cluster) fails, "raised" if it only crashes or hangs, and ot
 Probes record which statements a test runs.
 """
 
-import json
 import os
 import time
 from collections.abc import Callable, Iterator
@@ -269,10 +268,9 @@ def test_a_pool_that_closes_leaves_no_mutant_running() -> None:
     with Pool(ROOT, [FENCES], 1) as served:
         tests = [(name, 3600.0) for name in served.tests]
         request = {"module": "rolling", "source": endless.source, "tests": tests, "scopes": []}
-        (server,) = served.servers
-        assert server.stdin is not None
-        server.stdin.write(json.dumps(request) + "\n")
-        server.stdin.flush()
+        (worker,) = served.workers
+        server = worker.process
+        worker.send(request)
         while not group_of(server.pid) - {server.pid}:
             time.sleep(0.01)
 

@@ -7,13 +7,8 @@ The work is done by a new process with a fixed hash seed. On a made-up input, su
 overlapping ranges, even a correct rule may depend on the order in which it walks a map.
 """
 
-import os
-import pickle
-import subprocess
-import sys
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import redirect_stdout, suppress
-from tempfile import TemporaryFile
+from functools import partial
 from typing import NamedTuple
 
 from malachi_model.checker.commands.core.shared.protocols import Protocol
@@ -21,7 +16,8 @@ from malachi_model.checker.model.edits.cluster_watcher import NAMES
 from malachi_model.checker.model.edits.near_edit import Trial
 from malachi_model.checker.search.report import collector_paused
 from malachi_model.checker.support.errors import InternalError
-from malachi_model.checker.support.processes import BREATH, REQUEST
+from malachi_model.checker.support.pool import NewPython, Pool, make_calls
+from malachi_model.checker.support.processes import REQUEST
 from malachi_model.checker.support.wording import counted, cut_middle, listed, printable
 from malachi_model.checker.versions.function_comparison import (
     Compared,
@@ -62,41 +58,12 @@ class Task(NamedTuple):
 
     def compare_in_new_process(self) -> Comparison | None:
         """Do the comparison, or return None after an interrupt. Raises InternalError."""
-        variables = {"PYTHONHASHSEED": "0", "PYTHONPATH": os.pathsep.join(sys.path)}
-        with TemporaryFile() as request:
-            pickle.dump(self, request)
-            request.seek(0)
-            process = subprocess.Popen(  # noqa: S603 - this module
-                [sys.executable, "-P", "-c", f"from {__name__} import serve; serve()"],
-                stdin=request,
-                stdout=subprocess.PIPE,
-                stderr=subprocess.PIPE,
-                env=os.environ | variables,
-            )
-        answer = errors = b""
-        with process:
-            try:
-                while process.returncode is None and not REQUEST.is_made:
-                    with suppress(subprocess.TimeoutExpired):
-                        answer, errors = process.communicate(timeout=BREATH)
-            finally:
-                process.kill()
-        if REQUEST.is_made:
-            return None
-        if process.returncode:
-            last_line = errors.decode(errors="replace").strip().rpartition("\n")[2]
-            raise InternalError(last_line or f"its process ended with {process.returncode}")
-        # An edited module may print while it is imported, which is before `serve` can prevent it.
-        comparison: Comparison = pickle.loads(bytes.fromhex(answer.split()[-1].decode()))  # noqa: S301 - from `serve`
-        return comparison
-
-
-def serve() -> None:
-    """Read a task from standard input, and write its result as the last line of the output."""
-    task: Task = pickle.load(sys.stdin.buffer)  # noqa: S301 - from the parent process
-    with redirect_stdout(None):
-        comparison = task.compare()
-    sys.stdout.write(f"\n{pickle.dumps(comparison).hex()}\n")
+        with Pool(partial(NewPython, make_calls, is_seeded=True, is_quiet=True), 1) as pool:
+            answers = dict(pool.map([self.compare], lambda: REQUEST.is_made))
+        answer: Comparison | Exception | None = answers.get(0)
+        if isinstance(answer, Exception):
+            raise InternalError(str(answer))
+        return answer
 
 
 def comparison_lines(comparison: Comparison) -> Iterator[str]:

@@ -5,15 +5,13 @@ and the detectors of known bugs import the reference too, so replacing a few fun
 enough. A child process therefore imports the recorded rules in the place of today's, and then
 imports the checker.
 
-The two processes exchange pickles over pipes. For example, the parent sends a call that plays a
-`Replay`, and the child answers with a `Replayed` that names the violated invariants.
+For example, the parent sends a call that plays a `Replay`, and the child answers with a `Replayed`
+that names the violated invariants.
 """
 
 import atexit
 import os
 import pickle
-import subprocess
-import sys
 from collections.abc import Callable
 from contextlib import suppress
 from functools import cache, partial
@@ -26,16 +24,10 @@ from malachi_model.checker.model.malachi.random.footprints import PartialProduce
 from malachi_model.checker.model.malachi.random.player import Player
 from malachi_model.checker.model.malachi.random.rule_invariants import TracedPlayer
 from malachi_model.checker.support.output import complain
+from malachi_model.checker.support.pool import NewPython, make_calls
+from malachi_model.checker.versions import recorded_rules
 
 Answer = TypeVar("Answer")
-PROGRAM = f"""
-import sys
-sys.path[:] = sys.argv[2:]
-from malachi_model.checker.versions.recorded_rules import import_recorded_rules
-import_recorded_rules(is_whole=sys.argv[1] == "True")
-from {__name__} import serve_replays
-serve_replays()
-"""
 
 
 class Replay(NamedTuple):
@@ -82,17 +74,12 @@ def replay_on_recorded_rules(replay: Replay) -> Replayed | None:
 
 def call_on_recorded_rules(call: Callable[[], Answer], *, is_whole: bool) -> Answer | None:
     """Make a call in the child; return None if it fails there. See `import_recorded_rules`."""
-    process = _replaying_process(os.getpid(), is_whole=is_whole)
-    assert process.stdin is not None, "it has a pipe"
-    assert process.stdout is not None, "it has a pipe"
-    try:
-        # The outer pickle keeps the pipe in step if the child lacks a class of the inner one.
-        pickle.dump(pickle.dumps(call), process.stdin)
-        process.stdin.flush()
-        answer: Answer | None = pickle.load(process.stdout)  # noqa: S301 - from our own process
-    except (OSError, EOFError, pickle.UnpicklingError):
-        answer = None  # the checker imports something that the recorded rules lack
-    return answer
+    child = _replaying_process(os.getpid(), is_whole=is_whole)
+    # The inner pickle lets the child go on if it lacks one of the call's classes.
+    child.send(partial(_try_call, pickle.dumps(call)))
+    answer: Answer | None = child.receive()
+    # The child fails if the checker imports something that the recorded rules lack.
+    return None if child.has_failed else answer
 
 
 @cache
@@ -105,40 +92,22 @@ def _warn_once() -> None:
 
 
 @cache
-def _replaying_process(_parent: int, *, is_whole: bool) -> subprocess.Popen[bytes]:
+def _replaying_process(_parent: int, *, is_whole: bool) -> NewPython:
     """Start the child that has the recorded rules, or return the one that is running.
 
     `_parent` is the caller's process id. As the key of the cache, it gives each fork its own child.
     """
-    process = subprocess.Popen(  # noqa: S603 - our own program
-        [sys.executable, "-c", PROGRAM, str(is_whole), *sys.path],
-        stdin=subprocess.PIPE,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.DEVNULL,
-        start_new_session=True,  # Ctrl-C is for the command, which still needs answers
-    )
-    atexit.register(_end_process, process)
-    return process
+    child = NewPython(make_calls, is_quiet=True)
+    atexit.register(child.stop)
+    child.send(partial(recorded_rules.import_recorded_rules, is_whole=is_whole))
+    child.receive()  # An error ends the child, so it never answers with today's rules.
+    return child
 
 
-def _end_process(process: subprocess.Popen[bytes]) -> None:
-    """Kill the child, and wait for it to end."""
-    process.kill()
-    with suppress(OSError):
-        process.communicate()
-
-
-def serve_replays() -> None:
-    """Answer each call on standard input with its result, or None, until the input ends."""
-    answers, sys.stdout = sys.stdout.buffer, sys.stderr  # a rule may print
-    with suppress(EOFError):
-        while True:
-            request = pickle.load(sys.stdin.buffer)  # noqa: S301 - from our own process
-            answer = None
-            with suppress(Exception):  # such as an act that needs a rule which is newer
-                answer = pickle.loads(request)()  # noqa: S301 - as above
-            pickle.dump(answer, answers)
-            answers.flush()
+def _try_call(call: bytes) -> object:
+    with suppress(Exception):  # such as an act that needs a rule which is newer
+        return pickle.loads(call)()  # noqa: S301 - from our own process
+    return None
 
 
 def _replayed(replay: Replay) -> Replayed:
