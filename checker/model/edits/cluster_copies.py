@@ -17,7 +17,7 @@ from malachi_model.checker.model.malachi.cluster import cluster
 from malachi_model.checker.model.malachi.cluster.acts import leading
 from malachi_model.checker.model.malachi.cluster.state import Setup, Task
 from malachi_model.checker.model.malachi.guarantees.facts import Fact
-from malachi_model.checker.model.malachi.random.player import Begun, perform_step
+from malachi_model.checker.model.malachi.random.player import Begun
 from malachi_model.checker.versions.rule_copies import RuleCopy
 from malachi_model.reference.frontend import Frontend, RankFun
 from malachi_model.spec.values import replace
@@ -70,7 +70,7 @@ class ClusterCopy:
         variables = _with_rank(step.variables, self._copy.counterpart(rank))
         try:
             own = self._unjudged(setup, self._rules, variables)
-            perform_step(own, step.task)
+            own.perform_step(step.task)
         except Exception as error:  # noqa: BLE001 - such as a state that only the edit leads to
             return Result(error=_text_of(error))
         return Result(_with_rank(own.variables, rank), own.following + own.late, own.facts)

@@ -20,7 +20,6 @@ from malachi_model.checker.model.malachi.fixes.fix_check import CASES, Compariso
 from malachi_model.checker.model.malachi.fixes.paired_runs import HarmPlayer, with_todays_nodes
 from malachi_model.checker.model.malachi.fixes.paired_search import prefixes_of
 from malachi_model.checker.model.malachi.guarantees.internal_events import Happening
-from malachi_model.checker.model.malachi.random.player import perform_step
 from malachi_model.checker.model.malachi.random.shrinking import script_of
 from malachi_model.checker.support.processes import REQUEST
 
@@ -57,7 +56,7 @@ class FixWatcher:
             place = place_after(player, step, frozenset(), differs=True)
             if (place.kind, place.context) not in places:
                 without = _Unjudged(player.setup, self._comparison.before, list(step.variables))
-                perform_step(without, step.task)
+                without.perform_step(step.task)
                 if tuple(without.variables) != state or without.facts != footprint.facts:
                     places[place.kind, place.context] = place
         is_fresh = not trial.turns and trial.arranged is None

@@ -28,7 +28,7 @@ from malachi_model.checker.model.malachi.cluster.acts.scripts import parse_task
 from malachi_model.checker.model.malachi.cluster.cluster import ACTS
 from malachi_model.checker.model.malachi.cluster.monitors import Monitors
 from malachi_model.checker.model.malachi.cluster.settings import RING, UNRELIABLE
-from malachi_model.checker.model.malachi.cluster.situation import Situation, Used
+from malachi_model.checker.model.malachi.cluster.situation import Situation
 from malachi_model.checker.model.malachi.cluster.state import (
     OTHER,
     POLICIES,
@@ -39,10 +39,6 @@ from malachi_model.checker.model.malachi.cluster.state import (
     segment_name,
 )
 from malachi_model.checker.model.malachi.cluster.steps.events import Traced
-from malachi_model.checker.model.malachi.cluster.steps.stepping import (
-    configuration_of,
-    initial_variables,
-)
 from malachi_model.checker.model.malachi.guarantees.facts import (
     BugTriggered,
     Checked,
@@ -51,11 +47,10 @@ from malachi_model.checker.model.malachi.guarantees.facts import (
 )
 from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS, broken_invariants
 from malachi_model.checker.model.malachi.guarantees.internal_events import Applied
-from malachi_model.checker.model.malachi.guarantees.notes import History  # noqa: TC001 - a plain import
-from malachi_model.checker.model.malachi.guarantees.observer import Observer, editable_copies
 from malachi_model.checker.model.malachi.invariants.known_counterexamples import Tolerance
 from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS, repair_verdicts
 from malachi_model.checker.model.malachi.random.dice import Dice
+from malachi_model.checker.model.malachi.random.player import ObservedCluster
 from malachi_model.checker.observe.simulation.coverage import ReferenceCoverage
 from malachi_model.checker.observe.simulation.implementations import BROKERS, Member
 from malachi_model.checker.observe.simulation.run_types import ClientFacts, ClientHarm, SeedRun
@@ -165,7 +160,7 @@ def setup_of(schedule: Schedule, blank: Frontend) -> Setup:
     )
 
 
-class Simulation(Traced):
+class Simulation(ObservedCluster, Traced):
     """The simulated cluster during one run: its clock, its message queue and its faults.
 
     Every frontend is the reference, with the schedule's repairs. `DetailedSimulation` runs others.
@@ -179,15 +174,10 @@ class Simulation(Traced):
     ) -> None:
         blank = next((each.blank for each in members if each.blank is not BLANK), BLANK)
         setup, mode = setup_of(schedule, blank), schedule.shape.mode
-        *parts, history = initial_variables(setup)
         rules = add_repairs(RAFT if mode == "raft" else REFERENCE, schedule.shape.repairs)
-        super().__init__(setup, rules, parts)
+        super().__init__(setup, rules)
         if any(each.own for each in members):  # it may keep a repair with another state
             self.monitors = Monitors(frozenset())
-        own, self._exposures = editable_copies(history)
-        self.history: History = own
-        """What clients were told so far. The observer changes it in place."""
-        self._configuration = configuration_of(setup)
         self.run = SeedRun(schedule, new_backend(mode, setup.ring, POLICIES), blank)
         self.control = self.run.begun.authority
         self.time = 0
@@ -196,8 +186,6 @@ class Simulation(Traced):
         self._action: Action | None = None
         self._dice, self._coverage = Dice(0), coverage
         """The dice of the action that the current step belongs to."""
-        self._used = Used((0,) * len(setup.frontends))
-        """Counts the record names and commit positions used so far, so that new ones are unique."""
         self._queue: list[QueueEntry] = []
         self._numbers = count()
         self._timers: set[str] = set()
@@ -213,11 +201,9 @@ class Simulation(Traced):
 
     # Acts
 
-    def situation(self) -> Situation:
-        """Return the present state as a `Situation`, which decides what acts are possible."""
-        seen = self.control, self.disks, self.surroundings, self._used
-        is_idle, callers = not self._queue, self.callers
-        return Situation(self.setup, *seen, is_random_run=True, is_idle=is_idle, callers=callers)
+    def is_idle(self) -> bool:
+        """Return whether no message or timer is queued."""
+        return not self._queue
 
     def begin(self, action: Action) -> None:
         """Begin a scheduled action with arguments drawn from its seed, if it is possible now."""
@@ -230,7 +216,7 @@ class Simulation(Traced):
             # In an offered line, "F" stands for the frontend that acts.
             line = self._dice.pick(lines).replace("F", self.setup.frontends[action.frontend])
             task = parse_task(line, is_atomic=False)
-            self._used = self._used.after(task, self.setup.frontends)
+            self.used = self.used.after(task, self.setup.frontends)
             self.step(task, action)
 
     def _refresh_without_replicas(self, frontend: int, now: Situation) -> None:
@@ -286,7 +272,7 @@ class Simulation(Traced):
 
     def step(self, task: Task, action: Action | None = None) -> None:
         """Run one task, check what clients saw during it, and schedule its messages."""
-        self._action, self.has_failed, self.possible = action, False, []
+        self._action = action
         before, first_event = self.control, len(self.events)
         if self.time != self.surroundings.now:
             self.set_surroundings(now=Millis(self.time))
@@ -302,7 +288,6 @@ class Simulation(Traced):
                 self.schedule(self._draw_delay(), message, action)
         for message in self.late:
             self.schedule(self._dice.pick(range(1, 201)), message)
-        self.late = []
         if self.callers.held:
             self._set_timers()
         if bugs := {each.name for each in self.facts if type(each) is BugTriggered}:
@@ -424,8 +409,7 @@ class Simulation(Traced):
         self.run.seen.append(
             ClientFacts(facts, self.time, action, len(self.run.steps), self.is_final)
         )
-        observer = Observer(self._configuration, self.history, self._exposures, is_wrong=is_wrong)
-        observer.process_facts(facts)
+        observer = self.observe(facts, is_wrong=is_wrong)
         answers, phrases = observer.answers, observer.phrases
         for name in sorted(repair_verdicts(facts)[0]):
             self._add_repair_violation(name, ": ".join(filter(None, (words, "; ".join(phrases)))))

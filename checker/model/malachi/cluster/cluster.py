@@ -184,6 +184,20 @@ class Cluster:
         self.facts: list[Fact] = []
         self.monitors = Monitors(monitored_names(rules.repairs, setup.is_today))
 
+    def perform_step(self, task: Task) -> list[str]:
+        """Run a task, with all its messages if it is atomic. Return the faults that could hit."""
+        self.is_atomic, self.late = task.is_whole, []
+        self.scripted = task.fault.split(" and ") if task.fault else []
+        pending, chances = [task], []
+        while pending:
+            self.following, self.possible, self.has_failed = [], [], False
+            self.perform(pending.pop())
+            chances += self.possible
+            # `pending` is a stack, so the messages are reversed to run in the order of sending.
+            if task.is_whole:
+                pending += reversed(self.following)
+        return chances
+
     def perform(self, task: Task) -> None:
         """Run a task; if its frontend has restarted since, drop it unless it is an `@arrival`."""
         self.switch_to(task.front)

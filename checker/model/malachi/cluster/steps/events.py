@@ -89,14 +89,8 @@ class Traced(Cluster):
 
     def events_of_task(self, task: Task, fault_at: int | None) -> list[Happened]:
         """Run a task as one step, with a fault at the point `fault_at`, and return all events."""
-        self.is_atomic, self.fault_at = task.is_whole, fault_at
-        self.scripted = task.fault.split(" and ") if task.fault else []
-        pending = [task]
-        while pending:
-            self.following = []
-            self.perform(pending.pop())
-            # An atomic act also runs its messages. They are reversed because `pending` is a stack.
-            pending += self.following[::-1] if task.is_whole else ()
+        self.fault_at = fault_at
+        self.perform_step(task)
         return self.events
 
     def make_call(
