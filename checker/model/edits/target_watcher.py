@@ -61,7 +61,7 @@ from malachi_model.checker.model.target.simulator.transport import Played
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.versions.rule_edits import RuleEdit
 from malachi_model.reference.target import store, vnode
-from malachi_model.reference.target.events import Damage, Delivery, Start, Tick
+from malachi_model.reference.target.events import Delivery, Tick
 from malachi_model.reference.target.messages import Message, Sends
 from malachi_model.reference.target.store import Store
 from malachi_model.reference.target.values import Address, Settings
@@ -297,16 +297,15 @@ class TargetWatcher:
 
         A store may also lose its disk, or the copy that the `coming` event is about.
         """
-        start = Start(dice.getrandbits(32))
-        # Each choice has the fault, the state that it leaves, and the event that tells the node.
-        faults: list[tuple[Action, Node, Event]] = [(Restart(name), nodes.crashed(node), start)]
+        fresh_id = dice.getrandbits(32)
+        faults: list[Restart | LoseDisk | DamageCopy] = [Restart(name)]
         if isinstance(node, Store):
             broker, segment_id = node.disk.broker, _segment_in(coming)
-            faults.append((LoseDisk(broker), nodes.with_blank_disk(node), start))
+            faults.append(LoseDisk(broker))
             if segment_id is not None and segment_id in node.copies:
-                erased = nodes.with_erased_copy(node, segment_id)
-                faults.append((DamageCopy(broker, segment_id), erased, Damage(segment_id)))
-        fault, left, event = dice.choice(faults)
+                faults.append(DamageCopy(broker, segment_id))
+        fault = dice.choice(faults)
+        left, event = nodes.after_fault(fault, node, fresh_id)
         result = result_of(self._roles.step, left, event)
         return left if result is None else result.node, (fault,)
 

@@ -19,7 +19,7 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Seq
 from contextlib import suppress
 from dataclasses import fields
 from functools import cache
-from typing import Any, NamedTuple, assert_never
+from typing import Any, NamedTuple
 
 from malachi_model.checker.model.target.invariants.partial_healing import Write, writes_between
 from malachi_model.checker.model.target.playing import wording
@@ -41,21 +41,18 @@ from malachi_model.checker.model.target.simulator.actions import (
     DamageCopy,
     Fault,
     Fire,
-    LoseDisk,
-    Restart,
     Stop,
 )
 from malachi_model.checker.model.target.simulator.nodes import (
     Node,
     Roles,
+    after_fault,
     crashed,
-    with_blank_disk,
-    with_erased_copy,
 )
 from malachi_model.checker.search.contract import model_error_from
 from malachi_model.checker.search.model import Guard, Outcome, Step
 from malachi_model.checker.support.errors import ModelError
-from malachi_model.reference.target.events import Damage, Delivery, Start, Tick
+from malachi_model.reference.target.events import Delivery, Tick
 from malachi_model.reference.target.frontend import Frontend
 from malachi_model.reference.target.messages import Message, Request, Response, Sends
 from malachi_model.reference.target.store import Store
@@ -296,7 +293,7 @@ def is_possible(node: Node, happening: Happening) -> bool:
     return True
 
 
-def take_step(wiring: Wiring, node: Node, offer: Offer) -> tuple[Node, Sends]:  # noqa: PLR0911 - one case for each happening
+def take_step(wiring: Wiring, node: Node, offer: Offer) -> tuple[Node, Sends]:
     """Let a node take the step that `transport.Network` would let it take."""
     roles, now = wiring.roles, wiring.checker.clocks.of_node
     match offer.happening:
@@ -306,18 +303,10 @@ def take_step(wiring: Wiring, node: Node, offer: Offer) -> tuple[Node, Sends]:  
             return roles.step(node, Delivery(request.client, offer.request(), now[frontend]))
         case Fire(name, suspects):
             return roles.step(node, Tick(now[name], suspects))
-        case Restart():
-            return roles.step(crashed(node), Start(offer.fresh_id))
         case Stop():
             return dead(node), ()
-        case LoseDisk():
-            assert isinstance(node, Store)
-            return roles.step(with_blank_disk(node), Start(offer.fresh_id))
-        case DamageCopy(_, segment_id):
-            assert isinstance(node, Store)
-            return roles.step(with_erased_copy(node, segment_id), Damage(segment_id))
-        case _:
-            assert_never(offer.happening)
+        case fault:
+            return roles.step(*after_fault(fault, node, offer.fresh_id))
 
 
 def _recorded_part(node: Node) -> object:

@@ -11,8 +11,9 @@ module or class as it was in that revision.
 import re
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, assert_never
 
+from malachi_model.checker.model.target.simulator.actions import DamageCopy, LoseDisk, Restart
 from malachi_model.checker.model.target.simulator.revisions import (
     FIRST,
     LATEST,
@@ -146,6 +147,26 @@ def with_blank_disk(node: Store, revision: int = LATEST) -> Store:
     """Return a store whose disk has been replaced by an empty one."""
     blank: Store = module_in(revision, store).blank(node.settings, node.disk.broker)
     return blank
+
+
+def after_fault(
+    fault: Restart | LoseDisk | DamageCopy, node: Node, fresh_id: int, revision: int = LATEST
+) -> tuple[Node, Event]:
+    """Return what a fault leaves of a node, and the event with which the node goes on.
+
+    Only a store that starts with an empty disk uses `fresh_id`, as the id of that disk.
+    """
+    match fault:
+        case Restart():
+            return crashed(node, revision), Start(fresh_id)
+        case LoseDisk():
+            assert isinstance(node, Store)
+            return with_blank_disk(node, revision), Start(fresh_id)
+        case DamageCopy(_, segment_id):
+            assert isinstance(node, Store)
+            return with_erased_copy(node, segment_id), Damage(segment_id)
+        case _:
+            assert_never(fault)
 
 
 def with_erased_copy(node: Store, segment_id: SegmentId) -> Store:

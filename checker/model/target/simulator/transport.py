@@ -36,14 +36,13 @@ from malachi_model.checker.model.target.simulator.nodes import (
     Layout,
     Node,
     Roles,
+    after_fault,
     crashed,
     first_nodes,
-    with_blank_disk,
-    with_erased_copy,
 )
 from malachi_model.checker.model.target.simulator.revisions import LATEST
 from malachi_model.checker.model.target.simulator.steps import Step
-from malachi_model.reference.target.events import Damage, Delivery, Start, Tick
+from malachi_model.reference.target.events import Delivery, Tick
 from malachi_model.reference.target.messages import (
     AddBroker,
     Message,
@@ -156,7 +155,7 @@ class Network:
             case _:
                 assert_never(action)
 
-    def do(self, action: Action) -> Played:  # noqa: C901, PLR0911 - one case for each action
+    def do(self, action: Action) -> Played:  # noqa: PLR0911 - one case for each action
         """Carry out an action that is possible."""
         if isinstance(action, Deliver):  # Most actions are deliveries, so they are tested first.
             return self._deliver(action)
@@ -174,15 +173,12 @@ class Network:
                 if action.is_final:
                     self.dead.add(node)
                 return Played(action, None, node, before)
-            case Restart(node):
-                left = crashed(self.nodes[node], self.layout.revision)
-                return self._start(action, node, left)
-            case LoseDisk(broker):
-                blank = with_blank_disk(self.store_of(broker), self.layout.revision)
-                return self._start(action, broker, blank)
-            case DamageCopy(broker, segment_id):
-                erased = with_erased_copy(self.store_of(broker), segment_id)
-                return self._step(action, broker, Damage(segment_id), erased)
+            case Restart(node) | LoseDisk(node) | DamageCopy(node):
+                self.stopped.discard(node)
+                self._last_disk_id += isinstance(action, LoseDisk)
+                before = self.nodes[node]
+                left, event = after_fault(action, before, self._last_disk_id, self.layout.revision)
+                return self._step(action, node, event, left)
             case Elapse(ms):
                 self.now += ms
                 return Played(action)
@@ -217,14 +213,6 @@ class Network:
         if to not in self.nodes or to in self.stopped:
             return Played(action, message)
         return self._step(action, to, Delivery(sender, message, self.clock_of(to)))
-
-    def _start(self, action: Action, node: Address, left: Node) -> Played:
-        """Start a node from the state that a fault has `left`. A new disk gets a new id."""
-        self.stopped.discard(node)
-        if isinstance(action, LoseDisk):
-            self._last_disk_id += 1
-        # Only a store with an empty disk uses the id in `Start`.
-        return self._step(action, node, Start(self._last_disk_id), left)
 
     def _step(
         self, action: Action, node: Address, event: Event, left: Node | None = None
