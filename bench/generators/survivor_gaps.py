@@ -26,7 +26,7 @@ from malachi_model.checker.model.malachi.random.shrinking import script_of
 from malachi_model.checker.model.malachi.scopes.naming import name_of_run
 from malachi_model.checker.model.parallel.campaign import ClusterSampler
 from malachi_model.checker.model.target.playing.player import Player
-from malachi_model.checker.model.target.random.random_runs import Line, Run, play_seed
+from malachi_model.checker.model.target.random.random_runs import Run, play_seed
 from malachi_model.checker.model.target.random.simplifying import (
     MOST_STEPS,
     Simplifier,
@@ -179,12 +179,11 @@ def _up_to_failure(mutated: MutatedRole, variant: Variant) -> Run | None:
     """Return a variant's run up to the step at which a mutant fails, if that makes a valid test."""
     trial = Trial(InMemory([mutated.role], mutated.step), variant.layout, kills=False)
     player = Player(variant.layout, trial.roles)
-    kept: list[Line] = []
     try:
         trial.cast.form()
-        variant.take(player, kept)
+        variant.take(player)
     except Exception:  # noqa: BLE001 - a violation, or whatever the mutant raises
-        run = Run(player, tuple(step for step, _ in kept))
+        run = Run.of(player)
         return run if _kills(mutated, partial(play_saved, variant.layout, run.script)) else None
     return None
 

@@ -145,10 +145,10 @@ class Trial:
         """Whether the run asks more than the revision of the programs can give."""
 
     @contextmanager
-    def judging(self, player: Player, script: Callable[[], Sequence[Step]]) -> Iterator[None]:
+    def judging(self, player: Player, opening: Sequence[Step] = ()) -> Iterator[None]:
         """Catch a violation in the `with` block, and store it in `failure`.
 
-        `script` returns the steps so far. Raises AbortedRunError if a process breaks down.
+        `opening` precedes the player's script. Raises AbortedRunError if a process breaks down.
         """
         try:
             yield
@@ -162,7 +162,8 @@ class Trial:
             name, harm = player.violations[0]
             # Keep the liveness phase as one step. If shrinking could drop single deliveries from
             # it, even a correct program would fail.
-            steps = script() if name in LIVENESS else [each.action for each in player.played]
+            script = [*opening, *player.script]
+            steps = script if name in LIVENESS else [each.action for each in player.played]
             answers = tuple(f"it sends: {it}" for it in wording.answers_of(player.played[-1]))
             if name in LIVENESS:
                 answers = tuple(last_messages(player, self.cast.monitors, subject_of(harm)))
@@ -242,7 +243,7 @@ def play_race(
     layout = _for_programs(race.layout, programs)
     trial = Trial(programs, layout, kills=kills)
     stage = RevisionStage(layout, trial.roles)
-    with trial.judging(stage.player, lambda: stage.script):
+    with trial.judging(stage.player):
         trial.cast.form()
         try:
             race.arrange(stage)
@@ -261,10 +262,14 @@ def play_random(seed: int, programs: Programs) -> Trial:
     trial = Trial(programs, layout, kills=False)
     stage = Stage(layout, trial.roles)
     drawer = drawer_of(dice, stage.player, mix)
-    with trial.judging(stage.player, lambda: [*stage.script, *drawer.script]):
+    opening: list[Step] = []
+    with trial.judging(stage.player, opening):
         trial.cast.form()
         with suppress(StageError):  # The liveness check reports nodes that talk for ever.
             begin_late(dice, stage)
+        # The generator limits a run by the length of its script, where these steps must not count.
+        opening += stage.script
+        stage.script.clear()
         drawer.play()
     return trial
 
@@ -275,7 +280,7 @@ def play_slow(seed: int, programs: Programs) -> Trial:
     layout = _for_programs(with_real_numbers(dice, draw_slow_layout(dice)), programs)
     trial = Trial(programs, layout, kills=False)
     stage = Stage(layout, trial.roles)
-    with trial.judging(stage.player, lambda: stage.script):
+    with trial.judging(stage.player):
         trial.cast.form()
         try:
             stage.do(Elapse(TODAY))
@@ -297,10 +302,9 @@ def play_saved(layout: Layout, steps: Sequence[Step], programs: Programs) -> Tri
     for kills in (False, True):
         trial = Trial(programs, layout, kills=kills)
         player = Player(layout, trial.roles)
-        taken: list[Step] = []
         left_out: list[str] = []
         why_unread = ""
-        with trial.judging(player, taken.copy):
+        with trial.judging(player):
             trial.cast.form()
             for number, step in enumerate(steps, 1):
                 if (reason := why_impossible(player, step)) is not None:
@@ -310,7 +314,6 @@ def play_saved(layout: Layout, steps: Sequence[Step], programs: Programs) -> Tri
                     if isinstance(step, DamageCopy):
                         trial.doubt = f"a fault did not happen, in {left_out[-1]}"
                     continue
-                taken.append(step)
                 if isinstance(step, Serve):
                     was_liveness_required = LivenessPhase(player, step).play()
                     why_unread = "" if was_liveness_required else why_not_read(player)
@@ -381,19 +384,16 @@ def shrink(failure: Failure, programs: Programs) -> Failure:
 def _replay(failure: Failure, lines: Sequence[Line], programs: Programs) -> Trial:
     """Replay some steps of a failing run in its cluster, and skip those that are impossible."""
     layout = failure.run.player.network.layout
-    return _play_in(
-        failure, layout, lambda player, kept: take_loosely(player, lines, kept), programs
-    )
+    return _play_in(failure, layout, partial(take_loosely, lines=lines, kept=[]), programs)
 
 
 def _play_in(
-    failure: Failure, layout: Layout, take: Callable[[Player, list[Line]], None], programs: Programs
+    failure: Failure, layout: Layout, take: Callable[[Player], None], programs: Programs
 ) -> Trial:
-    """Play a variant of a failing run. `take` plays its lines, and adds each to a list."""
+    """Play a variant of a failing run. `take` plays its lines."""
     trial = Trial(programs, layout, kills=failure.kills)
     player = Player(layout, trial.roles)
-    kept: list[Line] = []
-    with trial.judging(player, lambda: [step for step, _ in kept]):
+    with trial.judging(player):
         trial.cast.form()
-        take(player, kept)
+        take(player)
     return trial

@@ -106,8 +106,6 @@ class FollowUp:
         self._step = player.played[-1]
         self._cause = operation_of_last_step(player)
         self._fates = MessageFates(dice, player)
-        self.script = self._fates.script
-        """What was drawn, after the steps that the player had taken before."""
 
     def play(self, undone: Sequence[Action]) -> None:
         """Play the four stages of the follow-up. Raises ViolationError if an invariant is violated.
@@ -457,5 +455,4 @@ class FollowUp:
             demands_causes=False,
             begins_idle=True,
         )
-        self.script.append(plan)
         LivenessPhase(self.player, plan).play()

@@ -25,7 +25,6 @@ from malachi_model.checker.model.edits.follow_ups import FollowUp, operation_of_
 from malachi_model.checker.model.edits.near_edit import Trial
 from malachi_model.checker.model.target.defects.seeding import Arrangement
 from malachi_model.checker.model.target.playing.forks import forked
-from malachi_model.checker.model.target.playing.liveness import Serve
 from malachi_model.checker.model.target.playing.player import Player
 from malachi_model.checker.model.target.playing.role_errors import playing
 from malachi_model.checker.model.target.random.episode_runs import EpisodeRun
@@ -52,10 +51,9 @@ EVERY_MESSAGE_CHECKED = 0.06  # to check all guarantees triples the time of a ru
 
 
 class GuidedRun(NamedTuple):
-    """A finished run, and the script that plays it again."""
+    """A finished run."""
 
     player: ComparingPlayer
-    script: Sequence[Action | Serve]
     shared: int = 0
     """How many of its first steps a follow-up shares with the others of its series."""
     features: tuple[str, ...] = ()
@@ -91,8 +89,8 @@ class GuidedRuns:
         player.checks_every_message = dice.chance(EVERY_MESSAGE_CHECKED)
         if actions and isinstance(last := actions[-1], Deliver) and dice.chance(RACED):
             return [_race_again(player, actions, last.id.kind, dice)]
-        run = go_on(player, actions, dice, self._draw_mix(trial, dice, layout))
-        return [GuidedRun(player, run.script)]
+        go_on(player, actions, dice, self._draw_mix(trial, dice, layout))
+        return [GuidedRun(player)]
 
     def _play_seed(self, seed: int, roles: Roles) -> GuidedRun:
         """Play the mixed run of a new seed, with sizes around the numbers in the edit."""
@@ -104,7 +102,7 @@ class GuidedRuns:
         drawer = drawer_of(dice, player, self._guided(dice, mix, layout))
         with playing(player, f"the edit-guided run of seed {seed}"):
             drawer.play()
-        return GuidedRun(player, drawer.script)
+        return GuidedRun(player)
 
     def _play_swarm(self, trial: Trial, roles: Roles) -> GuidedRun:
         """Play a swarm run that prefers the kinds which have led to edited code so far."""
@@ -116,13 +114,14 @@ class GuidedRuns:
         drawer.workload.contents = SizedContents(dice, Sizes(self._numbers, swarm.layout))
         with playing(player, f"the edit-guided run of seed {trial.seed}"):
             drawer.play()
-        return GuidedRun(player, drawer.script, features=drawer.kinds)
+        return GuidedRun(player, features=drawer.kinds)
 
     def _play_arranged(self, arrangement: Arrangement, roles: Roles) -> GuidedRun:
         """Play the scripted run of a seeded defect on the edited roles, without that defect."""
         script = arrangement.script_for_harm(roles)
         player = ComparingPlayer(arrangement.layout, self._versions, roles)
-        return GuidedRun(player, play_script_on(player, script).script)
+        play_script_on(player, script)
+        return GuidedRun(player)
 
     def _follow_up(
         self,
@@ -141,7 +140,7 @@ class GuidedRuns:
             for action in actions:
                 base.do(action)
         if base.violations:
-            yield GuidedRun(base, [played.action for played in base.played])
+            yield GuidedRun(base)
             return
         for _ in range(trial.follow_ups):
             # A follow-up is too short to wait for a healthy result before each loss. And after a
@@ -153,7 +152,7 @@ class GuidedRuns:
             follow_up = FollowUp(dice, player, mix, Sizes(self._numbers, layout))
             with playing(player, "a follow-up of an edited step"):
                 follow_up.play(undone)
-            yield GuidedRun(player, [*actions, *follow_up.script], len(actions))
+            yield GuidedRun(player, len(actions))
             if player.violations:
                 return
 
@@ -176,10 +175,9 @@ def _race_again(
     drawer = SwarmRun(dice, player, draw_swarm(dice)._replace(layout=player.network.layout))
     with playing(player, "a run that repeats the request of an edited step"):
         for action in actions:
-            drawer.script.append(action)
             player.do(action)
         drawer.repeat_race(operation_of_last_step(player), kind)
-    return GuidedRun(player, drawer.script)
+    return GuidedRun(player)
 
 
 def _rewound(dice: Dice, actions: Sequence[Action]) -> int:
@@ -200,7 +198,7 @@ def go_on(player: Player, actions: Sequence[Action], dice: Dice, mix: Mix) -> Ru
     drawer = EpisodeRun(dice, player, mix)
     with playing(player, "a run that goes on from an edited step"):
         drawer.go_on(actions)
-    return Run(player, tuple(drawer.script), drawer.was_due)
+    return Run.of(player)
 
 
 @cache

@@ -12,16 +12,13 @@ a producer writes meanwhile, and `release` then lets the outdated seal arrive.
 from collections import Counter
 from collections.abc import Sequence
 from enum import Enum, auto
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from malachi_model.checker.model.edits.compared_runs import ComparingPlayer
 from malachi_model.checker.model.target.random.mixes import Dice
 from malachi_model.checker.model.target.random.traffic import LONGEST_FLOW
 from malachi_model.checker.model.target.simulator.actions import Action, Deliver, Drop, MessageId
 from malachi_model.reference.target.values import Address
-
-if TYPE_CHECKING:
-    from malachi_model.checker.model.target.playing.liveness import Serve
 
 
 class Fate(Enum):
@@ -62,8 +59,6 @@ class MessageFates:
 
     def __init__(self, dice: Dice, player: ComparingPlayer) -> None:
         self.dice, self.player, self.network = dice, player, player.network
-        self.script: list[Action | Serve] = []
-        """The actions of the follow-up so far."""
         self._step = player.played[-1]
         self.aimed = self._messages_of_the_step()
         self.aimed_fate = self._draw_fate(FATES_OF_THE_STEP)
@@ -112,7 +107,6 @@ class MessageFates:
 
     def do(self, action: Action) -> None:
         """Play an action, and let each message that it sends meet its fate."""
-        self.script.append(action)
         played = self.player.do(action)
         compared = self.player.compared.get(len(self.player.played) - 1)
         has_edit_mattered = compared is not None and compared.differs

@@ -114,7 +114,7 @@ class TargetWatcher:
     def shrink_trial(self, trial: Trial) -> Run:
         """Return a short run that violates one of the invariants that a trial violates."""
         failed = self._play(trial)[-1]
-        return shrink(play_script(failed.player.network.layout, failed.script, self._roles))
+        return shrink(play_script(failed.player.network.layout, failed.player.script, self._roles))
 
     def _play(self, trial: Trial) -> list[GuidedRun]:
         """Play a trial on the roles with probes; if one raises, again on the imported roles."""

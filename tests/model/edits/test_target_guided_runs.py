@@ -156,7 +156,7 @@ def test_follow_ups_turn_a_false_message_into_harm_that_plays_again(early_acknow
 
     assert last.player.violations
     assert (
-        play_script(layout, last.script, versions.probed).player.violations
+        play_script(layout, last.player.script, versions.probed).player.violations
         == last.player.violations
     )
 

@@ -43,13 +43,12 @@ class Arrangement:
     def play(self, roles: Roles, who: str) -> Run:
         """Play the run up to its first violation. Raises ModelError if a role misbehaves."""
         stage = Stage(self.layout, roles)
-        was_due = False
         # If these roles do not get into the race, the run ends there without a violation.
         with playing(stage.player, who), suppress(StageError):
             self.arrange(stage)
             # A new request could take the place of the produce that shows a defect.
-            was_due = stage.end_faults(replace(self.plan, tries_new_requests=False))
-        return Run(stage.player, tuple(stage.script), was_due)
+            stage.end_faults(replace(self.plan, tries_new_requests=False))
+        return Run.of(stage.player)
 
     def play_for_harm(self, roles: Roles) -> Run:
         """Play as much of the run as another design allows, and judge only the promises."""

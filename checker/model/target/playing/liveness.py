@@ -84,6 +84,15 @@ class LivenessPhase:
 
     def play(self) -> bool:
         """Play the phase, and return whether liveness was required. Raises ViolationError."""
+        player = self.driver.player
+        start = len(player.script)
+        try:
+            player.was_due = self._play_rounds()
+        finally:
+            player.script[start:] = [self.plan]
+        return player.was_due
+
+    def _play_rounds(self) -> bool:
         driver = self.driver
         is_faultless = not driver.player.played  # Nothing at all has happened before this phase.
         # A wrong clock is a fault too, so it ends here.

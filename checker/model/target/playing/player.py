@@ -9,7 +9,7 @@ from collections import Counter
 from malachi_model.checker.model.target.invariants.invariant_checker import InvariantChecker
 from malachi_model.checker.model.target.invariants.truth import Violation
 from malachi_model.checker.model.target.playing.races import Races
-from malachi_model.checker.model.target.simulator.actions import Action, Ask
+from malachi_model.checker.model.target.simulator.actions import Action, Ask, Serve
 from malachi_model.checker.model.target.simulator.nodes import Layout, Roles
 from malachi_model.checker.model.target.simulator.transport import Network, Played
 from malachi_model.reference.target.messages import Operation
@@ -34,6 +34,10 @@ class Player:
         self.aim: frozenset[object] = frozenset()
         """The nodes, segments and ranges that random faults prefer, since an edit has read them."""
         self.played: list[Played] = []
+        self.script: list[Action | Serve] = []
+        """What plays this run again: each begun action, and each liveness phase as one line."""
+        self.was_due = False
+        """Whether liveness was required in the last liveness phase that has ended."""
         self.current: Action | None = None
         """The action that was begun last. If a role raises, it is not in `played`."""
         self.violations: list[Violation] = []
@@ -46,6 +50,7 @@ class Player:
             client, number = action.request
             self._numbers[client] = max(self._numbers[client], number)
         self.current = action
+        self.script.append(action)
         played = self.network.do(action)
         self.played.append(played)
         violations = self.checker.observe(played) or self.checker.foresee_clients(played)

@@ -115,8 +115,7 @@ class Stage:
         self.player = Player(layout, roles)
         self.network = self.player.network
         self.truth = self.player.truth
-        self.script: list[Action | Serve] = []
-        """What has happened. Played again, it gives the same run."""
+        self.script = self.player.script
         self.held: set[MessageId] = set()
         """The messages that stay in flight until `release`."""
         self.is_cut: Selector = lambda _id: False
@@ -127,7 +126,6 @@ class Stage:
         """Play one action."""
         if not self.network.is_possible(action):
             raise StageError(f"a {type(action).__name__} cannot happen")
-        self.script.append(action)
         return self.player.do(action)
 
     def new_client(self) -> Address:
@@ -231,5 +229,4 @@ class Stage:
     def end_faults(self, plan: Serve) -> bool:
         """Stop holding messages, and check liveness. Return whether liveness was required."""
         self.held.clear()
-        self.script.append(plan)
         return LivenessPhase(self.player, plan).play()

@@ -15,7 +15,7 @@ from malachi_model.checker.model.target.playing.workload import Workload
 from malachi_model.checker.model.target.random.mixes import Dice
 from malachi_model.checker.model.target.random.reactive_faults import ReactiveFaults
 from malachi_model.checker.model.target.random.swarm_table import CLEAN_UP
-from malachi_model.checker.model.target.simulator.actions import Action, Ask, Serve, Stop
+from malachi_model.checker.model.target.simulator.actions import Ask, Stop
 from malachi_model.reference.keyspace import are_buddies
 from malachi_model.reference.target.messages import Operation, RetireBroker, Roll
 from malachi_model.spec.commands import BindTopicPolicy, MergeRanges, SplitRange
@@ -41,9 +41,8 @@ class Ageing:
         self.workload = Workload(dice, self.truth, [self.name], kinds=())
         self.faults = ReactiveFaults(dice, player)  # It holds no message before its first move.
 
-    def play(self, script: list[Action | Serve]) -> None:
-        """Play the past, and append its actions to a script. Raises ViolationError."""
-        self.faults.script = script
+    def play(self) -> None:
+        """Play the past. Raises ViolationError."""
         events = [self._replace_a_broker, self._replace_a_disk, self._expire]
         events += [self._reshape] * self.dice.one_of(RESHAPES)
         self._write()

@@ -113,10 +113,6 @@ class Drawer:
         self.cuts_links = cuts_links
         """Whether links may stay cut. A frontend with another `patience` need not pass that."""
         self.workload = mix.workload(dice, player.truth)
-        self.script: list[Action | Serve] = []
-        """What was drawn. Played again, it gives the same run."""
-        self.was_due = False
-        """Whether liveness was required at the end of the run."""
         self._step = 0
         self._unsent = set(mix.focus.messages)
         """The kinds of messages of the focus that no node has sent yet."""
@@ -154,7 +150,7 @@ class Drawer:
             if dice.chance(CALM_OPENING):
                 self._play_opening()
             # The steps of the opening count half, so that a run with one is not much longer.
-            self._play_faults(steps - len(self.script) // 2, loses_disk=False)
+            self._play_faults(steps - len(self.player.script) // 2, loses_disk=False)
             self._serve(busy_rounds=dice.choice((0, 1, 1)))
 
     def _play_opening(self) -> None:
@@ -164,8 +160,7 @@ class Drawer:
             request = self.player.next_request(client)
             operation = self.workload.of_kind(kind, request, self.mix.names[0])
             action: Action | None = Ask(request, frontend, operation)
-            while action is not None and len(self.script) < MOST_MESSAGES:
-                self.script.append(action)
+            while action is not None and len(self.player.script) < MOST_MESSAGES:
                 self.player.do(action)
                 action = next(map(Deliver, self.network.in_flight), None)
 
@@ -185,8 +180,7 @@ class Drawer:
         )
         if is_last:
             plan = with_later_options(plan, self.player.truth, self.network.dead)
-        self.script.append(plan)
-        self.was_due = LivenessPhase(self.player, plan).play()
+        LivenessPhase(self.player, plan).play()
 
     def _play_faults(self, steps: int, *, loses_disk: bool) -> None:
         """Play a phase with faults. At its end, only dead brokers and spare nodes are down."""
@@ -227,7 +221,6 @@ class Drawer:
 
     def _do(self, action: Action) -> None:
         """Play an action, and draw when each message that it sends will arrive."""
-        self.script.append(action)
         played, mix = self.player.do(action), self.mix
         if not played.sent:
             return

@@ -80,10 +80,6 @@ class EpisodeRun:
         self.mix = mix
         self.episodes = Episodes(dice, player, mix)
         self.traffic, self.victims = self.episodes.traffic, self.episodes.victims
-        self.script = self.traffic.script
-        """What was drawn. Played again, it gives the same run."""
-        self.was_due = False
-        """Whether liveness was required at the end of the run."""
         self._spares = len(self.layout.settings.first_disks) - self.layout.settings.replicas
         """How many more brokers the cluster has at its start than one segment needs."""
         self._weights = self._draw_weights()
@@ -102,7 +98,8 @@ class EpisodeRun:
             elif dice.chance(LOSSES_IN_TURN * (1 + self._spares)):
                 with self.traffic.mostly_calm():
                     self._lose_brokers_in_turn()
-        self._play_episodes(max(LEAST_RANDOM_STEPS, dice.randint(*RUN_STEPS) - len(self.script)))
+        steps_left = dice.randint(*RUN_STEPS) - len(self.player.script)
+        self._play_episodes(max(LEAST_RANDOM_STEPS, steps_left))
         self._end_faults()
 
     def go_on(self, actions: Iterable[Action]) -> None:
@@ -173,9 +170,9 @@ class EpisodeRun:
 
     def _play_episodes(self, steps: int) -> None:
         """Play randomly chosen episodes until the run is at least `steps` actions longer."""
-        end = len(self.script) + steps
+        end = len(self.player.script) + steps
         choices, weights = list(self._weights), list(self._weights.values())
-        while len(self.script) < end:
+        while len(self.player.script) < end:
             self.traffic.draw_anew()
             (episode,) = self.dice.choices(choices, weights)
             episode(self.episodes)
@@ -231,8 +228,7 @@ class EpisodeRun:
             demands_causes=False,
         )
         plan = with_later_options(plan, self.player.truth, self.network.dead)
-        self.script.append(plan)
-        self.was_due = LivenessPhase(self.player, plan).play()
+        LivenessPhase(self.player, plan).play()
 
     def _lose_brokers_in_turn(self) -> None:
         """Let brokers die or lose their disks, with time for healing after each."""

@@ -145,8 +145,6 @@ class Episodes:
             self.workload.batches = BATCHES_OF_LONG_PARENT
         self.victims = Victims(dice, player, mix)
         self.traffic = Traffic(dice, player, mix.slow)
-        self.script = self.traffic.script
-        """What was drawn. Played again, it gives the same run."""
         self._isolated: Address | None = None
         """The node that a partition has cut off."""
 
@@ -213,7 +211,7 @@ class Episodes:
         run, so that new clients keep appearing.
         """
         calls = self.player.truth.calls
-        first = self.dice.choice((1, 1, 2, len(self.script) // STEPS_PER_NEW_CLIENT))
+        first = self.dice.choice((1, 1, 2, len(self.player.script) // STEPS_PER_NEW_CLIENT))
         for number in count(max(first, 1)):
             request = self.player.next_request(f"p{number}")
             last = calls.get(request._replace(number=request.number - 1))

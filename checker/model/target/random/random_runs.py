@@ -79,6 +79,11 @@ class Run:
     was_due: bool = False
     """Whether liveness was required in its last phase, and so was checked."""
 
+    @staticmethod
+    def of(player: Player) -> "Run":
+        """Return the run that a player has played."""
+        return Run(player, tuple(player.script), player.was_due)
+
     @property
     def broken(self) -> frozenset[str]:
         """The names of the invariants that its last step breaks."""
@@ -123,7 +128,7 @@ def play_seed(seed: int, roles: Roles = Roles(), revision: int = LATEST) -> Run:
     drawer = drawer_of(dice, player, mix)
     with playing(player, f"the random run of seed {seed}"):
         drawer.play()
-    return Run(player, tuple(drawer.script), drawer.was_due)
+    return Run.of(player)
 
 
 def draw_run(seed: int, revision: int = LATEST) -> tuple[Dice, Layout, Mix]:
@@ -162,9 +167,7 @@ def with_messages_judged(run: Run) -> Run:
     with playing(player, "the run whose messages are judged"):
         for played in run.player.played:
             player.do(played.action)
-    if not player.violations:
-        return run
-    return Run(player, tuple(played.action for played in player.played))
+    return Run.of(player) if player.violations else run
 
 
 def play_script(layout: Layout, script: Sequence[Action | Serve], roles: Roles = Roles()) -> Run:
@@ -174,23 +177,18 @@ def play_script(layout: Layout, script: Sequence[Action | Serve], roles: Roles =
 
 def play_script_on(player: Player, script: Sequence[Action | Serve]) -> Run:
     """Play a script as `play_script` does, on a player that has taken no step yet."""
-    was_due = False
-    taken: list[Action | Serve] = []
     with playing(player, "the script"):
         for line in script:
-            taken.append(line)
             if isinstance(line, Serve):
-                was_due = LivenessPhase(player, line).play()
+                LivenessPhase(player, line).play()
             elif player.network.is_possible(line):
                 player.do(line)
             else:
                 break
-        else:
-            return Run(player, tuple(taken), was_due)
-    # The script has ended early: at a violation, which `playing` catches, or at an impossible line.
-    if not player.violations:
-        raise ValueError(f"step {len(taken)} cannot happen: {taken[-1]}")
-    return Run(player, tuple(taken), was_due)
+    # `playing` would take an error inside it for one of a role.
+    if (taken := len(player.script)) < len(script) and not player.violations:
+        raise ValueError(f"step {taken + 1} cannot happen: {script[taken]}")
+    return Run.of(player)
 
 
 def with_worst_harm(failed: Run) -> Run:
@@ -274,7 +272,7 @@ def _with_the_rest_delivered(player: Player, most_steps: int) -> Run:
     with playing(player, "a shorter form of the run"):
         while player.network.in_flight and len(player.played) < most_steps:
             player.do(Deliver(next(iter(player.network.in_flight))))
-    return Run(player, tuple(played.action for played in player.played))
+    return Run.of(player)
 
 
 class _Checkpoint(NamedTuple):

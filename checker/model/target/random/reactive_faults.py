@@ -29,7 +29,6 @@ from malachi_model.checker.model.target.simulator.actions import (
     LoseDisk,
     MessageId,
     Restart,
-    Serve,
     SetClock,
     Stop,
 )
@@ -92,8 +91,6 @@ class ReactiveFaults:
         self.dice = dice
         self.player = player
         self.network = player.network
-        self.script: list[Action | Serve] = []
-        """What was drawn. Played again, it gives the same run."""
         self.holds: dict[str, Hold] = {}
         self.held_kinds: set[str] = set()
         """The kinds of all messages that were held back so far."""
@@ -117,7 +114,6 @@ class ReactiveFaults:
         """Play an action if it is possible, and queue or hold the messages that it sends."""
         if not self.network.is_possible(action):
             return
-        self.script.append(action)
         for sent in self.player.do(action).sent:
             hold = self._hold_for(sent)
             (self._ready if hold is None else hold.ids).append(sent.id)

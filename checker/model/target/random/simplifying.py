@@ -89,8 +89,8 @@ class Variant(NamedTuple):
     layout: Layout
     moves: Sequence[Move]
 
-    def take(self, player: Player, kept: list[Line]) -> None:
-        """Play the moves that can happen, and add each to `kept` before it is played."""
+    def take(self, player: Player) -> None:
+        """Play the moves that can happen."""
         sent_by: dict[int | None, Sequence[Envelope]] = {}
         for step, message, place, cause, rank in self.moves:
             line: Line = step, message
@@ -104,16 +104,15 @@ class Variant(NamedTuple):
                 suspects = step.suspects.intersection(self.layout.brokers)
                 line = replace(step, suspects=suspects), message
             count = len(player.played)
-            take_loosely(player, [line], kept)
+            take_loosely(player, [line], kept=[])
             sent_by[place] = [sent for played in player.played[count:] for sent in played.sent]
 
     def play(self, roles: Roles, *, judges_messages: bool = False) -> Run:
         """Play the variant up to its first violation. Raises ModelError if a role misbehaves."""
         player = Player(self.layout, roles, judges_messages=judges_messages)
-        kept: list[Line] = []
         with playing(player, "a simpler form of the run"):
-            self.take(player, kept)
-        return Run(player, tuple(step for step, _ in kept))
+            self.take(player)
+        return Run.of(player)
 
 
 def _is_alike(one: MessageId, other: MessageId) -> bool:

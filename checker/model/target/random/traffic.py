@@ -15,16 +15,12 @@ No kind of message is named here, so a new one gets the same trouble as all othe
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import TYPE_CHECKING
 
 from malachi_model.checker.model.target.playing.player import Player
 from malachi_model.checker.model.target.random.mixes import Dice
 from malachi_model.checker.model.target.simulator.actions import Action, Deliver, Fire, MessageId
 from malachi_model.checker.model.target.simulator.transport import Played
 from malachi_model.reference.target.values import Address
-
-if TYPE_CHECKING:
-    from malachi_model.checker.model.target.playing.liveness import Serve
 
 LONGEST_FLOW = 300
 """After so many messages, the next episode begins although the nodes are still talking."""
@@ -77,7 +73,6 @@ class Traffic:
         self.brokers = player.network.layout.brokers
         self.slow = slow
         """The kinds of messages that are held often."""
-        self.script: list[Action | Serve] = []
         self.held: list[MessageId] = []
         """The messages in flight that wait for `release`, oldest first."""
         self.cut: set[Link] = set()
@@ -104,7 +99,6 @@ class Traffic:
 
     def do(self, action: Action) -> None:
         """Play an action. Each message that it sends is held, or arrives in the next `flow`."""
-        self.script.append(action)
         played, nodes = self.player.do(action), self.network.nodes
         if isinstance(action, Fire):
             self._carried.clear()

@@ -148,8 +148,8 @@ def test_the_script_of_a_run_plays_it_again(runs):
 def test_most_aged_clusters_have_each_sign_of_a_past():
     signs = []
     for dice in map(mixes.Dice, range(10)):
-        player, script = Player(draw_swarm(dice, is_aged=True).layout), []
-        Ageing(dice, player).play(script)
+        player = Player(draw_swarm(dice, is_aged=True).layout)
+        Ageing(dice, player).play()
         truth = player.truth
         done = {type(it.operation) for it in truth.calls.values() if isinstance(it.result, Created)}
         signs.append(
@@ -162,7 +162,7 @@ def test_most_aged_clusters_have_each_sign_of_a_past():
                 "kept": truth.stored("t") and [*truth.listed()],
             }
         )
-        assert script == [played.action for played in player.played]
+        assert player.script == [played.action for played in player.played]
 
     assert [name for name in signs[0] if sum(bool(each[name]) for each in signs) <= 5] == []
 
@@ -212,7 +212,7 @@ def test_a_lasting_message_loss_also_drops_the_retries(holding_an_append, monkey
 
     _, *appends = [sent for sent in holding_an_append.network.sent if sent.kind == "Append"]
     assert len(appends) > 1
-    assert {*map(Drop, appends)} <= {*holding_an_append.script}
+    assert {*map(Drop, appends)} <= {*holding_an_append.player.script}
 
 
 def test_with_one_replica_only_the_disks_without_a_copy_are_lost(monkeypatch):
@@ -223,7 +223,7 @@ def test_with_one_replica_only_the_disks_without_a_copy_are_lost(monkeypatch):
     for _ in range(20):
         faults.inject("disk")
 
-    lost = {step.broker for step in faults.script if isinstance(step, LoseDisk)}
+    lost = {step.broker for step in faults.player.script if isinstance(step, LoseDisk)}
     assert lost == {"b1", "b2", "b3"} - {segment.primary.broker}
 
 
