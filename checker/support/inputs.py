@@ -13,15 +13,11 @@ import io
 import json
 import os
 import re
-import shutil
-import sys
 from collections import Counter
 from collections.abc import Collection, Iterator
-from contextlib import contextmanager, nullcontext
 from importlib.resources import files
 from math import isinf
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import Any, NamedTuple, NoReturn, cast
 
 import orjson
@@ -57,38 +53,6 @@ class UnreadableError(Exception):
         if self.line is None:
             return f"{path} cannot be read: {self}"
         return f"{path}:{self.line}: {self}"
-
-
-@contextmanager
-def rereadable_path(path: Path) -> Iterator[Path]:
-    """Yield a path to the same content that can be opened several times.
-
-    A pipe gives its bytes only once, so anything but a regular file is copied to a temporary file.
-    `-` is standard input. Raises UnreadableError.
-    """
-    is_input = str(path) == "-"
-    if not is_input and os.path.isfile(path):  # noqa: PTH113 - Path raises where access is denied
-        yield path
-        return
-    if is_input and sys.stdin is None:
-        raise UnreadableError("it is closed")
-    with TemporaryDirectory(prefix="malachi-") as folder:
-        copy = Path(folder) / "input"
-        try:
-            with (
-                nullcontext(sys.stdin.buffer) if is_input else path.open("rb") as file,
-                copy.open("xb") as kept,
-            ):
-                begin = file.read(CHUNK)
-                if b"\0\0\0\0" in begin:  # no text, and perhaps without an end
-                    raise UnreadableError(
-                        "it is not a text file: if it is an archive, unpack it first"
-                    )
-                kept.write(begin)
-                shutil.copyfileobj(file, kept)
-        except OSError as error:
-            raise UnreadableError(error.strerror or str(error)) from None
-        yield copy
 
 
 class FilesBelow(NamedTuple):

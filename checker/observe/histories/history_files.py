@@ -1,6 +1,7 @@
 """Reads the files of a history as lines, as text, or as JSON values."""
 
 import json
+import os
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
@@ -10,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from malachi_model.checker.observe.inputs.json_documents import one_object_per_line
+from malachi_model.checker.observe.inputs.pipes import STANDARD_INPUT, open_pipe
 from malachi_model.checker.support import inputs
 from malachi_model.checker.support.inputs import DEPTH, LINE_BYTES, WHOLE, UnreadableError
 
@@ -165,11 +167,13 @@ def open_sources(
         sources = []
         for path, label in zip(paths, labels, strict=True):
             name, brief = ("standard input",) * 2 if str(path) == "-" else (str(path), label)
-            try:
-                rereadable = stack.enter_context(
-                    inputs.rereadable_path((copies or {}).get(path, path))
-                )
-            except UnreadableError as error:
-                raise HistoryError(f"{name} cannot be read: {error}") from None
-            sources.append(HistoryFile(rereadable, name, brief if len(paths) > 1 else ""))
+            content = (copies or {}).get(path, path)
+            if content == STANDARD_INPUT or not os.path.isfile(content):  # noqa: PTH113 - Path raises where access is denied
+                try:
+                    pipe = stack.enter_context(open_pipe(content))
+                    pipe.copy_the_rest()
+                except UnreadableError as error:
+                    raise HistoryError(f"{name} cannot be read: {error}") from None
+                content = pipe.copy
+            sources.append(HistoryFile(content, name, brief if len(paths) > 1 else ""))
         yield sources
