@@ -28,7 +28,7 @@ from malachi_model.checker.model.common.terms import (
     text,
     wrong_value,
 )
-from malachi_model.checker.model.common.wire_codecs import Codec, boolean
+from malachi_model.checker.model.common.wire_codecs import Codec, boolean, word_codec
 from malachi_model.checker.model.malachi.calls.calls import Kind
 from malachi_model.checker.model.malachi.calls.environment import EFFECTS, Backend, Effect
 from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
@@ -185,18 +185,6 @@ def reset_message(number: int) -> Message:
 
 
 BYE: Message = {"type": "bye"}
-
-
-def word_codec(*words: str) -> Codec[Any]:
-    """Return a codec that accepts only one of the given strings."""
-
-    def decode(term: Term, path: str) -> Term:
-        """Return the term if it is one of the words; raise MalformedError if not."""
-        if term not in words:
-            raise wrong_value(path, " or ".join(words), term)
-        return term
-
-    return Codec(lambda value: value, decode, {"enum": list(words)})
 
 
 def string_set_codec(codec: Codec[str]) -> Codec[Any]:

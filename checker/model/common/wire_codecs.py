@@ -9,12 +9,13 @@ import base64
 import binascii
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
+from enum import Enum
 from functools import cache, lru_cache
 from operator import attrgetter
 from types import CodeType
 from typing import Any, Generic, TypeVar, cast
 
-from malachi_model.checker.model.common.json_schemas import Schema, array, record, ref
+from malachi_model.checker.model.common.json_schemas import Schema, array, record, ref, string_map
 from malachi_model.checker.model.common.terms import (
     BITS,
     MalformedError,
@@ -115,57 +116,27 @@ def memoize(function: Callable[[Value], Form], most: int = KEPT) -> Callable[[Va
     return call_cached
 
 
-def cached_by_identity(codec: Codec[Value]) -> Codec[Value]:
-    """Wrap a codec so that it caches the encodings of recent objects, by their identity.
+def cached_codec(codec: Codec[Value], *, by_value: bool = False) -> Codec[Value]:
+    """Wrap a codec so that it caches recent encodings, by an object's identity or `by_value`.
 
     If the codec is asked to decode its own output, it returns the original object at once. That is
     safe because encoded values are never mutated.
     """
-    write = codec.encode
-    terms: dict[int, tuple[Value, Term]] = {}
-    values: dict[int, tuple[Value, Term]] = {}
+    originals: dict[int, tuple[Value, Term]] = {}
 
-    def encode_with_cache(value: Value) -> Term:
-        known = terms.get(id(value))
-        if known is not None:
-            return known[1]
-        if len(terms) >= KEPT:
-            terms.clear()
-            values.clear()
-        term = write(value)
-        terms[id(value)] = values[id(term)] = value, term
-        return term
-
-    return Codec(encode_with_cache, cached_reader(values, codec.decode), codec.schema, codec.name)
-
-
-def cached_by_value(codec: Codec[Value]) -> Codec[Value]:
-    """Wrap a codec so that it caches recently encoded values, for both encoding and decoding."""
-    write = codec.encode
-    values: dict[int, tuple[Value, Term]] = {}
-
-    @lru_cache(KEPT)
     def encode(value: Value) -> Term:
-        if len(values) >= KEPT:
-            values.clear()
-        term = write(value)
-        values[id(term)] = value, term
+        if len(originals) >= KEPT:
+            originals.clear()
+        term = codec.encode(value)
+        originals[id(term)] = value, term
         return term
 
-    return Codec(encode, cached_reader(values, codec.decode), codec.schema, codec.name)
+    def decode(term: Term, path: str) -> Value:
+        known = originals.get(id(term))
+        return codec.decode(term, path) if known is None else known[0]
 
-
-def cached_reader(values: Mapping[int, tuple[Value, Term]], decode: Reader[Value]) -> Reader[Value]:
-    """Wrap a decoder so that it looks a JSON object up in a cache before it decodes it.
-
-    `values` maps the `id` of such an object to the value that it encodes.
-    """
-
-    def decode_cached(term: Term, path: str) -> Value:
-        known = values.get(id(term))
-        return decode(term, path) if known is None else known[0]
-
-    return decode_cached
+    cached = lru_cache(KEPT)(encode) if by_value else memoize(encode)
+    return Codec(cached, decode, codec.schema, codec.name)
 
 
 def integer_codec(make: Callable[[int], Value]) -> Codec[Value]:
@@ -217,16 +188,27 @@ def string_codec(make: Callable[[str], Value]) -> Codec[Value]:
     return Codec(lambda value: cast("str", value), decode, {"type": "string"}, inline="{}")
 
 
-def enum_codec(*values: Any) -> Codec[Any]:  # noqa: ANN401 # members of any one enumeration
+def word_codec(*words: Term) -> Codec[Any]:
+    """Return a codec that accepts only one of some constants."""
+
+    def decode(term: Term, path: str) -> Term:
+        if term not in words:
+            raise wrong_value(path, " or ".join(map(str, words)), term)
+        return term
+
+    return Codec(lambda word: word, decode, {"enum": list(words)})
+
+
+def enum_codec(kind: type[Enum]) -> Codec[Any]:
     """Return the codec of an enumeration, which writes each member as its string value."""
-    words = {each.value: each for each in values}
-
-    def decode(term: Term, path: str) -> object:
-        if isinstance(term, str) and term in words:
-            return words[term]
-        raise wrong_value(path, " or ".join(words), term)
-
-    return Codec(attrgetter("_value_"), decode, {"enum": list(words)}, inline="{}._value_")
+    members = {each.value: each for each in kind}
+    words = word_codec(*members)
+    return Codec(
+        attrgetter("_value_"),
+        lambda term, path: members[words.decode(term, path)],
+        words.schema,
+        inline="{}._value_",
+    )
 
 
 boolean: Codec[bool] = Codec(lambda value: value, as_boolean, {"type": "boolean"}, inline="{}")
@@ -320,6 +302,22 @@ def map_of(keys: Codec[Key], values: Codec[Entry]) -> Codec[Map[Key, Entry]]:
     both = [keys.used(), values.used()]
     pair: Schema = {"type": "array", "prefixItems": both, "minItems": 2, "maxItems": 2}
     return Codec(encode, decode, record({"#map": array(pair)}))
+
+
+def string_map_of(values: Codec[Any]) -> Codec[Map[str, Any]]:
+    """Return the codec of a map whose keys are strings."""
+
+    def decode(term: Term, path: str) -> Map[str, Any]:
+        return Map(
+            (text(key, path), values.decode(each, f"{path}.{key}"))
+            for key, each in fields(term, path).items()
+        )
+
+    return Codec(
+        lambda entries: {key: values.encode(entries[key]) for key in sorted(entries)},
+        decode,
+        string_map(values.used()),
+    )
 
 
 def key_text(key: object) -> str:

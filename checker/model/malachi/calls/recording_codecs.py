@@ -24,7 +24,6 @@ from malachi_model.checker.model.common.json_schemas import (
     fixed_array,
     or_null,
     record,
-    string_map,
     with_description,
 )
 from malachi_model.checker.model.common.terms import (
@@ -40,7 +39,14 @@ from malachi_model.checker.model.common.terms import (
     whole,
     wrong_value,
 )
-from malachi_model.checker.model.common.wire_codecs import Codec, fields_writer, memoize
+from malachi_model.checker.model.common.wire_codecs import (
+    Codec,
+    enum_codec,
+    fields_writer,
+    memoize,
+    string_map_of,
+    word_codec,
+)
 from malachi_model.checker.model.malachi.calls.wire_values import field_names
 from malachi_model.reference import vnodes
 from malachi_model.reference.controlplane import Metadata
@@ -148,7 +154,7 @@ def _derive_codec(kind: Any) -> Codec[Any]:  # noqa: ANN401, PLR0911 # one case 
     if origin in {Map, Mapping}:
         of_ids = args[0] in {RangeId, SegmentId}
         values = NATURAL if args[1] in FROM_0 - {vocabulary.Offset} else codec_for(args[1])
-        return _pairs_codec(codec_for(args[0]), values) if of_ids else _string_map_codec(values)
+        return _pairs_codec(codec_for(args[0]), values) if of_ids else string_map_of(values)
     if issubclass(kind, tuple):
         ids = _fixed_list_codec(kind, *field_codecs(kind, *field_names(kind)).values())
         return replace(ids, encode=lru_cache(IDS)(ids.encode))
@@ -276,18 +282,6 @@ def _pairs_codec(keys: Codec[Any], values: Codec[Any]) -> Codec[Any]:
     )
 
 
-def _string_map_codec(values: Codec[Any]) -> Codec[Any]:
-    """Return the codec that writes a map keyed by strings as a JSON object."""
-    return Codec(
-        lambda some: {key: values.encode(some[key]) for key in sorted(some)},
-        lambda term, name: Map(
-            (key, values.decode(value, f"{name}.{key}"))
-            for key, value in fields(term, name).items()
-        ),
-        string_map(values.used()),
-    )
-
-
 def _record_codec() -> Codec[Record]:
     """Return the codec of a record. Its headers are optional, and written only if it has any."""
     headers = codec_for(tuple[tuple[bytes, bytes], ...])
@@ -339,13 +333,6 @@ def _decode_consume_cursor(term: Term, name: str) -> ConsumeCursor:
 
 def _encode_cursor(value: HistoryCursor) -> Term:
     return value if isinstance(value, str) else list(value)
-
-
-def _decode_state_enum(term: Term, name: str) -> State:
-    for each in State:
-        if term == each.value:
-            return each
-    raise wrong_value(name, '"active" or "sealed"', term)
 
 
 def _segment_pair_codec() -> Codec[tuple[SegmentId, Segment]]:
@@ -434,13 +421,6 @@ def _fence_answer_codec() -> Codec[FenceAnswer]:
     """Return the codec that writes a replica's answer to a fence as a list."""
     form = _fixed_list_codec(FenceAnswer, *map(codec_for, get_type_hints(FenceAnswer).values()))
     return replace(form, encode=lambda one: [one.broker, one.end_offset, one.byte_size])
-
-
-def _decode_authority(term: Term, name: str) -> Term:
-    """Return `term` if it is the string `"authority"`; else raise MalformedError."""
-    if term != AUTHORITY:
-        raise wrong_value(name, f'"{AUTHORITY}"', term)
-    return term
 
 
 def encode_as_is(value: Any) -> Term:  # noqa: ANN401 # a number, a word or a flag
@@ -551,10 +531,8 @@ OWN: dict[Any, Callable[[], Codec[Any]]] = {
     bytes: lambda: Codec(bytes.decode, lambda term, name: text(term, name).encode(), WORD),
     Any: lambda: Codec(encode_as_is, lambda term, _: term, {}),
     Literal["hard", "soft"]: lambda: codec_for(str),
-    Literal["authority"]: lambda: Codec(encode_as_is, _decode_authority, {"const": AUTHORITY}),
-    State: lambda: Codec(
-        lambda value: value.value, _decode_state_enum, {"enum": ["active", "sealed"]}
-    ),
+    Literal["authority"]: lambda: replace(word_codec(AUTHORITY), schema={"const": AUTHORITY}),
+    State: lambda: enum_codec(State),
     Record: _record_codec,
     ConsumeCursor: lambda: Codec(
         _encode_cursor, _decode_consume_cursor, any_of({"const": START}, fixed_array(COUNT, COUNT))

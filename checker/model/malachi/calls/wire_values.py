@@ -20,8 +20,7 @@ from malachi_model.checker.model.common.wire_codecs import (
     UnionCase,
     blob,
     boolean,
-    cached_by_identity,
-    cached_by_value,
+    cached_codec,
     constant_case,
     enum_codec,
     integer_codec,
@@ -121,11 +120,11 @@ def codec_of(kind: Any) -> Codec[Any]:  # noqa: ANN401 # any type that an annota
     """Return a type's codec for messages, and register a named type's schema in `BOOK`."""
     codec = OWN[kind]() if kind in OWN else _derive_codec(kind)
     if kind in NAMES:
-        return cached_by_identity(named_codec(NAMES[kind], codec, BOOK))
+        return cached_codec(named_codec(NAMES[kind], codec, BOOK))
     if kind in OWN or not is_record_class(kind):
         return codec
     codec = named_codec(kind.__name__, codec, BOOK)
-    return cached_by_value(codec) if issubclass(kind, tuple) else cached_by_identity(codec)
+    return cached_codec(codec, by_value=issubclass(kind, tuple))
 
 
 def record_codec(kind: type, *names: str) -> Codec[Any]:
@@ -163,11 +162,11 @@ def _derive_codec(kind: Any) -> Codec[Any]:  # noqa: ANN401, PLR0911 # one case 
     if origin in {tuple, Iterable, Sequence}:
         return list_of(codec_of(args[0]))
     if origin is Map:
-        return cached_by_identity(map_of(codec_of(args[0]), codec_of(args[1])))
+        return cached_codec(map_of(codec_of(args[0]), codec_of(args[1])))
     if origin is frozenset:
         return set_of(codec_of(args[0]))
     if issubclass(kind, Enum):
-        return enum_codec(*kind)
+        return enum_codec(kind)
     if issubclass(kind, tuple):
         return tuple_of(kind, *codecs_of(kind).values())
     return _extended_codec(kind, EXTENDED[kind]) if kind in EXTENDED else record_codec(kind)
@@ -283,7 +282,7 @@ class LoggedView:
 
 
 ring: Codec[tuple[tuple[int, VnodeId], ...]] = codec_of(tuple[tuple[int, VnodeId], ...])
-view: Codec[View | LoggedView] = cached_by_identity(
+view: Codec[View | LoggedView] = cached_codec(
     named_codec(
         "View",
         union_of(

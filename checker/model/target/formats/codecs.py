@@ -143,7 +143,7 @@ class Codecs:
         if origin in {Union, UnionType}:
             return self._union(args)
         if origin is Literal:
-            return _words(args)
+            return wire_codecs.word_codec(*args)
         if origin is tuple:
             is_list = args[-1] is ...
             return wire_codecs.list_of(self.of(args[0])) if is_list else _row([*map(self.of, args)])
@@ -152,9 +152,11 @@ class Codecs:
         if origin is Map:
             keys, values = map(self.of, args)
             # Codecs are cached, so each `NewType` of `str` has the very codec of `str`.
-            return _object(values) if keys is self.of(str) else _pairs(keys, values)
+            return (
+                wire_codecs.string_map_of(values) if keys is self.of(str) else _pairs(keys, values)
+            )
         if issubclass(kind, Enum):
-            return wire_codecs.enum_codec(*kind)
+            return wire_codecs.enum_codec(kind)
         name = RENAMED.get(kind, kind.__name__)
         assert name not in self.book, f"two classes are called {name}"
         return wire_codecs.named_codec(name, self._record(kind), self.book)
@@ -173,7 +175,7 @@ class Codecs:
         constants += [word for it in members if get_origin(it) is Literal for word in get_args(it)]
         others = [it for it in members if it is not NoneType and get_origin(it) is not Literal]
         if not others:
-            return _words(constants)
+            return wire_codecs.word_codec(*constants)
         if len(others) > 1 and not TAGGED.issuperset(others):
             raise TypeError(f"JSON cannot tell {others} apart: give each a field of its own")
         codec = self._union(others) if len(others) > 1 else self.of(others[0])
@@ -252,17 +254,6 @@ class Codecs:
         return Codec(lambda value: codecs[type(value)].encode(value), decode, schema)
 
 
-def _words(words: Sequence[Term]) -> Codec[Term]:
-    """Return the codec of some constants."""
-
-    def decode(term: Term, path: str) -> Term:
-        if term not in words:
-            raise terms.wrong_value(path, f"one of {', '.join(map(str, words))}", term)
-        return term
-
-    return Codec(lambda word: word, decode, {"enum": list(words)})
-
-
 def _row(codecs: Sequence[Codec[Any]]) -> Codec[tuple[Any, ...]]:
     """Return the codec of a tuple of fixed length whose parts have no names."""
 
@@ -288,22 +279,6 @@ def _set(members: Codec[Any]) -> Codec[frozenset[Any]]:
 
     schema = {**listed.schema, "uniqueItems": True}
     return Codec(lambda values: listed.encode(tuple(sorted(values))), decode, schema)
-
-
-def _object(values: Codec[Any]) -> Codec[Map[str, Any]]:
-    """Return the codec of a map whose keys are strings."""
-
-    def decode(term: Term, path: str) -> Map[str, Any]:
-        return Map(
-            (terms.text(key, path), values.decode(each, f"{path}.{key}"))
-            for key, each in terms.fields(term, path).items()
-        )
-
-    return Codec(
-        lambda entries: {key: values.encode(entries[key]) for key in sorted(entries)},
-        decode,
-        schemas.string_map(values.used()),
-    )
 
 
 def _pairs(keys: Codec[Any], values: Codec[Any]) -> Codec[Map[Any, Any]]:
