@@ -333,7 +333,7 @@ def replay_recordings(
 def with_file_names(result: ReplayResult, names: Mapping[str, str]) -> ReplayResult:
     """Return the result of a replay with its files renamed; `names` maps old names to new ones."""
     rows: dict[str, Any] = {
-        row: tuple(replace(one, file=names.get(one.file, one.file)) for one in getattr(result, row))
+        row: [replace(one, file=names.get(one.file, one.file)) for one in getattr(result, row)]
         for row in ("differences", *ROWS)
     }
     return replace(result, **rows)

@@ -325,32 +325,42 @@ ROWS = ("known", "stale", "malformed", "unselected", "without_footer")
 """The names of a replay report's list fields, except `differences`."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class ReplayResult:
-    """The result of replaying recordings."""
+    """What a replay of recordings has found so far, with these known deviations and repairs."""
 
-    files: int
+    deviations: Deviations
+    repairs: frozenset[str]
+    files: int = 0
     """Files that were read, malformed ones included."""
-    calls: int
-    agree: int
-    known_deviations: int
-    """Calls that differ exactly as the table of known deviations says."""
-    unexplained: int
-    """The number of calls whose differences no known deviation explains."""
-    differences: tuple[CallDifference, ...] = ()
+    calls: int = 0
+    agree: int = 0
+    differences: list[CallDifference] = field(default_factory=list)
     """The calls whose differences no known deviation explains."""
-    known: tuple[KnownDeviation, ...] = ()
-    stale: tuple[InputProblem, ...] = ()
+    known: list[KnownDeviation] = field(default_factory=list)
+    stale: list[InputProblem] = field(default_factory=list)
     """Entries of the table of known deviations that its own recordings no longer show."""
-    malformed: tuple[InputProblem, ...] = ()
-    unselected: tuple[InputProblem, ...] = ()
+    malformed: list[InputProblem] = field(default_factory=list)
+    unselected: list[InputProblem] = field(default_factory=list)
     """Folders that hold no recording, and recordings that hold no call."""
-    without_footer: tuple[InputProblem, ...] = ()
+    without_footer: list[InputProblem] = field(default_factory=list)
     """Recordings that may be truncated, because they have no footer."""
     interrupted: bool = False
     """Whether the user interrupted the replay, so that the result is partial."""
-    repair_sets: frozenset[frozenset[str]] = frozenset()
+    repair_sets: set[frozenset[str]] = field(default_factory=set)
     """The repairs with which each recording was replayed."""
+    pinned: set[str] = field(default_factory=set)
+    """The names of the replayed recordings that are listed in `deviations.json`."""
+
+    @property
+    def known_deviations(self) -> int:
+        """The number of calls that differ exactly as the table of known deviations says."""
+        return len(self.known)
+
+    @property
+    def unexplained(self) -> int:
+        """The number of calls whose differences no known deviation explains."""
+        return len(self.differences)
 
     @property
     def verdict(self) -> Verdict:
@@ -406,39 +416,6 @@ WITHOUT_FOOTER = (
 )
 
 
-@dataclass(slots=True)
-class Totals:
-    """The counts and results that a replay has collected so far."""
-
-    deviations: Deviations
-    repairs: frozenset[str] = frozenset()
-    files: int = 0
-    calls: int = 0
-    agree: int = 0
-    differences: list[CallDifference] = field(default_factory=list)
-    known: list[KnownDeviation] = field(default_factory=list)
-    stale: list[InputProblem] = field(default_factory=list)
-    malformed: list[InputProblem] = field(default_factory=list)
-    unselected: list[InputProblem] = field(default_factory=list)
-    without_footer: list[InputProblem] = field(default_factory=list)
-    pinned: set[str] = field(default_factory=set)
-    """The names of the replayed recordings that are listed in `deviations.json`."""
-    interrupted: bool = False
-    repair_sets: set[frozenset[str]] = field(default_factory=set)
-
-    def result(self) -> ReplayResult:
-        """Return everything that was collected as a `ReplayResult`."""
-        counts = self.files, self.calls, self.agree, len(self.known), len(self.differences)
-        found: dict[str, Any] = {name: tuple(getattr(self, name)) for name in ROWS}
-        return ReplayResult(
-            *counts,
-            tuple(self.differences),
-            interrupted=self.interrupted,
-            repair_sets=frozenset(self.repair_sets),
-            **found,
-        )
-
-
 def replay_paths(
     paths: recordings.Paths,
     progress: Progress | None = None,
@@ -454,31 +431,28 @@ def replay_paths(
     Raises TypeError for an argument that is not a path, and DeviationsError if the table cannot be
     read.
     """
-    tally = Totals(known_deviations() if deviations is None else deviations, frozenset(repairs))
+    tally = ReplayResult(
+        known_deviations() if deviations is None else deviations, frozenset(repairs)
+    )
     try:
         with collector_paused():
             found = recordings.find_recordings(paths)
             tally.malformed += found.malformed
             tally.unselected += found.unselected
-            replay_all(found.files, tally, progress)
+            for done, path in enumerate(found.files, 1):
+                replay_file(path, tally)
+                if progress is not None:
+                    progress(done, len(found.files))
         unseen = tally.deviations.stale_entries(
             tally.pinned, {each.deviation for each in tally.known}
         )
         tally.stale += [InputProblem(name, None, reason) for name, reason in unseen]
     except KeyboardInterrupt:
         tally.interrupted = True
-    return tally.result()
+    return tally
 
 
-def replay_all(found: list[Path], tally: Totals, progress: Progress | None) -> None:
-    """Replay each file, add its results to `tally`, and report progress."""
-    for done, path in enumerate(found, 1):
-        replay_file(path, tally)
-        if progress is not None:
-            progress(done, len(found))
-
-
-def replay_file(path: Path, tally: Totals) -> None:
+def replay_file(path: Path, tally: ReplayResult) -> None:
     """Replay the recording in a file, and add its results or its read errors to `tally`."""
     tally.files += 1
     trace = Recording(path)
@@ -493,7 +467,7 @@ def replay_file(path: Path, tally: Totals) -> None:
         tally.malformed.append(InputProblem(str(path), None, recordings.os_error_text(error)))
 
 
-def replay_recording(trace: Recording, tally: Totals) -> None:
+def replay_recording(trace: Recording, tally: ReplayResult) -> None:
     """Replay each call of a recording, and add the results to the tally.
 
     If the table of known deviations lists the recording, its number of calls must match.
@@ -528,7 +502,7 @@ def replay_recording(trace: Recording, tally: Totals) -> None:
 
 
 def tally_call(
-    trace: Recording, call: CallLine, tally: Totals, header: Preamble, judged: Replayed
+    trace: Recording, call: CallLine, tally: ReplayResult, header: Preamble, judged: Replayed
 ) -> None:
     """Count a replayed call as matching, as a known deviation, or as unexplained."""
     if not judged.places:

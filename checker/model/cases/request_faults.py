@@ -67,11 +67,7 @@ def _decode_fault(kind: Kind, term: terms.Term) -> Injected:
     """Decode one fault of a recording, which is an error's name or an object with details."""
     name = f"args.fault.{kind}"
     found: dict[str, terms.Term] = {"error": term} if isinstance(term, str) else fields(term, name)
-    unknown_ones = found.keys() - {*RECORDED, *WHEN}
-    if unknown_ones:
-        raise terms.MalformedError(
-            f"{name} has the unknown field {terms.describe(min(unknown_ones))}"
-        )
+    terms.check_known_fields(found, frozenset({*RECORDED, *WHEN}), name)
     given = [key for key in RECORDED if key in found]
     if len(given) != 1:
         raise terms.MalformedError(f"{name} needs one of {', '.join(RECORDED)}")

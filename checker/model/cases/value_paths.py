@@ -3,6 +3,7 @@
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from itertools import zip_longest
 
 from malachi_model.checker.model.common.terms import MalformedError, Term
 from malachi_model.checker.support.differences import ABSENT, as_compound, shown
@@ -67,22 +68,12 @@ def diff_lists(path: str, expected: list[Term], observed: list[Term]) -> Iterato
         ours, theirs = rows_as_dict(expected), rows_as_dict(observed)
         if ours is not None and theirs is not None:
             found = list(diff_maps(path, ours, theirs))
-            yield from found or diff_whole_lists(path, expected, observed)
+            if not found and expected != observed:  # The rows are in another order.
+                found = [Divergence(path, expected, observed)]
+            yield from found
             return
-    if len(expected) == len(observed):
-        for at, (one, other) in enumerate(zip(expected, observed, strict=True)):
-            yield from differences(f"{path}[{at}]", one, other)
-        return
-    for at in range(max(len(expected), len(observed))):
-        one = expected[at] if at < len(expected) else MISSING
-        other = observed[at] if at < len(observed) else MISSING
+    for at, (one, other) in enumerate(zip_longest(expected, observed, fillvalue=MISSING)):
         yield from differences(f"{path}[{at}]", one, other)
-
-
-def diff_whole_lists(path: str, expected: list[Term], observed: list[Term]) -> Iterator[Divergence]:
-    """Yield one difference for two unequal lists, instead of one for each item."""
-    if expected != observed:
-        yield Divergence(path, expected, observed)
 
 
 def diff_maps(path: str, ours: dict[str, Term], theirs: dict[str, Term]) -> Iterator[Divergence]:

@@ -27,7 +27,7 @@ def whole() -> ReplayResult:
 
 @pytest.mark.slow
 def test_every_recorded_call_agrees_or_is_a_known_deviation(whole: ReplayResult) -> None:
-    assert (whole.unexplained, whole.stale, whole.malformed) == (0, (), ())
+    assert (whole.unexplained, whole.stale, whole.malformed) == (0, [], [])
     assert (whole.files, whole.calls) == (202, 6945)
     assert (whole.agree, whole.known_deviations) == (6884, 61)
     assert (whole.verdict, exit_code_of(whole)) == ("agrees", 0)

@@ -154,7 +154,7 @@ def test_an_entry_for_a_recording_that_was_not_replayed_is_not_stale() -> None:
     """
     result = replayed(known_deviations(), "188")
 
-    assert (result.verdict, result.stale) == ("agrees", ())
+    assert (result.verdict, result.stale) == ("agrees", [])
 
 
 @pytest.mark.parametrize("left", [0, 1, 5])
@@ -168,7 +168,7 @@ def test_a_known_recording_that_ends_at_an_earlier_line_is_malformed(
 
     result = replay_paths([written(tmp_path, lines[: left + 1], path_of("066").stem)])
 
-    assert (result.verdict, exit_code_of(result), result.stale) == ("malformed", 2, ())
+    assert (result.verdict, exit_code_of(result), result.stale) == ("malformed", 2, [])
     [complaint] = result.malformed
     golden("replay", complaint.reason, left, len(lines) - 1)
 
@@ -193,7 +193,7 @@ def test_known_deviations_do_not_apply_to_another_implementation(tmp_path: Path)
 
     result = replay_paths([written(tmp_path, lines, path_of("066").stem)])
 
-    assert (result.unexplained, result.stale) == (1, ())
+    assert (result.unexplained, result.stale) == (1, [])
 
 
 @pytest.mark.parametrize(

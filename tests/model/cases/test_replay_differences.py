@@ -279,7 +279,7 @@ def test_a_state_that_is_not_shown_hides_no_call_after_it(tmp_path: Path) -> Non
     result = replay_paths([changed(tmp_path, ROLL, 3, put("state", None))])
 
     assert [(one.n, one.first.path) for one in result.differences] == [(3, "state")]
-    assert (result.malformed, result.calls) == ((), len(lines_of(ROLL)) - 1)
+    assert (result.malformed, result.calls) == ([], len(lines_of(ROLL)) - 1)
 
 
 def test_control_characters_are_escaped_in_differences_and_errors(tmp_path: Path, golden) -> None:

@@ -122,7 +122,7 @@ def test_replay_continues_after_an_open_that_only_the_reference_refuses(tmp_path
     assert (opened.n, opened.first.path, opened.first.observed) == (0, "reply", "ok")
     assert opened.first.expected == {"raise": "ArgumentError"}
     assert result.agree > 0
-    assert result.malformed == ()
+    assert result.malformed == []
 
 
 def test_a_policy_that_is_no_policy_is_refused(tmp_path: Path) -> None:

@@ -154,7 +154,7 @@ def test_an_interrupt_within_a_file_keeps_its_calls_and_finds_no_entry_stale(
 
     result = replay_paths([path_of("066")])
 
-    assert (result.files, result.calls, result.stale) == (1, 3, ())
+    assert (result.files, result.calls, result.stale) == (1, 3, [])
     assert result.verdict == "unfinished"
 
 
