@@ -31,7 +31,7 @@ from malachi_model.checker.model.target.simulator.nodes import Layout
 from malachi_model.checker.model.target.simulator.revisions import FIRST, LATEST
 from malachi_model.checker.model.target.simulator.transport import Network, Played
 from malachi_model.checker.support.differences import Names, shown
-from malachi_model.checker.support.wording import counted, printable, step_lines
+from malachi_model.checker.support.wording import counted, printable
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target.values import (
     Address,
@@ -517,12 +517,6 @@ def answers_of(played: Played) -> list[str]:
         for sent, message in played.sent
         if isinstance(message, m.Response)
     ]
-
-
-def run_lines(played: Sequence[Played], violations: Sequence[Violation] = ()) -> Iterator[str]:
-    """Yield a numbered line for each step of a run, and then the harm."""
-    yield from step_lines([step_text(each) for each in played])
-    yield from harm_lines(played, violations)
 
 
 def harm_lines(played: Sequence[Played], violations: Sequence[Violation]) -> Iterator[str]:

@@ -22,6 +22,7 @@ from malachi_model.checker.report.malachi.runs.sequence_diagrams import (
     sequence_svg,
 )
 from malachi_model.checker.report.target.target_diagrams import diagram_of_run
+from malachi_model.checker.support.wording import step_lines
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target.messages import Describe, Message, Produce, Response
 from malachi_model.reference.target.values import Disk, Settings
@@ -41,8 +42,10 @@ def asked(operation):
 
 def test_a_run_is_a_list_of_messages_that_ends_with_the_harm():
     player = asked(Produce("t", (Record(b"a", b"1"),)))
+    steps = step_lines([wording.step_text(each) for each in player.played])
+    harm = wording.harm_lines(player.played, [Violation("a_law", "it is lost")])
 
-    assert list(wording.run_lines(player.played, [Violation("a_law", "it is lost")])) == [
+    assert [*steps, *harm] == [
         "1. p1 asks f1, as p1.1: produce 1 record to t, key a",
         "2. p1 -> f1: Request p1.1, produce 1 record to t, key a",
         "3. f1 -> v1: OpenSegment in t for p1.1",
