@@ -112,8 +112,10 @@ def test_toml_that_is_nested_too_deep_is_refused_however_it_is_written(nested, d
 
 @pytest.mark.parametrize("key", configuration.EXAMPLES)
 def test_one_string_in_a_configuration_is_a_list_of_one(key, tmp_path):
-    one, listed = tmp_path / "one.toml", tmp_path / "listed.toml"
-    one.write_text(f'{key} = "core"')
-    listed.write_text(f'{key} = ["core"]')
+    path = tmp_path / "settings.toml"
+    path.write_text(f'{key} = "stale-head"')
+    from_a_string = configuration.read_configuration(path)
+    path.write_text(f'{key} = ["stale-head"]')
 
-    assert configuration.read_configuration(one) == configuration.read_configuration(listed)
+    # A declared fix is equal only to itself.
+    assert repr(from_a_string) == repr(configuration.read_configuration(path))
