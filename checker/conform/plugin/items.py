@@ -384,7 +384,13 @@ def pytest_terminal_summary(terminalreporter: "pytest.TerminalReporter") -> None
     # The plugin ignores a file's setting `exhaustive` (read as "scopes"). Say so, or the level
     # above would seem to include those tests.
     for path in terminalreporter.config.stash[PATHS]:
-        if played and read_configuration(path).get("scopes"):
+        configured = read_configuration(path) if played else {}
+        if fixed := configured.get("fixed"):
+            terminalreporter.write_line(
+                f"conform: {printable(fixed.title)}; a pass may not show these fixes:"
+                " `conform run` lists those that it cannot see"
+            )
+        if configured.get("scopes"):
             terminalreporter.write_line(
                 f"conform: not tested: `exhaustive` in {path.name}, which needs `conform run`"
             )

@@ -19,6 +19,7 @@ from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import bugs_left_in
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.calls.rules import Rules
@@ -162,6 +163,17 @@ class FixTrial(Comparison):
                 if fix.bug.name in triggered:
                     harm = _worst(damage.harm for damage in beyond_ours)
                     return Objection(harm, "which our fix prevents and yours does not")
+        return None
+
+    def missing_fix(self, run: Script) -> str | None:
+        """Return an open bug that a failing run meets, and with whose advised fix it passes."""
+        met = bugs_met_in(run, self.after).difference(self.fixed.bugs)
+        for bug in BUGS.values():
+            if bug.name in met:
+                trial = FixTrial(self.fixed.with_advised_fix(bug))
+                trial.try_script(run)
+                if not trial.counterexample:
+                    return bug.name
         return None
 
     def shortened(self, found: Counterexample) -> Counterexample:

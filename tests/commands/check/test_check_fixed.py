@@ -5,6 +5,7 @@ import pkgutil
 import random
 import re
 import shlex
+import signal
 from pathlib import Path
 
 import pytest
@@ -25,6 +26,10 @@ from tests.support.outputs.schemas import validator
 GUIDE = (Path(__file__).parents[3] / "docs/guides/check-malachi-in-ci.md").read_text("utf-8")
 WRONG_HORIZON, RIGHT_ANCESTORS = re.findall(r"(?s)```python\n(.*?)```", GUIDE)
 NO_CHANGE = "def read_consume(original, *given):\n    return original(*given)\n"
+WAIT_FOR_ALL = """
+def durable_mark(original, segment, answers):
+    return original(segment, answers) if len(answers) == len(segment.replica_set) else None
+"""
 KEEP_VIEW = """
 from malachi_model.spec.replies import Refusal
 
@@ -112,7 +117,7 @@ def test_a_fixed_bug_is_not_excused_in_an_ordinary_scope(bug, case, reason):
                 "steps=1: f1 produces q0 at once; 2: f1 rolls at once;"
                 " 3: f2 expires what is more than 0 records; 4: f2 produces i0"
             ),
-            "The run also meets expired-range",
+            "This run passes if you also fix expired-range",
         ),
         (
             "low-horizon",
@@ -144,6 +149,35 @@ def test_an_error_in_the_place_of_a_silent_loss_is_no_new_harm():
     )
 
     assert check(f"run:brokers=3,replicas=3,frontends=3,callers=today,steps={steps}") == Exit.OK
+
+
+@pytest.mark.slow
+def test_a_bare_name_assumes_no_other_fix_of_its_step(capsys):
+    declare("refused-command")
+
+    assert check() == Exit.BROKEN
+    report = capsys.readouterr().out
+    assert "by our changes: fetch-topic.\n" in report
+    assert "release it together with no-replay, keep-edge and known-ends" in report
+
+
+@pytest.mark.slow
+def test_no_other_bug_is_blamed_whose_fix_would_not_help(capsys):
+    """The run meets stale-end, but fails because the fix waits for a stopped broker."""
+    declare("low-horizon:mine.py", mine=WAIT_FOR_ALL)
+    steps = "1: f1 produces a0 at once; 2: b3 stops; 3: f1 restarts at once"
+
+    assert check(f"run:brokers=3,replicas=3,callers=today,steps={steps}") == Exit.BROKEN
+    assert "stale-end" not in capsys.readouterr().out
+
+
+@pytest.mark.slow
+def test_an_interrupt_of_the_shrinking_keeps_the_counterexample(capsys, monkeypatch):
+    declare("low-horizon:mine.py", mine=WAIT_FOR_ALL)
+    monkeypatch.setattr(FixTrial, "shortened", lambda *_: signal.raise_signal(signal.SIGINT))
+
+    assert check() == Exit.BROKEN
+    assert "Replay it:" in capsys.readouterr().out
 
 
 @pytest.mark.long
@@ -183,6 +217,7 @@ def test_a_pass_needs_evidence_of_the_own_function(others, mine, reason, capsys)
     ("entry", "mine", "words"),
     [
         ("refused-comand", None, "did you mean refused-command?"),
+        ("fetch-topic", None, "fetch-topic is a repair: name its bug"),
         ("low-horizon:Z", None, 'write "low-horizon:A" or'),
         ("stale-ring", None, "no complete fix of stale-ring"),
         ("mine.py", None, 'write "BUG:mine.py"'),

@@ -308,3 +308,14 @@ def test_a_pattern_that_selects_nothing_is_no_pass(pytester: pytest.Pytester) ->
     configured(pytester, SERVE, ONE, "rol-*")
 
     assert asked(pytester, CONFIG).ret == pytest.ExitCode.USAGE_ERROR
+
+
+@pytest.mark.slow
+def test_a_fixed_bug_fails_the_old_behaviour_and_is_named(pytester: pytest.Pytester) -> None:
+    fixed = 'fixed = ["counter-off-edge:A"]'
+    configured(pytester, [*SERVE], "recover-an-end-above-the-last-edge", OTHER, more=fixed)
+
+    result = asked(pytester, CONFIG)
+
+    result.assert_outcomes(passed=1, failed=1)
+    result.stdout.fnmatch_lines(["conform: fixed: counter-off-edge:A; a pass may not show*"])

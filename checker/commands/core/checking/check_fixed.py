@@ -5,6 +5,7 @@
 
 import shlex
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -26,7 +27,6 @@ from malachi_model.checker.model.scopes.fix_trial import (
     ADDED,
     Counterexample,
     FixTrial,
-    bugs_met_in,
 )
 from malachi_model.checker.model.scopes.own_scopes import definitions_in
 from malachi_model.checker.model.scopes.scope_types import Scope
@@ -48,7 +48,7 @@ from malachi_model.checker.support.verdicts import (
     Untested,
     conclude,
 )
-from malachi_model.checker.support.wording import counted, listed, printable
+from malachi_model.checker.support.wording import counted, printable
 from malachi_model.checker.versions.evidence import Evidence, gathering
 from malachi_model.checker.versions.recorded_rules import edited_files
 
@@ -92,6 +92,8 @@ class FixedCheck:
     counterexample: Counterexample | None = None
     story: list[str] = field(default_factory=list)
     """The counterexample as text."""
+    missing_fix: str | None = None
+    """An open bug with whose fix the counterexample passes."""
 
     def parts(self) -> Iterator[Part]:
         """Yield the work, with what is most likely to fail first."""
@@ -164,7 +166,10 @@ class FixedCheck:
         trial = FixTrial(self.fixed)
         if self.is_whole and not found.case:
             METER.show("shrinking the counterexample")
-            found = self.counterexample = trial.shortened(found)
+            with suppress(KeyboardInterrupt):  # the long run is a counterexample too
+                found = self.counterexample = trial.shortened(found)
+        if found.objection.reason == ADDED:
+            self.missing_fix = trial.missing_fix(found.run)
         if found.run.steps:
             self.story += compared_lines(found.run, TODAY, trial.after)
         options = ["--config", str(self.config)] if self.config else []
@@ -220,10 +225,8 @@ class FixedCheck:
                 isinstance(item, Untested) and not item.is_optional for item in self.items
             )
             return "" if has_gaps else self.fixed.advice()
-        if self.counterexample.objection.reason == ADDED:
-            met = bugs_met_in(self.counterexample.run, self.fixed.rules())
-            if left := [bug for bug in BUGS if bug in met and bug not in self.fixed.bugs]:
-                return f"The run also meets {listed(left)}, which you may have to fix first."
+        if self.missing_fix:
+            return f"This run passes if you also fix {self.missing_fix}."
         return "`malachi-model findings --plan` lists our complete fixes, in order."
 
     def report(self, form: Format, junit: Path | None, markdown: Path | None) -> Exit:

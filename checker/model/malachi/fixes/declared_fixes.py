@@ -96,6 +96,21 @@ class DeclaredFixes:
         """Return today's rules with exactly these fixes. A file is applied only once."""
         return todays_rules_with(self.changes, {str(fix.file): fix.functions for fix in self.own})
 
+    def with_advised_fix(self, bug: Bug) -> "DeclaredFixes":
+        """Return these fixes with the entry for one more bug."""
+        added = DeclaredFix(bug.name, bug, frozenset(advised_changes(bug)))
+        return DeclaredFixes((*self.entries, added))
+
+    def incomplete_steps(self) -> list[str]:
+        """Return a warning for each step of the order of which these fixes have only a part."""
+        return [
+            f"You have only a part of step {step.number} of our order, which may do harm:"
+            f" release it together with {listed(missing)}."
+            for step in FIX_ORDER
+            if self.changes.intersection(step.changes)
+            and (missing := [name for name in step.changes if name not in self.changes])
+        ]
+
     def without_file(self, file: Path | None) -> "DeclaredFixes":
         """Return the same claims, but with no rules in one of the files."""
         return DeclaredFixes(
@@ -145,7 +160,7 @@ class DeclaredFixes:
                 lines.append(f"Fixed: {fix.entry}, by our changes: {changes}.")
         if others := self.bugs[len(self.entries) :]:
             lines.append(f"These changes also fix {listed(others)}.")
-        return lines
+        return lines + self.incomplete_steps()
 
     def advice(self) -> str:
         """Return a sentence on the next step of the advised order."""
@@ -166,6 +181,8 @@ def read_fixes(entries: Sequence[str], folder: Path) -> DeclaredFixes:
         if name.endswith(".py"):
             raise CommandError(f'say which bug this file fixes: write "BUG:{name}"')
         if name not in BUGS:
+            if needing := [bug.name for bug in BUGS.values() if name in bug.repairs]:
+                raise CommandError(f'{name} is a repair: name its bug, such as "{needing[0]}"')
             raise unknown_name("bug", name, BUGS, "malachi-model findings")
         if name in fixes:
             raise CommandError(f"{name} is named twice: keep one entry")
@@ -181,21 +198,12 @@ def read_fixes(entries: Sequence[str], folder: Path) -> DeclaredFixes:
 def _our_changes(bug: Bug, letter: str | None) -> frozenset[str]:
     """Return the changes of one option, or else of the advised fix."""
     options = {option.letter: option.changes for option in options_of(bug) if option.changes}
-    changes = advised_fix(bug) if letter is None else frozenset(options.get(letter.upper(), ()))
+    changes = advised_changes(bug) if letter is None else options.get(letter.upper(), ())
     if changes:
-        return changes
+        return frozenset(changes)
     lacking = "complete fix" if letter is None else f"option {letter!r}"
     forms = " or ".join(f'"{bug.name}:{choice}"' for choice in (*options, "FILE.py"))
     raise CommandError(f"our model has no {lacking} of {bug.name}: write {forms}, or leave it out")
-
-
-def advised_fix(bug: Bug) -> frozenset[str]:
-    """Return the steps of the order that a bug needs. Each is whole, as a part can do harm."""
-    changes = set(advised_changes(bug))
-    for step in reversed(FIX_ORDER):
-        if changes.intersection(step.changes):
-            changes.update(step.changes, *(advised_changes(BUGS[name]) for name in step.closes))
-    return frozenset(changes)
 
 
 def label(file: Path | None, rule: str) -> str:
