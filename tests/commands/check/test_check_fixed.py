@@ -180,6 +180,16 @@ def test_an_interrupt_of_the_shrinking_keeps_the_counterexample(capsys, monkeypa
     assert "Replay it:" in capsys.readouterr().out
 
 
+@pytest.mark.slow
+def test_a_fix_that_works_only_in_a_topics_first_range_fails(capsys):
+    declare("mute-ancestor:mine.py", mine=RIGHT_ANCESTORS.replace(".parents", ".parents[:1]"))
+
+    assert check() == Exit.BROKEN
+    report = capsys.readouterr().out
+    assert "the case mute-ancestor after a split" in report
+    assert check(*replay_in(report)) == Exit.BROKEN
+
+
 @pytest.mark.long
 def test_the_configuration_of_the_guide_passes():
     Path("malachi-conform.toml").write_text(re.search(r"```toml\n(.*)", GUIDE)[1])

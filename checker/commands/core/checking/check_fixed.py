@@ -113,6 +113,10 @@ class FixedCheck:
             yield Part(Passed("the guided runs", GUIDED_RUNS, "guided run"), guide)
 
     def _single_runs(self) -> Iterator[Part]:
+        for fix in self.fixed.own:
+            for case in cases_of(fix.bug):
+                item = Passed(f"the case {case} after a split", 1, "case")
+                yield Part(item, partial(FixTrial.try_case_after_a_split, case=case))
         for number, name in enumerate((*recorded().harmful_runs, *CASES.values()), 1):
             try_prefixes = partial(FixTrial.try_prefixes, scopes=[name])
             yield Part(Passed(f"stored script {number}", 1, "stored script"), try_prefixes)
@@ -206,6 +210,8 @@ class FixedCheck:
     def conclusion(self) -> Conclusion:
         """Return the verdict."""
         limits = ["This checks a model, not Malachi's code. A rare harm can escape it."]
+        if self.fixed.own:
+            limits.append("A partial fix can pass, because few runs may meet its bug.")
         costs = [COSTS[cost] for cost in Harm if any(cost in it.costs for it in self.results)]
         if costs:
             limits.append(f"The fixes have a cost: in some run {', or '.join(costs)}.")
