@@ -92,7 +92,7 @@ def _result_of(step: FixStep, *, keeps_current: bool) -> FixResult | None:
         output.complain(f"step {step.number} is unchanged, so only its stored runs are replayed")
         return old
     result = fix_steps.compare_step(step, recorded().harmful_runs)
-    return None if REQUEST.is_made else result
+    return None if REQUEST.is_made else result  # type: ignore[redundant-expr]  # a signal sets it
 
 
 def _item_of_step(step: FixStep, result: FixResult) -> Item:

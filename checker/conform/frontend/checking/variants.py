@@ -95,7 +95,9 @@ def fix_wrappers(rule: str, fixes: Iterable[LocalFix]) -> tuple[Function, ...]:
     return tuple(wrapper for wrapper in found if callable(wrapper))
 
 
-def apply_to_view(repairs: Collection[str], now: Millis, view: View, command: Command) -> View:
+def apply_to_view(
+    repairs: Collection[str], now: Millis | None, view: View, command: Command
+) -> View:
     """Return a view after a frontend with these repairs has applied its own command to it."""
     return decide_command(repairs, partial(vnodes.submit, now=now), view, command)[0]
 

@@ -125,10 +125,9 @@ class DeclaredFixes:
         """Turn an error of the model into a CommandError about the maintainer's functions."""
         try:
             yield
-        except (CommandError, DataFileError, MemoryError, *unrelated):
-            raise
         except (Exception, SystemExit, EndlessRuleError) as error:
-            if not self.own:
+            is_unrelated = isinstance(error, (CommandError, DataFileError, MemoryError, *unrelated))
+            if is_unrelated or not self.own:
                 raise
             rule = as_rule_error(error)
             if rule is not None and rule.path in {str(fix.file) for fix in self.own}:
@@ -256,7 +255,7 @@ def _call_noted(name: str, function: Function, *given: object) -> object:
     return function(*given)
 
 
-class _GuardedSource(Source, RuleLoader):
+class _GuardedSource(Source, RuleLoader):  # type: ignore[misc]  # the stubs of their bases disagree
     """A maintainer's file, whose functions get the guards of the reference."""
 
 
