@@ -1,5 +1,4 @@
-"""`malachi-model findings --remedies`: confirms the cause of each counterexample (known
-counterexample).
+"""`malachi-model findings --remedies`: confirms the cause of each known counterexample.
 
 A *remedy* is an experimental fix: the smallest change of a rule that removes one counterexample.
 """

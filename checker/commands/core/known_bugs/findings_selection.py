@@ -1,4 +1,4 @@
-"""Finds the bugs and the counterexamples (known counterexamples) that the user has named."""
+"""Finds the bugs and the known counterexamples that the user has named."""
 
 from collections.abc import Sequence
 

@@ -1,4 +1,4 @@
-"""Says which known counterexamples, if any, explain a counterexample that a search has reported."""
+"""Says which known bug, if any, explains a violation that a search has reported."""
 
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
     ProtocolBug,
