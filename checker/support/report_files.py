@@ -71,9 +71,9 @@ class ReportFiles:
 
         report = ""
         if option == "--junit":
-            report = ci_formats.junit_xml(ci_formats.junit_error_suite(text))
+            report = ci_formats.junit_with_error(text)
         elif option == "--markdown":
-            report = "\n".join(["## No result", "", *ci_formats.code_block(text), ""])
+            report = "\n".join(["## No result", "", ci_formats.code_block(text), ""])
         with suppress(CommandError):  # the command says so, when it writes its own report
             write_file(path, report)
             self._notices[path] = report.encode()
@@ -85,9 +85,9 @@ def _add_error(option: str, path: Path, text: str) -> None:
 
     report = path.read_text("utf-8", "replace")
     if option == "--junit" and not re.search("<(error|failure)[ />]", report):
-        write_file(path, ci_formats.junit_with_error(report, text))
+        write_file(path, ci_formats.junit_with_error(text, report))
     elif option == "--markdown" and "\n### Error\n" not in report:
-        write_file(path, "\n".join([report, "### Error", "", *ci_formats.code_block(text), ""]))
+        write_file(path, "\n".join([report, "### Error", "", ci_formats.code_block(text), ""]))
 
 
 def _is_report(option: str, path: Path) -> bool:

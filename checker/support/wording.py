@@ -151,6 +151,11 @@ def printable(line: str) -> str:
     )
 
 
+def escape_text(text: str) -> str:
+    """Escape unprintable characters, except newlines, so that XML and HTML accept the text."""
+    return "\n".join(map(printable, text.split("\n")))
+
+
 def is_safe_to_print(letter: str) -> bool:
     """Return whether a character can be printed without escaping.
 

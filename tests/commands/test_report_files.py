@@ -6,12 +6,18 @@ import pytest
 
 from malachi_model.checker.commands.core.checking import check_ci, check_selection
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.conform.frontend.reports.markdown import ANNOTATIONS, MOST_BYTES
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.explore import search
+from malachi_model.checker.support.ci_formats import (
+    ANNOTATIONS,
+    LEFT_OUT,
+    MOST_BYTES,
+    markdown_page,
+)
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.report_files import ReportFiles
+from malachi_model.checker.support.verdicts import Checklist, conclude
 from tests.support.outputs.junit_files import is_red, schema_errors
 from tests.support.searches.search_models import below, counters
 
@@ -122,7 +128,9 @@ def test_no_more_annotations_are_written_than_github_shows():
 
 
 def test_a_summary_is_cut_between_its_blocks_to_the_size_that_github_accepts():
-    page = check_ci.within_size_limit(["## Title", *[f"```\n{'é' * 100_000}\n```"] * 6])
+    conclusion = conclude(Checklist("target protocol", "", []))
+
+    page = markdown_page("Title", conclusion, [f"```\n{'é' * 100_000}\n```"] * 6)
 
     assert len(page.encode()) <= MOST_BYTES
-    assert page.endswith(f"```\n\n{check_ci.LEFT_OUT}\n")
+    assert page.endswith(f"```\n\n{LEFT_OUT}\n")

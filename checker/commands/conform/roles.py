@@ -1,6 +1,6 @@
 """What `conform run`, `serve` and `init` do with `--role`."""
 
-from collections.abc import Hashable, Iterator, Mapping, Sequence
+from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import chain, product
@@ -8,12 +8,9 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from junitparser import Skipped
-
 from malachi_model.checker.commands.conform import role_durability
 from malachi_model.checker.commands.conform.role_options import RoleOptions
 from malachi_model.checker.commands.conform.role_results import Results, role_checklist
-from malachi_model.checker.conform.frontend.reports.markdown import WIDTH
 from malachi_model.checker.conform.frontend.reports.terminal import last_lines
 from malachi_model.checker.conform.frontend.selection import name_matches
 from malachi_model.checker.conform.roles import default_runs, trials
@@ -408,8 +405,7 @@ def write_transcript(asked: RoleOptions, lines: Sequence[Line]) -> None:
 def write_start_error(asked: RoleOptions, said: str) -> None:
     """Write the reports for a program that did not start, so that a CI job shows the reason."""
     if asked.junit_path is not None:
-        suite = ci_formats.junit_error_suite(printable(said))
-        write_file(asked.junit_path, ci_formats.junit_xml(suite))
+        write_file(asked.junit_path, ci_formats.junit_with_error(printable(said)))
     if asked.markdown_path is not None:
         # The error is added to this page when the command ends.
         write_file(asked.markdown_path, "## Conformance: nothing was tested\n")
@@ -417,42 +413,39 @@ def write_start_error(asked: RoleOptions, said: str) -> None:
 
 def junit_report(role: str, results: Results, conclusion: Conclusion) -> str:
     """Return a JUnit file with a test case for each run that was played."""
-    cases = [ci_formats.junit_case(printable(name), role, seconds=None) for name in results.passed]
-    for name, why in results.undecided.items():
-        skipped = Skipped(printable(why))
-        cases.append(ci_formats.junit_case(printable(name), role, skipped, seconds=None))
+    case = partial(ci_formats.Case, group=role, seconds=None)
+
+    def failed(name: str, title: str, lines: Iterable[str]) -> ci_formats.Case:
+        text = "\n".join(map(printable, lines))
+        return case(name, failures=[ci_formats.Failure(printable(title), "fail", text)])
+
+    cases = [case(name) for name in results.passed]
+    cases += (case(name, skipped=why) for name, why in results.undecided.items())
     if results.failed is not None:
         name, failure = results.failed
-        text = "\n".join(map(printable, [*failure.lines(), *log_lines(failure)]))
-        result = ci_formats.junit_failure(printable(failure.title), "fail", text)
-        cases.append(ci_formats.junit_case(printable(name), role, result, seconds=None))
+        cases.append(failed(name, failure.title, [*failure.lines(), *log_lines(failure)]))
     has_one_role = len({outcome.role for outcome in results.outcomes}) == 1
     for outcome in results.outcomes:
         if outcome.has_failed and outcome.problem is not None:
-            text = "\n".join(map(printable, outcome.problem.lines()))
-            result = ci_formats.junit_failure(printable(outcome.problem.title), "fail", text)
-            cases.append(ci_formats.junit_case(outcome.name, role, result, seconds=None))
+            cases.append(failed(outcome.name, outcome.problem.title, outcome.problem.lines()))
         else:
             name = outcome.name if has_one_role else f"{outcome.name}-of-the-{outcome.role}"
-            skips = [Skipped(printable(outcome.untested))] if outcome.untested else []
-            cases.append(ci_formats.junit_case(name, role, *skips, seconds=None))
+            cases.append(case(name, skipped=outcome.untested or None))
     if results.bad_exit is not None:
-        text = "\n".join(map(printable, bad_exit_lines(results.bad_exit)))
-        result = ci_formats.junit_failure(printable(str(results.bad_exit)), "fail", text)
-        cases.append(ci_formats.junit_case("exit code", role, result, seconds=None))
-    suites = {"malachi-model conform": cases, **ci_formats.junit_verdict_suite(conclusion)}
-    return ci_formats.junit_xml(suites, ("role", role), is_strict=True)
+        cases.append(failed("exit code", str(results.bad_exit), bad_exit_lines(results.bad_exit)))
+    suites = {"malachi-model conform": cases}
+    return ci_formats.junit_report(conclusion, suites, ("role", role), is_strict=True)
 
 
 def markdown_report(conclusion: Conclusion, report: Sequence[str]) -> str:
     """Return the page for a CI job. Of a long report it has the end, which names the violation."""
-    page = [f"## Conformance: {conclusion.verdict}", "", ci_formats.markdown_verdict(conclusion)]
+    details = []
     if len(report) > PAGE_LINES:
-        page += ["", f"The job's log has {counted(len(report) - PAGE_LINES, 'earlier line')}."]
+        details += [f"The job's log has {counted(len(report) - PAGE_LINES, 'earlier line')}.", ""]
     if report:
-        shown = (cut_middle(printable(line), WIDTH) for line in report[-PAGE_LINES:])
-        page += ["", *ci_formats.code_block("\n".join(shown))]
-    return "\n".join([*page, ""])
+        shown = (cut_middle(printable(line), ci_formats.WIDTH) for line in report[-PAGE_LINES:])
+        details.append(ci_formats.code_block(*shown))
+    return ci_formats.markdown_page(f"Conformance: {conclusion.verdict}", conclusion, details)
 
 
 def role_options(given: Mapping[str, Any]) -> RoleOptions:

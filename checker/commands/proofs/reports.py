@@ -205,10 +205,8 @@ def write_ci_files(junit: Path | None, markdown: Path | None, conclusion: Conclu
         from malachi_model.checker.support import ci_formats  # noqa: PLC0415 - slow to import
 
         if junit:
-            output.write_file(
-                junit, ci_formats.junit_xml(ci_formats.junit_verdict_suite(conclusion))
-            )
+            output.write_file(junit, ci_formats.junit_report(conclusion, {}))
         if markdown:
-            block = ci_formats.markdown_verdict(conclusion)
-            output.write_file(markdown, f"## Proof: {conclusion.verdict}\n\n{block}\n")
+            heading = f"Proof: {conclusion.verdict}"
+            output.write_file(markdown, ci_formats.markdown_page(heading, conclusion))
     return conclusion.exit_code

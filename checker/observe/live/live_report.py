@@ -4,13 +4,8 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from textwrap import wrap
 from typing import get_args
 
-from junitparser import Skipped
-
-from malachi_model.checker.conform.frontend.reports.markdown import ANNOTATIONS, escape
-from malachi_model.checker.conform.frontend.reports.summary import escape_text
 from malachi_model.checker.observe.histories import history_report
 from malachi_model.checker.observe.histories.anomalies import ADVICE, HistoryVerdict, Kind
 from malachi_model.checker.observe.histories.history_checker import judge_history
@@ -20,9 +15,10 @@ from malachi_model.checker.observe.live.fault_evidence import FaultEvidence, fin
 from malachi_model.checker.observe.live.live_checklist import INTERRUPTED, run_checklist
 from malachi_model.checker.observe.live.live_run import RunFacts
 from malachi_model.checker.support import ci_formats
-from malachi_model.checker.support.ci_formats import github_annotation, junit_case, junit_failure
+from malachi_model.checker.support.ci_formats import Case, Failure, escape, github_annotation
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.verdicts import Conclusion, conclude
+from malachi_model.checker.support.wording import escape_text, wrapped
 
 RESULTS = {
     **history_report.RESULTS,
@@ -172,10 +168,7 @@ def wrap_line(line: str) -> list[str]:
         return [line]
     # GitHub takes a line that starts with `::` for a command, and a record may contain that.
     glued = line.replace(" ::", "\0::")
-    parts = wrap(
-        glued, WIDTH, subsequent_indent="  ", break_long_words=False, break_on_hyphens=False
-    )
-    return [each.replace("\0", " ") for each in parts]
+    return [each.replace("\0", " ") for each in wrapped(glued, "  ", WIDTH)]
 
 
 def json_report(result: LiveResult) -> dict[str, object]:
@@ -234,34 +227,28 @@ def _program_fields(result: LiveResult) -> dict[str, object]:
 
 def junit_report(result: LiveResult) -> str:
     """Return JUnit XML with a test for each kind of anomaly, and one for the run itself."""
-    reasons = [*result.caveats, *result.verdict.undecided_reasons()]
-    doubts = escape_text("; ".join(reasons))
-    errors = (junit_failure(escape_text(each), "error/run") for each in result.ran.problems)
-    cases = [junit_case("the run is carried out", "live", *errors, seconds=result.ran.seconds)]
+    doubts = "; ".join([*result.caveats, *result.verdict.undecided_reasons()])
+    errors = [Failure(each, "error/run") for each in result.ran.problems]
+    cases = [Case("the run is carried out", "live", errors, seconds=result.ran.seconds)]
     for kind in get_args(Kind):
-        cases.append(case := junit_case(PROMISES[kind], "live"))
-        found = [each for each in result.diagnosis.incidents if each.anomaly.kind == kind]
-        if found:
-            shown = (
-                f"{each.anomaly.first.spot}: {each.text}" for each in found[: history_report.SHOWN]
-            )
-            details = "\n".join(map(escape_text, shown))
-            case.result = [junit_failure(f"{len(found):,} {kind}", kind, details)]
-        elif doubts or result.ran.problems:
-            case.result = [Skipped(doubts or "the run was not carried out as asked")]
+        failures, skipped = [], None
+        if found := [each for each in result.diagnosis.incidents if each.anomaly.kind == kind]:
+            shown = (f"{it.anomaly.first.spot}: {it.text}" for it in found[: history_report.SHOWN])
+            failures = [Failure(f"{len(found):,} {kind}", kind, "\n".join(shown))]
+        elif doubts or errors:
+            skipped = doubts or "the run was not carried out as asked"
         elif kind == "position" and not result.verdict.calls.get("committed"):
-            case.result = [Skipped("no request of this protocol asks for a position")]
-    cases += [junit_case(name, "live", Skipped("not tested")) for name in result.ran.not_tested]
-    properties = ("setting", escape_text(result.setting)), ("topic", result.ran.topic)
-    verdict = ci_formats.junit_verdict_suite(result.conclusion)
-    return ci_formats.junit_xml({"malachi-model conform live": cases, **verdict}, *properties)
+            skipped = "no request of this protocol asks for a position"
+        cases.append(Case(PROMISES[kind], "live", failures, skipped))
+    cases += [Case(name, "live", skipped="not tested") for name in result.ran.not_tested]
+    facts = ("setting", result.setting), ("topic", result.ran.topic)
+    return ci_formats.junit_report(result.conclusion, {"malachi-model conform live": cases}, *facts)
 
 
 def markdown_report(result: LiveResult) -> str:
     """Return the text report as a Markdown list under a heading, for a CI job's summary."""
-    items = "".join(f"- {escape(each)}\n" for each in report_lines(result))
-    verdict = ci_formats.markdown_verdict(result.conclusion)
-    return f"## Live test: {result.headline}\n\n{verdict}\n\n{items}"
+    items = (f"- {escape(each)}" for each in report_lines(result))
+    return ci_formats.markdown_page(f"Live test: {result.headline}", result.conclusion, items)
 
 
 def github_annotations(result: LiveResult) -> Iterator[str]:
@@ -270,7 +257,7 @@ def github_annotations(result: LiveResult) -> Iterator[str]:
         yield github_annotation(
             "error", escape_text(result.diagnosis.cause), title="likeliest cause"
         )
-    for each in result.diagnosis.incidents[: ANNOTATIONS - 1]:
+    for each in result.diagnosis.incidents[: ci_formats.ANNOTATIONS - 1]:
         yield github_annotation("error", escape_text(result.describe(each)), title=each.title)
     if result.conclusion.verdict == "UNDECIDED":
         yield github_annotation("warning", result.conclusion.lines[0], title="undecided")

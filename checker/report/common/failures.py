@@ -36,15 +36,20 @@ def heading_line(scope: Scope, trace: Trace, which: str = "", source: str = "") 
 def broken_lines(scope: Scope, invariant: InvariantReport, harm_done: str) -> Iterator[str]:
     """Yield the lines that name a broken invariant, with its sentence and the harm."""
     yield f"broken: {invariant.name} [{invariant.clause}]"
-    sentence = next(
-        (each.sentence for each in clauses() if each.id == invariant.clause), invariant.sentence
-    )
+    sentence = rule_sentence(invariant)
     # The rule of a promise is only one way to keep it.
     is_promise = scope.is_target or invariant.name in harm.INVARIANTS
     yield wrap_sentence(
         f"Violated property: {invariant.sentence}" if is_promise else f"Rule: {sentence}", "  "
     )
     yield wrap_sentence(f"Harm: {harm_done}", "  ")
+
+
+def rule_sentence(invariant: InvariantReport) -> str:
+    """Return the sentence of an invariant's rule, or else the invariant's own."""
+    return next(
+        (each.sentence for each in clauses() if each.id == invariant.clause), invariant.sentence
+    )
 
 
 def wrap_sentence(text: str, indent: str = "") -> str:

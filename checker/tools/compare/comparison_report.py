@@ -5,8 +5,7 @@ from dataclasses import asdict, dataclass, field
 from itertools import groupby
 from typing import Literal
 
-from malachi_model.checker.conform.frontend.reports.markdown import escape
-from malachi_model.checker.support.ci_formats import markdown_verdict
+from malachi_model.checker.support.ci_formats import code_block, escape
 from malachi_model.checker.support.verdicts import Conclusion
 from malachi_model.checker.support.wording import counted, printable
 from malachi_model.checker.tools.compare import results
@@ -94,7 +93,7 @@ class ComparisonReport:
     def markdown(self) -> str:
         """Return the report as Markdown; unless verbose, cut it to fit a pull request comment."""
         before = {"heading": "### ", "line": "", "list": "- ", "run": "    "}
-        page = f"{markdown_verdict(self.conclusion)}\n\n"
+        page = f"{code_block(*self.conclusion.lines)}\n\n"
         for kind, lines in self._blocks():
             plain = printable if kind == "run" else escape
             block = "".join(f"{before[kind]}{plain(each)}\n" for each in lines)

@@ -17,13 +17,13 @@ from markdown_it import MarkdownIt
 
 from malachi_model.checker.commands.conform.roles import markdown_report
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.conform.frontend.reports.markdown import MOST_BYTES
 from malachi_model.checker.conform.roles.default_runs import default_names, races_for
 from malachi_model.checker.conform.roles.durability.fault_injection import NAMES
 from malachi_model.checker.conform.roles.under_test.serving import RoleServer, serve_role
 from malachi_model.checker.conform.roles.under_test.skeleton import role_skeleton
 from malachi_model.checker.model.common.terms import MalformedError, to_json_line
 from malachi_model.checker.model.target.formats.envelopes import read_event, role_schema
+from malachi_model.checker.support.ci_formats import MOST_BYTES
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.verdicts import Checklist, Failed, conclude
 from tests.support.adapters.roles import ROLES, play, programs_of

@@ -243,11 +243,10 @@ class FixedCheck:
             lines += ["", *map(printable, self.story)]
         text = "\n".join(lines)
         if junit:
-            write_file(junit, _junit_report(conclusion, printable(self.fixed.title), text))
+            write_file(junit, _junit_report(conclusion, self.fixed.title, text))
         if markdown:
-            page = [f"## Invariants: {conclusion.verdict}", ""]
-            page += [ci_formats.markdown_verdict(conclusion), "", *ci_formats.code_block(text), ""]
-            write_file(markdown, "\n".join(page))
+            heading, details = f"Invariants: {conclusion.verdict}", [ci_formats.code_block(text)]
+            write_file(markdown, ci_formats.markdown_page(heading, conclusion, details))
         if form == "json":
             write_json("check", self._as_json(conclusion))
             return conclusion.exit_code
@@ -286,8 +285,8 @@ def _junit_report(conclusion: Conclusion, suite: str, text: str) -> str:
     tests = []
     for item in conclusion.items:
         if isinstance(item, Failed):
-            failure = ci_formats.junit_failure(item.reason, item.kind, text)
-            tests.append(ci_formats.junit_case(item.name, suite, failure))
+            failure = ci_formats.Failure(item.reason, item.kind, text)
+            tests.append(ci_formats.Case(item.name, suite, [failure]))
         elif isinstance(item, Passed):
-            tests.append(ci_formats.junit_case(item.name, suite))
-    return ci_formats.junit_xml({suite: tests, **ci_formats.junit_verdict_suite(conclusion)})
+            tests.append(ci_formats.Case(item.name, suite))
+    return ci_formats.junit_report(conclusion, {suite: tests})

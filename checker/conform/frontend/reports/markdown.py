@@ -1,8 +1,6 @@
 """Formats a run as a Markdown summary for CI, and as GitHub annotations."""
 
-import re
 from collections.abc import Iterator
-from itertools import accumulate
 
 from malachi_model.checker.conform.frontend.reports.checklists import conclusion_of
 from malachi_model.checker.conform.frontend.reports.summary import (
@@ -13,41 +11,24 @@ from malachi_model.checker.conform.frontend.reports.summary import (
     counts_line,
 )
 from malachi_model.checker.conform.frontend.reports.terminal import ending_lines, untested_lines
-from malachi_model.checker.support.ci_formats import github_annotation, markdown_verdict
-from malachi_model.checker.support.wording import printable
-
-ANNOTATIONS = 10
-"""The most annotations of one kind that GitHub shows."""
-SPECIAL = re.compile(r"([\\`*_{}\[\]()#+!|<>~&$])")
-"""Matches the characters that start markup, an HTML entity or a formula in Markdown."""
-MOST_BYTES = 1_024 * 1_024
-"""The maximum size of a step summary that GitHub accepts."""
-LEFT_OUT_BYTES = 100
-"""The bytes reserved for the line that says how many table rows are left out."""
-WIDTH = 1_000
-"""The maximum length of a string from an adapter or a user in the report."""
+from malachi_model.checker.support import ci_formats
+from malachi_model.checker.support.ci_formats import ANNOTATIONS, escape, github_annotation
 
 
 def markdown_report(summary: Summary) -> str:
     """Return the Markdown report, with its last rows dropped to fit GitHub's size limit."""
-    above = "".join(f"{line}\n" for line in heading_lines(summary))
+    conclusion = conclusion_of(summary)
+    heading = f"Conformance: {escape(summary.implementation)}, {conclusion.verdict}"
+    above = ci_formats.markdown_page(heading, conclusion, _lines_above_rows(summary))
     below = "".join(f"\n{escape(line)}.\n" for line in untested_lines(summary))
     rows = [f"{cause_row(each, summary.rerun)}\n" for each in summary.causes]
-    taken = len((above + below).encode(errors="backslashreplace")) + LEFT_OUT_BYTES
-    sizes = accumulate(len(each.encode(errors="backslashreplace")) for each in rows)
-    shown = sum(size <= MOST_BYTES - taken for size in sizes)
+    shown = ci_formats.count_fitting(rows, beside=above + below)
     left_out = len(rows) - shown
     more = f"\n{left_out:,} more rows are left out.\n" if left_out else ""
     return above + "".join(rows[:shown]) + more + below
 
 
-def heading_lines(summary: Summary) -> Iterator[str]:
-    """Yield the lines of the Markdown report that precede the rows of its table."""
-    conclusion = conclusion_of(summary)
-    yield f"## Conformance: {escape(summary.implementation)}, {conclusion.verdict}"
-    yield ""
-    yield markdown_verdict(conclusion)
-    yield ""
+def _lines_above_rows(summary: Summary) -> Iterator[str]:
     yield f"{escape(counts_line(summary))}."
     yield ""
     if summary.interruption:
@@ -82,9 +63,3 @@ def github_annotations(summary: Summary) -> Iterator[str]:
         yield github_annotation("error", text, title="The adapter did not exit with 0")
     for line in filter(None, (summary.interruption, *untested_lines(summary))):
         yield github_annotation("warning", line, title="Not tested")
-
-
-def escape(text: str) -> str:
-    """Escape a string for Markdown, as one line of at most `WIDTH` visible characters."""
-    line = printable(" ".join(text.split()))
-    return SPECIAL.sub(r"\\\1", line if len(line) <= WIDTH else f"{line[: WIDTH - 3]}...")

@@ -12,10 +12,10 @@ from malachi_model.checker.conform.frontend.reports.summary import (
     Summary,
     causes_line,
     counts_line,
-    escape_text,
 )
 from malachi_model.checker.conform.transport.channel import Line
 from malachi_model.checker.model.malachi.calls.calls import PROFILES
+from malachi_model.checker.support.wording import escape_text
 from malachi_model.spec.clauses import sentence_of
 
 LAST = 40

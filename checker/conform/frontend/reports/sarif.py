@@ -17,10 +17,10 @@ from malachi_model.checker.conform.frontend.reports.checklists import conclusion
 from malachi_model.checker.conform.frontend.reports.summary import (
     FailureGroup,
     Summary,
-    escape_text,
 )
 from malachi_model.checker.conform.frontend.reports.terminal import ending_lines, untested_lines
 from malachi_model.checker.conform.frontend.runner.known_failures import PASSES
+from malachi_model.checker.support.wording import escape_text
 from malachi_model.spec.clauses import clause_of
 
 FORMAT = "https://json.schemastore.org/sarif-2.1.0.json"

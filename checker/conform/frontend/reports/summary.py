@@ -50,7 +50,7 @@ from malachi_model.checker.support.verdicts import (
     Failed,
     Untested,
 )
-from malachi_model.checker.support.wording import counted, printable
+from malachi_model.checker.support.wording import counted
 from malachi_model.spec.clauses import sentence_of
 
 
@@ -474,11 +474,6 @@ def causes_line(summary: Summary) -> str:
     if causes > 1:
         return f"{text}, with {causes:,} different causes"
     return f"{text}, with the same cause" if failures > 1 else text
-
-
-def escape_text(text: str) -> str:
-    """Escape unprintable characters, except newlines, so that XML and HTML accept the text."""
-    return "\n".join(map(printable, text.split("\n")))
 
 
 def counts_line(summary: Summary) -> str:

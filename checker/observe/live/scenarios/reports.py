@@ -2,16 +2,13 @@
 
 from collections.abc import Iterator, Sequence
 
-from junitparser import Skipped
-
-from malachi_model.checker.conform.frontend.reports.markdown import escape
-from malachi_model.checker.conform.frontend.reports.summary import escape_text
 from malachi_model.checker.observe.live import live_report
 from malachi_model.checker.observe.live.scenarios.experiment import Experiment, Played
 from malachi_model.checker.observe.live.scenarios.playing import TakenStep
 from malachi_model.checker.observe.live.scenarios.steps import Scenario, describe_step
 from malachi_model.checker.support import ci_formats
-from malachi_model.checker.support.ci_formats import github_annotation, junit_case, junit_failure
+from malachi_model.checker.support.ci_formats import Case, Failure, escape, github_annotation
+from malachi_model.checker.support.wording import escape_text
 
 
 def report_lines(experiment: Experiment) -> Iterator[str]:
@@ -77,28 +74,24 @@ def _run_json(played: Played) -> dict[str, object]:
 
 def junit_report(experiment: Experiment) -> str:
     """Return JUnit XML with a test for the scenario, and one for the verdict."""
-    answer = experiment.answer
-    said = escape_text(experiment.conclusion.lines[0])
-    details = "\n".join(map(escape_text, report_lines(experiment)))
-    name = escape_text(f"the scenario {experiment.scenario.name} shows no bug")
-    case = junit_case(name, "live", seconds=sum(it.result.ran.seconds for it in experiment.runs))
-    if answer == "shown":
-        case.result = [junit_failure(said, "shown", details)]
+    said, details = experiment.conclusion.lines[0], "\n".join(report_lines(experiment))
+    failures = []
+    if experiment.answer == "shown":
+        failures = [Failure(said, "shown", details)]
     elif experiment.problems:
-        problems = escape_text("; ".join(experiment.problems))
-        case.result = [junit_failure(problems, "error/run", details)]
-    elif answer == "undecided":
-        case.result = [Skipped(said)]
-    verdict = ci_formats.junit_verdict_suite(experiment.conclusion)
-    return ci_formats.junit_xml({"malachi-model conform live": [case], **verdict})
+        failures = [Failure("; ".join(experiment.problems), "error/run", details)]
+    name = f"the scenario {experiment.scenario.name} shows no bug"
+    skipped = said if experiment.answer == "undecided" else None
+    seconds = sum(it.result.ran.seconds for it in experiment.runs)
+    case = Case(name, "live", failures, skipped, seconds)
+    return ci_formats.junit_report(experiment.conclusion, {"malachi-model conform live": [case]})
 
 
 def markdown_report(experiment: Experiment) -> str:
     """Return the text report under a heading, for a CI job's summary."""
     heading = escape(f"{experiment.scenario.name}: {experiment.answer}")
-    verdict = ci_formats.markdown_verdict(experiment.conclusion)
-    block = ci_formats.code_block("\n".join(report_lines(experiment)))
-    return "\n".join([f"## Scenario {heading}", "", verdict, "", *block, ""])
+    block = ci_formats.code_block(*report_lines(experiment))
+    return ci_formats.markdown_page(f"Scenario {heading}", experiment.conclusion, [block])
 
 
 def github_annotations(experiment: Experiment) -> Iterator[str]:
