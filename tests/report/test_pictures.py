@@ -20,13 +20,12 @@ from malachi_model.checker.report.diagrams import (
     drawings,
     render_svg,
 )
-from malachi_model.checker.report.malachi.bugs.stories import FieldRow, Story, state_tables, stories
+from malachi_model.checker.report.malachi.bugs.stories import Story, initial_fields, stories
 from malachi_model.checker.report.malachi.runs.sequence_diagrams import (
     SequenceDiagram,
     sequence_svg,
 )
 from malachi_model.checker.report.malachi.runs.shown_steps import Message, ShownStep
-from malachi_model.checker.search.report import InvariantReport, Move, Trace
 from malachi_model.checker.tools.explain.by_name import explanation_of
 from testbed import screenshots
 
@@ -173,31 +172,11 @@ def test_a_view_catches_up_by_a_refresh(made: tuple[GraphDrawing, ...]) -> None:
     assert "refresh" in told
 
 
-def test_a_board_shows_all_of_a_state_and_marks_what_a_step_changed() -> None:
-    """A board is the table of one state. A row is (field, value, previous value if it changed).
+def test_the_initial_state_begins_with_the_fields_that_change() -> None:
+    """The fields c and d exist only for a while, and e never changes."""
+    states = [{"e": "z", "a": 0, "d": "y"}, {"e": "z", "a": 1, "c": "x"}, {"e": "z", "a": 1}]
 
-    The fields c and d exist only for a while, but have a row in every state. e never changes, and
-    is listed apart.
-    """
-    moves = (
-        Move("go", "one goes", {"a": 1, "b": 0, "c": "x", "e": "z"}),
-        Move("go", "it goes again", {"a": 1, "b": 2, "e": "z"}),
-    )
-    broken = InvariantReport("a_law", "RNG-1", "It holds.", "broken")
-
-    boards = state_tables(Trace({"a": 0, "b": 0, "d": "y", "e": "z"}, moves, broken))
-
-    assert boards.states == (
-        (FieldRow("a", "0"), FieldRow("b", "0"), FieldRow("d", "y"), FieldRow("c", "")),
-        (
-            FieldRow("a", "1", "0"),
-            FieldRow("b", "0"),
-            FieldRow("d", "", "y"),
-            FieldRow("c", "x", ""),
-        ),
-        (FieldRow("a", "1"), FieldRow("b", "2", "0"), FieldRow("d", ""), FieldRow("c", "", "x")),
-    )
-    assert boards.still == (FieldRow("e", "z"),)
+    assert [*initial_fields(states).items()] == [("a", "0"), ("d", "y"), ("c", ""), ("e", "z")]
 
 
 def test_a_picture_follows_the_light_or_dark_colour_scheme() -> None:

@@ -198,12 +198,12 @@ def test_a_trace_that_the_rules_do_not_confirm_is_an_internal_error(golden) -> N
         confirm_violation(counters(), Trace(first.parts, trace.moves[1:], trace.law), invariant)
 
 
-def test_a_story_tells_what_changed_and_how_to_see_it_again(golden) -> None:
+def test_a_story_tells_what_changed(golden) -> None:
     """A printed trace shows each step's changes, and the command that reproduces it."""
     trace = search(counters(laws=(below(2),))).trace
     assert trace is not None
 
-    golden("check", format_trace(trace, "malachi-model check counters"))
+    golden("check", format_trace(trace))
 
 
 PRINT_REPORT = """

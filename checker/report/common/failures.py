@@ -1,12 +1,11 @@
 """The short form of a counterexample, with which a failed check ends."""
 
 from collections.abc import Iterator
-from textwrap import fill
 
 from malachi_model.checker.model.malachi.guarantees import harm
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.report import InvariantReport, Trace
-from malachi_model.checker.support.wording import counted
+from malachi_model.checker.support.wording import counted, wrapped
 from malachi_model.spec.clauses import clauses
 
 WIDTH = 100
@@ -56,11 +55,4 @@ def wrap_sentence(text: str, indent: str = "") -> str:
     """Wrap a sentence with a hanging indent, keeping a command at its end on one line."""
     first, command, rest = text.partition("malachi-model ")
     glued = first + f"{command}{rest}".replace(" ", "\0")
-    return fill(
-        glued,
-        WIDTH,
-        initial_indent=indent,
-        subsequent_indent=f"{indent}  ",
-        break_long_words=False,
-        break_on_hyphens=False,
-    ).replace("\0", " ")
+    return "\n".join(wrapped(indent + glued, f"{indent}  ", WIDTH)).replace("\0", " ")

@@ -44,6 +44,7 @@ from malachi_model.checker.tools.explorer.stepping.screen_types import (
     Screen,
     ScreenRequest,
     ShownViolation,
+    lesson_guide,
     spec_rule_violation,
 )
 from malachi_model.checker.tools.explorer.stepping.stages import (
@@ -377,22 +378,7 @@ def guide_of(walk: Walk) -> Guide | None:
     taken, done = walk.tokens[: walk.at], walk.at - len(lesson.given)
     # The first step at which the reader has left that run, if any.
     back = next((at for at, each in enumerate(taken) if planned[at : at + 1] != (each,)), None)
-    if back is not None:
-        said = "That can happen too, but the lesson goes another way. Look around, or go back."
-        return Guide(lesson.question, said, back=back)
-    if done < 0:
-        return Guide(lesson.question, f"The lesson begins after step {len(lesson.given)}.")
-    if done < len(lesson.tasks):
-        return Guide(lesson.question, lesson.tasks[done].text, f"{done + 1} of {len(lesson.tasks)}")
-    names = list(lessons())
-    return Guide(
-        lesson.question,
-        lesson.ending,
-        answers=lesson.answers,
-        beside=lesson.beside,
-        what_if=lesson.what_if,
-        following="".join(names[names.index(walk.given.open) + 1 :][:1]),
-    )
+    return lesson_guide(lessons(), walk.given.open, len(lesson.given), done, back)
 
 
 def _fields(value: Any) -> dict[str, object]:  # noqa: ANN401 - any part of a screen

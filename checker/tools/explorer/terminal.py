@@ -6,10 +6,9 @@ from dataclasses import replace
 from itertools import groupby, zip_longest
 from pathlib import Path
 from shutil import get_terminal_size
-from textwrap import wrap
 
 from malachi_model.checker.support.output import flush_stdout, is_terminal, say
-from malachi_model.checker.support.wording import printable
+from malachi_model.checker.support.wording import printable, wrapped
 from malachi_model.checker.tools.explorer import screens
 from malachi_model.checker.tools.explorer.stepping.open_run import SECONDS
 from malachi_model.checker.tools.explorer.stepping.screen_types import (
@@ -227,9 +226,7 @@ def wrap_lines(lines: Iterable[str], width: int) -> Iterator[str]:
     """Wrap lines at spaces to `width` columns, escape control characters, and drop blank lines."""
     for line in (printable(each) for some in lines for each in some.split("\n")):
         indent = " " * (len(line) - len(line.lstrip()))
-        yield from wrap(
-            line, width, subsequent_indent=indent, break_long_words=False, break_on_hyphens=False
-        )
+        yield from wrapped(line, indent, width)
 
 
 class Terminal:

@@ -63,9 +63,7 @@ def counterexample_page(story: stories.Story) -> nodes.section:
     facts = (*stories.facts_before_run(found), *stories.facts_after_run(found), *found.grounds)
     for label, text in facts:
         known[label].append(text)
-    # The initial state: the fields that the run changes, and those that stay as they are.
-    variables = (*story.tables.states[0], *story.tables.still)
-    start = (row([[each.place], [each.now]]) for each in variables)
+    start = (row([[place], [value]]) for place, value in told.start.items())
     verdict = paragraph(
         "This violates ", code(invariant.name), f" [{invariant.rule_id}]: {invariant.sentence}"
     )

@@ -1,9 +1,8 @@
 """Presents the shortest counterexample of an invariant as text, Markdown, tables and a diagram."""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, dataclass, field, replace
 from itertools import pairwise
-from textwrap import wrap
 from typing import TYPE_CHECKING, NamedTuple
 
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
@@ -22,7 +21,6 @@ from malachi_model.checker.report.malachi.bugs.explanations import (
 from malachi_model.checker.report.malachi.runs import sequence_diagrams
 from malachi_model.checker.report.malachi.runs.counterexamples import (
     displayed_trace,
-    printed_trace,
     trace_json,
 )
 from malachi_model.checker.report.malachi.runs.modes import mode_in_words
@@ -35,7 +33,7 @@ from malachi_model.checker.search.model import Parts
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.differences import differences, shown
 from malachi_model.checker.support.processes import map_in_workers
-from malachi_model.checker.support.wording import FOREVER, step_lines
+from malachi_model.checker.support.wording import FOREVER, step_lines, wrapped
 
 UNBROKEN = "No seeded defect or known bug violates it. Only its unit tests do (tests/spec)."
 
@@ -71,6 +69,7 @@ class DisplayedRun:
     legend: tuple[str, ...] = ()
     """The paragraphs above the steps: what happened, and what the names mean."""
     scene: SequenceDiagram | None = None
+    start: Mapping[str, str] = field(default_factory=dict)
 
     def message_lines(self, number: int) -> list[str]:
         """Return the lines on the messages and marks of step `number`, counted from 1."""
@@ -187,7 +186,7 @@ def plain_facts(title: str, said: Sequence[tuple[str, str]]) -> Iterator[str]:
 
 def wrap_text(text: str, width: int) -> list[str]:
     """Wrap a string to `width` columns, breaking only at whitespace."""
-    return wrap(text, width, break_long_words=False, break_on_hyphens=False) or [""]
+    return wrapped(text, width=width) or [""]
 
 
 def change_lines(rows: tuple[FieldChange, ...]) -> Iterator[str]:
@@ -270,7 +269,8 @@ def displayed_run(found: Explanation, record: ExpectedSearch, trace: Trace) -> D
     scene = diagram_of_steps(tuple(story.run.steps), story.model.name)
     opening = " ".join(["What happened:", *story.opening()])
     scene = replace(scene, opening=opening)
-    changes = step_changes(printed_trace(scope, trace))
+    states = story.states()
+    changes = step_changes(states)
     notes = [f"breaks {invariant.name} [{invariant.clause}]"]
     notes += (
         [] if trace.loop is None else [f"from step {trace.loop + 1} on, the steps repeat for ever"]
@@ -290,6 +290,7 @@ def displayed_run(found: Explanation, record: ExpectedSearch, trace: Trace) -> D
         trace=trace_json(displayed_trace(scope, trace)),
         legend=(opening, story.legend(story.step_lines())),
         scene=scene,
+        start=initial_fields(states),
     )
 
 
@@ -321,9 +322,8 @@ def as_json(found: Explanation, told: DisplayedRun) -> dict[str, object]:
     }
 
 
-def step_changes(trace: Trace) -> Iterator[tuple[FieldChange, ...]]:
-    """Yield for each step of a trace a row for each field that it changed."""
-    states = [trace.initial, *(move.parts for move in trace.moves)]
+def step_changes(states: Sequence[Parts]) -> Iterator[tuple[FieldChange, ...]]:
+    """Yield for each step of a run a row for each field that it changed."""
     for before, after in pairwise(states):
         changed = (each for name in before for each in differences(before[name], after[name], name))
         changes = (
@@ -392,57 +392,13 @@ def _rich_run(found: Explanation, told: DisplayedRun) -> Iterator["RenderableTyp
     yield Text(f"See it again: {told.again}")
 
 
-@dataclass(frozen=True, slots=True)
-class FieldRow:
-    """One row of a state table: a field and its value."""
-
-    place: str
-    now: str
-    before: str | None = None
-    """The value before the step; None if the step did not change it."""
-
-
-@dataclass(frozen=True, slots=True)
-class StateTables:
-    """All states of a trace, as tables of fields and values."""
-
-    states: tuple[tuple[FieldRow, ...], ...]
-    """One table per state, the initial one first.
-
-    All have the same rows: the fields that some step changes.
-    """
-    still: tuple[FieldRow, ...]
-    """The fields of the state that keep their value during the whole trace."""
-
-
-def state_tables(trace: Trace) -> StateTables:
-    """Return the states of a trace as tables of fields and values.
-
-    The trace's states must already be in display form, as `printed_trace` returns them.
-    """
-    moves = (move.parts for move in trace.moves)
-    states = [field_texts(variables) for variables in (trace.initial, *moves)]
+def initial_fields(states: Sequence[Parts]) -> dict[str, str]:
+    """Return the initial value of each field of a run, first of those that the run changes."""
+    texts = [{name: shown(value) for name, value in state.items()} for state in states]
     # In some scopes a place is there only for a while.
-    places = list(dict.fromkeys(place for state in states for place in state))
-    moving = [each for each in places if len({state.get(each, "") for state in states}) > 1]
-    first = tuple(FieldRow(place, states[0].get(place, "")) for place in moving)
-    later = (tuple(field_rows(moving, *ends)) for ends in pairwise(states))
-    still = (FieldRow(place, states[0][place]) for place in places if place not in moving)
-    return StateTables((first, *later), tuple(still))
-
-
-def field_texts(variables: Parts) -> dict[str, str]:
-    """Return each field of a state as a string."""
-    return {name: shown(value) for name, value in variables.items()}
-
-
-def field_rows(
-    places: list[str], before: dict[str, str], after: dict[str, str]
-) -> Iterator[FieldRow]:
-    """Yield a table row for each field, with its new value and its old one if it changed."""
-    for place in places:
-        old, new = before.get(place, ""), after.get(place, "")
-        yield FieldRow(place, new, None if old == new else old)
+    places = dict.fromkeys(place for state in texts for place in state)
+    moving = [each for each in places if len({state.get(each, "") for state in texts}) > 1]
+    return {place: texts[0].get(place, "") for place in (*moving, *places)}
 
 
 @dataclass(frozen=True, slots=True)
@@ -452,7 +408,6 @@ class Story:
     found: Explanation
     told: DisplayedRun
     svg: str
-    tables: StateTables
     trace: Trace
 
     @property
@@ -472,23 +427,17 @@ def stories(chosen: Sequence[Explanation], workers: int = 2) -> Iterator[Story]:
         yield Story(chosen[index], *made)
 
 
-def _search_story(found: Explanation) -> tuple[DisplayedRun, str, StateTables, Trace]:
+def _search_story(found: Explanation) -> tuple[DisplayedRun, str, Trace]:
     """Search for an explanation's counterexample; return its display forms and its trace."""
-    trace = search(expected_search_for(found).build()).trace
-    assert trace is not None, f"{found.name} is pinned to a trace"
-    story = build_story(found, trace)
-    return story.told, story.svg, story.tables, trace
-
-
-def build_story(found: Explanation, trace: Trace) -> Story:
-    """Return an explanation with its known counterexample as text, diagram and tables."""
     record = expected_search_for(found)
+    trace = search(record.build()).trace
+    assert trace is not None, f"{found.name} is pinned to a trace"
     notes = [f"The run violates {trace.law.clause}: {trace.law.sentence}"]
     notes += [] if trace.loop is None else [f"From step {trace.loop + 1} on, the steps repeat."]
     told = displayed_run(found, record, trace)
     assert told.scene is not None, "a displayed counterexample has a diagram"
     svg = sequence_diagrams.sequence_svg(told.scene, f"{record.name} {record.title}", notes)
-    return Story(found, told, svg, state_tables(printed_trace(scope_of(record), trace)), trace)
+    return told, svg, trace
 
 
 def expected_search_for(found: Explanation) -> ExpectedSearch:

@@ -7,7 +7,6 @@ would get.
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
-from functools import partial
 from itertools import pairwise
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -20,7 +19,7 @@ from malachi_model.checker.report.malachi.runs.malachi_stories import (
 )
 from malachi_model.checker.report.malachi.runs.marked_steps import MarkedRun
 from malachi_model.checker.report.malachi.runs.shown_steps import ShownStep
-from malachi_model.checker.report.malachi.runs.state_texts import label_text, state_text
+from malachi_model.checker.report.malachi.runs.state_texts import label_text
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.differences import diff_lines
@@ -34,12 +33,9 @@ if TYPE_CHECKING:
     from malachi_model.checker.model.cases.exporting import ExportedRun
 
 
-def format_trace(trace: Trace, command: str | None = None, steps: Sequence[ShownStep] = ()) -> str:
-    """Format a trace as text that ends with the broken invariant and any rerun `command`.
-
-    `steps` has the messages of each step, if they are known.
-    """
-    return "\n".join(_trace_lines(trace, command, steps or steps_without_messages(trace)))
+def format_trace(trace: Trace) -> str:
+    """Format a trace that has no story: its steps, and then the broken invariant."""
+    return "\n".join(_trace_lines(trace, trace, ["nothing changes"]))
 
 
 def steps_without_messages(trace: Trace) -> list[ShownStep]:
@@ -47,24 +43,15 @@ def steps_without_messages(trace: Trace) -> list[ShownStep]:
     return [ShownStep(label_text(move.label, trace.initial)) for move in trace.moves]
 
 
-def _trace_lines(
-    trace: Trace,
-    command: str | None,
-    steps: Sequence[ShownStep],
-    unchanged: Sequence[str] = ("nothing changes",),
-) -> Iterator[str]:
-    """Yield each step with its messages and changes, and then the invariant that breaks."""
-    states = [trace.initial, *(move.parts for move in trace.moves)]
-    details = [
-        [f"  {line}" for line in (*step.lines(), *(diff_lines(before, after) or unchanged))]
-        for step, (before, after) in zip(steps, pairwise(states), strict=True)
-    ]
-    yield from step_lines([step.label for step in steps], details, loop=trace.loop)
+def _trace_lines(trace: Trace, shown: Trace, unchanged: Sequence[str] = ()) -> Iterator[str]:
+    """Yield each step with its changes, as `shown` has them, and then the invariant that breaks."""
+    states = pairwise([shown.initial, *(move.parts for move in shown.moves)])
+    details = [[f"  {line}" for line in diff_lines(*ends) or unchanged] for ends in states]
+    labels = [step.label for step in steps_without_messages(trace)]
+    yield from step_lines(labels, details, loop=trace.loop)
     if trace.remark:
         yield trace.remark
     yield _violation_line(trace)
-    if command is not None:
-        yield f"See it again: {command}"
 
 
 def displayed_trace(scope: Scope, trace: Trace) -> Trace:
@@ -73,19 +60,13 @@ def displayed_trace(scope: Scope, trace: Trace) -> Trace:
     return replace(trace, initial=scope.show(trace.initial), moves=moves)
 
 
-def printed_trace(scope: Scope, trace: Trace) -> Trace:
-    """Return a trace with its states in the notation of reports, which is not that of JSON."""
-    return displayed_trace(replace(scope, show=partial(state_text, show=scope.show)), trace)
-
-
 def trace_report(scope: Scope, trace: Trace, command: str, steps: Sequence[ShownStep] = ()) -> str:
     """Format a counterexample as text, with the rule of its invariant and a rerun command.
 
     Pass `steps` if the scope's own model cannot replay the trace, as after a symbolic search.
     """
     if scope.is_target:  # most steps change only what is not shown: jobs, and messages in flight
-        shown = displayed_trace(scope, trace)
-        lines = _trace_lines(shown, None, steps_without_messages(trace), ())
+        lines = _trace_lines(trace, displayed_trace(scope, trace))
         return _with_spec_rule([*first_run_lines(scope, trace), *lines], trace, command)
     if steps:
         return story_report(RunStory(scope, scope.build(), trace, MarkedRun(steps)), command)

@@ -115,10 +115,13 @@ class RunStory:
         """Whether its short form leaves out changes of state."""
         return sum(map(len, self._changes())) > ROOM
 
-    def _changes(self) -> list[tuple[str, ...]]:
+    def states(self) -> list[Parts]:
+        """Return the initial state and the state after each step, in the notation of reports."""
         states = [self.trace.initial, *(move.parts for move in self.trace.moves)]
-        texts = (state_text(state, self.scope.show) for state in states)
-        return [diff_lines(before, after) for before, after in pairwise(texts)]
+        return [state_text(state, self.scope.show) for state in states]
+
+    def _changes(self) -> list[tuple[str, ...]]:
+        return [diff_lines(before, after) for before, after in pairwise(self.states())]
 
     def step_lines(self, *, is_whole: bool = True) -> list[str]:
         """Return the numbered steps, each with its messages, its changes and its mark."""

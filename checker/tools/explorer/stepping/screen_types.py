@@ -1,11 +1,11 @@
 """What the explorer is asked, and the screens with which it answers."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from malachi_model.checker.tools.explorer.stepping import subjects
-from malachi_model.checker.tools.explorer.stepping.lessons import LessonAnswer
+from malachi_model.checker.tools.explorer.stepping.lessons import Lesson, LessonAnswer
 from malachi_model.checker.tools.explorer.stepping.open_run import ViolationSearch
 from malachi_model.checker.tools.explorer.stepping.stages import Choice
 from malachi_model.checker.tools.explorer.views.costs import user_impact
@@ -194,6 +194,28 @@ class Screen:
     words: dict[str, str] = field(default_factory=dict)
     """The words of the picture with their meanings, unless they are the documented protocol's."""
     film: Film | None = None
+
+
+def lesson_guide(
+    course: Mapping[str, Lesson], name: str, first_step: int, done: int, back: int | None
+) -> Guide:
+    """Return a lesson's text after `done` tasks, which is negative before its `first_step`."""
+    lesson, names = course[name], list(course)
+    if back is not None:
+        said = "That can happen too, but the lesson goes another way. Look around, or go back."
+        return Guide(lesson.question, said, back=back)
+    if done < 0:
+        return Guide(lesson.question, f"The lesson begins after step {first_step}.")
+    if done < len(lesson.tasks):
+        return Guide(lesson.question, lesson.tasks[done].text, f"{done + 1} of {len(lesson.tasks)}")
+    return Guide(
+        lesson.question,
+        lesson.ending,
+        answers=lesson.answers,
+        beside=lesson.beside,
+        what_if=lesson.what_if,
+        following="".join(names[names.index(name) + 1 :][:1]),
+    )
 
 
 def spec_rule_violation(

@@ -7,7 +7,7 @@ from functools import cache
 
 from malachi_model.checker.model.target.playing.stage import small_layout
 from malachi_model.checker.tools.explorer.stepping.lessons import target_lessons
-from malachi_model.checker.tools.explorer.stepping.screen_types import Guide
+from malachi_model.checker.tools.explorer.stepping.screen_types import Guide, lesson_guide
 from malachi_model.checker.tools.explorer.stepping.subjects import SPECIFIED
 from malachi_model.checker.tools.explorer.target.target_routine import next_by_itself
 from malachi_model.checker.tools.explorer.target.target_walk import (
@@ -62,25 +62,8 @@ def guide_of(walk: TargetWalk) -> Guide | None:
     subject = walk.subject
     if not subject.lesson or walk.rule != subject.rule:
         return None
-    lesson = target_lessons()[subject.lesson]
     # `followed` counts the first steps that are the lesson's own.
     has_left = walk.is_midway or walk.followed < len(walk.steps)
-    if has_left and walk.followed < len(subject.recorded):
-        said = "That can happen too, but the lesson goes another way. Look around, or go back."
-        return Guide(lesson.question, said, back=walk.followed)
-    # Each task begins at a stop, so this is the current task's number, from 1.
-    number = bisect_right(subject.stops, len(walk.steps))
-    if number == 0:
-        return Guide(lesson.question, f"The lesson begins after step {subject.stops[0]}.")
-    if number <= len(lesson.tasks):
-        progress = f"{number} of {len(lesson.tasks)}"
-        return Guide(lesson.question, lesson.tasks[number - 1].text, progress)
-    names = list(target_lessons())
-    return Guide(
-        lesson.question,
-        lesson.ending,
-        answers=lesson.answers,
-        beside=lesson.beside,
-        what_if=lesson.what_if,
-        following="".join(names[names.index(subject.lesson) + 1 :][:1]),
-    )
+    back = walk.followed if has_left and walk.followed < len(subject.recorded) else None
+    done = bisect_right(subject.stops, len(walk.steps)) - 1  # each task begins at a stop
+    return lesson_guide(target_lessons(), subject.lesson, subject.stops[0], done, back)
