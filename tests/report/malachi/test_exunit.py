@@ -18,7 +18,7 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS, RANKED_PROTOCOL_BUGS, source_of
 from malachi_model.checker.model.malachi.bugs.today import STATUSES, status_of
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
-from malachi_model.checker.report.malachi.bugs.bug_tests import server_test
+from malachi_model.checker.report.malachi.bugs.bug_tests import server_test, server_test_name
 from malachi_model.checker.report.malachi.exunit.elixir_files import HELPER
 from malachi_model.checker.report.malachi.exunit.elixir_steps import (
     NoHelperError,
@@ -137,8 +137,10 @@ def test_the_files_are_laid_out_as_the_formatter_does(checkout):
 
 
 @needs_elixir
-def test_the_version_guards_list_exactly_the_functions_that_the_files_call():
-    sources = sorted((ELIXIR.parents[1] / "checker/report/malachi/exunit").rglob("*.exs"))
+def test_the_version_guards_list_exactly_the_functions_that_the_files_call(tmp_path):
+    for bug in filter(server_test, BUGS.values()):
+        (tmp_path / server_test_name(bug)).write_text(server_test(bug), "utf-8")
+    sources = [*tmp_path.iterdir(), ELIXIR.parents[1] / "checker/report/malachi/exunit" / HELPER]
 
     done = in_checkout(ELIXIR, "elixir", "called_functions.exs", *sources)
 

@@ -7,12 +7,14 @@ A test can see a fix only if it runs the module that the fix changes. There are 
 - A conformance scenario calls Malachi's `Broker` through an adapter.
 """
 
+import re
 from importlib.resources import files
 
 from malachi_model.checker.model.malachi.bugs.bugs import FIRST, Bug
 from malachi_model.checker.model.malachi.bugs.today import status_of
 from malachi_model.checker.report.malachi import exunit
 from malachi_model.checker.report.malachi.exunit.version_guard import version_guard
+from malachi_model.checker.support.inputs import shipped_toml
 
 RUN_BY_GENERATED_TESTS = {"Broker", "Metadata", "ReplicatedMetadata"}
 RUN_BY_SCENARIOS = {"Broker"}
@@ -33,7 +35,12 @@ def server_test(bug: Bug) -> str:
     path = files(exunit) / "server_tests" / server_test_name(bug)
     if not path.is_file():
         return ""
-    return version_guard(path.name, "BrokerServer") + path.read_text("utf-8")
+    parts = shipped_toml(exunit.__name__, "server_parts.toml")
+    own = path.read_text("utf-8").removesuffix("end\n")
+    # Elixir warns of a private function that nothing calls.
+    helpers = [code for name, code in parts["helpers"].items() if re.search(rf"\b{name}\(", own)]
+    with_setup = own.replace('  test "', f'{parts["setup"]}\n  test "', 1)
+    return version_guard(path.name, "BrokerServer") + "\n".join([with_setup, *helpers]) + "end\n"
 
 
 def reach_of_test(bug: Bug) -> str:

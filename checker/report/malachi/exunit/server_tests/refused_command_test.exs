@@ -5,17 +5,6 @@ defmodule Malachi.RefusedCommandTest do
   alias Malachi.Cluster.{MetadataServer, ReplicationServer}
   alias Malachi.Log.Record
 
-  @moduletag :tmp_dir
-  @range {"events", 0}
-
-  setup do
-    cluster = :"metadata_#{System.unique_integer([:positive])}"
-    {:ok, log} = MetadataServer.start(cluster)
-    on_exit(fn -> MetadataServer.delete(log) end)
-    {:ok, {:ok, @range}} = MetadataServer.command(log, {:create_topic, "events", 4})
-    %{cluster: cluster, log: log}
-  end
-
   test "records that are acknowledged while two nodes know different brokers are all stored",
        context do
     winner = start_node(context, [start_store(context, :store1)])
@@ -33,27 +22,4 @@ defmodule Malachi.RefusedCommandTest do
     {:ok, records} = BrokerServer.read(winner, @range, 0, 10)
     assert Enum.map(records, & &1.value) == ["first", "second"]
   end
-
-  defp start_store(context, name) do
-    options = [name: name, directory: Path.join(context.tmp_dir, "#{name}")]
-    start_supervised!({ReplicationServer, options}, id: name)
-    {name, node()}
-  end
-
-  # The long interval keeps the timers out of the test: only `reconcile_now` refreshes the node.
-  defp start_node(context, stores) do
-    {:ok, server} =
-      BrokerServer.start_link(context.tmp_dir,
-        brokers: stores,
-        replication_factor: length(stores),
-        metadata_cluster: context.cluster,
-        brokers_refresh_interval: 60_000
-      )
-
-    :ok = BrokerServer.reconcile_now(server)
-    server
-  end
-
-  defp produce(server, value),
-    do: BrokerServer.produce(server, "events", [Record.new(value, key: "key")])
 end
