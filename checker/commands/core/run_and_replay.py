@@ -18,11 +18,9 @@ from malachi_model.checker.commands.core.case_checklists import (
 )
 from malachi_model.checker.commands.file_verdicts import JudgeOutcome
 from malachi_model.checker.commands.options import (
-    FOLDER,
-    OUT_ALIASES,
-    AliasedOption,
     Format,
     format_option,
+    output_option,
 )
 from malachi_model.checker.model.cases.call_cases import run_case
 from malachi_model.checker.model.cases.case_files import error_with_location, parse, read
@@ -71,12 +69,9 @@ VERDICTS = {
 @click.command("run", hidden=True)
 @click.argument("paths", nargs=-1, required=True, metavar="PATH...")
 @click.option("--story", "is_told", is_flag=True, help="Show each step and what it changed.")
-@click.option(
+@output_option(
     "--out",
     "folder",
-    cls=AliasedOption,
-    aliases=OUT_ALIASES,
-    type=FOLDER,
     help="Save each run in this folder, as a recording (.jsonl) and as states in the Informal Trace"
     " Format (.itf.json).",
 )

@@ -29,7 +29,7 @@ from malachi_model.checker.commands.core.shared.protocols import (
     chosen_protocol,
     protocol_of,
 )
-from malachi_model.checker.commands.options import FILE, FOLDER, int_option, seconds
+from malachi_model.checker.commands.options import FILE, int_option, seconds
 from malachi_model.checker.model.cases.scope_cases import NO_INVARIANT
 from malachi_model.checker.model.malachi.scopes.naming import tolerated_counterexamples
 from malachi_model.checker.model.scopes.scope_types import Scope
@@ -98,12 +98,9 @@ from malachi_model.checker.versions.watched_edits import WatchedEdits
     " swarm runs, which repeat a few kinds of operations.",
 )
 @click.option("--max-seconds", type=seconds, help="Stop after this many seconds.")
-@click.option(
+@options.output_option(
     "--out",
     "folder",
-    cls=options.AliasedOption,
-    aliases=options.OUT_ALIASES,
-    type=FOLDER,
     help="Save the failing run in this folder as a case (.toml), as a recording (.jsonl), and as"
     " states in the Informal Trace Format (.itf.json). With a SCOPE, the longest run is saved if"
     " none fails. Without a SCOPE, the failing run is also saved as entries for scopes.toml"
@@ -335,12 +332,10 @@ GraphFormat = Literal["dot", "graphml", "json"]
     help="With --project, merge two states only if the same behaviour can follow from both.",
 )
 @int_option("--max-states", default=20_000, said="Fail if the graph has more states.")
-@click.option(
+@options.output_option(
     "-o",
     "--out",
     "output",
-    cls=options.AliasedOption,
-    aliases=options.OUT_ALIASES,
     type=FILE,
     help="Write to this file instead of standard output.",
 )

@@ -16,7 +16,7 @@ from malachi_model.checker.commands.conform.run_options import repair_arguments
 from malachi_model.checker.commands.conform.run_reports import today
 from malachi_model.checker.commands.observe.cluster_report import report_lines
 from malachi_model.checker.commands.observe.cluster_verdict import cluster_checklist
-from malachi_model.checker.commands.options import FILE, FOLDER
+from malachi_model.checker.commands.options import FILE
 from malachi_model.checker.conform.frontend.checking.variants import OF_FRONTENDS
 from malachi_model.checker.conform.frontend.reports.summary import shell_command
 from malachi_model.checker.conform.frontend.runner import configuration
@@ -242,11 +242,8 @@ class ClusterOptions:
     help="Describe in full each known bug that occurred, and list the branches of the reference"
     " implementation that no run reached.",
 )
-@click.option(
+@options.output_option(
     "--out",
-    cls=options.AliasedOption,
-    aliases=options.OUT_ALIASES,
-    type=FOLDER,
     help="Save failing runs as cases in this folder. Mismatches with the specification go into the"
     " subfolder `departures`, and known bugs into `holes`.",
 )

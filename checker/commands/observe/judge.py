@@ -21,11 +21,9 @@ from malachi_model.checker.commands.file_verdicts import (
 from malachi_model.checker.commands.observe.judge_logs import judge_logs
 from malachi_model.checker.commands.options import (
     FILE,
-    FOLDER,
-    OUT_ALIASES,
-    AliasedOption,
     Format,
     format_option,
+    output_option,
     repair_options,
 )
 from malachi_model.checker.observe.file_kinds import Input, Kind, detect_input, is_regular_file
@@ -109,12 +107,9 @@ class FileGroup:
 @click.option(
     "--story", "is_told", is_flag=True, help="For cases, show each step and what it changed."
 )
-@click.option(
+@output_option(
     "--out",
     "folder",
-    cls=AliasedOption,
-    aliases=OUT_ALIASES,
-    type=FOLDER,
     help="For cases, save each run in this folder as a recording (.jsonl) and as states in the"
     " Informal Trace Format (.itf.json).",
 )

@@ -8,11 +8,9 @@ import click
 
 from malachi_model.checker.commands.options import (
     FILE,
-    FOLDER,
-    OUT_ALIASES,
-    AliasedOption,
     format_option,
     int_option,
+    output_option,
     repairs_named,
     seconds,
 )
@@ -161,11 +159,8 @@ def age(text: str) -> float:
     is_flag=True,
     help="With --demo and --scenario, apply all repairs to the demo cluster.",
 )
-@click.option(
+@output_option(
     "--out",
-    cls=AliasedOption,
-    aliases=OUT_ALIASES,
-    type=FOLDER,
     default="malachi-live",
     envvar="MALACHI_LIVE_OUT",
     help="The folder for the history and the HTML report. The default is $MALACHI_LIVE_OUT, or"

@@ -11,9 +11,8 @@ import click
 
 from malachi_model.checker.commands.options import (
     FILE,
-    OUT_ALIASES,
-    AliasedOption,
     int_option,
+    output_option,
     seconds,
     size,
 )
@@ -108,10 +107,8 @@ def read_cookie(path: Path | None) -> bytes:
 
 @click.command()
 @click.argument("node")
-@click.option(
+@output_option(
     "--out",
-    cls=AliasedOption,
-    aliases=OUT_ALIASES,
     required=True,
     type=click.Path(dir_okay=False, allow_dash=True, path_type=Path),
     help="Write the log to this file, or to standard output if FILE is `-`.",

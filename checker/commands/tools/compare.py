@@ -9,7 +9,7 @@ from typing import Any
 import click
 
 from malachi_model.checker.commands import options
-from malachi_model.checker.commands.options import FOLDER, format_option_for, seconds
+from malachi_model.checker.commands.options import format_option_for, seconds
 from malachi_model.checker.support.output import claim_folder, complain, say, write_file, write_json
 from malachi_model.checker.support.verdicts import conclude
 from malachi_model.checker.tools.compare import comparison
@@ -67,12 +67,9 @@ SAVED = re.compile(r"difference-[0-9]+-(old|new)\.toml")
     show_default=True,
     help="Stop the work on each scope, counterexample or scenario after this many seconds.",
 )
-@click.option(
+@options.output_option(
     "--out",
     "folder",
-    cls=options.AliasedOption,
-    aliases=options.OUT_ALIASES,
-    type=FOLDER,
     help="Save each difference in this folder as a case, which `judge` can replay.",
 )
 @click.option("-v", "--verbose", "is_verbose", is_flag=True, help="Print long lists in full.")
