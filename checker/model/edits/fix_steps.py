@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from malachi_model.checker.model.edits.fix_watcher import try_guided_runs
 from malachi_model.checker.model.malachi.bugs.bugs import FIRST
-from malachi_model.checker.model.malachi.bugs.plan import FixStep, bugs_closed_by
+from malachi_model.checker.model.malachi.bugs.plan import FIX_ORDER, FixStep, bugs_closed_by
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.fixes.fix_check import (
     CASES,
@@ -16,7 +16,7 @@ from malachi_model.checker.model.malachi.fixes.fix_check import (
     closed_cases,
     script_named,
 )
-from malachi_model.checker.model.malachi.fixes.fix_results import FixResult, Harm, name_of
+from malachi_model.checker.model.malachi.fixes.fix_results import FixResult, Harm, name_of, recorded
 from malachi_model.checker.model.malachi.fixes.local_fixes import LOCAL_FIXES, todays_rules_with
 from malachi_model.checker.model.malachi.scopes.naming import name_of_run
 from malachi_model.checker.search.report import collector_paused
@@ -40,8 +40,9 @@ def comparison_of(step: FixStep) -> Comparison:
 
 
 def compare_step(step: FixStep, stored_runs: Sequence[str]) -> FixResult:
-    """Run all trials on a step."""
-    comparison, seed = comparison_of(step), step.number * SEEDS_OF_A_STEP
+    """Run all trials on a step. It keeps its recorded seeds, even if its number has changed."""
+    comparison, old = comparison_of(step), recorded().results.get(step.after)
+    seed = old.first_seed if old else step.number * SEEDS_OF_A_STEP
     with collector_paused():
         prefixes = comparison.try_prefixes((*CASES.values(), *stored_runs))
         comparison.try_short_runs()
@@ -61,6 +62,7 @@ def compare_step(step: FixStep, stored_runs: Sequence[str]) -> FixResult:
         guided_runs,
         prefixes,
         len(comparison.worse),
+        seed,
         rules_hash(step),
     )
 
@@ -78,6 +80,16 @@ def replay_step(step: FixStep, result: FixResult, stored_runs: Sequence[str]) ->
     return replace(
         result, closes=closed_cases(comparison.after), harms=harms, worse_runs=worse_runs
     )
+
+
+def step_that_ends(step: FixStep, run: str) -> FixStep | None:
+    """Return the first later step after which a run is no worse than it was before `step`."""
+    for later in FIX_ORDER[step.number :]:
+        comparison = Comparison(todays_rules_with(step.before), todays_rules_with(later.after))
+        comparison.try_script(script_named(run))
+        if not comparison.worse:
+            return later
+    return None
 
 
 def is_current(step: FixStep, result: FixResult) -> bool:

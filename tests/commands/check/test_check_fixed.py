@@ -158,7 +158,7 @@ def test_a_bare_name_assumes_no_other_fix_of_its_step(capsys):
     assert check() == Exit.BROKEN
     report = capsys.readouterr().out
     assert "by our changes: fetch-topic.\n" in report
-    assert "release it together with no-replay, keep-edge and known-ends" in report
+    assert "release it together with stale-head, no-replay, keep-edge" in report
 
 
 @pytest.mark.slow
@@ -188,6 +188,22 @@ def test_a_fix_that_works_only_in_a_topics_first_range_fails(capsys):
     report = capsys.readouterr().out
     assert "the case mute-ancestor after a split" in report
     assert check(*replay_in(report)) == Exit.BROKEN
+
+
+@pytest.mark.slow
+def test_the_known_harm_of_a_finished_step_is_mentioned_and_fails_nobody(capsys, monkeypatch):
+    def try_whole_runs(trial, scopes):
+        for script in map(script_named, scopes):
+            if script.steps:
+                trial.try_script(script)
+
+    monkeypatch.setattr(FixTrial, "try_prefixes", try_whole_runs)
+    monkeypatch.setattr(FixTrial, "try_random_runs", lambda *_, **__: None)
+    monkeypatch.setattr(FixedCheck, "parts", FixedCheck._single_runs)  # noqa: SLF001 - no scopes
+    declare(*(bug for step in FIX_ORDER[:3] for bug in step.closes))
+
+    assert check() == Exit.OK
+    assert "order made worse" in " ".join(capsys.readouterr().out.split())
 
 
 @pytest.mark.long

@@ -117,13 +117,24 @@ class FixedCheck:
             for case in cases_of(fix.bug):
                 item = Passed(f"the case {case} after a split", 1, "case")
                 yield Part(item, partial(FixTrial.try_case_after_a_split, case=case))
-        for number, name in enumerate((*recorded().harmful_runs, *CASES.values()), 1):
+        reported = self._reported_runs()
+        stored = [run for run in recorded().harmful_runs if run not in reported]
+        for number, name in enumerate((*stored, *CASES.values()), 1):
             try_prefixes = partial(FixTrial.try_prefixes, scopes=[name])
             yield Part(Passed(f"stored script {number}", 1, "stored script"), try_prefixes)
         for first in self.seeds[::BATCH]:
             count = min(BATCH, self.seeds.stop - first)
             item = Passed(f"seeds {first} to {first + count - 1}", count, "random run")
             yield Part(item, partial(FixTrial.try_random_runs, count=count, first_seed=first))
+
+    def _reported_runs(self) -> set[str]:
+        """Return the runs that the finished steps of our order are known to make worse.
+
+        They would fail everybody who follows that order, so the verdict only mentions them.
+        """
+        results = recorded().results
+        finished = (results[changes] for changes in results if changes <= self.fixed.changes)
+        return {run for result in finished for run in result.harms.values()}
 
     def run(self, workers: int) -> None:
         """Do the parts, and collect the checklist."""
@@ -212,6 +223,11 @@ class FixedCheck:
         limits = ["This checks a model, not Malachi's code. A rare harm can escape it."]
         if self.fixed.own:
             limits.append("A partial fix can pass, because few runs may meet its bug.")
+        if self.is_whole and (reported := self._reported_runs()):
+            limits.append(
+                f"It leaves out {counted(len(reported), 'stored run')} that these steps of our"
+                " order made worse: see `findings --plan`."
+            )
         costs = [COSTS[cost] for cost in Harm if any(cost in it.costs for it in self.results)]
         if costs:
             limits.append(f"The fixes have a cost: in some run {', or '.join(costs)}.")

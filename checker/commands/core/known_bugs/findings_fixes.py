@@ -125,7 +125,9 @@ def _step_lines(step: FixStep, result: FixResult) -> Iterator[str]:
     yield f"Step {step.number}: {step.name}"
     yield from fact_lines({"For": ", ".join(step.closes), "What we tried": trials_in_words(result)})
     for example in result.harms.values():
-        yield from ("", "   A run that gets worse:")
+        later = fix_steps.step_that_ends(step, example)
+        until = f"until step {later.number} ({later.name})" if later else "even after the last step"
+        yield from ("", f"   A run that is worse {until}:")
         yield from _run_lines(example, step.before, step.after)
 
 

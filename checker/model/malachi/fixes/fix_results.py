@@ -49,6 +49,7 @@ class FixResult:
     guided_runs: int
     prefixes: int
     worse_runs: int
+    first_seed: int
     rules_hash: str
     """The hash of the rules and fixes that were compared."""
 
@@ -97,6 +98,7 @@ def recorded() -> FixRecord:
             entry["guided_runs"],
             entry["prefixes"],
             entry["worse_runs"],
+            entry["first_seed"],
             entry["rules_hash"],
         )
         for name, entry in content["results"].items()

@@ -50,7 +50,7 @@ def trials_in_words(result: FixResult) -> str:
     )
     if result.harms:
         harms = ", or ".join(HARMS[harm] for harm in result.harms)
-        said += f" {counted(result.worse_runs, 'run')} got WORSE: {harms}."
+        said += f" {counted(result.worse_runs, 'run')} got WORSE (`--fixes` shows how): {harms}."
     else:
         said += " None got worse, but other runs may."
     if result.costs:

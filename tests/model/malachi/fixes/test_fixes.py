@@ -178,6 +178,14 @@ def test_a_step_that_does_harm_is_recorded_with_a_run_that_shows_it(monkeypatch)
     assert fix_steps.replay_step(step, result, ()) == result
 
 
+def test_a_worse_run_is_followed_to_the_step_that_ends_its_harm():
+    """A late binding is applied anyway, but today a replayed command hides that for a while."""
+    step = step_of(BUGS["stale-replay"])
+    late = next(run for run in HARMFUL_RUNS if "bind_topic_policy is late" in run)
+
+    assert fix_steps.step_that_ends(step, late) == step_of(BUGS["late-binding"])
+
+
 def test_a_script_that_the_comparison_never_sees_confirms_the_place_of_open_at_edge():
     """In the script, retention deletes two segments, and the deletion of the older one is lost."""
     table = tomllib.loads((ROOT / "tests/data/half-sweep.toml").read_text("utf-8"))
@@ -268,13 +276,14 @@ def compared_steps(monkeypatch):
     return steps
 
 
+@pytest.mark.slow
 def test_the_command_prints_the_step_and_the_run_against_option_a(compared_steps, capsys, golden):
     assert run(["findings", "counter-off-edge", "--fixes"]) == 0
 
     printed = capsys.readouterr().out
     assert compared_steps == [step_of(BUGS["counter-off-edge"])]
     assert "the copies of rec-c0" in printed
-    golden("findings", printed)
+    golden("findings", printed[printed.index("Option A") :])
 
 
 @pytest.mark.slow
