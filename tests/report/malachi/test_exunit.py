@@ -199,7 +199,7 @@ def test_a_comment_says_what_a_user_suffers_the_repair_and_what_is_imitated(chec
     text = (checkout / "test" / "holes" / "forgotten_fence_test.exs").read_text("utf-8")
     words = " ".join(text.replace("#", "").split())
 
-    assert "Repair keep-latch (REP-18, step 8 of the plan)" in words
+    assert "Repair keep-latch (REP-18, step 3 of the plan)" in words
     golden("findings", words, HELPER)
 
 
