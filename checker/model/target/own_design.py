@@ -98,11 +98,12 @@ def own_items(
             yield from items_of_invariants(
                 {name: ways}, evidence, is_optional=not has_searched_malachi
             )
-            yield Untested(f"{name} in random runs", "only scopes check it", is_optional=True)
         elif ran_target:
             yield from items_of_invariants({name: ways}, evidence, is_optional=is_optional)
         else:
             yield Untested(name, "only for the target protocol", is_optional=True)
+    for name in sorted(of_malachi):
+        yield Untested(f"{name} in random runs", "only scopes check it", is_optional=True)
     for name in OWN.helpers:
         reason = "a rule, or an import that the file calls, is taken for a helper"
         yield Untested(f"{name} by itself", reason, is_optional=True)
