@@ -6,7 +6,6 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from malachi_model.checker.model.target.simulator.new_requests import NEW_REQUESTS
 from malachi_model.checker.support.verdicts import Checklist, Item, Passed, Untested, conclude
 from malachi_model.checker.support.wording import counted, listed
 from malachi_model.checker.versions.evidence import Evidence
@@ -25,6 +24,7 @@ NO_DEADLINE = "it gave no request a deadline in a liveness phase"
 def limits_of_own_design() -> Iterator[str]:
     """Yield a sentence on the replaced invariants and on the new requests, if there are any."""
     from malachi_model.checker.model.target.invariants.invariant_checker import OWN
+    from malachi_model.checker.model.target.simulator.new_requests import NEW_REQUESTS
 
     if replaced := [invariant.__name__ for invariant in OWN.replacing]:
         yield f"You have replaced {listed(replaced)}."
