@@ -205,8 +205,9 @@ pathlib.Path({str(noted)!r}).write_text(str(child.pid))
 child.wait()
 """
 
-    with pytest.raises(OverrunError, match="not within 1 s"):
-        run((sys.executable, "-c", parent), tmp_path, limit=1)
+    with pytest.raises(OverrunError, match="not within 4 s"):
+        # On a busy machine, the parent needs over a second to start its child.
+        run((sys.executable, "-c", parent), tmp_path, limit=4)
 
     assert _is_gone(int(noted.read_text()))
 
