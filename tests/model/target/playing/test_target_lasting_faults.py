@@ -4,6 +4,8 @@
 `edited(module, old, new)` takes a guard out of a role, to show that the test depends on it.
 """
 
+import pytest
+
 from malachi_model.checker.model.target.defects.arrangements import (
     acknowledge_without_one,
     first_replicas,
@@ -17,21 +19,30 @@ from testbed.defects.target_edits import edited
 from tests.support.target.target_stage import Stage, batch, either, kind
 
 
-def test_a_frontend_that_waits_for_a_primary_that_is_cut_off_breaks_liveness():
-    """The edit keeps resetting the count of a primary's silent ticks, so it is never given up."""
+# This edit keeps resetting the count of a primary's silent ticks, so it is never given up.
+WAITS_FOR_EVER = "jobs", "silence=job.silence if is_same else 0", "silence=0"
 
-    def violations():
-        found = []
-        for seed in range(4):
-            stage = Stage()
-            stage.produce("a")
-            plan = Serve(seed, ("t",), cuts_off_a_primary=True)
-            found += play_script(stage.network.layout, [*stage.script, plan]).broken
-        return found
 
-    assert violations() == []
-    with edited("jobs", "silence=job.silence if is_same else 0", "silence=0"):
-        assert "every_valid_request_succeeds" in violations()
+def violations_with_a_cut_off_primary(**settings):
+    found = []
+    for seed in range(4):
+        stage = Stage(**settings)
+        stage.produce("a")
+        plan = Serve(seed, ("t",), cuts_off_a_primary=True)
+        found += play_script(stage.network.layout, [*stage.script, plan]).broken
+    return found
+
+
+@pytest.mark.parametrize("settings", [{}, {"patience": 10, "timeout": 22}], ids=["default", "slow"])
+def test_a_frontend_that_waits_for_a_primary_that_is_cut_off_breaks_liveness(settings):
+    assert violations_with_a_cut_off_primary(**settings) == []
+    with edited(*WAITS_FOR_EVER):
+        assert "every_valid_request_succeeds" in violations_with_a_cut_off_primary(**settings)
+
+
+def test_a_request_may_time_out_if_its_timeout_is_too_short_for_two_waits():
+    with edited(*WAITS_FOR_EVER):
+        assert violations_with_a_cut_off_primary(patience=10, timeout=21) == []
 
 
 def test_a_produce_gets_past_a_lost_disk_that_is_the_only_one_not_suspected():
