@@ -321,7 +321,7 @@ def go_on(cluster: DetailedSimulation, seed: int, segments: int) -> list[Line]:
     for one in sorted(cluster.situation().listed.segments)[:-segments]:
         cluster.apply(DeleteSegment(one))
         cluster.remove(one, sorted(cluster.copies(one)))
-    cluster.flush_changes(is_in_call=False)
+    cluster.flush_changes()
     _, *events, _ = event_log_lines(run)
     cluster.backend = replace(cluster.backend, told=None)
     for kept in (run.steps, run.seen, run.acknowledged):

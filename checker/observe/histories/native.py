@@ -394,6 +394,11 @@ def parse_cursor(value: object, name: str) -> str:
     return str(value) if any(numbers) or not numbers else START
 
 
+def cursor_json(cursor: object) -> object:
+    """Convert a cursor of the reference to its JSON form in a history."""
+    return list(cursor) if isinstance(cursor, tuple) else cursor
+
+
 def quote(value: object) -> str:
     """Format a value as JSON for an error message, truncated if it is long."""
     text = json.dumps(value, ensure_ascii=False)

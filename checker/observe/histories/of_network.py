@@ -11,7 +11,7 @@ from typing import Any
 from malachi_model.checker.model.target.invariants.batches import is_refused, with_keys
 from malachi_model.checker.model.target.invariants.truth import range_name
 from malachi_model.checker.model.target.simulator.actions import Ask
-from malachi_model.checker.observe.histories.native import FORMAT
+from malachi_model.checker.observe.histories.native import FORMAT, cursor_json
 from malachi_model.reference.target.messages import (
     Commit,
     Committed,
@@ -25,7 +25,7 @@ from malachi_model.reference.target.messages import (
 )
 from malachi_model.reference.target.values import Address, RequestId
 from malachi_model.spec.replies import Refusal
-from malachi_model.spec.vocabulary import ConsumeCursor, Cursor, Page, Placement, RangeId, Record
+from malachi_model.spec.vocabulary import Cursor, Page, Placement, RangeId, Record
 
 Line = dict[str, Any]
 
@@ -101,13 +101,13 @@ class _Writer:
                 ]
             case Consume(range_id, cursor):
                 is_final = client in self.final_readers
-                asked = {"from": _cursor_json(cursor), "final": is_final}
+                asked = {"from": cursor_json(cursor), "final": is_final}
                 return [{"op": "consume", **self._stream_fields(range_id), **asked}]
             case Commit(group, range_id, cursor):
                 key = (group, range_id)
                 if not is_refused(result):
                     self.highest[key] = max(cursor, self.highest.get(key, cursor))
-                asked = {"group": group, "cursor": _cursor_json(cursor)}
+                asked = {"group": group, "cursor": cursor_json(cursor)}
                 return [{"op": "commit", **self._stream_fields(range_id), **asked}]
             case GetCommitted(group, range_id):
                 return [{"op": "committed", **self._stream_fields(range_id), "group": group}]
@@ -128,11 +128,11 @@ class _Writer:
                 skipped = sum(skip.offsets or 0 for skip in skips)
                 page = {
                     "records": [_record_json(each) for each in records],
-                    "cursor": _cursor_json(cursor),
+                    "cursor": cursor_json(cursor),
                 }
                 return {"ok": number, **page, "skipped": skipped}
             case Committed(cursor):
-                return {"ok": number, "cursor": None if cursor is None else _cursor_json(cursor)}
+                return {"ok": number, "cursor": cursor_json(cursor)}
             case _ if isinstance(operation, Commit):
                 # A commit below another one is confirmed too, but need not become the position.
                 is_highest = operation.cursor == self.highest[operation.group, operation.range_id]
@@ -165,7 +165,3 @@ def _topic_name(root: RangeId) -> str:
 def _record_json(record: Record) -> Line:
     key = None if record.key is None else record.key.decode("latin-1")
     return {"key": key, "value": record.value.decode("latin-1")}
-
-
-def _cursor_json(cursor: ConsumeCursor) -> str | list[int]:
-    return list(cursor) if isinstance(cursor, Cursor) else cursor

@@ -14,6 +14,7 @@ from malachi_model.checker.model.malachi.cluster.cluster import records_text
 from malachi_model.checker.model.malachi.cluster.state import range_named
 from malachi_model.checker.model.malachi.guarantees import facts
 from malachi_model.checker.model.malachi.guarantees.facts import Fact
+from malachi_model.checker.observe.histories.native import cursor_json
 from malachi_model.checker.observe.simulation.run_types import Note, RequestOutcome, SeedRun
 from malachi_model.checker.support.wording import counted
 from malachi_model.spec.vocabulary import Page, Record, TopicName
@@ -28,11 +29,6 @@ class PendingProduce:
     left: int
     """How many of the records are still unanswered."""
     is_ok: bool = True
-
-
-def cursor_json(cursor: object) -> object:
-    """Convert a consumer's cursor to its JSON form in a client history."""
-    return list(cursor) if isinstance(cursor, tuple) else cursor
 
 
 def records_json(records: Iterable[Record]) -> list[dict[str, str | None]]:

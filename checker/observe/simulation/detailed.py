@@ -6,7 +6,6 @@ is the implementation that runs a frontend.
 """
 
 from collections.abc import Sequence
-from itertools import count
 
 from malachi_model.checker.model.malachi.calls.calls import Answered, Arguments, Call
 from malachi_model.checker.model.malachi.calls.environment import with_plane
@@ -61,7 +60,6 @@ class DetailedSimulation(Simulation):
 
         The view is kept too, so that Python does not reuse its `id`.
         """
-        self._read_numbers, self._is_in_call = count(), False
         self._installed: PlaneSnapshot | None = None
         """The read of the control plane that the latest refresh began to install."""
         self.rules = with_changes(self.rules, {"install": self._install_and_note})
@@ -84,7 +82,7 @@ class DetailedSimulation(Simulation):
 
     def end_step(self) -> None:
         """Add the step's last changes of control plane and stores to the run."""
-        self.flush_changes(is_in_call=False)
+        self.flush_changes()
 
     def answer(
         self, call: Call, front: Frontend, args: Arguments, functions: Callbacks
@@ -92,7 +90,7 @@ class DetailedSimulation(Simulation):
         """Make a call on the implementation that runs the current frontend, and judge the call."""
         node = self.nodes[self.name]
         read = self._reads.pop(id(args["view"]), (None, None))[1] if "view" in args else None
-        node.incarnation, self._is_in_call = self.incarnation, True
+        node.incarnation = self.incarnation
         first_step, steps = len(self.run.steps), self.run.steps
         try:
             return node.call(self, call.name, front, args, functions, read)
@@ -104,7 +102,6 @@ class DetailedSimulation(Simulation):
                     each._replace(read=self._installed) if isinstance(each, CallRecord) else each
                     for each in steps[first_step:]
                 ]
-            self._is_in_call = False
             if self.run.mismatch and not self.run.events_until_mismatch:
                 self.run.events_until_mismatch = len(self.events) + 1
 
@@ -117,7 +114,7 @@ class DetailedSimulation(Simulation):
 
     def note(self, text: str) -> None:
         """Add a line of text to the run's description, after the changes so far."""
-        self.flush_changes(is_in_call=self._is_in_call)
+        self.flush_changes()
         self.run.steps.append(run_types.Note(self.time, text))
 
     def on_view_read(self, view: View) -> View:
@@ -125,9 +122,9 @@ class DetailedSimulation(Simulation):
 
         The copy's Python `id` later links a call's argument to this read.
         """
-        self.flush_changes(is_in_call=False)
+        self.flush_changes()
         copy = replace(view)
-        read = PlaneSnapshot(self.time, next(self._read_numbers), self.backend, {**self.indexes})
+        read = PlaneSnapshot(self.time, self.backend, {**self.indexes})
         self._reads[id(copy)] = copy, read
         self.run.steps.append(read)
         return copy
@@ -138,16 +135,14 @@ class DetailedSimulation(Simulation):
         if isinstance(happening, Applied | Replied | Copied):
             self.happenings.append(happening)
 
-    def flush_changes(self, *, is_in_call: bool) -> list[Happening]:
+    def flush_changes(self) -> list[Happening]:
         """Add the buffered changes of control plane and stores to the run, and return them."""
-        if not self.happenings:
-            return []
         happened, self.happenings = self.happenings, []
         for change in happened:
             if isinstance(change, Applied):
                 self._log_command(change)
             elif isinstance(change, Copied):
-                self.run.steps += self._store_steps(change, is_in_call=is_in_call)
+                self.run.steps += self._store_steps(change)
         return happened
 
     def _log_command(self, applied: Applied) -> None:
@@ -158,10 +153,10 @@ class DetailedSimulation(Simulation):
         vnode = None if topic is None else vnodes.route(applied.after, topic)
         if vnode is not None:
             self.indexes[vnode] = self.indexes.get(vnode, 0) + 1
-            entry = (self.indexes[vnode], command, applied.reply, applied.caller)
+            entry = (self.indexes[vnode], command, applied.reply)
             self.run.steps.append(run_types.PlaneEntry(self.time, vnode, *entry))
 
-    def _store_steps(self, change: Copied, *, is_in_call: bool) -> list[StoreStep]:
+    def _store_steps(self, change: Copied) -> list[StoreStep]:
         """Return the steps that a store logs when its copy of a segment changes.
 
         Creating or truncating a fenced copy also logs a fence. A new copy replaces what the broker
@@ -171,8 +166,7 @@ class DetailedSimulation(Simulation):
         action, log, sent = change.action, change.log, change.dispatch
         step = StoreStep(self.time, change.broker, action, change.segment_id, log, change.reply)
         if sent is not None:
-            planned = sent if action == "append" and not is_in_call else None
-            return [step._replace(records=sent.records, dispatch=planned, reached=change.reached)]
+            return [step._replace(records=sent.records, reached=change.reached)]
         is_closed = action != "fence" and log is not None and log.fenced
         is_replaced = action == "copy" and change.before is not None
         dropped = [step._replace(name="drop", log=None)] if is_replaced else []

@@ -28,12 +28,7 @@ from malachi_model.checker.model.malachi.calls.rules import Rules, view_with_own
 from malachi_model.checker.model.malachi.calls.wire_values import LoggedView, empty_unread_vnodes
 from malachi_model.checker.model.malachi.cluster.cluster import TIMEOUT
 from malachi_model.checker.model.malachi.cluster.state import POLICIES
-from malachi_model.checker.model.malachi.guarantees.internal_events import (
-    Applied,
-    Copied,
-    Happening,
-    Replied,
-)
+from malachi_model.checker.model.malachi.guarantees.internal_events import Happening, Replied
 from malachi_model.checker.observe.logs.calls import logged_calls
 from malachi_model.checker.observe.logs.calls.logged_calls import LoggedCall, Mismatch, reply_json
 from malachi_model.checker.observe.simulation import run_types
@@ -46,7 +41,7 @@ from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command, OtherCommand
 from malachi_model.spec.maps import Map
-from malachi_model.spec.replies import CommandReply, Sealed
+from malachi_model.spec.replies import CommandReply
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Count, Dispatch, Offset, RangeId
 
@@ -73,7 +68,7 @@ class Host(Protocol):
     def tell(self, held: View, command: Command) -> tuple[View, CommandReply]:
         """Send a command to the control plane, and return the sender's new view and the reply."""
 
-    def flush_changes(self, *, is_in_call: bool) -> list[Happening]:
+    def flush_changes(self) -> list[Happening]:
         """Add the buffered changes of control plane and stores to the run, and return them."""
 
 
@@ -116,16 +111,15 @@ class SimulatedFrontend:
             self.shown = front
             self.allowed = [front] if self.allowed else []
         if host.happenings:
-            host.flush_changes(is_in_call=False)
+            host.flush_changes()
         is_state_known = front is self.shown and (not self.allowed or self.allowed[0] is front)
         if is_state_known and op not in member.own and op != "open":
             return self._call_reference(host, op, args, functions, read)
         step_index = len(run.steps)
         effects = ClusterEffects(host, front.view, functions, is_remote=not member.is_local)
         before = run.blank if op == "open" else self.shown
-        output = member.call(
-            self.name, op, run.blank if op == "open" else front, args, effects, log
-        )
+        start = run.blank if op == "open" else front
+        output = member.call(self.name, op, start, args, effects, log)
         is_crashed = isinstance(output.reply, Crashed)
         self.shown = before if is_crashed else output.front
         record = CallRecord(
@@ -137,12 +131,9 @@ class SimulatedFrontend:
         run.calls += 1
         allowed_before = self.allowed
         if mismatch := self._judge(run, record, output, effects.authorities):
-            key = (
-                (op, CRASH)
-                if is_crashed
-                else known_failure_key(op, mismatch, run.schedule.shape.known)
-            )
-            if key in run.schedule.shape.known:
+            known = run.schedule.shape.known
+            key = (op, CRASH) if is_crashed else known_failure_key(op, mismatch, known)
+            if key in known:
                 run.known.add(key)
                 self._resume_judging(run, op, allowed_before, output)
             else:
@@ -201,12 +192,9 @@ class SimulatedFrontend:
         elif output.front is not None and before:
             # An adapter does not report which of its new offset counters are guesses.
             shown = frontend_in_state(before[0], state_of(output.front))
-            self.allowed = logged_calls.variants_with_guesses(
-                shown, {*shown.offsets} - {*before[0].offsets}
-            )
-            self.allowed = [
-                replace(each, guessed=each.guessed | shown.guessed) for each in self.allowed
-            ]
+            new_counters = {*shown.offsets} - {*before[0].offsets}
+            variants = logged_calls.variants_with_guesses(shown, new_counters)
+            self.allowed = [replace(one, guessed=one.guessed | shown.guessed) for one in variants]
         else:
             run.unjudged.add(
                 f"{self.name} does not show its state, so a known failure ends its run"
@@ -345,29 +333,22 @@ class ClusterEffects(PredictionEffects):
 
         An append or a read times out if the current action supplies no function for it.
         """
-        host, exchange = self._host, Exchanged(effect, TIMEOUT, False)
+        host, exchange = self._host, Exchanged(effect, TIMEOUT)
         if isinstance(effect, environment.CommandEffect):
             # An adapter does not send its view along.
             view, reply = host.tell(self._view if view is BLANK.view else view, effect.command)
-            self._view, happened = view, host.flush_changes(is_in_call=True)
+            self._view, happened = view, host.flush_changes()
             (replied,) = (each for each in happened if isinstance(each, Replied))
-            is_done = any(isinstance(each, Applied) for each in happened)
             topic = vnodes.topic_of(effect.command) if replied.is_answered else None
             vnode = None if topic is None else vnodes.route(host.backend.authority, topic)
             answer = environment.CommandAnswer(reply, self._view_change(replied))
             self.authorities.append(host.backend.authority)
             brings_view = replied.is_answered and host.rules.bring is not view_with_own_command
             new_view = replied.came if brings_view else None
-            exchange = Exchanged(effect, answer, is_done, host.indexes.get(vnode), view=new_view)
+            exchange = Exchanged(effect, answer, host.indexes.get(vnode), new_view)
         elif isinstance(effect, environment.ReplicateEffect) and self._functions.has_callback(kind):
-            got = self._functions.replicate(dispatch_of(effect))
-            stored = [
-                each for each in host.flush_changes(is_in_call=True) if isinstance(each, Copied)
-            ]
-            is_done = bool(stored) and not isinstance(stored[0].reply, Sealed)
-            exchange = Exchanged(
-                effect, got, is_done, None, stored[0].reached if stored else frozenset()
-            )
+            exchange = Exchanged(effect, self._functions.replicate(dispatch_of(effect)))
+            host.flush_changes()
         elif isinstance(effect, environment.ReadEffect) and self._functions.has_callback(kind):
             got = self._functions.read(effect.primary, effect.segment, effect.offset, effect.max)
             exchange = Exchanged(effect, got)

@@ -16,14 +16,13 @@ from malachi_model.reference.store import Log
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command
 from malachi_model.spec.replies import CommandReply
-from malachi_model.spec.vocabulary import Broker, Dispatch, Record, SegmentId, VnodeId
+from malachi_model.spec.vocabulary import Broker, Record, SegmentId, VnodeId
 
 
 class PlaneSnapshot(NamedTuple):
     """The state of the control plane at the moment when it was read."""
 
     time: int
-    number: int
     backend: Backend
     indexes: dict[VnodeId, int]
 
@@ -33,12 +32,8 @@ class Exchanged(NamedTuple):
 
     effect: Effect
     answer: Any
-    is_done: bool = True
-    """Whether the command, append or read took effect, regardless of its answer."""
     entry: int | None = None
     """If this is a command, its index in the control plane's replicated log."""
-    reached: frozenset[Broker] = frozenset()
-    """If this is an append, the followers that received the batch."""
     view: View | None = None
     """If this is a command, the view that came with its answer."""
 
@@ -69,8 +64,6 @@ class PlaneEntry(NamedTuple):
     number: int
     command: Command
     reply: CommandReply
-    caller: str
-    """The frontend whose call applied the command; empty if no call did."""
 
 
 class StoreStep(NamedTuple):
@@ -85,9 +78,8 @@ class StoreStep(NamedTuple):
     reply: Any = None
     records: tuple[Record, ...] = ()
     """The records that the store received, from a frontend or from the primary."""
-    dispatch: Dispatch | None = None
-    """The batch as `produce_plan` planned it, if this append came from such a plan."""
     reached: frozenset[Broker] = frozenset()
+    """The followers that received the batch."""
 
 
 class Note(NamedTuple):

@@ -435,15 +435,10 @@ class Simulation(ObservedCluster, Traced):
         triggered = self.history.holes
         harms = self.run.isolated if KNOWN.is_isolated(invariant, triggered) else self.run.harm
         if all(each.invariant != invariant for each in harms):
-            kind, rule_id = (
-                KINDS.get(invariant, "wrong answer"),
-                clause_cited(INVARIANTS[invariant]),
-            )
+            kind = KINDS.get(invariant, "wrong answer")
+            rule_id = clause_cited(INVARIANTS[invariant])
             answer = next(each for each in answers if invariant in broken_invariants([each]))
             text = describe_answer(answer, invariant) + (words and f' (in the step "{words}")')
-            harms.append(
-                ClientHarm(
-                    kind, rule_id, text, invariant, KNOWN.protocol_bugs_of(invariant, triggered)
-                )
-            )
+            bugs = KNOWN.protocol_bugs_of(invariant, triggered)
+            harms.append(ClientHarm(kind, rule_id, text, invariant, bugs))
             self.note(f"this breaks {invariant}")
