@@ -2,6 +2,7 @@
 
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
+from typing import Any
 
 from malachi_model.checker.observe.live.connections import LiveNode, Nodes
 from malachi_model.checker.observe.live.frames import ApiKey, Fields
@@ -15,6 +16,7 @@ MARKER, AUDITOR = "marker", "auditor"
 """How the names of the clients begin that write the last records, and read the topic anew."""
 PAGES = 3
 """The number of pages that a consumer group's member reads before the next member takes over."""
+OpaqueCursor = Any
 
 
 class TopicReader(ABC):
@@ -81,3 +83,42 @@ class TopicClient(ABC):
     async def primary_of(self, _number: int, /) -> LiveNode | None:
         """Return the primary of an active range; None if it is not known. Raises CallError."""
         return None
+
+
+class CursorClient(TopicClient):
+    """A client for which any node serves reads, and one cursor covers the whole topic."""
+
+    reports_expiry = False
+
+    @abstractmethod
+    async def fetch(
+        self, name: str, node: LiveNode | None, most: int, cursor: OpaqueCursor, **extra: object
+    ) -> tuple[list[Fields], OpaqueCursor]:
+        """Fetch a page, and record the call with the `extra` fields. Raises CallError."""
+
+    def new_reader(self, name: str) -> TopicReader:
+        """Return a reader that asks the nodes in turn."""
+        return CursorReader(self, name, None)
+
+    def new_final_readers(self) -> list[TopicReader]:
+        """Return one reader per node, to read the whole topic when the run ends."""
+        nodes = enumerate(self.nodes.in_use, 1)
+        return [CursorReader(self, f"{AUDITOR} {number}", node) for number, node in nodes]
+
+
+class CursorReader(TopicReader):
+    """A reader that pages through the topic by cursor, at one node or at all nodes in turn."""
+
+    def __init__(self, client: CursorClient, name: str, node: LiveNode | None) -> None:
+        super().__init__(name)
+        self._client, self._node = client, node
+        self._cursor: OpaqueCursor = None
+
+    async def read(self, most: int, *, is_final: bool = False) -> bool:
+        """Read the next page, add its values to `got`, and return whether it was empty."""
+        extra = {"final": True} if is_final else {}
+        records, self._cursor = await self._client.fetch(
+            self.name, self._node, most, self._cursor, **extra
+        )
+        self.got.update(each["value"] for each in records)
+        return not records

@@ -287,10 +287,8 @@ class LiveNode:
 
     def back_off(self, seconds: float, why: str) -> None:
         """Block new connections to this node for at least `seconds`, and keep the reason `why`."""
-        self._backoff_until, self._backoff_reason = (
-            max(self._backoff_until, monotonic() + seconds),
-            why,
-        )
+        self._backoff_until = max(self._backoff_until, monotonic() + seconds)
+        self._backoff_reason = why
 
     def end_run(self, why: str) -> None:
         """End the run for a problem that the user must fix. Only the first one is reported."""

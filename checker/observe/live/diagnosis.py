@@ -16,14 +16,12 @@ from functools import cached_property
 from pathlib import Path
 from typing import NamedTuple
 
-import orjson
-
 from malachi_model.checker.observe.histories.anomalies import Anomaly, Sighting
 from malachi_model.checker.observe.histories.history_checker import judge_history
-from malachi_model.checker.observe.histories.native import OUTCOMES, Promise, read_events
+from malachi_model.checker.observe.histories.native import Promise, read_events
 from malachi_model.checker.observe.live.clients import AUDITOR, MARKER, NO_TOPIC
 from malachi_model.checker.observe.live.frames import Fields
-from malachi_model.checker.observe.live.timeline import FaultSpan, note_fault
+from malachi_model.checker.observe.live.timeline import FaultSpan, note_fault, recorded_lines
 from malachi_model.checker.support.wording import listed
 
 UNDELIVERED, SKIPPED, GONE = "never delivered", "skipped by a reader", "gone after it was read"
@@ -111,21 +109,17 @@ class Diagnosis:
 
     def _read_history(self, path: Path) -> None:
         """Read a history, and collect its faults and the outcomes of its calls."""
-        under_way: dict[int, Fields] = {}
-        with path.open("rb") as file:
-            for number, line in enumerate(map(orjson.loads, file), 1):
-                self._times.append(line.get("time", 0) / 1000)
-                if "format" in line:
-                    self._hides_expiry = line.get("generation") != "G3" and "retention" not in line
-                    self._has_program = line.get("generation") == "program"
-                elif "invoke" in line:
-                    under_way[line["invoke"]] = line | {"line": number}
-                    if not self._ending and line["client"].startswith((MARKER, AUDITOR)):
-                        self._ending = number
-                elif "fault" in line:
-                    note_fault(self._faults, line)
-                for outcome in line.keys() & OUTCOMES:
-                    self._note_end(number, under_way.pop(line[outcome]), line)
+        for line, call in recorded_lines(path):
+            self._times.append(line.get("time", 0) / 1000)
+            if call:
+                self._note_end(line["line"], call, line)
+            elif "format" in line:
+                self._hides_expiry = line.get("generation") != "G3" and "retention" not in line
+                self._has_program = line.get("generation") == "program"
+            elif "invoke" in line and line["client"].startswith((MARKER, AUDITOR)):
+                self._ending = self._ending or line["line"]
+            elif "fault" in line:
+                note_fault(self._faults, line)
 
     def _note_end(self, number: int, call: Fields, answer: Fields) -> None:
         """Note what a call's answer shows: a missing topic, a working node, or records read."""

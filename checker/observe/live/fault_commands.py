@@ -129,7 +129,7 @@ def schedule_faults(
     nodes in a row, so that no other fault can move the leader to a node that it has already hit.
     """
     random = Random(seed)  # noqa: S311 - the same seed has to give the same schedule
-    while True:
+    while plan.faults:
         rows = []
         for fault in random.sample(plan.faults, len(plan.faults)):
             nodes, row = list(fault.nodes or plan.nodes), []

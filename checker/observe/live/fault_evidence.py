@@ -12,13 +12,10 @@ from math import inf
 from pathlib import Path
 from typing import NamedTuple
 
-import orjson
-
-from malachi_model.checker.observe.histories.native import OUTCOMES
 from malachi_model.checker.observe.live.clients import MARKER
 from malachi_model.checker.observe.live.disturbances import Call, NodeCalls, effect_ends, is_noticed
 from malachi_model.checker.observe.live.frames import Fields
-from malachi_model.checker.observe.live.timeline import FaultSpan, note_fault
+from malachi_model.checker.observe.live.timeline import FaultSpan, note_fault, recorded_lines
 from malachi_model.checker.support.verdicts import Item, Passed, Untested
 from malachi_model.checker.support.wording import counted
 
@@ -115,18 +112,15 @@ class Traffic:
         """When each call began, including those that an interrupt left without an end."""
         self._successes: list[Call] = []
         """The successful calls, in the order of their ends."""
-        under_way: dict[int, Fields] = {}
-        with history.open("rb") as file:
-            for line in map(orjson.loads, file):
-                if line.get("client") == MARKER:
-                    break  # the final reads are no fair comparison, because their pages are larger
-                if "invoke" in line:
-                    under_way[line["invoke"]] = line
-                    self._starts.append(line["time"] / 1000)
-                elif "fault" in line:
-                    note_fault(self.faults, line)
-                for outcome in line.keys() & OUTCOMES:
-                    self._note_end(under_way.pop(line[outcome]), line)
+        for line, call in recorded_lines(history):
+            if line.get("client") == MARKER:
+                break  # the final reads are no fair comparison, because their pages are larger
+            if call:
+                self._note_end(call, line)
+            elif "invoke" in line:
+                self._starts.append(line["time"] / 1000)
+            elif "fault" in line:
+                note_fault(self.faults, line)
 
     def _note_end(self, asked: Fields, answer: Fields) -> None:
         """Record a finished call, given the history's lines for its start and for its end."""

@@ -30,11 +30,10 @@ Other ranges may have stored their records.
 NOT_COMMITTED = frozenset({"invalid_cursor", "permission_denied"})
 
 
-class G1(clients.TopicClient):
+class G1(clients.CursorClient):
     """The client for protocol generations G1 and G2, which uses the API keys 2 to 4."""
 
     repeats_after_splits = True
-    reports_expiry = False
 
     async def produce(self, name: str, records: Sequence[Fields]) -> None:
         """Send records through the next node."""
@@ -48,9 +47,10 @@ class G1(clients.TopicClient):
             await connection.ask(ApiKey.PRODUCE, topic=self.topic, records=records)
 
     async def fetch(
-        self, name: str, node: LiveNode, most: int, cursor: str | None, **extra: object
+        self, name: str, node: LiveNode | None, most: int, cursor: str | None, **extra: object
     ) -> tuple[list[Fields], str | None]:
-        """Fetch a page, record the call in the history, and return the records and next cursor."""
+        """Fetch a page from `node` or else the next one; return its records and next cursor."""
+        node = node or self.nodes.next_node()
         group = extra.get("group")
         origin: str | None = START
         if cursor is not None:
@@ -65,15 +65,6 @@ class G1(clients.TopicClient):
             records = history_records(page["records"])
             answer.update(records=records, cursor=cursor and safe_text(cursor))
         return answer["records"], cursor
-
-    def new_reader(self, name: str) -> clients.TopicReader:
-        """Return a reader that asks the nodes in turn."""
-        return CursorReader(self, name, None)
-
-    def new_final_readers(self) -> list[clients.TopicReader]:
-        """Return one reader per node, to read the whole topic when the run ends."""
-        nodes = enumerate(self.nodes.in_use, 1)
-        return [CursorReader(self, f"{clients.AUDITOR} {number}", node) for number, node in nodes]
 
     async def consume_in_group(self, name: str, most: int) -> None:
         """Read up to `PAGES` pages at one node from the group's position, committing after each."""
@@ -99,22 +90,3 @@ class G1(clients.TopicClient):
         fields = {"cursor": None, "group": None, "member": None, "max": 1, "wait_ms": 0}
         page = await self.ask(self.nodes.next_node(), ApiKey.FETCH, **fields)
         return sorted(decode_cursor(page["cursor"] or "") or ())
-
-
-class CursorReader(clients.TopicReader):
-    """A reader that pages through the topic by cursor, at one node or at all nodes in turn."""
-
-    def __init__(self, client: G1, name: str, node: LiveNode | None) -> None:
-        super().__init__(name)
-        self._client, self._node = client, node
-        self._cursor: str | None = None
-
-    async def read(self, most: int, *, is_final: bool = False) -> bool:
-        """Read the next page, add its values to `got`, and return whether it was empty."""
-        node = self._node or self._client.nodes.next_node()
-        extra = {"final": True} if is_final else {}
-        records, self._cursor = await self._client.fetch(
-            self.name, node, most, self._cursor, **extra
-        )
-        self.got.update(each["value"] for each in records)
-        return not records

@@ -59,14 +59,8 @@ class LiveResult:
     @property
     def headline(self) -> str:
         """Return the verdict in a few words, such as `2 lost` or `no anomaly`."""
-        return (
-            history_report.format_counts(self.anomaly_counts) or RESULTS[self.conclusion.exit_code]
-        )
-
-    @property
-    def anomaly_counts(self) -> Counter[Kind]:
-        """Return how many anomalies of each kind there are."""
-        return Counter(each.kind for each in self.verdict.anomalies)
+        counts = Counter(each.kind for each in self.verdict.anomalies)
+        return history_report.format_counts(counts) or RESULTS[self.conclusion.exit_code]
 
     @property
     def setting(self) -> str:

@@ -18,7 +18,7 @@ from malachi_model.checker.observe.live.client_programs import ClientCommand, Pr
 from malachi_model.checker.observe.live.clients import TopicClient
 from malachi_model.checker.observe.live.connections import Access, Address, LiveNode, Nodes
 from malachi_model.checker.observe.live.fault_commands import FAILOVER_SECONDS, FaultPlan, Faults
-from malachi_model.checker.observe.live.frames import ApiKey
+from malachi_model.checker.observe.live.frames import ApiKey, Fields
 from malachi_model.checker.observe.live.g1 import G1
 from malachi_model.checker.observe.live.g3 import G3
 from malachi_model.checker.observe.live.history_recorder import HistoryRecorder
@@ -185,14 +185,7 @@ async def run_live(
         generation, client = await unless_interrupted(preparing, watcher)
         names = [each.name for each in nodes.in_use]
         facts = RunFacts(settings.topic, generation, names, settings.seed)
-        faults = settings.plan.faults if settings.plan else ()
-        repeats = client.repeats_after_splits and any(each.needs_range for each in faults)
-        facts.allows_repeats = repeats
-        delivery = "at-least-once" if repeats else "exactly-once"
-        header = {"generation": generation, "nodes": facts.nodes, "seed": facts.seed}
-        recorder.begin(delivery=delivery, **retention_header(client, settings.retention), **header)
         await _run_workload(client, settings, watcher, facts)
-        recorder.end()
     finally:
         nodes.close()
     return facts
@@ -215,18 +208,11 @@ async def run_with_program(
     try:
         await unless_interrupted(programs.start(), watcher)
         facts.broker = await unless_interrupted(client.create_topic(), watcher)
-        header = {"generation": facts.generation, "nodes": facts.nodes, "seed": facts.seed}
-        retention = retention_header(client, settings.retention)
-        recorder.begin(delivery="exactly-once", **retention, **header)
         await _run_workload(client, settings, watcher, facts)
-        recorder.end()
     finally:
         await programs.close()
-    faults = settings.plan.faults if settings.plan else ()
-    facts.not_tested = [
-        *NOT_TESTED,
-        "power loss, unless a fault causes one" if faults else "faults",
-    ]
+    untested_faults = "power loss, unless a fault causes one" if settings.plan else "faults"
+    facts.not_tested = [*NOT_TESTED, untested_faults]
     if programs.hangs:
         requests = counted(programs.hangs, "request")
         facts.notes.append(f"the client program hung in {requests}, and had to be started again")
@@ -239,11 +225,14 @@ async def run_with_program(
     return facts
 
 
-def retention_header(client: TopicClient, seconds: float | None) -> dict[str, object]:
-    """Return what a history's header says of retention: nothing if the pages report it."""
-    if seconds is None or client.reports_expiry:
-        return {}
-    return {"retention": "unreported", "retention_ms": seconds * 1000}
+def begin_history(
+    client: TopicClient, facts: RunFacts, retention: float | None, **about: object
+) -> None:
+    """Write a history's header. It mentions retention only if the pages do not report it."""
+    promise: Fields = {"delivery": "at-least-once" if facts.allows_repeats else "exactly-once"}
+    if retention is not None and not client.reports_expiry:
+        promise |= {"retention": "unreported", "retention_ms": retention * 1000}
+    client.recorder.begin(**promise, generation=facts.generation, nodes=facts.nodes, **about)
 
 
 async def _run_workload(
@@ -251,14 +240,14 @@ async def _run_workload(
 ) -> None:
     """Run the clients, the faults and the final reads, and write what happened into `facts`."""
     recorder, stop = client.recorder, asyncio.Event()
+    plan = settings.plan or FaultPlan((), (), 0, 0)
+    reshapes = any(fault.needs_range for fault in plan.faults)
+    facts.allows_repeats = reshapes and client.repeats_after_splits
+    begin_history(client, facts, settings.retention, seed=facts.seed)
     workload = Workload(client, settings.seed, settings.text, settings.patience)
-    faults = Faults(settings.plan or FaultPlan((), (), 0, 0), client, watcher.complain)
+    faults = Faults(plan, client, watcher.complain)
     patience = max(FAILOVER_SECONDS, settings.patience) if settings.awaits_faults else 0
-    faulting = asyncio.create_task(
-        faults.run(settings.seed, settings.seconds, stop, patience)
-        if settings.plan
-        else asyncio.sleep(0)
-    )
+    faulting = asyncio.create_task(faults.run(settings.seed, settings.seconds, stop, patience))
 
     async def run_and_finish() -> None:
         """Run the clients, wait until the last fault is undone, and read the topic to its end."""
@@ -290,6 +279,7 @@ async def _run_workload(
     for each in (faulting, working):
         if not each.cancelled():
             each.result()  # raises the exception of a task that crashed
+    recorder.end()
     facts.seconds, facts.faults = recorder.elapsed, dict(faults.done)
     facts.problems = [*filter(None, [client.nodes.trouble]), *faults.problems]
     facts.gaps = workload.gaps

@@ -24,10 +24,9 @@ NOT_TESTED = ("consumer groups", "batches", "splits and merges")
 """What the test of Malachi covers, but a client program has no request for."""
 
 
-class ProgramClient(clients.TopicClient):
+class ProgramClient(clients.CursorClient):
     """A client whose calls the user's program carries out. It opens no connection itself."""
 
-    reports_expiry = False
     has_groups = False
 
     def __init__(self, nodes: Nodes, recorder: HistoryRecorder, programs: ProgramPool) -> None:
@@ -94,12 +93,10 @@ class ProgramClient(clients.TopicClient):
                     await self._request(program, node, "produce", **record)
 
     async def fetch(
-        self, name: str, node: LiveNode | None, most: int, cursor: object, *, is_final: bool
+        self, name: str, node: LiveNode | None, most: int, cursor: object, **extra: object
     ) -> tuple[list[Fields], object]:
         """Fetch a page from `node` or else the next one; return its records and next cursor."""
-        asked: Fields = {"stream": clients.WHOLE, "from": history_cursor(cursor)}
-        if is_final:
-            asked["final"] = True
+        asked: Fields = {"stream": clients.WHOLE, "from": history_cursor(cursor), **extra}
         async with self._programs.borrow() as program:
             node = node or self._next_node()
             async with self.recorder.record(name, "consume", node, asked, None) as answer:
@@ -115,15 +112,6 @@ class ProgramClient(clients.TopicClient):
                 records = [{"key": each["key"], "value": each["value"]} for each in page["records"]]
                 answer.update(records=records, cursor=history_cursor(cursor))
         return records, cursor
-
-    def new_reader(self, name: str) -> clients.TopicReader:
-        """Return a reader that asks the nodes in turn."""
-        return ProgramReader(self, name, None)
-
-    def new_final_readers(self) -> list[clients.TopicReader]:
-        """Return one reader per node, to read the whole topic when the run ends."""
-        nodes = enumerate(self.nodes.in_use, 1)
-        return [ProgramReader(self, f"{clients.AUDITOR} {number}", node) for number, node in nodes]
 
     async def consume_in_group(self, name: str, most: int) -> None:
         """Refuse the call, which the workload never makes because `has_groups` is false."""
@@ -145,20 +133,3 @@ def history_cursor(cursor: object) -> str:
     if isinstance(cursor, str):
         return f"@{cursor}"
     return f"@{orjson.dumps(cursor, option=orjson.OPT_SORT_KEYS).decode()}"
-
-
-class ProgramReader(clients.TopicReader):
-    """A reader that pages through the topic by cursor, at one node or at all nodes in turn."""
-
-    def __init__(self, client: ProgramClient, name: str, node: LiveNode | None) -> None:
-        super().__init__(name)
-        self._client, self._node = client, node
-        self._cursor: object = None
-
-    async def read(self, most: int, *, is_final: bool = False) -> bool:
-        """Read the next page, add its values to `got`, and return whether it was empty."""
-        records, self._cursor = await self._client.fetch(
-            self.name, self._node, most, self._cursor, is_final=is_final
-        )
-        self.got.update(each["value"] for each in records)
-        return not records

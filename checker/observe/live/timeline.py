@@ -44,6 +44,24 @@ class FaultSpan(NamedTuple):
         return self.began <= until and since <= self.ended
 
 
+def recorded_lines(path: Path) -> Iterator[tuple[Fields, Fields | None]]:
+    """Yield each line that `HistoryRecorder` wrote, and the start of the call that it ends, if any.
+
+    Each line gets its number as `line`, and the end of a call also its `outcome`.
+    """
+    under_way: dict[int, Fields] = {}
+    with path.open("rb") as file:
+        for number, line in enumerate(map(orjson.loads, file), 1):
+            line["line"] = number
+            if "invoke" in line:
+                under_way[line["invoke"]] = line
+            call = None
+            for outcome in line.keys() & OUTCOMES:
+                line["outcome"] = outcome
+                call = under_way.pop(line[outcome])
+            yield line, call
+
+
 def note_fault(spans: list[FaultSpan], line: Fields) -> None:
     """Update `spans` from a history's fault line: add a new span, or end the last of its kind."""
     seconds = line["time"] / 1000
@@ -70,7 +88,11 @@ class RecordEvent(NamedTuple):
     """The kind of the event, for highlighting: `anomaly`, `fault`, or empty for any other."""
 
 
-@dataclass(slots=True)
+def _event_at(line: Fields, text: str, kind: str = "") -> RecordEvent:
+    return RecordEvent(line["line"], line["time"] / 1000, text, kind)
+
+
+@dataclass(slots=True, eq=False)
 class RecordLife:
     """Everything that happened to the record of one anomaly, for the HTML report."""
 
@@ -105,31 +127,25 @@ class Timeline:
             anomaly = life.anomaly
             self._by_value[anomaly.value].append(life)
             seen = sorted(each.spot for each in anomaly.sightings.values())[:DELIVERIES]
-            for line in {each.line for each in (*seen, *anomaly.related)}:
-                self._by_line[line].append(life)
-        self._read_history(path)
+            for number in {each.line for each in (*seen, *anomaly.related)}:
+                self._by_line[number].append(life)
+        for line, call in recorded_lines(path):
+            if call:
+                self._count_call(call, line)
+                self._note_end(call, line)
+            elif "invoke" in line:
+                self._note_start(line)
+            elif "fault" in line:
+                note_fault(self.faults, line)
+                text = f"fault {line['phase']}s: {line['fault']} {line['node']}"
+                self._fault_moments.append(_event_at(line, text, "fault"))
         for life in self.lives:
             self._add_faults(life)
 
-    def _read_history(self, path: Path) -> None:
-        """Read a history, and collect its calls and faults."""
-        under_way: dict[int, Fields] = {}
-        with path.open("rb") as file:
-            for number, line in enumerate(map(orjson.loads, file), 1):
-                outcome = next((each for each in OUTCOMES if each in line), None)
-                if "invoke" in line:
-                    under_way[line["invoke"]] = line
-                    self._note_start(number, line)
-                elif outcome is not None:
-                    call = under_way.pop(line[outcome])
-                    self._count_call(call, outcome, line)
-                    self._note_end(number, call, outcome, line)
-                elif "fault" in line:
-                    self._note_fault(number, line)
-
-    def _count_call(self, call: Fields, outcome: str, answer: Fields) -> None:
+    def _count_call(self, call: Fields, answer: Fields) -> None:
         """Count a finished call in its time bucket, with its latency or its error."""
         bucket = min(self.buckets - 1, int(answer["time"] / 1000 / self.seconds * self.buckets))
+        outcome = answer["outcome"]
         self.calls[outcome][bucket] += 1
         if outcome == "ok":
             self.latencies[call["op"], bucket].append(answer["time"] - call["time"])
@@ -142,44 +158,35 @@ class Timeline:
             for record in line.get("records", ()):
                 yield from self._by_value.get(record["value"], ())
 
-    def _note_start(self, number: int, call: Fields) -> None:
+    def _note_start(self, call: Fields) -> None:
         """When a send or commit begins, add it to the events of each anomaly that it concerns."""
         for life in self._tracked_records_in(call):
             text = f"{call['client']} sends it to {call['node']}"
-            life.moments.append(RecordEvent(number, call["time"] / 1000, text))
+            life.moments.append(_event_at(call, text))
         if "cursor" in call:
-            for life in self._by_line.get(number, ()):
+            for life in self._by_line.get(call["line"], ()):
                 text = f"{call['client']} commits {call['cursor']} through {call['node']}"
-                life.moments.append(RecordEvent(number, call["time"] / 1000, text))
+                life.moments.append(_event_at(call, text))
 
-    def _note_end(self, number: int, call: Fields, outcome: str, answer: Fields) -> None:
+    def _note_end(self, call: Fields, answer: Fields) -> None:
         """Add the end of a call to the timelines of the anomalies that it concerns."""
-        seconds = answer["time"] / 1000
+        number = answer["line"]
         for life in self._tracked_records_in(call):
             error = f" ({answer['error']})" if "error" in answer else ""
-            life.moments.append(RecordEvent(number, seconds, ENDS[outcome] + error))
+            life.moments.append(_event_at(answer, ENDS[answer["outcome"]] + error))
         if call["op"] == "produce":
             return
         who = f"{call['client']} through {call['node']}"
         # A read is listed if the anomaly cites its line, or if it is one of the record's first
-        # deliveries. A `RecordLife` is not hashable, so its `id` is the key.
-        copies = Counter(map(id, self._tracked_records_in(answer)))
+        # deliveries.
+        copies = Counter(self._tracked_records_in(answer))
         named = self._by_line.get(number, [])
-        lives = {id(each): each for each in (*self._tracked_records_in(answer), *named)}
-        for life in lives.values():
-            is_named = any(each is life for each in named)
-            life.deliveries += bool(copies[id(life)]) and not is_named
-            if is_named or life.deliveries <= DELIVERIES:
+        for life in {*copies, *named}:
+            life.deliveries += life not in named
+            if life in named or life.deliveries <= DELIVERIES:
                 is_seen = any(each.spot.line == number for each in life.anomaly.sightings.values())
-                text = f"{who} {_answer_in_words(answer, copies[id(life)])}"
-                moment = RecordEvent(number, seconds, text, "anomaly" if is_seen else "")
-                life.moments.append(moment)
-
-    def _note_fault(self, number: int, line: Fields) -> None:
-        """Record the start or the end of a fault."""
-        note_fault(self.faults, line)
-        text = f"fault {line['phase']}s: {line['fault']} {line['node']}"
-        self._fault_moments.append(RecordEvent(number, line["time"] / 1000, text, "fault"))
+                text = f"{who} {_answer_in_words(answer, copies[life])}"
+                life.moments.append(_event_at(answer, text, "anomaly" if is_seen else ""))
 
     def _add_faults(self, life: RecordLife) -> None:
         """Add to a record's events the first few faults between its sending and its anomaly."""

@@ -6,6 +6,7 @@ It serves produces, fetches, commits and subscriptions.
 import asyncio
 from collections.abc import Mapping
 from contextlib import suppress
+from functools import partial
 
 from malachi_model.checker.observe.live import frames
 from malachi_model.checker.observe.live.demo import sessions
@@ -63,13 +64,8 @@ class G1Session(sessions.DemoSession):
             positions = _require_positions(request)
         else:
             positions = self._committed_positions(request)
-
-        def poll() -> tuple[Fields, object]:
-            """Read a page; return it, and its records for `long_poll` to test for emptiness."""
-            page = self._read_page(request, positions, sessions.page_size(request))
-            return page, page["records"]
-
-        return await self.long_poll(request["wait_ms"], poll)
+        read = partial(self._read_page, request, positions, sessions.page_size(request))
+        return await self.long_poll(request["wait_ms"], read, "records")
 
     def _committed_positions(self, request: Fields) -> dict[int, Position]:
         """Return the committed positions of the request's group, by range number."""

@@ -232,11 +232,8 @@ class G3Session(DemoSession):
         for entry in batch:
             if entry["flags"]:
                 yield "tombstone_unsupported"
-            if (
-                not block.key_start
-                <= position_of(entry["record"]["key"], 1 << BITS)
-                < block.key_end
-            ):
+            position = position_of(entry["record"]["key"], 1 << BITS)
+            if not block.key_start <= position < block.key_end:
                 yield "key_outside_range"
 
     async def _answer_append(
@@ -332,16 +329,14 @@ class G3Session(DemoSession):
         range_id = self._requested_range(request)
         cursor = self._start_cursor(range_id, request)
 
-        def poll() -> tuple[Fields, object]:
-            """Return a page and its records; raise RequestError if the range has moved."""
+        def poll() -> Fields:
+            """Return a page; raise RequestError if the range has moved."""
             if not self._serves_range(range_id):
                 raise RequestError("moved")
-            page = self._read_page(
-                range_id, cursor, sessions.page_size(request), request["max_bytes"]
-            )
-            return page, page["batch"]
+            most = sessions.page_size(request)
+            return self._read_page(range_id, cursor, most, request["max_bytes"])
 
-        return {"page": await self.long_poll(request["wait_ms"], poll)}
+        return {"page": await self.long_poll(request["wait_ms"], poll, "batch")}
 
     async def _open_consume(self, request: Fields) -> Fields:
         """Open a consumer stream on a range, and start pushing pages to it."""

@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from hmac import compare_digest
 from secrets import token_urlsafe
-from typing import Any, TypeVar
+from typing import Any
 
 from malachi_model.checker.observe.live import frames
 from malachi_model.checker.observe.live.clock import monotonic
@@ -29,7 +29,6 @@ POLL = 0.01
 
 Handler = Callable[[Fields], Awaitable[Fields | None]]
 """Handles a request and returns its response, or None if it has none. Raises RequestError."""
-Found = TypeVar("Found")
 
 
 @dataclass(slots=True)
@@ -126,11 +125,9 @@ class DemoSession:
             return frames.error_frame(self.correlation, "malformed_request")
         except RequestError as error:
             return frames.error_frame(self.correlation, str(error))
-        return (
-            None
-            if answer is None
-            else frames.success_frame(response_layout, self.correlation, answer)
-        )
+        if answer is None:
+            return None
+        return frames.success_frame(response_layout, self.correlation, answer)
 
     def _why_refused(self, key: int) -> str:
         """Return why a request is refused, such as a missing login, or an empty string."""
@@ -163,13 +160,13 @@ class DemoSession:
         active: list[int] = [each.seq for each in self.cluster.active_ranges(topic)]
         return self.shared.groups[topic, request["group"] or ""], active
 
-    async def long_poll(self, wait_ms: int, look: Callable[[], tuple[Found, object]]) -> Found:
-        """Poll `look` until its page has records or the wait is over, and return that page."""
+    async def long_poll(self, wait_ms: int, read: Callable[[], Fields], records: str) -> Fields:
+        """Return the first page whose field named `records` is not empty, or else the last one."""
         deadline = monotonic() + min(wait_ms, LONGEST_WAIT_MS) / 1000
         while True:
-            found, records = look()
-            if records or monotonic() >= deadline:
-                return found
+            page = read()
+            if page[records] or monotonic() >= deadline:
+                return page
             await asyncio.sleep(POLL)
             await self.wait_while_paused()
 

@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import BinaryIO, Literal, NamedTuple
+from typing import Literal, NamedTuple
 
 from malachi_model.checker.observe.live import live_run
 from malachi_model.checker.observe.live.connections import Access, Address, Nodes
@@ -168,14 +168,20 @@ class Testbed:
 async def run_experiment(scenario: Scenario, testbed: Testbed, watcher: Watcher) -> Experiment:
     """Play the control, and while all runs pass, each trial. Raises CommandError."""
     experiment, nodes = Experiment(scenario), Nodes(testbed.addresses, testbed.access)
-    names: list[tuple[Variant, str]] = [("control", "control")]
-    names += [("trial", f"trial {number}") for number in range(1, scenario.tries + 1)]
+    trials = [f"trial {number}" for number in range(1, scenario.tries + 1)]
     try:
-        for variant, name in names:
-            played = await _play_and_judge(scenario, variant, name, nodes, testbed, watcher)
+        for name in ("control", *trials):
+            if experiment.runs:
+                await live_run.unless_interrupted(asyncio.sleep(SETTLE), watcher)
+            topic = f"{testbed.settings.topic}-{name.replace(' ', '-')}"
+            history = testbed.folder / f"{topic}.jsonl"
+            with live_run.history_file(history) as file:
+                recorder = HistoryRecorder(file, topic, 0, testbed.access.redact)
+                ran, course = await _play(scenario, name, nodes, testbed, recorder, watcher)
+            played = Played(name, course, judge_run(ran, history, testbed.demo))
             experiment.runs.append(played)
-            experiment.problems += played.result.ran.problems
-            experiment.is_interrupted = played.result.ran.is_interrupted
+            experiment.problems += ran.problems
+            experiment.is_interrupted = ran.is_interrupted
             if not played.passes:
                 break
     except CommandError as error:
@@ -191,55 +197,32 @@ async def run_experiment(scenario: Scenario, testbed: Testbed, watcher: Watcher)
     return experiment
 
 
-async def _play_and_judge(
-    scenario: Scenario,
-    variant: Variant,
-    name: str,
-    nodes: Nodes,
-    testbed: Testbed,
-    watcher: Watcher,
-) -> Played:
-    """Play one run on a new topic, and judge its history. Raises CommandError."""
-    history = testbed.folder / f"{testbed.settings.topic}-{name.replace(' ', '-')}.jsonl"
-    if variant == "trial":
-        await live_run.unless_interrupted(asyncio.sleep(SETTLE), watcher)
-    with live_run.history_file(history) as file:
-        ran, course = await _play(scenario, variant, name, nodes, testbed, file, watcher)
-    return Played(name, course, judge_run(ran, history, testbed.demo))
-
-
 async def _play(
     scenario: Scenario,
-    variant: Variant,
     name: str,
     nodes: Nodes,
     testbed: Testbed,
-    file: BinaryIO,
+    recorder: HistoryRecorder,
     watcher: Watcher,
 ) -> tuple[RunFacts, Course]:
     """Create a topic, take the steps of a variant, and undo its faults. Raises CommandError."""
     settings, given_nodes = testbed.settings, [nodes.node_at(each) for each in testbed.addresses]
-    topic = f"{settings.topic}-{name.replace(' ', '-')}"
-    recorder = HistoryRecorder(file, topic, 0, testbed.access.redact)
+    variant: Variant = "control" if name == "control" else "trial"
     nodes.chosen = None
     preparing = live_run.log_in_and_create_topic(nodes, recorder)
     generation, client = await live_run.unless_interrupted(preparing, watcher)
-    if scenario.roles and not client.names_primaries and not _has_primary_command(settings):
+    has_command = settings.plan is not None and settings.plan.find_primary is not None
+    if scenario.roles and not client.names_primaries and not has_command:
         said = f"no request of protocol {generation} names a segment's primary"
         raise CommandError(f"{said}: add the command `primary` to the file of --faults")
     if settings.retention is None and not client.reports_expiry and skips_expired_records(scenario):
         said = f"a reader skips expired records, which looks like a loss in protocol {generation}"
         raise CommandError(f"{said}: give the cluster's age limit with --retention SECONDS")
-    ran = RunFacts(topic, generation, [each.name for each in given_nodes], settings.seed)
+    ran = RunFacts(recorder.topic, generation, [each.name for each in given_nodes], settings.seed)
     reshapes = any(isinstance(it, FaultStep) and it.range is not None for it in scenario.steps)
-    recorder.begin(
-        delivery="at-least-once" if reshapes and client.repeats_after_splits else "exactly-once",
-        **live_run.retention_header(client, settings.retention),
-        generation=generation,
-        nodes=ran.nodes,
-        scenario=safe_text(scenario.name),
-        run=name,
-    )
+    ran.allows_repeats = reshapes and client.repeats_after_splits
+    about = {"scenario": safe_text(scenario.name), "run": name}
+    live_run.begin_history(client, ran, settings.retention, **about)
     player = Player(client, given_nodes, settings, watcher)
     playing = asyncio.create_task(player.play(list(scenario.steps_of(variant)), name))
     try:
@@ -265,7 +248,3 @@ async def _play(
     reasons = filter(None, [player.course.failure, player.course.symptom])
     ran.gaps = [Untested("the steps", reason) for reason in reasons]
     return ran, player.course
-
-
-def _has_primary_command(settings: LiveSettings) -> bool:
-    return settings.plan is not None and settings.plan.find_primary is not None
