@@ -196,10 +196,8 @@ class PageStream:
         self._attach_page(page)
         page.is_end = page.is_final and not records
         page.leads_to_final = page.is_final
-        via_this_node, via_any_node = (
-            self._own[page.reader],
-            self._own[HistoryClient(page.reader.name)],
-        )
+        via_this_node = self._own[page.reader]
+        via_any_node = self._own[HistoryClient(page.reader.name)]
         via_this_node[None] = via_any_node[None] = page
         # A read from `START` begins a new reading, unless an empty page has just returned `START`.
         if origin == START:

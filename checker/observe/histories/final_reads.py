@@ -14,7 +14,7 @@ lost, unless the reading has an `Excuse`, such as a reported skip.
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from typing import NamedTuple
 
 from malachi_model.checker.observe.histories import anomalies, cursor_chains
 from malachi_model.checker.observe.histories.anomalies import NEVER, Anomalies, Effort, shorten
@@ -28,18 +28,11 @@ from malachi_model.checker.observe.histories.records import (
 from malachi_model.checker.support.wording import counted
 
 
-@dataclass(slots=True)
-class StreamEnd:
-    """The last page of a read to a stream's end, with the reasons why it may lack records.
-
-    The fields after `page` are those of `ReaderState` at that page.
-    """
+class StreamEnd(NamedTuple):
+    """The last page of a read to a stream's end, and the reader's state there."""
 
     page: cursor_chains.ReadPage
-    gaps: dict[Excuse, int]
-    skips: float
-    oldest: float
-    lent: int = 0
+    state: cursor_chains.ReaderCheckpoint
 
 
 class EndChecker:
@@ -139,8 +132,7 @@ class EndChecker:
         for copy in due[reading.complete :]:
             if copy not in reading.got:
                 self._judge_lacking(copy, page)
-        end = StreamEnd(page, reading.gaps, reading.skips, reading.oldest, reading.lent)
-        self._ends[page.stream].append(end)
+        self._ends[page.stream].append(StreamEnd(page, reading.checkpoint()))
         reading.restore(state)
 
     def _judge_lacking(self, copy: RecordCopy, page: cursor_chains.ReadPage) -> None:
@@ -167,20 +159,20 @@ class EndChecker:
         for topic, strays in self._strays.items():
             streams = self._final_streams[topic]
             ends = [end for stream in streams for end in self._ends[stream]]
-            gapped = [end for end in ends if end.gaps]
+            gapped = [end for end in ends if end.state.gaps]
             last_pages = {
                 end.page.reader: end.page for end in sorted(ends, key=lambda at: at.page.line)
             }
             # A record counts only if every stream was read to its end after the record was due.
             earliest_end = min(max(end.page.began for end in self._ends[each]) for each in streams)
-            skips = sum(max(end.skips for end in self._ends[each]) for each in streams)
-            lent = sum(max(end.lent for end in self._ends[each]) for each in streams)
-            all_gaps = {gap for end in gapped for gap in end.gaps}
+            skips = sum(max(end.state.skips for end in self._ends[each]) for each in streams)
+            lent = sum(max(end.state.lent for end in self._ends[each]) for each in streams)
+            all_gaps = {gap for end in gapped for gap in end.state.gaps}
             for copy in strays:
                 if copy.due > earliest_end or any(copy in each for each in self._excused.values()):
                     continue
                 self._effort.spend(len(gapped))
-                gaps = {gap for end in gapped for gap in end.gaps if can_excuse(end, gap, copy)}
+                gaps = {gap for end in gapped for gap in excuses_at(end, copy)}
                 gap, skips, lent = cursor_chains.choose_excuse(gaps, all_gaps, skips, lent)
                 if gap is None:
                     for page in last_pages.values():
@@ -256,18 +248,16 @@ class EndChecker:
         return copy in self._excused[Excuse.OUTSIDE]
 
 
-def can_excuse(end: StreamEnd, gap: Excuse, copy: RecordCopy) -> bool:
-    """Return whether `gap`, such as a reported skip, can explain why a reader lacks a record.
-
-    `end` is the last page of that reader's read to the end of the stream.
-    """
-    # A gap can only hide a record that existed before the gap's line.
-    first, line = copy.record.copies[0], end.gaps.get(gap, 0)
-    if gap is Excuse.RETENTION and first.begun >= end.page.young_from:
-        return False
-    if gap is Excuse.RETENTION and not end.page.stream.promise.allows_repeats:
-        return first.begun < min(line, end.oldest)
-    return (first.delivered if gap is Excuse.RESUMED else first.begun) < line
+def excuses_at(end: StreamEnd, copy: RecordCopy) -> Iterator[Excuse]:
+    """Yield each gap, such as a reported skip, that can explain why a reader lacks a record."""
+    first, page = copy.record.copies[0], end.page
+    may_be_oldest = page.stream.promise.allows_repeats or first.begun < end.state.oldest
+    may_have_expired = may_be_oldest and first.begun < page.young_from
+    for gap, line in end.state.gaps.items():
+        # A gap can only hide a record that existed before the gap's line.
+        since = first.delivered if gap is Excuse.RESUMED else first.begun
+        if since < line and (gap is not Excuse.RETENTION or may_have_expired):
+            yield gap
 
 
 def final_pages(stream: PageStream) -> Iterator[cursor_chains.ReadPage]:

@@ -365,9 +365,10 @@ class JepsenHistory:
             key.finish_log(name, unlogged=bool(self._others)) for name, key in self._keys.items()
         ]
         for key in self._keys.values():
-            finals = [each for each in key.finals.values() if each.time > key.acknowledged]
-            verdict.final_readings += len({*finals, *filter(is_finished, key.finals.values())})
-            verdict.finished_readings += sum(map(is_finished, key.finals.values()))
+            for progress in key.finals.values():
+                is_finished = progress.run.end is not None
+                verdict.final_readings += is_finished or progress.time > key.acknowledged
+                verdict.finished_readings += is_finished
         offsets.judge_offsets(logs, verdict, list(self._last.values()) if is_complete else [])
         if verdict.unread:
             verdict.notes.append(
@@ -375,11 +376,6 @@ class JepsenHistory:
                 "row: let the final polls of the workload run longer"
             )
         return verdict
-
-
-def is_finished(position: ReadProgress) -> bool:
-    """Return whether a process has read its key, which is a partition, to the end."""
-    return position.run.end is not None
 
 
 def client_of(entry: Operation) -> HistoryClient:

@@ -13,7 +13,7 @@ from bisect import bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeVar
 
 from malachi_model.checker.model.common.terms import as_text
 from malachi_model.checker.observe.histories import anomalies, offsets
@@ -22,12 +22,11 @@ from malachi_model.checker.observe.histories.envelopes import Object, Writers, s
 from malachi_model.checker.observe.histories.history_files import HistoryError, HistoryFile
 from malachi_model.checker.observe.histories.native import quote
 from malachi_model.checker.observe.histories.offsets import PartitionLog, ReadRun, SentRecord
-from malachi_model.checker.support.verdicts import (
-    Untested,
-)
+from malachi_model.checker.support.verdicts import Untested
 from malachi_model.checker.support.wording import counted
 
 Partition = tuple[str, int]
+Value = TypeVar("Value")
 
 PRODUCER = frozenset({"producer_send_success", "producer_send_error"})
 CONSUMER = frozenset(
@@ -412,15 +411,15 @@ class ClientLogParser:
         logs, spot = self._logs, Spot(line, self._source.label)
         self.is_sending = True
         self._sends[event["name"]] += 1
-        self._topics.add(topic_of(event))
+        self._topics.add(typed_field(event, "topic", str))
         logs.producers.add(self._session)
         sent = SentRecord(
             PRODUCING, as_text(event["value"]), spot, clock=self._session, answered=spot
         )
         is_error = event["name"] == "producer_send_error"
         # With acks=0 the offset is negative: no broker has said that the record is stored.
-        if is_error or integer_field(event, "offset") < 0:
-            logs.uncertain[topic_of(event)].append(sent)
+        if is_error or typed_field(event, "offset", int) < 0:
+            logs.uncertain[typed_field(event, "topic", str)].append(sent)
         else:
             sent.outcome, sent.offset = "ok", event["offset"]
             sent.began = sent.ended = line
@@ -443,7 +442,7 @@ class ClientLogParser:
     def _record_delivery(self, line: int, event: dict[str, Any]) -> None:
         """Add a record that the consumer received to its current read of that partition."""
         self._is_verbose = True
-        partition, offset = partition_of(event), integer_field(event, "offset")
+        partition, offset = partition_of(event), typed_field(event, "offset", int)
         run = self._runs.get(partition)
         if run is None or not run.pages:
             run = self._runs[partition] = ReadRun(self._client, began=self._time)
@@ -454,7 +453,7 @@ class ClientLogParser:
 
     def _check_summary(self, line: int, event: dict[str, Any]) -> None:
         """Count a `records_consumed` event; if lines are missing, keep an error to raise later."""
-        count = integer_field(event, "count")
+        count = typed_field(event, "count", int)
         self._counted += count
         self._logs.verdict.calls["consume"]["ok"] += 1
         counts = []
@@ -471,22 +470,15 @@ class ClientLogParser:
         self._unsummed.clear()
 
 
-def topic_of(event: dict[str, Any]) -> str:
-    """Return the topic of an event. Raises TypeError if it is not a string."""
-    topic = event["topic"]
-    if not isinstance(topic, str):
-        raise TypeError(f"topic is {quote(topic)}, and not a string")
-    return topic
-
-
 def partition_of(event: dict[str, Any]) -> Partition:
     """Return the topic and the partition number of an event."""
-    return topic_of(event), integer_field(event, "partition")
+    return typed_field(event, "topic", str), typed_field(event, "partition", int)
 
 
-def integer_field(event: dict[str, Any], name: str) -> int:
-    """Return an event's integer field. Raises KeyError if absent, TypeError if of another type."""
-    value = event[name]
-    if type(value) is not int:
-        raise TypeError(f"{name} is {quote(value)}, and not an integer")
+def typed_field(event: dict[str, Any], name: str, kind: type[Value]) -> Value:
+    """Return an event's field. Raises KeyError if absent, TypeError if of another type."""
+    value: Value = event[name]
+    if type(value) is not kind:
+        expected = "a string" if kind is str else "an integer"
+        raise TypeError(f"{name} is {quote(value)}, and not {expected}")
     return value

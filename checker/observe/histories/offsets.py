@@ -10,8 +10,8 @@ duplicate, and "4 6 5" a reordering. A record that no send explains is a *phanto
 """
 
 from bisect import bisect_left, bisect_right
-from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections import Counter, defaultdict
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from itertools import groupby
 
@@ -162,14 +162,14 @@ class PartitionRecord:
 
 
 def judge_offsets(
-    logs: Iterable[PartitionLog], verdict: HistoryVerdict, everybody: list[Sighting]
-) -> HistoryVerdict:
+    logs: list[PartitionLog], verdict: HistoryVerdict, everybody: list[Sighting]
+) -> None:
     """Judge each partition's sends and reads into `verdict`; too much work leaves it unfinished.
 
     If the readers are known to have read everything between them, `everybody` holds the last line
     of each, and a record that none received is lost. Otherwise `everybody` is empty.
     """
-    logs, found = list(logs), Anomalies()
+    found = Anomalies()
     verdict.produced = sum(len(log.sent) for log in logs)
     pages = [page for log in logs for run in log.runs for page in run.pages]
     verdict.delivered = sum(len(page.cells) for page in pages if page.outcome == "ok")
@@ -186,7 +186,6 @@ def judge_offsets(
             earlier.append((log, len(partition.earlier)))
     count_earlier(earlier, verdict)
     verdict.anomalies = found.sorted_by_line()
-    return verdict
 
 
 def count_earlier(earlier: list[tuple[PartitionLog, int]], verdict: HistoryVerdict) -> None:
@@ -298,9 +297,7 @@ class PartitionChecker:
 
     def _may_be_unplaced_sends(self, cells: list[Cell]) -> bool:
         """Return whether all these records can come from sends whose offset is unknown."""
-        needed: defaultdict[str, int] = defaultdict(int)
-        for _, value in cells:
-            needed[value] += 1
+        needed = Counter(value for _, value in cells)
         return all(count <= len(self._unplaced.get(value, ())) for value, count in needed.items())
 
     def report_anomalies(self, everybody: list[Sighting]) -> None:
@@ -468,12 +465,8 @@ class PartitionChecker:
                 self._report("phantom", record, sighting, how + "its send was refused for certain")
             elif also_read or (not lost and any(each.seen for each in same_value)):
                 other = (also_read or [each for each in same_value if each.seen])[0]
-                self._report(
-                    "duplicated",
-                    record,
-                    sighting,
-                    how + f"is a copy of {self._affected_record(other)}",
-                )
+                how += f"is a copy of {self._affected_record(other)}"
+                self._report("duplicated", record, sighting, how)
             elif not lost:
                 self._report("phantom", record, sighting, how + "nobody had sent it at that offset")
 
