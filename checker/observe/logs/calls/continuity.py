@@ -106,15 +106,6 @@ Counts = Mapping[str, float]
 """A number of unlogged calls for each kind."""
 
 
-class UnexplainedChange(NamedTuple):
-    """A change between two logged states of a frontend that no unlogged call explains."""
-
-    field: str
-    mismatch: Mismatch
-    earlier: EventPlace
-    """The event that logged the earlier state."""
-
-
 class UnloggedCalls(NamedTuple):
     """The kinds of calls that are not logged, and the parts of the state that they may change."""
 
@@ -162,11 +153,9 @@ def unexplained_field(
     retired = last.block and replace(last.block, state=State.SEALED)
     if last.block != now.block and not ("admin" in unlogged.kinds and retired in {None, now.block}):
         return "block"
-    return (
-        None
-        if "produce" in unlogged.kinds or can_change_segments(last, now, unlogged)
-        else "segments"
-    )
+    if "produce" in unlogged.kinds or can_change_segments(last, now, unlogged):
+        return None
+    return "segments"
 
 
 def can_change_field(part: str, last: RangeStamp, now: RangeStamp, unlogged: UnloggedCalls) -> bool:
@@ -282,9 +271,8 @@ def unreachable_mismatch(
     """Return a mismatch if unlogged calls cannot lead from `frontend` to `now`, views aside."""
     expected = RangeStamp._make(stamps.local_fields(frontend, range_id) + now[HELD:])
     if "roll" in unlogged.kinds:
-        expected = expected._replace(
-            fence=now.fence
-        )  # it may have been sent before the reference ran
+        # The fence may have been sent before the reference ran.
+        expected = expected._replace(fence=now.fence)
     part = unexplained_field(expected, now, unlogged, has_view=False)
     return None if part is None else field_mismatch(range_id, part, expected, now)
 
@@ -406,11 +394,11 @@ class LastStamps:
 
     def compare_stamp(
         self, event: LogEvent, before: Stamp, learned: set[RangeId]
-    ) -> UnexplainedChange | None:
+    ) -> tuple[Mismatch, EventPlace] | None:
         """Check the state `before` a call against the frontend's last logged state.
 
-        Returns the first change that no unlogged call explains, or None. `learned` are the ranges
-        whose end offsets the frontend knows.
+        Returns the first change that no unlogged call explains, with the event that logged the
+        earlier state; or None. `learned` are the ranges whose end offsets the frontend knows.
         """
         unlogged, earlier_counts = unlogged_calls(event.header.kinds), self._counts
         if unlogged.kinds and (logged_counts := event.fields.get("unlogged", {})) != earlier_counts:
@@ -423,9 +411,7 @@ class LastStamps:
             for mismatch in self._mismatches(
                 event, range_id, before, call_counts, range_id in learned
             ):
-                return UnexplainedChange(
-                    mismatch.rule_id, mention_unlogged(mismatch, call_counts), known.place
-                )
+                return mention_unlogged(mismatch, call_counts), known.place
         if self._journal is None or before.journal is None:
             return None
         last_length, place = self._journal
@@ -436,8 +422,9 @@ class LastStamps:
         if least <= before.journal <= most:
             return None
         allowed = f"{least} or more" if before.journal < least else f"{most} at most"
-        mismatch = Mismatch("before the call, the length of the journal", allowed, before.journal)
-        return UnexplainedChange("journal", mention_unlogged(mismatch, call_counts), place)
+        path = "before the call, the length of the journal"
+        mismatch = Mismatch(path, allowed, before.journal, "journal")
+        return mention_unlogged(mismatch, call_counts), place
 
     def _mismatches(
         self,
@@ -455,9 +442,8 @@ class LastStamps:
         last, unlogged = known.stamp, unlogged_calls(ALL.difference(call_counts))
         has_view = known.views == self._views
         if not has_view or (event.header.brings_views and "view" in unlogged.sets):
-            unlogged = unlogged._replace(
-                kinds=unlogged.kinds | {"refresh"}
-            )  # another view may have come
+            # Another view may have come.
+            unlogged = unlogged._replace(kinds=unlogged.kinds | {"refresh"})
         if part := unexplained_field(last, now, unlogged, has_view=has_view):
             mismatch = field_mismatch(range_id, part, last, now)
             allowed: Any = (

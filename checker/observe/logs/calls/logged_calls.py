@@ -12,6 +12,7 @@ this order: the requests that it made (its *effects*), its reply, and its state 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
+from itertools import zip_longest
 from typing import Any, NamedTuple
 
 from malachi_model.checker.conform.frontend.checking import behaviours, mismatches
@@ -278,8 +279,8 @@ def allowed_behaviours(frontend: Frontend, logged: LoggedCall) -> Iterator[behav
         OPERATIONS[logged.op], logged.args, tuple(injected_answers(logged)), EPOCH
     )
     repairs = logged.repairs
+    state = PossibleState(frontend)
     if logged.op not in READS.calls:
-        state = PossibleState(frontend)
         yield from behaviours.allowed_behaviours(
             asked,
             state,
@@ -300,14 +301,8 @@ def allowed_behaviours(frontend: Frontend, logged: LoggedCall) -> Iterator[behav
     reads = [(one, answer) for one, answer in logged.effects if isinstance(one, ReadEffect)]
     made = [one for one, _ in reads]
     for bounding_frontend in (None, frontend):
-        yield from behaviours.allowed_behaviours(
-            asked,
-            PossibleState(frontend),
-            backend,
-            partial(replay_read, reads, bounding_frontend),
-            repairs,
-            made,
-        )
+        predict = partial(replay_read, reads, bounding_frontend)
+        yield from behaviours.allowed_behaviours(asked, state, backend, predict, repairs, made)
     yield from (
         behaviours.Behaviour((), answer, frontend)
         for _, answer in reads
@@ -374,11 +369,9 @@ class LoggedStores(behaviours.PredictionEffects):
             above = tuple(each for each in records if (each.offset or 0) >= offset)
             if above:
                 some = Records(above[:max_records])
-                return (
-                    some
-                    if self._bounding_frontend is None
-                    else cut_at_known_end(self._bounding_frontend, segment_id, some)
-                )
+                if self._bounding_frontend is None:
+                    return some
+                return cut_at_known_end(self._bounding_frontend, segment_id, some)
             if effect.offset == offset:
                 found = answer if found is None or effect.primary == broker else found
             elif records and len(records) < effect.max:
@@ -399,30 +392,21 @@ def effects_mismatch(behaviour: behaviours.Behaviour, logged: LoggedCall) -> Mis
             behaviours.is_read_allowed, behaviour.front, logged.op, logged.args["range"]
         )
         actual = [each for each in actual if not (isinstance(each, ReadEffect) and is_free(each))]
-    # The final None makes a missing or an extra request show as a difference.
-    for expected_effect, actual_effect in zip([*expected, None], [*actual, None], strict=False):
-        if expected_effect != actual_effect:
-            allowed, observed = (
-                UNSAID if each is None else REQUESTS[type(each)](each)
-                for each in (expected_effect, actual_effect)
-            )
-            if (
-                expected_effect is not None
-                and actual_effect is not None
-                and type(expected_effect) is not type(actual_effect)
-            ):
-                allowed = {environment.KINDS[type(expected_effect)]: allowed}
-            if isinstance(actual_effect, CommandEffect) and is_extra_command(
-                actual_effect.command, expected, logged.op
-            ):
-                return extra_command_mismatch(actual_effect.command, allowed, observed, logged.op)
-            rule_id = mismatches.rule_id_of_effect(logged.op, expected_effect, "")
-            return Mismatch(
-                f"effect ({environment.KINDS[type(actual_effect or expected_effect)]})",
-                allowed,
-                observed,
-                rule_id,
-            )
+    for due, made in zip_longest(expected, actual):
+        if due == made:
+            continue
+        allowed, observed = (
+            UNSAID if each is None else REQUESTS[type(each)](each) for each in (due, made)
+        )
+        if due is not None and made is not None and type(due) is not type(made):
+            allowed = {environment.KINDS[type(due)]: allowed}
+        path = f"effect ({environment.KINDS[type(made or due)]})"
+        cited = due
+        if isinstance(made, CommandEffect) and is_extra_command(made.command, expected, logged.op):
+            if isinstance(made.command, SealSegment):
+                return Mismatch(f"a seal without a fence: {path}", allowed, observed, "ROL-3")
+            cited = made
+        return Mismatch(path, allowed, observed, mismatches.rule_id_of_effect(logged.op, cited, ""))
     return None
 
 
@@ -432,14 +416,6 @@ def is_extra_command(command: Command, expected: Sequence[Effect | None], op: st
         isinstance(one, CommandEffect) and one.command.tag == command.tag for one in expected
     )
     return not is_due and KIND_OF[op] not in {"seal", "heal"}
-
-
-def extra_command_mismatch(command: Command, allowed: Term, observed: Term, op: str) -> Mismatch:
-    """Return the mismatch for a command that the call should not send, with its rule."""
-    if isinstance(command, SealSegment):
-        return Mismatch("a seal without a fence: effect (command)", allowed, observed, "ROL-3")
-    rule_id = mismatches.rule_id_of_effect(op, CommandEffect(command), "")
-    return Mismatch("effect (command)", allowed, observed, rule_id)
 
 
 def reply_mismatch(reply: object, logged: LoggedCall) -> Mismatch | None:

@@ -162,16 +162,13 @@ class CommandLog:
                 for metadata in (known.metadata, snapshot)
             )
             if expected != listed:
-                text, about = (
-                    str(Mismatch(f"segment {key_text(segment_id)}", expected, listed)),
-                    {segment_id},
-                )
+                text = str(Mismatch(f"segment {key_text(segment_id)}", expected, listed))
                 is_edge = "keep-edge" in event.header.repairs and is_kept_edge(
                     known.metadata, segment_id
                 )
                 rule_id = REPAIRS["keep-edge"].rule_id if is_edge else "RNG-43"
                 violation = LogViolation(
-                    event.place, "commands", rule_id, text, (known.place,), frozenset(about)
+                    event.place, "commands", rule_id, text, (known.place,), frozenset({segment_id})
                 )
                 self._report.add_impossible(violation)
                 return

@@ -144,12 +144,8 @@ class FrontendLog:
         if op in LEAST and not is_documented(op, logged.args):
             self.skip_call(event, "an argument is outside its documented type")
         elif "before" in line:
-            reason = (
-                ""
-                if are_restarts_visible
-                else "events have no incarnation, and starts are not logged"
-            )
-            self._report.tally["continuity", reason] += 1
+            doubt = "events have no incarnation, and starts are not logged"
+            self._report.tally["continuity", "" if are_restarts_visible else doubt] += 1
             self._judge_stamped(event, logged, read)
         else:
             self._judge_unstamped(event, logged, read)
@@ -170,10 +166,11 @@ class FrontendLog:
                 call.front, **{name: getattr(self._memory, name) for name in MEMORY}
             )
         if change := self._last.compare_stamp(event, before, self._learned):
-            part = {**FIELDS, "journal": "journal"}.get(change.field, "view")
+            mismatch, earlier = change
+            part = {**FIELDS, "journal": "journal"}.get(mismatch.rule_id, "view")
             rule_id = rule_id_of_state("", f"state.{part}", logged.mode)
             self._report_mismatch(
-                event, "continuity", change.mismatch._replace(rule_id=rule_id), (change.earlier,)
+                event, "continuity", mismatch._replace(rule_id=rule_id), (earlier,)
             )
         # A stamp has only the journal's length. Keep the remembered commands if they fit it.
         known_length = len(self._journal or ())
@@ -186,7 +183,8 @@ class FrontendLog:
             self._journal = None
         outcome = self._run_stamped(event, call, read)
         if op in INSTALLS:
-            self._count_view(read)
+            doubt = "the control plane is not known at the index that was read"
+            self._report.tally["views", doubt if read is None else ""] += 1
         if isinstance(outcome, list):
             self._report.tally[KIND_OF[op], why_reply_missing(logged)] += 1
             self._track_hidden_state(event, logged, outcome[0])
@@ -215,13 +213,9 @@ class FrontendLog:
         # assumed the right options.
         if call.documented and event.name not in stamped.PRODUCES:
             return [call.documented]
-        logged, frontend, before, after, op = (
-            call.seen,
-            call.front,
-            call.before,
-            call.after,
-            event.name,
-        )
+        logged, op = call.seen, event.name
+        before, after = call.before, call.after
+        frontend = call.front
         if stamped.lacks_range(call):
             return "a stamp lacks a range or a topic that its call concerns"
         # Fill in what a stamp does not show: the options, the view that was read, or the journal.
@@ -382,11 +376,6 @@ class FrontendLog:
         return (
             [replace(each, options=options) for each in outcome] if is_placement_free else outcome
         )
-
-    def _count_view(self, read: Read | None) -> None:
-        """Count an installed view in the report, as unchecked if what it read is unknown."""
-        reason = "the control plane is not known at the index that was read" if read is None else ""
-        self._report.tally["views", reason] += 1
 
     def _report_mismatch(
         self, event: LogEvent, invariant: str, mismatch: Mismatch, others: tuple[EventPlace, ...]

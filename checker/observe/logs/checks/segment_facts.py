@@ -204,24 +204,18 @@ def signs_of_loss(facts: SegmentFacts, margin: float) -> Iterator[tuple[EventPla
     """Yield each event that suggests, but does not prove, a lost record, with a description."""
     expiry = facts.deleted.time - margin if facts.deleted else inf
     if facts.unanswered and facts.unanswered.place.time < expiry:
-        yield (
-            facts.unanswered.place,
-            f"its primary answers eof for offset {facts.unanswered.offset}",
-        )
+        offset, place = facts.unanswered
+        yield place, f"its primary answers eof for offset {offset}"
     if facts.doubled:
-        yield (
-            facts.doubled.place,
-            f"two batches are stored at acknowledged offset {facts.doubled.offset}",
-        )
+        offset, place = facts.doubled
+        yield place, f"two batches are stored at acknowledged offset {offset}"
     yield from conflicting_appends(facts)
     if facts.rewritten:
         yield facts.rewritten, "a page is read from a store that took batches behind the seal"
     start = facts.registered.offset if facts.registered else -inf
     if facts.begun and facts.begun.offset < start:
-        yield (
-            facts.begun.place,
-            f"a batch is stored from {facts.begun.offset}, below the start {start}",
-        )
+        offset, place = facts.begun
+        yield place, f"a batch is stored from {offset}, below the start {start}"
     for offset, place in facts.read or ():
         if offset < start:
             yield place, f"offset {offset} is read, below the start {start}"

@@ -142,16 +142,8 @@ def frontend_of(stamp: Stamp) -> Frontend:
     """Build a frontend from a logged state, with unknown options and no journal entries."""
     offsets = sequences = heads = rolling = fencing = EMPTY
     unrecovered: frozenset[RangeId] = frozenset()
-    for range_id, (
-        counter,
-        sequence,
-        head,
-        roll,
-        fence,
-        is_unrecovered,
-        _,
-        _,
-    ) in stamp.ranges.items():
+    for range_id, range_stamp in stamp.ranges.items():
+        counter, sequence, head, roll, fence, is_unrecovered, _, _ = range_stamp
         offsets = offsets if counter is None else offsets.set(range_id, counter)
         sequences = sequences if sequence is None else sequences.set(range_id, sequence)
         heads = heads if head is None else heads.set(range_id, head)

@@ -339,23 +339,19 @@ class LogFile:
 
     def _read_footer(self, number: int, footer: Line) -> bool:
         """Check a footer, reset the event count, and return whether no event is missing."""
-        declared = (
-            None if footer.get("events") is None else count(footer["events"], "footer.events")
-        )
+        given = footer.get("events")
+        declared = None if given is None else count(given, "footer.events")
         counted, self._count, self._has_footer = self._count, 0, True
-        is_complete = (
-            not (self._has_damage or self._first_unmatched_line)
-            if declared is None
-            else declared == counted
-        )
+        is_complete = declared == counted
         if declared is None:
+            is_complete = not (self._has_damage or self._first_unmatched_line)
             self._report_unmatched()
-        self._first_unmatched_line, self._has_damage = 0, False
-        if declared is not None and declared != counted:
+        elif not is_complete:
             said = f"the footer counts {declared} events, and there are {counted}"
             if self._report.has_unnumbered:
                 said += "; without `n`, lost or repeated lines can make an event look impossible"
             self._report_flaw("footer", Exit.USAGE, number, said)
+        self._first_unmatched_line, self._has_damage = 0, False
         return is_complete
 
     def _report_unmatched(self) -> None:

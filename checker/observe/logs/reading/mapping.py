@@ -201,13 +201,8 @@ class LogMapping:
             may_be_altered = UNDECODED.encode() not in raw
             return list(self._otlp_events(value or {}, may_be_altered=may_be_altered))
         line_text = raw.decode(errors="replace").rstrip("\r\n")
-        if value is None and self._has_two_events(line_text):
-            raise MalformedError("this line has two events; both count as lost")
-        if value is None and self._has_trailing_text(line_text):
-            raise MalformedError(
-                "other text touches the last field of this event, which may be cut short; if that"
-                " text belongs there, let `match` read it"
-            )
+        if value is None:
+            self._refuse_joined_lines(line_text)
         line = self._apply_first_rule(value or {}, line_text)
         if UNDECODED in line_text and UNDECODED.encode() not in raw and UNDECODED in str(line):
             raise MalformedError("a field of this event is not UTF-8: save the file as UTF-8")
@@ -241,26 +236,22 @@ class LogMapping:
         )
         return given["body"] if is_cut else line
 
-    def _has_trailing_text(self, line_text: str) -> bool:
-        """Return whether other text follows an event's last field without a separator.
-
-        The field's value may then be cut off, or joined with another line.
-        """
-        patterns = (each for rule in self.rules if (each := rule.text_pattern))
-        found = next(filter(None, (each.search(line_text) for each in patterns)), None)
-        if found is None or SEPARATOR.match(line_text, found.end()):
-            return False
-        # There is a risk only if the match ends with a captured field.
-        return found.end() in map(found.end, found.groupdict())
-
-    def _has_two_events(self, line_text: str) -> bool:
-        """Return whether one line of text holds two events, each of which matches a rule."""
+    def _refuse_joined_lines(self, line_text: str) -> None:
+        """Raise MalformedError if an event in plain text may have been joined with another line."""
         patterns = [each for rule in self.rules if (each := rule.text_pattern)]
         found = next(filter(None, (each.search(line_text) for each in patterns)), None)
-        rests = filter(
-            None, (line_text[: found.start()], line_text[found.end() :]) if found else ()
-        )
-        return any(each.search(rest) for rest in rests for each in patterns)
+        if found is None:
+            return
+        rests = filter(None, (line_text[: found.start()], line_text[found.end() :]))
+        if any(each.search(rest) for rest in rests for each in patterns):
+            raise MalformedError("this line has two events; both count as lost")
+        # Text without a separator is a risk only if the match ends with a captured field.
+        ends_with_field = found.end() in map(found.end, found.groupdict())
+        if ends_with_field and not SEPARATOR.match(line_text, found.end()):
+            raise MalformedError(
+                "other text touches the last field of this event, which may be cut short; if that"
+                " text belongs there, let `match` read it"
+            )
 
     def _apply_first_rule(self, line: Line, raw: str) -> Line:
         """Return the event that the first matching rule makes of a line; empty if none does."""
