@@ -40,7 +40,6 @@ from malachi_model.spec.vocabulary import (
     ConsumeCursor,
     Count,
     Dispatch,
-    Group,
     HistoryCursor,
     HistoryPage,
     Millis,
@@ -330,13 +329,13 @@ class Broker:
             for range_id, cursor in arguments.pairs("offsets", offsets)
         )
         self._front, reply = self._rules.commit_offset(
-            self._front, _group(group), _topic(topic), positions, self._command_fun
+            self._front, arguments.group(group), _topic(topic), positions, self._command_fun
         )
         _expect("commit_offset", reply, Ok)
 
     def committed_offsets(self, group: str, topic: str) -> dict[RangeId, ConsumeCursor]:
         """Return a consumer group's positions in this broker's view."""
-        found = self._rules.committed_offsets(self._front, _group(group), _topic(topic))
+        found = self._rules.committed_offsets(self._front, arguments.group(group), _topic(topic))
         return {range_id: found[range_id] for range_id in sorted(found)}
 
     # Rolling.
@@ -598,10 +597,6 @@ def _expect(call: str, reply: object, kind: type[Reply], *, is_partial: bool = F
 def _topic(name: str) -> TopicName:
     """Return any string as a topic's name: the rules decide which ones are valid."""
     return TopicName(arguments.of_type("topic", name, str))
-
-
-def _group(name: str) -> Group:
-    return Group(arguments.of_type("group", name, str))
 
 
 def _policy_name(name: str) -> PolicyName:

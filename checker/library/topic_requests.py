@@ -13,7 +13,6 @@ from malachi_model.spec.vocabulary import (
     START,
     ConsumeCursor,
     Cursor,
-    Group,
     Offset,
     Page,
     Placement,
@@ -109,14 +108,14 @@ class TopicRequests(ABC):
         from another range is taken as the same position in this range.
         """
         position = Cursor(0, Offset(0)) if cursor == START else arguments.cursor(cursor)
-        commit = messages.Commit(_group(group), arguments.range_id(range_id), position)
+        commit = messages.Commit(arguments.group(group), arguments.range_id(range_id), position)
         self._ask(commit, frontend, Ok)
 
     def committed(
         self, group: str, range_id: RangeId, *, frontend: str | None = None
     ) -> Cursor | None:
         """Return a consumer group's position in a range, or None if it has committed none."""
-        asked = messages.GetCommitted(_group(group), arguments.range_id(range_id))
+        asked = messages.GetCommitted(arguments.group(group), arguments.range_id(range_id))
         return self._ask(asked, frontend, messages.Committed).cursor
 
     # Operators.
@@ -193,7 +192,3 @@ class TopicRequests(ABC):
                     messages.Consume(range_id, page.cursor, PAGE), frontend, Page, role
                 )
         return records
-
-
-def _group(name: str) -> Group:
-    return Group(arguments.of_type("group", name, str))

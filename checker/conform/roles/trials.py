@@ -156,8 +156,7 @@ class Trial:
             run = _interrupted_run(player)
             self.failure = self._failure(run, error.rule_ids, str(error), error.details)
         except ProgramError as error:
-            failure = self._failure(_interrupted_run(player), LINES, str(error), ())
-            raise AbortedRunError(error, failure) from None
+            raise self.aborted(player, error) from None
         except ViolationError:
             name, harm = player.violations[0]
             # Keep the liveness phase as one step. If shrinking could drop single deliveries from
@@ -172,6 +171,11 @@ class Trial:
             self.failure = replace(failure, roles=self.cast.programs.roles)
         except LaterRevisionError:
             self.is_left_out = True
+
+    def aborted(self, player: Player, error: ProgramError) -> AbortedRunError:
+        """Return the error of a process that has broken down, with the run up to there."""
+        failure = self._failure(_interrupted_run(player), LINES, str(error), ())
+        return AbortedRunError(error, replace(failure, roles=(error.role,)))
 
     def _failure(self, run: Run, rule: str, harm: str, details: tuple[str, ...]) -> Failure:
         """Return a failure with the transcript and the logs. It blames the last role to act."""
@@ -205,24 +209,8 @@ def revision_of(programs: Programs) -> int:
     try:
         return programs.handshake()
     except ProgramError as error:
-        run = Run(Player(small_layout()), ())
-        failure = Failure(
-            run,
-            LINES,
-            str(error),
-            (),
-            kills=False,
-            transcript=programs.lines,
-            logs=programs.logs(),
-            roles=(error.role,),
-            cast=programs.roles,
-        )
-        raise AbortedRunError(error, failure) from None
-
-
-def _for_programs(layout: Layout, programs: Programs) -> Layout:
-    """Return a cluster without the features that the programs' revision lacks."""
-    return for_revision(layout, revision_of(programs))
+        layout = small_layout()
+        raise Trial(programs, layout, kills=False).aborted(Player(layout), error) from None
 
 
 def for_revision(layout: Layout, revision: int) -> Layout:
@@ -240,7 +228,7 @@ def play_race(
     race: Arrangement, programs: Programs, *, kills: bool = True, serves: bool = True
 ) -> Trial:
     """Play a scripted race. With `serves`, then end the faults and check liveness."""
-    layout = _for_programs(race.layout, programs)
+    layout = for_revision(race.layout, revision_of(programs))
     trial = Trial(programs, layout, kills=kills)
     stage = RevisionStage(layout, trial.roles)
     with trial.judging(stage.player):
@@ -277,7 +265,7 @@ def play_random(seed: int, programs: Programs) -> Trial:
 def play_slow(seed: int, programs: Programs) -> Trial:
     """Draw and play a run with slow requests."""
     dice = Dice(seed)
-    layout = _for_programs(with_real_numbers(dice, draw_slow_layout(dice)), programs)
+    layout = for_revision(with_real_numbers(dice, draw_slow_layout(dice)), revision_of(programs))
     trial = Trial(programs, layout, kills=False)
     stage = Stage(layout, trial.roles)
     with trial.judging(stage.player):

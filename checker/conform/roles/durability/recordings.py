@@ -38,7 +38,6 @@ from malachi_model.checker.conform.roles.durability.operations import (
     UnseenError,
 )
 from malachi_model.checker.conform.roles.durability.strace_lines import (
-    Call,
     UnreadableTraceError,
     read_calls,
 )
@@ -175,7 +174,8 @@ class Tracer:
     def read(self, translator: Translator, answers: int) -> None:
         """Translate the trace, which has to show so many answers. Raises UnseenError."""
         try:
-            translator.follow(_calls_in(self._trace))
+            with self._trace.open(encoding="ascii", errors="replace") as lines:
+                translator.follow(read_calls(lines))
         except UnreadableTraceError as unreadable:
             raise UnseenError(str(unreadable)) from None
         if translator.answers < answers:
@@ -183,7 +183,17 @@ class Tracer:
 
     def compare(self, translator: Translator, history: History) -> None:
         """Raise UnseenError unless the trace explains the real folder."""
-        _compare(translator, self._folder(history))
+        folder = self._folder(history)
+        image = translator.tree.image()
+        real = {str(path.relative_to(folder)) for path in folder.rglob("*")}
+        for name in sorted(real | image.keys()):
+            if name in real and name in image:
+                inode, content = image[name]
+                if inode.is_directory or inode.number in translator.mapped:
+                    continue
+                if Content().written(0, (folder / name).read_bytes()) == content:
+                    continue
+            raise UnseenError(f"{name} has changed in a way that the trace does not show")
 
     def finish(self, history: History) -> None:
         """Let the process end by itself, so that its trace is complete."""
@@ -250,22 +260,3 @@ def play(history: History) -> RuleViolationError | ProgramError | None:
     except StartError as ended:
         return ProgramError("error/exit", str(ended), ended.complaints, history.programs.roles[0])
     return None
-
-
-def _calls_in(trace: Path) -> list[Call]:
-    with trace.open(encoding="ascii", errors="replace") as lines:
-        return list(read_calls(lines))
-
-
-def _compare(translator: Translator, folder: Path) -> None:
-    """Raise UnseenError unless the trace explains the real folder."""
-    image = translator.tree.image()
-    real = {str(path.relative_to(folder)) for path in folder.rglob("*")}
-    for name in sorted(real | image.keys()):
-        if name in real and name in image:
-            inode, content = image[name]
-            if inode.is_directory or inode.number in translator.mapped:
-                continue
-            if Content().written(0, (folder / name).read_bytes()) == content:
-                continue
-        raise UnseenError(f"{name} has changed in a way that the trace does not show")
