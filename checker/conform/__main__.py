@@ -7,10 +7,8 @@ import argparse
 import sys
 
 from malachi_model.checker.conform.frontend.stand_ins.serving import (
-    collect_garbage_rarely,
     reference_adapter,
-    serve,
-    serve_socket,
+    serve_process,
 )
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS, with_dependencies
 from malachi_model.checker.support.rule_errors import as_rule_error
@@ -41,11 +39,7 @@ def main() -> None:
         if broker is None:
             parser.error(f"there is no defective frontend {given.wrong}")
         adapter = broker.adapter(repairs)
-    collect_garbage_rarely()
-    if given.tcp:
-        serve_socket(adapter)
-    else:
-        serve(adapter, sys.stdin.buffer, sys.stdout.buffer)
+    serve_process(adapter, tcp=given.tcp)
 
 
 if __name__ == "__main__":

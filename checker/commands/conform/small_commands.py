@@ -23,7 +23,6 @@ from malachi_model.checker.conform.frontend.runner.configuration import AdapterS
 from malachi_model.checker.conform.frontend.runner.coverage import measure_coverage
 from malachi_model.checker.conform.frontend.runner.diagnosis import earliest_catch as where_caught
 from malachi_model.checker.conform.frontend.runner.known_failures import (
-    KnownError,
     read_known,
     unscoped_warning,
 )
@@ -252,10 +251,7 @@ def known_command(path: Path) -> int:
 
     The command fails if the file has no entries, or if an entry is past its expiry date.
     """
-    try:
-        found = read_known(path)
-    except KnownError as error:
-        raise CommandError(str(error)) from None
+    found = read_known(path)
     day = today()
     for each in found:
         until = f"until {each.until}" if day <= each.until else f"EXPIRED on {each.until}"
@@ -280,10 +276,7 @@ def diff_command(before: Path, after: Path) -> int:
     Exit codes: 0 no result changed; 1 the result of a scenario changed; 3 a run was interrupted, or
     no scenario has a result in both runs; 5 the files hold no results.
     """
-    try:
-        old, new = read_events(before), read_events(after)
-    except event_stream.EventsError as error:
-        raise CommandError(str(error)) from None
+    old, new = read_events(before), read_events(after)
     if not old.results and not new.results:
         raise CommandError(f"{before} and {after} hold no results to compare", Exit.NOTHING)
     changed = list(event_stream.changed_results(old, new))

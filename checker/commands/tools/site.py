@@ -4,12 +4,11 @@ from pathlib import Path
 
 import click
 
-from malachi_model.checker.conform.frontend.reports.event_stream import EventsError
 from malachi_model.checker.report.diagrams import drawings, render_svg
 from malachi_model.checker.report.lookup.citations import ROOT, is_checkout, require_checkout
 from malachi_model.checker.report.malachi.bugs.stories import all_explanations, stories
 from malachi_model.checker.support import output
-from malachi_model.checker.support.exits import CommandError, Exit
+from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.output import write_file
 from malachi_model.checker.support.wording import counted
 
@@ -46,11 +45,8 @@ def site(folder: Path, results: tuple[Path, ...]) -> Exit:
         pyodide, left_out = bundle.pyodide_files(), ""
     except bundle.NoPyodideError as error:
         pyodide, left_out = None, str(error)
-    try:
-        with output.progress_line() as show:
-            count = build(folder, show=show, results=results, pyodide=pyodide)
-    except EventsError as error:
-        raise CommandError(str(error)) from None
+    with output.progress_line() as show:
+        count = build(folder, show=show, results=results, pyodide=pyodide)
     if left_out:
         output.complain(
             f"the explorer and its lessons are left out: {left_out}. `malachi-model explore` runs"

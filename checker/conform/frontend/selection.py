@@ -13,11 +13,7 @@ from pathlib import Path
 from malachi_model.checker.conform.frontend.checking.variants import OF_FRONTENDS
 from malachi_model.checker.conform.frontend.reports.summary import Rerun
 from malachi_model.checker.conform.frontend.runner.configuration import AdapterSpec
-from malachi_model.checker.conform.frontend.runner.known_failures import (
-    KnownError,
-    KnownFailure,
-    read_known,
-)
+from malachi_model.checker.conform.frontend.runner.known_failures import KnownFailure, read_known
 from malachi_model.checker.conform.frontend.scenarios.defensive import DEFENSIVE, realistic_scenario
 from malachi_model.checker.conform.frontend.scenarios.probes import probes
 from malachi_model.checker.conform.frontend.scenarios.scenarios import (
@@ -148,10 +144,7 @@ def load_known_failures(
     path: Path | None, fixed: DeclaredFixes = NO_FIXES
 ) -> tuple[KnownFailure, ...]:
     """Read any list of known failures, without those of the fixed bugs. Raises CommandError."""
-    try:
-        known = () if path is None else read_known(path)
-    except KnownError as error:
-        raise CommandError(str(error)) from None
+    known = () if path is None else read_known(path)
     must_pass = {scenario for bug in fixed.bugs for scenario in BUGS[bug].scenarios}
     must_pass.update(probe.scenario.id for probe in probes() if probe.repair in fixed.repairs)
     return tuple(

@@ -13,9 +13,9 @@ ELIXIR = ("elixir", "--erl", "-noinput", "-pa", "_build/dev/lib/*/ebin", "adapte
 FIRST = 'profiles = ["core"]\nlevel = "L1"\nwalks = 0\n'
 """The initial settings for a new adapter that implements only the first few calls."""
 FULL = "# FILL IN, if yours differs: the folder of the compiled modules, after -pa.\nwalks = 3\n"
+"""The settings for a frontend that is already complete."""
 SLOW = "start_ms = 120_000\n"
 """A longer start timeout for adapters that are compiled at startup, which can be slow."""
-"""`FULL` holds the settings for a frontend that is already complete."""
 
 
 @dataclass(frozen=True, slots=True)

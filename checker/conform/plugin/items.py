@@ -11,6 +11,7 @@ worker processes.
 import os
 import shlex
 from collections.abc import Iterator
+from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
@@ -131,10 +132,6 @@ class ScenarioFailure(Exception):  # noqa: N818 # what departs is the broker's m
     """Raised when a scenario ends unexpectedly; its message is the report for the terminal."""
 
 
-class Unstarted(Exception):  # noqa: N818 # a failure of the environment, not of the broker
-    """Raised when the adapter cannot be started; the message has the reason and its last output."""
-
-
 def with_stderr_tail(text: str, complaints: bytes) -> str:
     """Return a message followed by the end of the adapter's standard error."""
     lines = [text, *(f"  {printable(line)}" for line in last_lines(complaints))]
@@ -148,7 +145,7 @@ class ScenarioPlayer:
         self.settings = settings
         self._known: known_failures.KnownFailures = read_known_failures(settings)
         self._bench = settings.adapter.new_bench(settings.limits)
-        self._start_error: ScenarioFailure | Unstarted | None = None
+        self._start_error: BaseException | None = None
 
     def welcome(self) -> Welcome:
         """Return the adapter's `Welcome`; start the adapter once, and re-raise if that failed."""
@@ -156,14 +153,15 @@ class ScenarioPlayer:
             try:
                 return self._bench.welcome()
             except StartError as error:
-                self._start_error = Unstarted(with_stderr_tail(str(error), error.complaints))
+                text = with_stderr_tail(str(error), error.complaints)
+                self._start_error = pytest.fail.Exception(text, pytrace=False)
             except ChannelError as error:
                 text = f"{error.outcome}: the adapter {error}"
                 self._start_error = ScenarioFailure(
                     with_stderr_tail(text, self._bench.stderr_tail())
                 )
             self._bench.close()
-        raise self._start_error
+        raise self._start_error.with_traceback(None)
 
     def play_scenario(self, scenario: Scenario) -> tuple[known_failures.CheckedResult, str]:
         """Play or skip a scenario. Return its result, and a label with the adapter and level."""
@@ -204,15 +202,8 @@ class ScenarioItem(pytest.Item):
         """Start the adapter. If it cannot be started, pytest reports an error, not a failure."""
         # Unlike a cleanup, a finalizer gets a report, also from a worker process.
         self.session.addfinalizer(self.player.finish)
-        text = ""
-        try:
+        with suppress(ScenarioFailure):  # the item fails with it
             self.player.welcome()
-        except Unstarted as error:
-            text = str(error)
-        except ScenarioFailure:
-            pass  # the item fails with it
-        if text:
-            pytest.fail(text, pytrace=False)
 
     def runtest(self) -> None:
         """Play the scenario; fail if its result is unexpected, and xfail on a known failure."""

@@ -19,9 +19,8 @@ import socket
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from functools import partial
 from io import BufferedReader, RawIOBase
 from pathlib import Path
 from threading import Thread
@@ -54,24 +53,22 @@ PIPE_BYTES = 2**20
 GRACE_MS = 200
 """How long to keep waiting for output after a process has exited, in milliseconds."""
 MILLIS = 1000
+Child = subprocess.Popen[bytes]
+File = IO[bytes] | socket.socket
 
 
 class Streams:
     """Exchanges messages over two file descriptors, and collects standard error from a third."""
 
-    def __init__(
-        self,
-        read_from: int,
-        write_to: int,
-        limits: Limits,
-        ended: Callable[[], str | None] = lambda: None,
-        errors_from: int | None = None,
-    ) -> None:
+    def __init__(self, files: Sequence[File], limits: Limits, child: Child | None) -> None:
+        self._files = files
+        """The adapter's input, its output and, if we capture that, its standard error."""
+        write_to, read_from, *others = (file.fileno() for file in files)
+        errors_from = others[0] if others else None
+        self._child = child
         self._read_from = read_from
         self._write_to = write_to
         self._limits = limits
-        self._ended = ended
-        """A function that describes how the adapter's process ended, or returns None."""
         self._errors_from = errors_from
         self._buffer = bytearray()
         self._errors = bytearray()
@@ -84,8 +81,8 @@ class Streams:
         os.set_blocking(write_to, False)
         self._turn_ms = limits.start_ms
 
-    def source_inode(self) -> int:
-        """Return the inode of the pipe or socket from which the adapter's messages are read."""
+    def output_inode(self) -> int:
+        """Return the inode of the program's output, by which a trace of its calls names it."""
         return os.fstat(self._read_from).st_ino
 
     def stderr_tail(self) -> bytes:
@@ -93,16 +90,18 @@ class Streams:
         self._drain_stderr()
         return bytes(self._errors)
 
-    def wait_for_exit(self, ended: Callable[[], str | None], deadline: float) -> None:
-        """Wait until the process ends. Its standard error is read, lest a full pipe block it."""
-        while ended() is None and time.monotonic() < deadline:
-            self._drain_stderr()
+    def wait_for_exit(self, deadline: float) -> int | None:
+        """Wait at most until this monotonic time. Return the exit code, or None if it runs on."""
+        if self._child is None:
+            return None
+        while self._child.poll() is None and time.monotonic() < deadline:
+            self._drain_stderr()  # A full pipe would block the process.
             time.sleep(0.005)
+        return self._child.poll()
 
-    def release_stderr(self) -> None:
-        """Read standard error for the last time, before its pipe is closed."""
-        self._drain_stderr()
-        self._errors_from = None
+    def _ended(self) -> str | None:
+        """Describe how the adapter's process has ended; return None while it runs."""
+        return None if self._child is None else describe_exit(self._child)
 
     def exchange(
         self, message: Message, answer: AnswerFun | None = None, due: DueFun | None = None
@@ -128,10 +127,6 @@ class Streams:
                     channel.forbidden_request_message(requests, answer is not None),
                 )
             message = answer(received)
-
-    def send_without_reply(self, message: Message) -> None:
-        """Send a message, such as `bye`, and do not wait for an answer."""
-        self._send(to_json_line(message), time.monotonic() + self._turn_ms / MILLIS)
 
     def _send(self, line: bytes, deadline: float) -> None:
         """Write a whole line to the adapter. Raises ChannelError on a timeout or an exit."""
@@ -247,7 +242,7 @@ class Streams:
 
     def _exit_error(self) -> ChannelError:
         """Wait briefly for the adapter to exit; return an error that says how it ended."""
-        self.wait_for_exit(self._ended, time.monotonic() + GRACE_MS / MILLIS)
+        self.wait_for_exit(time.monotonic() + GRACE_MS / MILLIS)
         reason = self._ended() or "closed the connection"
         if self._buffer:
             reason += f" in the middle of a line: {line_excerpt(bytes(self._buffer[:200]))}"
@@ -299,9 +294,6 @@ class StartError(Exception):
 
     def __str__(self) -> str:
         return str(self.args[0])
-
-
-Child = subprocess.Popen[bytes]
 
 
 def spawn(
@@ -372,31 +364,20 @@ class BadEnding:
     """The end of what it wrote on standard error."""
 
 
-class Program:
+class Program(Streams):
     """A channel to an adapter that runs as a child process, over a socket, or both."""
 
-    def __init__(
-        self, streams: Streams, files: Sequence[IO[bytes] | socket.socket], child: Child | None
-    ) -> None:
-        self._streams = streams
-        self._files = files
-        """The files to close at the end; the first one is the adapter's input."""
-        self._child = child
-        self._farewell_ms = FAREWELL_MS
+    _farewell_ms = FAREWELL_MS
 
     def exchange(
         self, message: Message, answer: AnswerFun | None = None, due: DueFun | None = None
     ) -> Message:
         """Send a message and return the reply. After an error, `close` skips the `bye`."""
         try:
-            return self._streams.exchange(message, answer, due)
+            return super().exchange(message, answer, due)
         except ChannelError:
             self._farewell_ms = 0
             raise
-
-    def stderr_tail(self) -> bytes:
-        """Return the end of the adapter's standard error, if this process captures it."""
-        return self._streams.stderr_tail()
 
     def finish(self, seconds: float) -> BadEnding | None:
         """Send `bye`, and wait for the exit code of an adapter that we started. `close` follows.
@@ -406,8 +387,7 @@ class Program:
         if self._child is None or not self._farewell_ms:
             return None
         self._farewell_ms = 0
-        with contextlib.suppress(ChannelError):
-            self._streams.send_without_reply(BYE)
+        self._say_bye()
         self.end_input()
         code = self.wait_for_exit(time.monotonic() + seconds)
         if code is None:
@@ -424,37 +404,30 @@ class Program:
         An error at that point is shown, because it may come from a race detector or a leak checker.
         """
         if self._farewell_ms:
-            with contextlib.suppress(ChannelError):
-                self._streams.send_without_reply(BYE)
+            self._say_bye()
         self.end_input()
         code = self._stop(self._farewell_ms)
         if code and self._farewell_ms:
             complaints = self.stderr_tail().decode(errors="replace").splitlines()[-FAREWELL_LINES:]
             complain(f"warning: after `bye`, the adapter {describe_exit_code(code)}", complaints)
 
-    def output_inode(self) -> int:
-        """Return the inode of the program's output, by which a trace of its calls names it."""
-        return self._streams.source_inode()
-
     def end_input(self) -> None:
         """Close the program's input, which tells it to end."""
         self._files[0].close()
-
-    def wait_for_exit(self, deadline: float) -> int | None:
-        """Wait at most until this monotonic time. Return the exit code, or None if it runs on."""
-        if self._child is None:
-            return None
-        self._streams.wait_for_exit(partial(describe_exit, self._child), deadline)
-        return self._child.poll()
 
     def kill(self) -> None:
         """End the program without a warning, as a crash does, and close the streams."""
         self._stop(0)
 
+    def _say_bye(self) -> None:
+        with contextlib.suppress(ChannelError):
+            self._send(to_json_line(BYE), time.monotonic() + self._turn_ms / MILLIS)
+
     def _stop(self, wait_ms: int) -> int | None:
         """Give the child `wait_ms` to exit, and close the streams. Return its exit code, if any."""
         code = None if self._child is None else stop_child(self._child, wait_ms)
-        self._streams.release_stderr()
+        self._drain_stderr()
+        self._errors_from = None
         for file in self._files:
             file.close()
         return code
@@ -467,9 +440,7 @@ def start_over_pipes(argv: Sequence[str], limits: Limits, folder: Path | None = 
     assert stdin is not None
     assert stdout is not None
     assert stderr is not None
-    ended = partial(describe_exit, child)
-    streams = Streams(stdout.fileno(), stdin.fileno(), limits, ended, stderr.fileno())
-    return Program(streams, (stdin, stdout, stderr), child)
+    return Program((stdin, stdout, stderr), limits, child)
 
 
 STDERR = 2
@@ -491,8 +462,7 @@ class Socket(Program):
         relay: Thread | None = None,
     ) -> None:
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        number = connection.fileno()
-        super().__init__(Streams(number, number, limits), (connection,), child)
+        super().__init__((connection, connection), limits, child)
         self._relay = relay
         self._token = token
         self._address = address
@@ -520,6 +490,9 @@ class Socket(Program):
                 raise ChannelError("error/protocol", "sent the wrong token")
             self._token = ""
         return received
+
+    def _ended(self) -> None:
+        """Only the connection counts: our child may have started the adapter, and left."""
 
     def close(self) -> None:
         """Stop the adapter, and pass on the rest of its output."""

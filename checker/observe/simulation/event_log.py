@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterator
 from typing import Any
 from zlib import crc32
 
-from malachi_model.checker.conform.frontend.checking.oracles import BLANK
+from malachi_model.checker.conform.transport.reported_state import BLANK
 from malachi_model.checker.model.malachi.calls import environment, recorded_calls
 from malachi_model.checker.model.malachi.calls.calls import CALLS
 from malachi_model.checker.model.malachi.calls.environment import CommandAnswer

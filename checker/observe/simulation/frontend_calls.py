@@ -15,11 +15,10 @@ from malachi_model.checker.conform.frontend.checking.behaviours import (
     planned_ranges,
 )
 from malachi_model.checker.conform.frontend.checking.mismatches import format_truncated
-from malachi_model.checker.conform.frontend.checking.oracles import BLANK
 from malachi_model.checker.conform.frontend.checking.steps import EPOCH
 from malachi_model.checker.conform.frontend.checking.variants import Repairs, missing_repair
 from malachi_model.checker.conform.frontend.stand_ins.serving import frontend_in_state
-from malachi_model.checker.conform.transport.reported_state import state_of
+from malachi_model.checker.conform.transport.reported_state import BLANK, state_of
 from malachi_model.checker.model.malachi.calls import environment
 from malachi_model.checker.model.malachi.calls.calls import CALLS, Answered, Arguments, Kind
 from malachi_model.checker.model.malachi.calls.environment import Effect

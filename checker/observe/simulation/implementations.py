@@ -9,7 +9,6 @@ from collections.abc import Collection, Mapping
 from functools import cache
 from typing import Any, NamedTuple, Protocol
 
-from malachi_model.checker.conform.frontend.checking.oracles import BLANK
 from malachi_model.checker.conform.frontend.checking.session import BROKERS as BROKER_LIST
 from malachi_model.checker.conform.frontend.checking.session import KEY, POSITION, SEGMENT, SIZE
 from malachi_model.checker.conform.frontend.checking.state_comparison import StateComparison
@@ -25,7 +24,7 @@ from malachi_model.checker.conform.frontend.stand_ins.serving import reference_a
 from malachi_model.checker.conform.transport import messages
 from malachi_model.checker.conform.transport.channel import ChannelError, InProcess
 from malachi_model.checker.conform.transport.messages import Capabilities, Limits, Message
-from malachi_model.checker.conform.transport.reported_state import PARTS, State
+from malachi_model.checker.conform.transport.reported_state import BLANK, PARTS, State
 from malachi_model.checker.model.common.terms import MalformedError, Term, field
 from malachi_model.checker.model.malachi.calls import environment
 from malachi_model.checker.model.malachi.calls.calls import Arguments

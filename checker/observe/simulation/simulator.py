@@ -16,7 +16,7 @@ from functools import partial
 from itertools import count
 from typing import NamedTuple
 
-from malachi_model.checker.conform.frontend.checking.oracles import BLANK
+from malachi_model.checker.conform.transport.reported_state import BLANK
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.calls.calls import Answered, Arguments, Call
 from malachi_model.checker.model.malachi.calls.environment import new_backend

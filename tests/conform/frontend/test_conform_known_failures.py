@@ -9,14 +9,14 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch, summarise
-from malachi_model.checker.conform.frontend.runner.known_failures import KnownError, read_known
+from malachi_model.checker.conform.frontend.runner.known_failures import read_known
 from malachi_model.checker.conform.frontend.runner.suite_run import Bench, run_scenario
 from malachi_model.checker.conform.frontend.scenarios.walks import walk
 from malachi_model.checker.conform.frontend.stand_ins.defective import faulty_broker_named
 from malachi_model.checker.conform.transport.channel import InProcess
 from malachi_model.checker.conform.transport.messages import Limits
 from malachi_model.checker.support.differences import PathChange
-from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.spec.vocabulary import State
 from tests.support.adapters.conformance import SERVE
 
@@ -69,8 +69,8 @@ def test_a_cause_says_what_was_expected_and_what_came(allowed, observed, golden)
     # Step 0, a read of the frontend "a", with no description and no rule.
     mismatch = CallMismatch("fail/state", 0, "a", "read", "", "", observed, (allowed,), (place,))
 
-    golden("conform run", mismatch.cause.rule)
-    said = mismatch.cause.rule.replace(",", " in state.heads,")
+    golden("conform run", mismatch.difference)
+    said = mismatch.difference.replace(",", " in state.heads,")
     assert summarise(mismatch) == f"read: {said}"
     assert "<State" not in "".join(mismatch.lines())
 
@@ -103,7 +103,7 @@ def test_what_else_a_mistake_shows_is_listed_whole(also: str, tmp_path: Path, go
         f'issue = "none"\nuntil = 2027-01-01\nalso = {also}\n'
     )
 
-    with golden.raises("conform run", KnownError):
+    with golden.raises("conform run", CommandError):
         read_known(path)
 
 

@@ -21,7 +21,7 @@ from malachi_model.checker.conform.transport.channel import (
     Line,
     RecordingChannel,
 )
-from malachi_model.checker.conform.transport.messages import Capabilities, Message
+from malachi_model.checker.conform.transport.messages import Message
 from malachi_model.checker.model.malachi.calls.calls import Answered, Arguments, Effects
 from malachi_model.checker.model.malachi.calls.environment import Injected, new_backend
 from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
@@ -79,7 +79,7 @@ def runs(
     """Run the steps repeatedly on one adapter. Return each run's mismatch and messages."""
     welcome = greet(InProcess(adapter), QUICK)
     can = replace(welcome.capabilities, position="oracle", placement="oracle")
-    knowledge = OracleAnswers(can)
+    knowledge = OracleAnswers()
     found = []
     for _ in range(times):
         recorder = RecordingChannel(InProcess(adapter))
@@ -155,12 +155,9 @@ def test_ranges_in_another_order_are_judged_where_a_call_ends_early(at: int) -> 
 
 
 def test_an_adapter_with_malachis_hash_gets_no_oracle_queries() -> None:
-    knowledge = OracleAnswers(Capabilities())
+    recorder = RecordingChannel(InProcess(ReferenceAdapter(OPERATIONS, {})))
+    session = AdapterSession(recorder, greet(recorder, QUICK), new_backend("authoritative"))
 
-    # A run gets its oracles, an unopened frontend and a predictor of calls. The last two are the
-    # same for any brokers, so they depend on no oracle.
-    one, blank, foresee = knowledge.begin_run((Broker("b1"),))
-    _, same, again = knowledge.begin_run((Broker("b2"),))
-
-    assert (same, again) == (blank, foresee)
-    assert one.universe == (Broker("b1"),)
+    assert session.run(STEPS) is None
+    asked = [message["op"] for _, message in recorder.lines if message["type"] == "call"]
+    assert asked == [step.op for step in STEPS]

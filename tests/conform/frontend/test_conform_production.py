@@ -110,7 +110,7 @@ def test_no_failure_names_only_how_much_a_store_was_asked_for(played) -> None:
     mismatches = [each.mismatch for each in played.values() if each.mismatch is not None]
 
     assert mismatches
-    assert not [each for each in mismatches if each.cause.path == "effect.max"]
+    assert not [each for each in mismatches if each.signature.endswith(" effect.max")]
 
 
 @pytest.mark.slow

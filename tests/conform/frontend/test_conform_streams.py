@@ -17,13 +17,13 @@ def test_what_an_adapter_printed_before_its_end_is_read(printed, outcome, is_inp
     os.write(its_output, printed)
     os.close(its_output)
     with ExitStack() as stack:
-        stack.callback(os.close, write_to)
-        stack.callback(os.close, read_from)
+        requests = stack.enter_context(os.fdopen(write_to, "wb"))
+        replies = stack.enter_context(os.fdopen(read_from, "rb"))
         if is_input_closed:
             os.close(its_input)
         else:
             stack.callback(os.close, its_input)
-        streams = Streams(read_from, write_to, Limits(), lambda: "ended with exit code 0")
+        streams = Streams((requests, replies), Limits(), None)
 
         with pytest.raises(ChannelError) as raised:
             streams.exchange({"type": "hello"})

@@ -20,9 +20,9 @@ from malachi_model.checker.conform.frontend.stand_ins.serving import (
     reference_adapter,
     serve,
 )
-from malachi_model.checker.conform.transport.channel import AnswerFun, DueFun, InProcess
-from malachi_model.checker.conform.transport.messages import BYE, Level, Limits, Message
-from malachi_model.checker.conform.transport.pipes_and_sockets import Streams
+from malachi_model.checker.conform.transport.channel import InProcess
+from malachi_model.checker.conform.transport.messages import Level, Limits
+from malachi_model.checker.conform.transport.pipes_and_sockets import Program
 from malachi_model.checker.model.malachi.calls.environment import Mode, new_backend
 from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import Record
@@ -33,34 +33,22 @@ SERVE = [sys.executable, "-m", "malachi_model.checker.conform"]
 """The reference as a program."""
 
 
-class Wired:
+class Wired(Program):
     """A channel to an adapter in another thread, over real pipes, so that messages are encoded."""
 
     def __init__(self, adapter: ReferenceAdapter, limits: Limits = PATIENT) -> None:
         adapter_reads, test_writes = os.pipe()
         test_reads, adapter_writes = os.pipe()
-        self._files = [os.fdopen(test_writes, "wb", 0), os.fdopen(test_reads, "rb", 0)]
+        files = [os.fdopen(test_writes, "wb", 0), os.fdopen(test_reads, "rb", 0)]
         requests, replies = os.fdopen(adapter_reads, "rb"), os.fdopen(adapter_writes, "wb")
         self._thread = Thread(target=self._serve, args=(adapter, requests, replies), daemon=True)
         self._thread.start()
-        self._streams = Streams(test_reads, test_writes, limits)
-
-    def exchange(
-        self, message: Message, answer: AnswerFun | None = None, due: DueFun | None = None
-    ) -> Message:
-        """Send a message, answer the adapter's own requests, and return its reply."""
-        return self._streams.exchange(message, answer, due)
+        super().__init__(files, limits, None)
 
     def close(self) -> None:
-        """Tell the adapter to stop, wait for its thread, and close the pipes."""
-        self._streams.send_without_reply(BYE)
+        """Tell the adapter to stop, close the pipes, and wait for its thread."""
+        super().close()
         self._thread.join()
-        for file in self._files:
-            file.close()
-
-    def stderr_tail(self) -> bytes:
-        """Return nothing, because a thread has no standard error of its own."""
-        return b""
 
     @staticmethod
     def _serve(adapter: ReferenceAdapter, requests: BinaryIO, replies: BinaryIO) -> None:
@@ -107,9 +95,7 @@ def judged(
 
 def claim(results):
     """Return the summary of which profiles (groups of calls) have passed, and at which level."""
-    return format_claim(
-        (result.level, result.lacks or result.scenario.reported_profiles) for result in results
-    )
+    return format_claim((result.level, result.profiles) for result in results)
 
 
 def run_all(bench, scenarios, level, *, shrink=True):

@@ -35,12 +35,17 @@ def consistent_behaviours(
     behaviours = [
         each._replace(choices=state.choices) if state.choices else each for each in allowed
     ]
+    op = call.operation.name
     for reading in ALL_OR_NOTHING:
-        if reading.may_affect(call.operation.name, state.front):
-            ends = _ends_by_choice(reading.function, call, state.front, backend, predict)
-            chosen = [_with_choice(each, reading.function, ends) for each in behaviours]
-            # The dict is smaller than the set if a reading is both followed and not followed.
-            behaviours = [each for each in chosen if len(dict(each.choices)) == len(each.choices)]
+        if not reading.may_affect(op, state.front):
+            continue
+        ends = [(False, predict(call, state.front, backend).front)]
+        for followed in alternative_sets(op, state.front):
+            other = call._replace(operation=with_free_choices(op, followed).operation)
+            ends.append((reading.function in followed, predict(other, state.front, backend).front))
+        chosen = [_with_choice(each, reading.function, ends) for each in behaviours]
+        # The dict is smaller than the set if a reading is both followed and not followed.
+        behaviours = [each for each in chosen if len(dict(each.choices)) == len(each.choices)]
     return behaviours
 
 
@@ -48,27 +53,9 @@ Ends = list[tuple[bool, Frontend]]
 """The states in which a call may end, each with whether a reading was followed to get there."""
 
 
-def _ends_by_choice(
-    reading: Callable[..., object],
-    call: CallInput,
-    frontend: Frontend,
-    backend: Backend,
-    predict: Foresee,
-) -> Ends:
-    """Run a call with each combination of readings, and return the states in which it ends."""
-    op = call.operation.name
-    ends = [(False, predict(call, frontend, backend).front)]
-    for chosen in alternative_sets(op, frontend):
-        other = call._replace(operation=with_free_choices(op, chosen).operation)
-        ends.append((reading in chosen, predict(other, frontend, backend).front))
-    return ends
-
-
 def _with_choice(behaviour: Behaviour, reading: Callable[..., object], ends: Ends) -> Behaviour:
     """Return a behaviour with its choice about a reading, if only one choice leads to its state."""
     possible = {(reading, is_followed) for is_followed, end in ends if end == behaviour.front}
-    return (
-        behaviour._replace(choices=behaviour.choices | possible)
-        if len(possible) == 1
-        else behaviour
-    )
+    if len(possible) != 1:
+        return behaviour
+    return behaviour._replace(choices=behaviour.choices | possible)

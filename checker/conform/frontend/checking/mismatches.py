@@ -57,19 +57,8 @@ REPLY_PARTS: Mapping[str, Mapping[str, str]] = {
 """For each call, the fields of its reply in order, each with the rule that governs it."""
 
 
-class FailureCause(NamedTuple):
-    """The description by which similar failures are grouped; it has no ids and no numbers."""
-
-    rule_id: str
-    call: str
-    path: str
-    """The path of the field that differs from the allowed value, such as `reply.skips`."""
-    rule: str
-    """How the field differs, such as `expected no_replicas, got a crash`."""
-
-
 class CauseKey(NamedTuple):
-    """Identifies a failure cause in the list of known failures.
+    """Identifies a failure cause, both to group failures and in the list of known ones.
 
     `signature` holds the outcome, the call and the field that differs; `rule` says how it differs.
     """
@@ -95,8 +84,6 @@ class CallMismatch:
     allowed: tuple[object, ...] = ()
     places: tuple[PathChange, ...] = ()
     """The differences between the observed value and the closest allowed one."""
-    messages: int = 0
-    """The number of messages exchanged up to the mismatch."""
     rule_id_of_place: str = ""
     """The rule that was first chosen from the call and the wrong field alone.
 
@@ -121,7 +108,7 @@ class CallMismatch:
     @property
     def own_key(self) -> CauseKey:
         """The key that this mismatch has if no known bug explains it."""
-        return CauseKey(self.rule_id, self.signature, self.cause.rule)
+        return CauseKey(self.rule_id, self.signature, self.difference)
 
     @property
     def general_key(self) -> CauseKey:
@@ -144,22 +131,21 @@ class CallMismatch:
         )
 
     @property
-    def cause(self) -> FailureCause:
-        """The rule, call, field and kind of difference, by which mismatches are grouped."""
+    def compared(self) -> tuple[object, object]:
+        """The allowed and the observed value of the first wrong field, or of the whole message."""
         if self.places:
-            allowed_value, observed_value = self.places[0].before, self.places[0].after
-        else:
-            allowed_value, observed_value = next(iter(self.allowed), ABSENT), self.observed
-        expected = describe_kind(allowed_value, observed_value)
-        got = (
-            "a crash"
-            if self.outcome == "fail/crash"
-            else describe_kind(observed_value, allowed_value)
-        )
+            return self.places[0].before, self.places[0].after
+        return next(iter(self.allowed), ABSENT), self.observed
+
+    @property
+    def difference(self) -> str:
+        """How those values differ, such as `expected no_replicas, got a crash`."""
+        allowed, observed = self.compared
+        expected = describe_kind(allowed, observed)
+        got = "a crash" if self.outcome == "fail/crash" else describe_kind(observed, allowed)
         if got == expected:
             got = f"another {got}"
-        rule = f"expected {expected}, got {got}" if self.allowed else self.outcome
-        return FailureCause(self.rule_id, self.op, first_diff_path(self.places), rule)
+        return f"expected {expected}, got {got}" if self.allowed else self.outcome
 
     def lines(self) -> Iterator[str]:
         """Yield the lines that describe the mismatch, listing at most `PLACES` differences."""
@@ -246,17 +232,16 @@ def closest_differences(
 
 def summarise(mismatch: CallMismatch) -> str:
     """Summarise a mismatch in one line, such as `record_seal: expected Ok, got a crash`."""
-    cause = mismatch.cause
-    call = cause.call or "the conversation"
-    expected, is_compared, got = cause.rule.partition(", got ")
+    path = first_diff_path(mismatch.places)
+    call = mismatch.op or "the conversation"
+    expected, is_compared, got = mismatch.difference.partition(", got ")
     # After an error such as a timeout, there are no two values to compare.
     if not is_compared:
-        return f"{call}: {cause.rule}, {mismatch.text}"
-    if mismatch.outcome == "fail/effect" and cause.path == "effect" and mismatch.places:
-        allowed_value, observed_value = mismatch.places[0].before, mismatch.places[0].after
-        should, did = phrases.as_verb_phrase(allowed_value), phrases.as_verb_phrase(observed_value)
+        return f"{call}: {mismatch.difference}, {mismatch.text}"
+    if mismatch.outcome == "fail/effect" and path == "effect":
+        should, did = map(phrases.as_verb_phrase, mismatch.compared)
         return f"{call}: it should {should}, and not {did}"
-    where = "" if cause.path in {"", "reply", "effect"} else f" in {cause.path}"
+    where = "" if path in {"", "reply", "effect"} else f" in {path}"
     return f"{call}: {expected}{where}, got {got}"
 
 

@@ -13,12 +13,11 @@ from dataclasses import replace
 from typing import Any
 
 from malachi_model.checker.conform.frontend.checking import behaviours
-from malachi_model.checker.conform.transport import reported_state
 from malachi_model.checker.conform.transport.messages import Capabilities
+from malachi_model.checker.conform.transport.reported_state import BLANK
 from malachi_model.checker.model.common.wire_codecs import Memoized
 from malachi_model.checker.model.malachi.calls.environment import Backend
-from malachi_model.reference.frontend import Frontend, Options
-from malachi_model.reference.vnodes import single
+from malachi_model.reference.frontend import Frontend
 from malachi_model.spec.vocabulary import Broker, Position, SegmentId
 
 Question = tuple[bytes | None, int] | SegmentId
@@ -48,7 +47,14 @@ class Oracles:
     unchanged, the results computed from it stay cached.
     """
 
-    def __init__(self, universe: tuple[Broker, ...] = ()) -> None:
+    def __init__(self, capabilities: Capabilities, universe: tuple[Broker, ...]) -> None:
+        options = BLANK.options
+        if capabilities.position == "oracle":
+            options = replace(options, position_fun=self.position_of)
+        if capabilities.placement == "oracle":
+            options = replace(options, rank_fun=self.rank_of)
+        self.blank = BLANK if options is BLANK.options else replace(BLANK, options=options)
+        """A reference frontend, not yet opened, that uses the oracles which the adapter has."""
         self.universe = universe
         """All storage brokers on which this run may place a segment."""
         self.ask: Ask | None = None
@@ -75,6 +81,8 @@ class Oracles:
         If the adapter cannot be asked now, its answers from earlier runs are used. Raises
         UnaskedError if one is missing.
         """
+        if self.blank is BLANK:  # All adapters with Malachi's hash share one cache.
+            return behaviours.predict(call, frontend, backend)
         behaviour, needed = self._predictions(*call, frontend, backend)
         if self.ask is not None and any(self._refresh_answer(question) for question in needed):
             # An answer has changed since this prediction was cached, and the cache is now empty.
@@ -120,46 +128,5 @@ class Oracles:
         return True
 
 
-BLANK = reported_state.BLANK
-
-
-def blank_frontend(capabilities: Capabilities, oracles: Oracles) -> Frontend:
-    """Return a reference frontend, not yet opened, that uses the adapter's hash results.
-
-    It does so for key positions and for the order of brokers, if the adapter declares them as
-    `oracle`.
-    """
-    options = Options(())
-    if capabilities.position == "oracle":
-        options = replace(options, position_fun=oracles.position_of)
-    if capabilities.placement == "oracle":
-        options = replace(options, rank_fun=oracles.rank_of)
-    return Frontend(options, single())
-
-
-class OracleAnswers:
-    """Caches the key positions and broker rankings that one running adapter has reported.
-
-    It also holds the unopened reference frontends that use them.
-    """
-
-    def __init__(self, capabilities: Capabilities) -> None:
-        self._capabilities = capabilities
-        self._has_own_hash = "oracle" in {capabilities.position, capabilities.placement}
-        self._known: dict[tuple[Broker, ...], tuple[Oracles, Frontend]] = {}
-
-    def begin_run(
-        self, universe: tuple[Broker, ...]
-    ) -> tuple[Oracles, Frontend, behaviours.Foresee]:
-        """Begin a run; return its oracles, an unopened frontend, and the predictor of its calls.
-
-        They use the adapter's hashes only if the adapter declares oracles.
-        """
-        if not self._has_own_hash:
-            return Oracles(universe), BLANK, behaviours.predict
-        if universe not in self._known:
-            oracles = Oracles(universe)
-            self._known[universe] = oracles, blank_frontend(self._capabilities, oracles)
-        oracles, blank = self._known[universe]
-        oracles.begin_run()
-        return oracles, blank, oracles.predict
+OracleAnswers = dict[tuple[Broker, ...], Oracles]
+"""What one running adapter has answered, for each set of storage brokers that runs have had."""

@@ -18,6 +18,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
+from itertools import compress
 
 from malachi_model.checker.conform.frontend.checking import mismatches
 from malachi_model.checker.conform.frontend.checking.behaviours import (
@@ -34,6 +35,7 @@ from malachi_model.checker.conform.frontend.checking.logged_views import command
 from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch
 from malachi_model.checker.conform.frontend.checking.oracles import (
     OracleAnswers,
+    Oracles,
     Question,
     UnaskedError,
 )
@@ -49,7 +51,6 @@ from malachi_model.checker.conform.frontend.checking.steps import (
 )
 from malachi_model.checker.conform.frontend.checking.turns import (
     CallChecker,
-    CallEnd,
     check_message_id,
     reordered_behaviours,
 )
@@ -61,10 +62,9 @@ from malachi_model.checker.conform.transport.messages import Level, Limits, Mess
 from malachi_model.checker.conform.transport.reported_state import encode_state, encode_state_text
 from malachi_model.checker.model.common.terms import MalformedError, Term
 from malachi_model.checker.model.common.wire_codecs import Codec, Memoized
-from malachi_model.checker.model.malachi.calls.calls import Arguments
 from malachi_model.checker.model.malachi.calls.environment import Backend
 from malachi_model.checker.model.malachi.calls.event_recorder import OuterEvent
-from malachi_model.checker.model.malachi.calls.operations import OPERATIONS, Operation
+from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
 from malachi_model.checker.model.malachi.calls.wire_values import codec_of
 from malachi_model.reference.frontend import Frontend
 from malachi_model.spec.vocabulary import Broker, Position, RangeId, SegmentId
@@ -115,8 +115,7 @@ class AdapterSession:
         """For each frontend, the ranges whose next offset it knows only from `produce_plan`."""
         self.bugs: dict[str, bool] = {}
         """For each counterexample that this run has tested, whether the frontend has its fix."""
-        self._oracle_answers = knowledge or OracleAnswers(welcome.capabilities)
-        self._oracles, self._blank, self._predict = self._oracle_answers.begin_run(())
+        self._oracle_answers = {} if knowledge is None else knowledge
         self._comparison = StateComparison(welcome.capabilities)
         self._message_id = 0
         self._next_step: Step | None = None
@@ -127,9 +126,11 @@ class AdapterSession:
 
     def run(self, steps: Sequence[Step]) -> CallMismatch | None:
         """Play steps from an empty state; return the first mismatch, or None."""
-        self._oracles, self._blank, self._predict = self._oracle_answers.begin_run(
-            storage_brokers(steps)
-        )
+        universe = storage_brokers(steps)
+        if universe not in self._oracle_answers:
+            self._oracle_answers[universe] = Oracles(self._welcome.capabilities, universe)
+        self._oracles = self._oracle_answers[universe]
+        self._oracles.begin_run()
         if (mismatch := self._reset()) is not None:
             return mismatch
         for index, step in enumerate(steps):
@@ -140,9 +141,7 @@ class AdapterSession:
             except (ChannelError, MalformedError) as error:
                 mismatch = channel_mismatch(error, step.op if isinstance(step, BrokerCall) else "")
             if mismatch is not None:
-                return replace(
-                    mismatch, step=index, messages=self._message_id, replies=self._replies
-                )
+                return replace(mismatch, step=index, replies=self._replies)
         mismatch = self._reset()
         return None if mismatch is None else replace(mismatch, step=len(steps))
 
@@ -156,7 +155,7 @@ class AdapterSession:
             received = self._channel.exchange(messages.reset_message(self._next_id()))
             self._check_message(received, "ready")
         except (ChannelError, MalformedError) as error:
-            return replace(channel_mismatch(error), messages=self._message_id)
+            return channel_mismatch(error)
         return None
 
     def _next_id(self) -> int:
@@ -188,7 +187,7 @@ class AdapterSession:
 
     def _play_load(self, step: Load) -> CallMismatch | None:
         """Load a state into a frontend, and check that the frontend then reports this state."""
-        hashing = self._blank.options
+        hashing = self._oracles.blank.options
         options = replace(
             step.front.options, position_fun=hashing.position_fun, rank_fun=hashing.rank_fun
         )
@@ -220,9 +219,8 @@ class AdapterSession:
         adapter_args, reference_args = self._environment.resolve_arguments(
             step.args, is_logged=self._sends_views_as_logs
         )
-        checker = self._new_call_checker(
-            call_input(step, operation, reference_args), states, step.broker
-        )
+        call = CallInput(operation, reference_args, step.faults, step.now)
+        checker = self._new_call_checker(call, states, step.broker)
         args = encoded(operation, adapter_args)
         message = messages.call_message(
             self._message_id, step.broker, step.op, args, step.now, show=self._replies_have_state
@@ -230,7 +228,7 @@ class AdapterSession:
         received = self._channel.exchange(message, checker.answer_request, checker.expected_message)
         ended = self._finish_call(checker, received)
         self.calls += 1
-        self._environment.backend = ended.backend
+        self._environment.backend = checker.backend
         if checker.replies:
             self._replies[self._step_index] = checker.replies[0]
         if checker.mismatch is not None:
@@ -239,20 +237,20 @@ class AdapterSession:
             return replace(
                 mismatch, suspects=suspected_bugs(mismatch, states[0].front, reference_args)
             )
-        if not ended.branches:
+        if not ended:
             # The call had invalid arguments, after which the frontend's state is unspecified.
             self._possible_states.pop(step.broker, None)
             return None
         # Track the offsets that no store has confirmed, for `_unknown_end_behaviours`.
         planned = self._planned.get(step.broker, frozenset())
         if planned or step.op == "produce_plan":
-            before, after = states[0].front, ended.branches[0].front
+            before, after = states[0].front, ended[0].front
             self._planned[step.broker] = planned_ranges(
                 step.op, reference_args, before, after, planned
             )
-        is_open_refused = is_open and ended.branches[0].front is self._blank
+        is_open_refused = is_open and ended[0].front is self._oracles.blank
         if not is_open_refused:
-            self._possible_states[step.broker] = ended.branches
+            self._possible_states[step.broker] = ended
         # The requests and the reply were right, which leaves the state to check.
         if self._replies_have_state and received["type"] == "reply":
             state_mismatch = self._judge_reply_state(step.broker, step.op, received)
@@ -265,7 +263,7 @@ class AdapterSession:
             state_mismatch, states[0].front, reference_args, *checker.replies
         )
 
-    def _finish_call(self, checker: CallChecker, received: Message) -> CallEnd:
+    def _finish_call(self, checker: CallChecker, received: Message) -> tuple[PossibleState, ...]:
         """Check the message that ends a call, and return the frontend's possible states.
 
         The adapter is idle again, so it can be asked for hashes. That is needed if its page has
@@ -280,7 +278,7 @@ class AdapterSession:
     def _unopened(self, broker: str) -> PossibleState:
         """Return the state of a frontend before `open`. A restart does not change its choices."""
         made = [each.choices for each in self._possible_states.get(broker, ())] or [frozenset()]
-        return PossibleState(self._blank, choices=frozenset.intersection(*made))
+        return PossibleState(self._oracles.blank, choices=frozenset.intersection(*made))
 
     def _record_bugs(self, broker: str) -> None:
         """Record each bug as open or closed once all possible states of a frontend agree on it.
@@ -309,9 +307,10 @@ class AdapterSession:
         self._oracles.ask = self._ask_position_or_rank
         try:
             behaviours: list[Behaviour] = []
+            predict = self._oracles.predict
             for state in states:
-                allowed = allowed_behaviours(call, state, backend, self._predict, repairs)
-                behaviours += consistent_behaviours(allowed, call, state, backend, self._predict)
+                allowed = allowed_behaviours(call, state, backend, predict, repairs)
+                behaviours += consistent_behaviours(allowed, call, state, backend, predict)
             if call.operation.name == UNLEARNED.name:
                 behaviours += self._unknown_end_behaviours(call, states, broker)
             reordered = reordered_behaviours(
@@ -343,8 +342,9 @@ class AdapterSession:
         if call.args["range"] not in self._planned.get(broker, ()):
             return []
         other = call._replace(operation=UNLEARNED)
+        backend = self._environment.backend
         return [
-            self._predict(other, each.front, self._environment.backend)._replace(bugs=each.bugs)
+            self._oracles.predict(other, each.front, backend)._replace(bugs=each.bugs)
             for each in states
         ]
 
@@ -356,7 +356,7 @@ class AdapterSession:
             # A snapshot comes next, so encode the expected state while waiting.
             return ExpectedMessage(reply, partial(encode_state_text, frontend))
         look_ahead = partial(self._precompute_next_call, broker, frontend, backend)
-        if frontend is self._blank:
+        if frontend is self._oracles.blank:
             # `open` is refused, so an earlier frontend of this name stays as it was.
             before = self.possible_frontends(broker)
             shown = before[0] if before else None
@@ -371,13 +371,14 @@ class AdapterSession:
         step = self._next_step
         if not isinstance(step, BrokerCall) or step.op == "open":
             return
-        if any(isinstance(each, ViewOf) for each in step.args.values()):
+        if isinstance(step.args.get("view"), ViewOf):
             return  # it waits for a view of the control plane
         frontends = (frontend,) if step.broker == broker else self.possible_frontends(step.broker)
-        call = call_input(step, self._comparison.mask_operation(OPERATIONS[step.op]), step.args)
+        operation = self._comparison.mask_operation(OPERATIONS[step.op])
+        call = CallInput(operation, step.args, step.faults, step.now)
         for each in frontends:
             with suppress(UnaskedError):
-                self._predict(call, each, backend)
+                self._oracles.predict(call, each, backend)
         encoded(call.operation, step.args)
 
     def _ask_position_or_rank(self, question: Question) -> Position | tuple[Broker, ...]:
@@ -414,7 +415,7 @@ class AdapterSession:
         received = self._channel.exchange(message, None, lambda: expected)
         if expected is None or received is not expected.message:
             self._check_message(received, "state", "value")
-        return self._judge_reported_state(broker, op, frontends, received["value"])
+        return self._judge_reported_state(broker, op, received["value"])
 
     def _judge_reply_state(self, broker: str, op: str, reply: Message) -> CallMismatch | None:
         """Check the state in a reply, which must have one exactly if the frontend is open."""
@@ -422,44 +423,29 @@ class AdapterSession:
         if ("state" in reply) != bool(frontends):
             which = "missing" if frontends else "unknown: nothing was opened"
             raise MalformedError(f"reply: state is {which}")
-        return (
-            self._judge_reported_state(broker, op, frontends, reply["state"]) if frontends else None
-        )
+        return self._judge_reported_state(broker, op, reply["state"]) if frontends else None
 
-    def _judge_reported_state(
-        self, broker: str, op: str, frontends: tuple[Frontend, ...], term: Term
-    ) -> CallMismatch | None:
+    def _judge_reported_state(self, broker: str, op: str, term: Term) -> CallMismatch | None:
         """Keep the reference states that match the reported one; return a mismatch if none do."""
-        if term is encode_state(frontends[0]):
+        states = self._possible_states[broker]
+        if term is encode_state(states[0].front):
             # The channel has returned the predicted message itself, so the state is right.
-            self._narrow_states(broker, frontends[:1])
+            self._possible_states[broker] = states[:1]
             return None
-        fitting, observed = self._comparison.matching_frontends(frontends, term)
-        if fitting:
-            self._narrow_states(broker, fitting)
+        observed = self._comparison.decode_state(term)
+        allowed = tuple(self._comparison.visible_state(state.front) for state in states)
+        if fitting := tuple(compress(states, (visible == observed for visible in allowed))):
+            self._possible_states[broker] = fitting
             return None
-        allowed = tuple(self._comparison.visible_state(frontend) for frontend in frontends)
         places = mismatches.closest_differences(allowed, observed, "state")
         rule_id = mismatches.rule_id_of_state(op, places[0].path, self._environment.backend.mode)
         return CallMismatch("fail/state", 0, broker, op, TEXT, rule_id, observed, allowed, places)
-
-    def _narrow_states(self, broker: str, frontends: tuple[Frontend, ...]) -> None:
-        """Narrow the states in which the frontend `broker` may be to those in `frontends`."""
-        states = self._possible_states[broker]
-        if len(states) > 1:
-            kept = {id(frontend) for frontend in frontends}
-            self._possible_states[broker] = tuple(each for each in states if id(each.front) in kept)
 
 
 @Memoized
 def with_plane_repairs(backend: Backend, repairs: Repairs) -> Backend:
     """Return the simulated environment with these repairs applied to its control plane."""
     return replace(backend, repairs=repairs.of_plane)
-
-
-def call_input(step: BrokerCall, operation: Operation, args: Arguments) -> CallInput:
-    """Bundle what the reference needs to run a call: operation, arguments, faults and time."""
-    return CallInput(operation, args, step.faults, step.now)
 
 
 encoded: Memoized[dict[str, Term]] = Memoized(lambda operation, args: operation.encode(args))

@@ -5,7 +5,7 @@ An adapter may declare fields as *opaque*, which means that it cannot report the
 segment's `opened_at` becomes None.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import replace
 
 from malachi_model.checker.conform.transport import reported_state
@@ -43,7 +43,7 @@ class StateComparison:
         opaque = set(capabilities.opaque)
         if capabilities.clock == "opaque":
             opaque.add("opened_at")
-        self._hidden = tuple(name for name in PARTS if name in opaque)
+        self._hidden = {name: None for name in PARTS if name in opaque}
         self._opaque = frozenset(opaque)
         self._reader = reported_state.StateReader(opaque)
         self._masked_operations: Memoized[Operation] = Memoized(
@@ -58,16 +58,6 @@ class StateComparison:
         Return None if the adapter cannot report some part of its state.
         """
         return None if self._opaque else ExpectedState(before, name, frontend, look_ahead)
-
-    def matching_frontends(
-        self, frontends: Sequence[Frontend], term: Term
-    ) -> tuple[tuple[Frontend, ...], State]:
-        """Return those of `frontends` that match a reported state, and the decoded state."""
-        observed = self.decode_state(term)
-        found = tuple(
-            frontend for frontend in frontends if self.visible_state(frontend) == observed
-        )
-        return found, observed
 
     def visible_state(self, frontend: Frontend) -> State:
         """Return a frontend's state without the fields that the adapter cannot report."""
@@ -89,15 +79,13 @@ class StateComparison:
     def decode_state(self, term: Term) -> State:
         """Decode a reported state, without the unreportable fields. Raises MalformedError."""
         parts = self._reader.decode(term)
-        hidden = dict.fromkeys(self._hidden)
-        return self._mask_state(State(**{**parts, **hidden}))  # type: ignore[arg-type] # each codec returns the type of its field
+        return self._mask_state(State(**parts, **self._hidden))  # type: ignore[arg-type] # each codec returns the type of its field
 
     def _mask_state(self, state: State) -> State:
         """Return a state without the fields that the adapter cannot report."""
         if not self._opaque:
             return state
-        hidden = dict.fromkeys(self._hidden)
-        masked = replace(state, **hidden)  # type: ignore[arg-type] # None will do, since this state is only compared
+        masked = replace(state, **self._hidden)  # type: ignore[arg-type] # None will do, since this state is only compared
         if "view" in self._opaque:
             return masked
         return replace(masked, view=self._mask_view(masked.view))

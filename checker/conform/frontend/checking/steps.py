@@ -18,6 +18,7 @@ from malachi_model.checker.model.malachi.calls.event_recorder import OuterEvent
 from malachi_model.checker.model.malachi.calls.wire_values import LoggedView, empty_unread_vnodes
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View
+from malachi_model.spec.commands import Command
 from malachi_model.spec.vocabulary import Millis, VnodeId
 
 EPOCH = Millis(0)
@@ -50,6 +51,11 @@ def outer_event(call: str, /, **args: object) -> OuterEvent:
     The action's name and arguments are those used in case files.
     """
     return OuterEvent(call, args)
+
+
+def foreign_step(command: Command) -> OuterEvent:
+    """Return a step in which another party sends a command to the control plane."""
+    return outer_event("authority_command", command=command)
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,15 +115,10 @@ class RunEnvironment:
 
         Placeholders for views are replaced by real views.
         """
-        views = [self._resolve_view(each) for each in args.values() if isinstance(each, ViewOf)]
-        if views:
-            return fill_views(args, is_logged, *views)
+        if isinstance(wanted := args.get("view"), ViewOf):
+            views = self._remembered.get(wanted.remembered or "", plane_views(self.backend))
+            return fill_view(args, is_logged, views)
         return (views_as_logs(args) if is_logged else args), args
-
-    def _resolve_view(self, wanted: ViewOf) -> Views:
-        """Return the saved snapshot that `wanted` names, or if none, the current control plane."""
-        now = plane_views(self.backend)
-        return self._remembered.get(wanted.remembered or "", now)
 
 
 @Memoized
@@ -142,21 +143,17 @@ def after_outer_event(backend: Backend, step: Step) -> Backend:
 
 
 @Memoized
-def fill_views(
-    args: Mapping[str, Any], is_logged: bool, *views: Views
+def fill_view(
+    args: Mapping[str, Any], is_logged: bool, views: Views
 ) -> tuple[Mapping[str, Any], Mapping[str, Any]]:
-    """Replace each `ViewOf` in `args` by the next of `views`, with unreadable vnodes emptied.
+    """Replace the `ViewOf` in `args` by one of `views`, with unreadable vnodes emptied.
 
     Return the arguments for the adapter and for the reference.
     """
-    adapter_args, reference_args, remaining_views = dict(args), dict(args), iter(views)
-    for name, value in args.items():
-        if isinstance(value, ViewOf):
-            view, log = next(remaining_views)
-            if value.blank:
-                view, log = empty_unread_vnodes(view, log, value.blank)
-            adapter_args[name], reference_args[name] = (log if is_logged else view), view
-    return adapter_args, reference_args
+    view, log = views
+    if blank := args["view"].blank:
+        view, log = empty_unread_vnodes(view, log, blank)
+    return {**args, "view": log if is_logged else view}, {**args, "view": view}
 
 
 @Memoized

@@ -28,11 +28,7 @@ from malachi_model.checker.conform.frontend.checking.behaviours import (
     is_read_allowed,
 )
 from malachi_model.checker.conform.frontend.checking.logged_views import command_log
-from malachi_model.checker.conform.frontend.checking.mismatches import (
-    CallMismatch,
-    Outcome,
-    rule_id_of_call,
-)
+from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch, Outcome
 from malachi_model.checker.conform.frontend.checking.variants import Repairs
 from malachi_model.checker.conform.transport import messages
 from malachi_model.checker.conform.transport.channel import ChannelError, ExpectedMessage
@@ -41,7 +37,7 @@ from malachi_model.checker.conform.transport.messages import (
     effect_message,
     reply_message,
 )
-from malachi_model.checker.model.common.terms import MalformedError, Term, describe, text
+from malachi_model.checker.model.common.terms import MalformedError, describe, text
 from malachi_model.checker.model.malachi.calls import environment
 from malachi_model.checker.model.malachi.calls.calls import Kind
 from malachi_model.checker.model.malachi.calls.environment import (
@@ -72,14 +68,6 @@ class Prediction(NamedTuple):
     content: object
 
 
-class CallEnd(NamedTuple):
-    """The result of a call: the frontend's remaining possible states, and the environment."""
-
-    branches: tuple[PossibleState, ...]
-    """The possible states; empty if the specification guarantees nothing for this call."""
-    backend: environment.Backend
-
-
 class CallChecker:
     """Checks the messages of one call as they arrive from the adapter.
 
@@ -90,7 +78,7 @@ class CallChecker:
         self,
         asked: CallInput,
         behaviours: list[Behaviour],
-        others: Iterator[Behaviour] | None,
+        others: Iterator[Behaviour],
         backend: environment.Backend,
         level: messages.Level,
         number: int,
@@ -101,7 +89,7 @@ class CallChecker:
     ) -> None:
         self._repairs = repairs
         self._call = asked
-        self._backend = backend
+        self.backend = backend
         self._level = level
         self._call_id = number
         self._is_logged = is_logged
@@ -145,7 +133,7 @@ class CallChecker:
             self._prediction = Prediction(message, asked)
             return ExpectedMessage(message)
         message = reply_message(self._call_id, self._call.operation.reply.encode(behaviour.reply))
-        last = self._build_last_message(message, behaviour.front, self._backend)
+        last = self._build_last_message(message, behaviour.front, self.backend)
         self._prediction = None if last is None else Prediction(last.message, behaviour.reply)
         return last
 
@@ -171,21 +159,16 @@ class CallChecker:
     def answer_request(self, message: messages.Message) -> messages.Message:
         """Check an adapter's request, such as a read, and answer it even if it is not allowed."""
         if messages.is_fetch(message):
-            return messages.answer_fetch(message, self._backend, is_logged=self._is_logged)
+            return messages.answer_fetch(message, self.backend, is_logged=self._is_logged)
         kind, asked = self._read_effect(message)
-        return answer_message(message["id"], self._check_and_answer(kind, asked))
-
-    def _check_and_answer(self, kind: Kind, effect: Effect) -> Term:
-        """Check an adapter's request, and return the answer to it, encoded for the protocol."""
-        return environment.ANSWERS[kind].encode(
-            self._with_logged_view(self._answer_to(kind, effect))
-        )
+        answer = self._with_logged_view(self._answer_to(kind, asked))
+        return answer_message(message["id"], environment.ANSWERS[kind].encode(answer))
 
     def _answer_to(self, kind: Kind, effect: Effect) -> Answer:
         """Check an adapter's request, drop behaviours that it rules out, and return its answer."""
         if isinstance(effect, environment.PolicyEffect):
             # A lookup changes nothing, so it is allowed at any time.
-            return self._backend.policies.get(effect.name)
+            return self.backend.policies.get(effect.name)
         if self.mismatch is not None:
             # The call has failed already. Errors lead the adapter to its end.
             return CommandAnswer(OVER, "keep") if kind == "command" else OVER
@@ -202,7 +185,7 @@ class CallChecker:
             self._candidates = [
                 each for each in self._candidates if each.exchanges[index].answer == answer
             ]
-        self._backend = exchange.backend
+        self.backend = exchange.backend
         return exchange.answer
 
     def _answer_unexpected(self, kind: Kind, effect: Effect) -> Answer:
@@ -216,9 +199,9 @@ class CallChecker:
             fault = self._faults.next_fault(kind, effect)
             view = self._candidates[0].front.view
             performed = environment.perform_request(
-                self._backend, effect, fault, view, self._call.now
+                self.backend, effect, fault, view, self._call.now
             )
-            self._backend = performed.backend
+            self.backend = performed.backend
             self._remember_read(effect, performed.answer, fault)
             return performed.answer
         self._record_mismatch("fail/effect", effect, "asks for an effect that is not allowed")
@@ -249,48 +232,56 @@ class CallChecker:
 
         If so, drop the allowed behaviours that send something else.
         """
+        if self._narrow(self._sending(effect)):
+            return True
+        self._allow_other_orders()
+        return self._narrow(self._sending(effect))
+
+    def _sending(self, effect: Effect) -> list[Behaviour]:
+        """Return the candidates whose next message is this request."""
         index = len(self._requests)
-        found = [each for each in self._candidates if is_request_at(each, index, effect)]
-        if not found and self._reordered is not None:
-            self._allow_other_orders()
-            found = [each for each in self._candidates if is_request_at(each, index, effect)]
-        if found:
-            self._candidates = found
-        return bool(found)
+        return [
+            each
+            for each in self._candidates
+            if (due := predicted_message(each, index)) is effect or due == effect
+        ]
+
+    def _narrow(self, matching: list[Behaviour]) -> bool:
+        """Keep only these behaviours, unless there are none. Return whether there are any."""
+        if matching:
+            self._candidates = matching
+        return bool(matching)
 
     def _allow_other_orders(self) -> None:
         """Also allow the call to handle its ranges in another order than the reference.
 
         Only orders that match the adapter's requests so far are added.
         """
-        if self._reordered is None:
-            return
         seen = len(self._requests)
         self._candidates += [
             each
             for each in self._reordered
             if [behaviour.effect for behaviour in each.exchanges[:seen]] == self._requests
         ]
-        self._reordered = None
 
-    def finish_call(self, message: messages.Message) -> CallEnd:
+    def finish_call(self, message: messages.Message) -> tuple[PossibleState, ...]:
         """Check the message that ends the call, and return the frontend's possible states.
 
-        If the message is not allowed, the mismatch is recorded in `mismatch`.
+        If the message is not allowed, the mismatch is recorded in `mismatch`. No state is left if
+        the specification guarantees nothing for this call.
         """
-        is_predicted = self._prediction is not None and message is self._prediction.message
-        if is_predicted and self._prediction is not None:
+        if self._prediction is not None and message is self._prediction.message:
             self.replies = (self._prediction.content,)
-        if not is_predicted:
+            if len(self._candidates) > 1:
+                self._check_reply(self._candidates[0].reply)
+        else:
             self._check_last_message(message)
-        elif len(self._candidates) > 1:
-            self._check_reply(self._candidates[0].reply)
         states = tuple(
             PossibleState(state.front, state.bugs, state.choices) for state in self._candidates
         )
         if len(states) <= 1:
             # Mostly there is only one, and hashing a frontend takes longer than a call.
-            return CallEnd(states, self._backend)
+            return states
         # Merge the candidates that end in the same state. A choice binds the frontend only if all
         # of them have made it.
         by_frontend: dict[Frontend, PossibleState] = {}
@@ -298,7 +289,7 @@ class CallChecker:
             same = by_frontend.get(state.front, state)
             bugs, choices = same.bugs | state.bugs, same.choices & state.choices
             by_frontend[state.front] = PossibleState(same.front, bugs, choices)
-        return CallEnd(tuple(by_frontend.values()), self._backend)
+        return tuple(by_frontend.values())
 
     def _check_last_message(self, message: messages.Message) -> None:
         """Decode and check a reply or a crash that differs from the predicted message."""
@@ -353,9 +344,7 @@ class CallChecker:
         found = [
             each for each in same if ignores_requests or len(each.exchanges) == len(self._requests)
         ]
-        if found:
-            self._candidates = found
-        return bool(found)
+        return self._narrow(found)
 
     def _accept_read_reply(self, observed: object) -> bool:
         """Return whether a read's reply fits the stores' answers; False for any other call.
@@ -366,12 +355,9 @@ class CallChecker:
             return False
         frontends = list({id(each.front): each.front for each in self._candidates}.values())
         found = allowed_read_results(
-            self._call, frontends, self._backend, self._store_reads, self._repairs
+            self._call, frontends, self.backend, self._store_reads, self._repairs
         )
-        kept = [each for each in found if each.reply == observed]
-        if kept:
-            self._candidates = kept
-        return bool(kept)
+        return self._narrow([each for each in found if each.reply == observed])
 
     def _accept_invalid_input(self) -> bool:
         """Accept any reply if an argument has an undocumented type; return whether one has.
@@ -413,9 +399,7 @@ class CallChecker:
         else:
             of_refusal = mismatches.rule_id_of_refusal(op, (*allowed[:1], observed))
             rule_id = of_refusal or mismatches.rule_id_of_reply(op, first)
-        self.mismatch = CallMismatch(
-            outcome, 0, "", op, reason, rule_id or rule_id_of_call(op), observed, allowed, places
-        )
+        self.mismatch = CallMismatch(outcome, 0, "", op, reason, rule_id, observed, allowed, places)
 
     def _with_logged_view(self, value: Answer) -> Answer:
         """Return an answer with its view replaced by a command log, if this adapter needs that."""
@@ -425,7 +409,7 @@ class CallChecker:
             and isinstance(value.view, Installed)
         ):
             return value
-        view, backend = value.view.view, self._backend
+        view, backend = value.view.view, self.backend
         log = backend.as_log if view is backend.authority else command_log(view)
         return CommandAnswer(value.reply, Installed(log))
 
@@ -436,15 +420,15 @@ def reordered_behaviours(
     behaviours: list[Behaviour],
     backend: environment.Backend,
     repairs: Repairs,
-) -> Iterator[Behaviour] | None:
+) -> Iterator[Behaviour]:
     """Return the allowed behaviours of a call that handles its ranges in another order.
 
-    Return None if the order does not matter for this call. The result is usually computed lazily.
+    There are none if the order does not matter. The result is usually computed lazily.
     But a call that was refused may not have needed all key positions and broker rankings, so its
     result is computed now, while the adapter can still be asked for them.
     """
     if call.operation.grouped is None:
-        return None
+        return iter(())
     others = (
         each
         for frontend in frontends
@@ -460,14 +444,6 @@ def check_message_id(message: messages.Message, number: int) -> None:
     if message["id"] != number or message["id"] is True:
         reason = f"the id is {describe(message['id'])}, and that of the message was {number}"
         raise MalformedError(reason)
-
-
-def is_request_at(behaviour: Behaviour, index: int, effect: Effect) -> bool:
-    """Return whether a behaviour sends `effect` as its request number `index` (from 0)."""
-    if index >= len(behaviour.exchanges):
-        return False
-    asked = behaviour.exchanges[index].effect
-    return asked is effect or asked == effect
 
 
 def predicted_message(behaviour: Behaviour, index: int) -> object:

@@ -23,7 +23,7 @@ from malachi_model.reference.frontend import Frontend
 from malachi_model.spec.commands import SealSegment
 from malachi_model.spec.replies import Produced, Refusal
 from malachi_model.spec.truth import edge_of
-from malachi_model.spec.vocabulary import DONE, Cursor, Head, RangeId, Record, Segment, Skip, State
+from malachi_model.spec.vocabulary import DONE, Cursor, Head, Record, Segment, Skip, State
 
 
 class MismatchContext(NamedTuple):
@@ -46,10 +46,6 @@ class MismatchContext(NamedTuple):
         """The metadata in the frontend's view before the call, with all vnodes merged."""
         return vnodes.merged(self.before.view)
 
-    def differs_in(self, place: str) -> bool:
-        """Return whether the path of some differing field begins with `place`."""
-        return any(each.path.startswith(place) for each in self.mismatch.places)
-
 
 RuleIds = Iterator[str]
 """The ids of the rules that a mismatch may break, the most specific first."""
@@ -61,22 +57,14 @@ def with_specific_spec_rule(
     """Return the mismatch with a more specific rule, if the call and its prior state give one."""
     if mismatch.outcome not in {"fail/reply", "fail/effect", "fail/state"}:
         return mismatch
-    if mismatch.places:
-        expected, actual = mismatch.places[0].before, mismatch.places[0].after
-    else:
-        expected, actual = next(iter(mismatch.allowed), ABSENT), mismatch.observed
-    context = MismatchContext(
-        mismatch, before, args, reply, first_diff_path(mismatch.places), expected, actual
-    )
-    rules = (
-        *_general_rule_ids(context),
-        *(BY_CALL[mismatch.op](context) if mismatch.op in BY_CALL else ()),
-    )
-    return (
-        replace(mismatch, rule_id=rules[0], rule_id_of_place=mismatch.rule_id)
-        if rules
-        else mismatch
-    )
+    place = first_diff_path(mismatch.places)
+    context = MismatchContext(mismatch, before, args, reply, place, *mismatch.compared)
+    rules = list(_general_rule_ids(context))
+    if mismatch.op in BY_CALL:
+        rules += BY_CALL[mismatch.op](context)
+    if not rules:
+        return mismatch
+    return replace(mismatch, rule_id=rules[0], rule_id_of_place=mismatch.rule_id)
 
 
 def _general_rule_ids(context: MismatchContext) -> RuleIds:
@@ -167,7 +155,7 @@ def _active_roll_rule_ids(context: MismatchContext) -> RuleIds:
 
 def _request_rolls_rule_ids(context: MismatchContext) -> RuleIds:
     """Yield the rule that explains wrong pending rolls after `request_rolls`."""
-    if context.differs_in("state.rolling"):
+    if any(each.path.startswith("state.rolling") for each in context.mismatch.places):
         is_owed = any(
             each.range_id in context.before.rolling for _, each in context.args["segments"]
         )
@@ -236,8 +224,10 @@ def _read_rule_ids(context: MismatchContext) -> RuleIds:
     listed_range = context.metadata.ranges.get(context.args["range"])
     # A read goes through the range's ancestors, and then the range itself.
     sources = (*(listed_range.parents if listed_range else ()), context.args["range"])
-    if isinstance(context.actual, Record) and context.expected is ABSENT:
-        yield from _past_edge_rule_ids(context, sources, context.actual.offset or 0)
+    segments = [segment for each in sources for _, segment in segments_of(context.metadata, each)]
+    is_extra = isinstance(context.actual, Record) and context.expected is ABSENT
+    if is_extra and (context.actual.offset or 0) in map(edge_of, segments):
+        yield "RDG-6"  # It read on past the end of a sealed segment.
     if isinstance(context.expected, Skip) and context.expected.offsets is None:
         # The page should have reported a loss of unknown size.
         yield "RDG-23"
@@ -257,7 +247,7 @@ def _read_rule_ids(context: MismatchContext) -> RuleIds:
         else next(iter(getattr(context.expected, "records", ())), 0)
     )
     if isinstance(missed, Record) and not isinstance(page, Refusal):
-        yield from _missed_record_rule_ids(context, sources, records, missed.offset or 0)
+        yield from _missed_record_rule_ids(context, segments, records, missed.offset or 0)
 
 
 def _cursor_or_start(cursor: object) -> Cursor:
@@ -265,21 +255,8 @@ def _cursor_or_start(cursor: object) -> Cursor:
     return cursor if isinstance(cursor, Cursor) else Cursor(0, 0)  # type: ignore[arg-type] # an `Offset` is an int
 
 
-def _listed_segments(context: MismatchContext, sources: tuple[RangeId, ...]) -> list[Segment]:
-    """Return the segments that the frontend's view lists for these ranges."""
-    return [segment for each in sources for _, segment in segments_of(context.metadata, each)]
-
-
-def _past_edge_rule_ids(
-    context: MismatchContext, sources: tuple[RangeId, ...], offset: int
-) -> RuleIds:
-    """Yield RDG-6 if `offset` is where a sealed segment of the ranges `sources` ends."""
-    if any(edge_of(each) == offset for each in _listed_segments(context, sources)):
-        yield "RDG-6"
-
-
 def _missed_record_rule_ids(
-    context: MismatchContext, sources: tuple[RangeId, ...], got: tuple[Record, ...], missed: int
+    context: MismatchContext, segments: list[Segment], got: tuple[Record, ...], missed: int
 ) -> RuleIds:
     """Yield the rules that explain why a read missed the record at the offset `missed`.
 
@@ -289,14 +266,11 @@ def _missed_record_rule_ids(
     stopped_at = max(
         [start, *((each.offset or 0) + 1 for each in got if (each.offset or 0) < missed)]
     )
-    segments = _listed_segments(context, sources)
     if any(
         segment.length == 0 and stopped_at <= segment.start_offset <= missed for segment in segments
     ):
         yield "RDG-5"
-    if stopped_at < missed and any(
-        each.start_offset == missed for each in _listed_segments(context, sources)
-    ):
+    if stopped_at < missed and any(each.start_offset == missed for each in segments):
         yield "RDG-4"
 
 

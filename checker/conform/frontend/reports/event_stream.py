@@ -15,6 +15,7 @@ from malachi_model.checker.conform.frontend.reports.checklists import conclusion
 from malachi_model.checker.conform.frontend.reports.summary import UNDETERMINED, Summary
 from malachi_model.checker.conform.frontend.runner.known_failures import CheckedResult
 from malachi_model.checker.conform.frontend.scenarios.exhaustive import LeftOut
+from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.inputs import UnreadableError, read_json_lines
 from malachi_model.checker.support.verdicts import (
     Checklist,
@@ -29,10 +30,6 @@ from malachi_model.checker.support.wording import counted, listed
 SCHEMA = "malachi-model/conform-events/1"
 RESULT = ("id", "outcome", "signature")
 """The fields of a result by which two runs are compared."""
-
-
-class EventsError(Exception):
-    """Raised for a file that is not a complete stream of events; the message says why."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,26 +160,26 @@ def left_out_event(scope: str, one: LeftOut) -> dict[str, object]:
 
 
 def read_events(path: Path) -> RunEvents:
-    """Read an event stream from a file. Raises EventsError if it is invalid or cut off."""
+    """Read an event stream from a file. Raises CommandError if it is invalid or cut off."""
     try:
         events = [value for _, value, _ in read_json_lines(path)]
     except UnreadableError as error:
         if error.is_cut_off:
-            raise EventsError(f"{path} was cut off in the middle of line {error.line}") from None
-        raise EventsError(error.with_location(path)) from None
+            raise CommandError(f"{path} was cut off in the middle of line {error.line}") from None
+        raise CommandError(error.with_location(path)) from None
     if not events or not all(isinstance(each, dict) for each in events):
-        raise EventsError(f"{path} holds no events")
+        raise CommandError(f"{path} holds no events")
     if events[0].get("schema") != SCHEMA:
-        raise EventsError(f"{path} is not an event stream in the format {SCHEMA}")
+        raise CommandError(f"{path} is not an event stream in the format {SCHEMA}")
     footer = events[-1]
     found = [each for each in events if each.get("event") == "result"]
     if not all(isinstance(each.get(name), str) for each in found for name in RESULT):
-        raise EventsError(f"{path} has a result without {', '.join(RESULT)}")
+        raise CommandError(f"{path} has a result without {', '.join(RESULT)}")
     if footer.get("event") != "footer" or footer.get("results") != len(found):
-        raise EventsError(f"{path} was cut off: it has no footer for its {len(found)} results")
+        raise CommandError(f"{path} was cut off: it has no footer for its {len(found)} results")
     results = {each["id"]: each for each in found}
     if len(results) < len(found) or not isinstance(footer.get("claim"), str):
-        raise EventsError(f"{path} names a scenario twice, or its footer has no `claim`")
+        raise CommandError(f"{path} names a scenario twice, or its footer has no `claim`")
     return RunEvents(results, footer, str(events[0].get("implementation", "")))
 
 

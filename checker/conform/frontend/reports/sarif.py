@@ -129,13 +129,19 @@ def sarif_rule(name: str) -> dict[str, object]:
 
 
 def cause_result(group: FailureGroup, rules: list[str], summary: Summary) -> dict[str, object]:
-    """Return the entry of SARIF's `results` for one failure cause: rule, message and location."""
+    """Return the entry of SARIF's `results` for one failure cause: rule, message and location.
+
+    It is located at its smallest scenario, or else at the run's configuration or the adapter.
+    """
+    scenario = group.first.weighed.result.scenario
+    place = physical_location(filter(None, (scenario.path, *summary.files)))
+    logical = [{"fullyQualifiedName": scenario.id, "kind": "scenario"}]
     return {
         "ruleId": rule_id_of(group),
         "ruleIndex": rules.index(rule_id_of(group)),
         "level": "error",
         "message": {"text": cause_message(group, summary)},
-        "locations": [cause_location(group, summary.files)],
+        "locations": [{**place, "logicalLocations": logical}],
         "partialFingerprints": fingerprints(group.title),
     }
 
@@ -151,13 +157,13 @@ def cause_message(group: FailureGroup, summary: Summary) -> str:
 def untested_result(rules: list[str], summary: Summary) -> dict[str, object]:
     """Return one SARIF result that lists everything that the run could not test."""
     text = "; ".join(untested_lines(summary))
-    places = [each for each in map(physical_location, summary.files) if each is not None]
+    place = physical_location(summary.files)
     return {
         "ruleId": NOT_TESTED,
         "ruleIndex": rules.index(NOT_TESTED),
         "level": "warning",
         "message": {"text": escape_text(text)},
-        **({"locations": [{"physicalLocation": places[0]}]} if places else {}),
+        **({"locations": [place]} if place else {}),
         "partialFingerprints": fingerprints(NOT_TESTED),
     }
 
@@ -172,34 +178,15 @@ def fingerprints(name: str) -> dict[str, str]:
     return {"primaryLocationLineHash": f"{hashed}:1", "cause": name}
 
 
-def cause_location(group: FailureGroup, files: Iterable[Path]) -> dict[str, object]:
-    """Return the SARIF location of a group of failures: its smallest scenario, and a file.
-
-    The file is the first of these that is in the repository: the scenario's file, the run's
-    configuration, the adapter.
-    """
-    scenario = group.first.weighed.result.scenario
-    logical = [{"fullyQualifiedName": scenario.id, "kind": "scenario"}]
-    paths = (each for each in (scenario.path, *files) if each is not None)
-    place = next((each for each in map(physical_location, paths) if each is not None), None)
-    found: dict[str, object] = {} if place is None else {"physicalLocation": place}
-    return {**found, "logicalLocations": logical}
-
-
-def physical_location(path: Path) -> dict[str, object] | None:
-    """Return the SARIF location of a file's first line; None unless it is in the repository."""
-    uri = relative_uri(path)
-    if uri is None:
-        return None
-    return {"artifactLocation": {"uri": uri}, "region": first_line_region(path)}
-
-
-def relative_uri(path: Path) -> str | None:
-    """Return a file's URI relative to the repository; None if it is missing or outside it."""
-    real, root = path.resolve(), repository_root(Path.cwd())
-    if not real.is_file() or not real.is_relative_to(root):
-        return None
-    return quote(real.relative_to(root).as_posix())
+def physical_location(paths: Iterable[Path]) -> dict[str, object]:
+    """Return the SARIF location of the first of these files that is in the repository, if any."""
+    for path in paths:
+        real, root = path.resolve(), repository_root(Path.cwd())
+        if real.is_file() and real.is_relative_to(root):
+            uri = quote(real.relative_to(root).as_posix())
+            place = {"artifactLocation": {"uri": uri}, "region": first_line_region(path)}
+            return {"physicalLocation": place}
+    return {}
 
 
 def repository_root(folder: Path) -> Path:

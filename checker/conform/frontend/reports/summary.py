@@ -410,7 +410,7 @@ class Summary:
         It also says if only some scenarios were played.
         """
         results = [each.result for each in self.weighed]
-        shown = ((each.level, each.lacks or each.scenario.reported_profiles) for each in results)
+        shown = ((each.level, each.profiles) for each in results)
         seen = {*self.left_out, *(each.scenario.id for each in results)}
         return claim_of_run(shown, seen, is_whole=self.is_whole)
 
@@ -495,18 +495,10 @@ def profile_lines(summary: Summary) -> Iterator[str]:
 
     A scenario counts for every profile that it tests.
     """
-    counts: dict[str, Counter[str]] = {}
-    shown = []
-    for each in summary.weighed:
-        result = each.result
-        profiles = result.lacks or result.scenario.reported_profiles
-        shown.append((result.level, profiles))
-        for profile in profiles:
-            counts.setdefault(profile, Counter())[result.outcome] += 1
-    reached = profile_levels(shown)
+    results = [each.result for each in summary.weighed]
+    reached = profile_levels((result.level, result.profiles) for result in results)
     for profile in PROFILES:
-        if profile in counts:
-            found = counts[profile]
+        if found := Counter(result.outcome for result in results if profile in result.profiles):
             others = [f", {found[one]:,} {one}" for one in OUTCOMES if one != "pass" and found[one]]
             level = f"; reaches {LEVELS[reached[profile]]}" if reached[profile] >= 0 else ""
             passing = f"{found['pass']:,} of {found.total():,} pass"

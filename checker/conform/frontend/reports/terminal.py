@@ -118,9 +118,7 @@ def overview_lines(summary: Summary, *, is_verbose: bool) -> Iterator[str]:
 def low_level_lines(summary: Summary) -> Iterator[str]:
     """Yield why profiles reach a lower level than the run was tested at, or why that is L0."""
     results = [each.result for each in summary.weighed]
-    reached = profile_levels(
-        (result.level, result.lacks or result.scenario.reported_profiles) for result in results
-    )
+    reached = profile_levels((result.level, result.profiles) for result in results)
     if summary.level == "L0":
         yield "only L0 was tested, as the adapter's welcome or --level asks: try --level L1"
     for level_index, (level, higher) in enumerate(pairwise(LEVELS)):

@@ -6,8 +6,8 @@ the same wrong message there, it has the same defect. The module also finds the 
 catches each defective frontend.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, replace
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
 
 from malachi_model.checker.conform.frontend.checking.known_bugs import SYMPTOMS
 from malachi_model.checker.conform.frontend.checking.mismatches import CauseKey
@@ -112,7 +112,7 @@ class CatchingScenario:
     scenario: str
     calls: int
     """The number of calls made until the defect was detected."""
-    shrunk: int = 0
+    shrunk: int
     """The number of calls that remain after all unnecessary steps are removed."""
 
 
@@ -123,13 +123,13 @@ def earliest_catch(broker: FaultyBroker, scenarios: Iterable[Scenario]) -> Catch
     """
     adapter = broker.adapter()
     bench = Bench(lambda: InProcess(adapter), Limits())
-    relevant = [each for each in scenarios if each.ops & broker.calls.keys()]
+    relevant = {each.id: each for each in scenarios if each.ops & broker.calls.keys()}
     for level in LEVELS[1:]:
-        found = catching_scenarios(broker, bench, relevant, level)
-        first = min(found, key=lambda each: (each.calls, each.scenario), default=None)
-        if first is not None:
-            scenario = next(each for each in relevant if each.id == first.scenario)
-            return replace(first, shrunk=shrunk_call_count(broker, bench, scenario, level))
+        played = {name: bench.play(each, each.steps, level) for name, each in relevant.items()}
+        if catches := [(run.calls, name) for name, run in played.items() if is_caught(broker, run)]:
+            calls, name = min(catches)
+            shrunk = shrunk_call_count(broker, bench, relevant[name], level)
+            return CatchingScenario(level, name, calls, shrunk)
     return None
 
 
@@ -155,13 +155,3 @@ def shrunk_call_count(broker: FaultyBroker, bench: Bench, scenario: Scenario, le
         assert mismatch is not None
         steps = suite_run.shrink_scenario(bench, scenario, mismatch, level)
     return sum(isinstance(step, BrokerCall) for step in steps)
-
-
-def catching_scenarios(
-    broker: FaultyBroker, bench: Bench, scenarios: Iterable[Scenario], level: Level
-) -> Iterator[CatchingScenario]:
-    """Play the scenarios on a defective frontend, and yield each one that catches the defect."""
-    for scenario in scenarios:
-        played = bench.play(scenario, scenario.steps, level)
-        if is_caught(broker, played):
-            yield CatchingScenario(level, scenario.id, played.calls)

@@ -8,7 +8,11 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch
-from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, Step, outer_event
+from malachi_model.checker.conform.frontend.checking.steps import (
+    BrokerCall,
+    Step,
+    foreign_step,
+)
 from malachi_model.checker.conform.frontend.runner.known_failures import SharedDefect
 from malachi_model.checker.conform.frontend.runner.suite_run import Bench, ScenarioResult
 from malachi_model.checker.conform.frontend.scenarios import probes
@@ -84,7 +88,7 @@ def _placement_steps() -> tuple[Step, ...]:
     topics = [TopicName(f"t{number}") for number in range(6)]
     options = {"brokers": (probes.B1, probes.B2, probes.B3), "replication_factor": 3}
     return (
-        *(outer_event("authority_command", command=CreateTopic(each, 1)) for each in topics),
+        *(foreign_step(CreateTopic(each, 1)) for each in topics),
         replace(probes.OPEN, args={**probes.OPEN.args, **options}),
         *(
             BrokerCall("f1", "produce", {"topic": each, "records": probes.RECORDS})
@@ -106,7 +110,7 @@ def _key_hash_steps() -> tuple[Step, ...]:
         for command in (CreateTopic(t, 2), SplitRange(RangeId(t, probes.ROOT.seq)))
     )
     return (
-        *(outer_event("authority_command", command=each) for each in setup),
+        *(foreign_step(each) for each in setup),
         probes.OPEN,
         *(BrokerCall("f1", "produce", {"topic": topic, "records": keys[topic]}) for topic in keys),
     )

@@ -29,6 +29,7 @@ from malachi_model.checker.conform.frontend.runner.suite_run import (
 )
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
 from malachi_model.checker.model.cases.case_files import toml_string
+from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.inputs import UnreadableError, read_toml
 from malachi_model.checker.support.wording import counted, printable
 
@@ -42,10 +43,6 @@ Each of these has its own scenario, and shares the entry's reason, issue and exp
 """
 OF_ALSO = (*FIELDS[:2], *OF_CAUSE)
 SCENARIOS = "scenarios"
-
-
-class KnownError(Exception):
-    """Raised for an invalid list of known failures; the message says where and why."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,13 +104,13 @@ class CheckedResult:
 
 
 def read_known(path: Path) -> tuple[KnownFailure, ...]:
-    """Read the list of known failures from a file. Raises KnownError."""
+    """Read the list of known failures from a file. Raises CommandError."""
     try:
         content = read_toml(path)
     except UnreadableError as error:
-        raise KnownError(error.with_location(path)) from None
+        raise CommandError(error.with_location(path)) from None
     if content.keys() - {"known"} or not isinstance(content.get("known", []), list):
-        raise KnownError(f"{path} may contain only [[known]] tables")
+        raise CommandError(f"{path} may contain only [[known]] tables")
     found = tuple(
         one
         for number, each in enumerate(content.get("known", []), 1)
@@ -122,7 +119,7 @@ def read_known(path: Path) -> tuple[KnownFailure, ...]:
     for key, count in Counter(each.key for each in found).items():
         if count > 1:
             text = key if isinstance(key, str) else " ".join(part for part in key if part)
-            raise KnownError(f"{path} names {text} twice")
+            raise CommandError(f"{path} names {text} twice")
     return found
 
 
@@ -133,34 +130,36 @@ def parse_entries(where: str, table: object) -> Iterator[KnownFailure]:
         return
     shared = {name: value for name, value in table.items() if name != ALSO}
     if not isinstance(table[ALSO], list):
-        raise KnownError(f"{where}: {ALSO} must be a list")
+        raise CommandError(f"{where}: {ALSO} must be a list")
     yield parse_entry(where, shared)
     for further in table[ALSO]:
         if not isinstance(further, dict) or further.keys() - {SCENARIOS} != set(OF_ALSO):
-            raise KnownError(f"{where}: each of {ALSO} needs exactly the keys {', '.join(OF_ALSO)}")
+            raise CommandError(
+                f"{where}: each of {ALSO} needs exactly the keys {', '.join(OF_ALSO)}"
+            )
         entry = {**shared, **({SCENARIOS: []} if SCENARIOS in shared else {}), **further}
         yield parse_entry(where, entry)
 
 
 def parse_entry(where: str, table: object) -> KnownFailure:
-    """Validate the fields of one known failure and return it. Raises KnownError."""
+    """Validate the fields of one known failure and return it. Raises CommandError."""
     if not isinstance(table, dict) or table.keys() - {*OF_CAUSE, SCENARIOS} != set(FIELDS):
-        raise KnownError(f"{where} needs exactly the keys {', '.join(FIELDS)}")
+        raise CommandError(f"{where} needs exactly the keys {', '.join(FIELDS)}")
     if 0 < len(table.keys() & set(OF_CAUSE)) < len(OF_CAUSE):
-        raise KnownError(f"{where} needs both or none of {' and '.join(OF_CAUSE)}")
+        raise CommandError(f"{where} needs both or none of {' and '.join(OF_CAUSE)}")
     until = table["until"]
     if type(until) is not date:
-        raise KnownError(f"{where}: until must be a date such as 2027-01-31")
+        raise CommandError(f"{where}: until must be a date such as 2027-01-31")
     for name in table.keys() - {"until", SCENARIOS}:
         if not isinstance(table[name], str) or not (table[name] or name == "clause"):
-            raise KnownError(f"{where}: {name} must be a non-empty string")
+            raise CommandError(f"{where}: {name} must be a non-empty string")
     if SCENARIOS not in table:
         return KnownFailure(**table)
     names = table[SCENARIOS]
     if not isinstance(names, list) or not all(isinstance(each, str) for each in names):
-        raise KnownError(f"{where}: {SCENARIOS} must be a list of names")
+        raise CommandError(f"{where}: {SCENARIOS} must be a list of names")
     if "rule" not in table:
-        raise KnownError(f"{where}: {SCENARIOS} needs {' and '.join(OF_CAUSE)}")
+        raise CommandError(f"{where}: {SCENARIOS} needs {' and '.join(OF_CAUSE)}")
     own = [] if table["id"].startswith(WALK) else [table["id"]]
     return KnownFailure(**{**table, SCENARIOS: frozenset(names + own)})
 

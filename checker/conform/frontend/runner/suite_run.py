@@ -18,7 +18,6 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cache, partial
-from typing import Any
 
 from malachi_model.checker.conform.frontend.checking.mismatches import (
     CallMismatch,
@@ -114,6 +113,11 @@ class ScenarioResult:
         first = () if self.mismatch is None else (ShrunkFailure(self.mismatch, self.steps),)
         return (*first, *self.behind)
 
+    @property
+    def profiles(self) -> tuple[Profile, ...]:
+        """The profiles for which the result counts."""
+        return self.lacks or self.scenario.reported_profiles
+
 
 @dataclass(frozen=True, slots=True)
 class PlayResult:
@@ -149,7 +153,7 @@ class Bench:
     """The results of `cause_of_bug` so far."""
     _channel: Channel | None = None
     _welcome: Welcome | None = None
-    _oracle_answers: OracleAnswers | None = None
+    _oracle_answers: OracleAnswers = field(default_factory=dict)
     """The key positions and broker rankings that the running adapter has reported."""
     _last_stderr: bytes = b""
     """The end of the standard error of the adapter that last exited."""
@@ -224,11 +228,9 @@ class Bench:
             recorder or channel, welcome, scenario.backend, level, self._oracle_answers, repairs
         )
         mismatch = session.run(steps)
-        stderr = b""
         if mismatch is not None and mismatch.outcome.startswith("error/"):
-            stderr = self._stop_adapter()
-        elif mismatch is not None:
-            stderr = self.stderr_tail()
+            self.close()
+        stderr = b"" if mismatch is None else self.stderr_tail()
         lines = tuple(recorder.lines if recorder else ())
         return PlayResult(mismatch, session.calls, stderr, lines, session.bugs)
 
@@ -245,8 +247,11 @@ class Bench:
         self.close()
 
     def close(self) -> None:
-        """Stop the adapter."""
-        self._stop_adapter()
+        """Stop the adapter, and keep the end of its standard error."""
+        channel, self._channel = self._channel, None
+        if channel is not None:
+            self._last_stderr = channel.stderr_tail()
+            channel.close()
 
     def _ensure_started(self) -> tuple[Channel, Welcome]:
         """Start the adapter unless it is running, and return its channel and its `Welcome`."""
@@ -260,25 +265,16 @@ class Bench:
                 self._welcome = greet(self._channel, self.limits)
             except ChannelError as error:
                 # An adapter is unusable without a valid welcome.
-                stderr = self._stop_adapter()
+                self.close()
                 if error.outcome == "error/protocol":
                     raise
-                raise start_error(error, stderr) from None
+                raise start_error(error, self._last_stderr) from None
             except StartError:
-                self._stop_adapter()
+                self.close()
                 raise
-            self._oracle_answers = OracleAnswers(self._welcome.capabilities)
+            self._oracle_answers = {}
         assert self._welcome is not None
         return self._channel, self._welcome
-
-    def _stop_adapter(self) -> bytes:
-        """Stop the adapter and return the end of its standard error."""
-        channel, self._channel = self._channel, None
-        if channel is None:
-            return b""
-        self._last_stderr = channel.stderr_tail()
-        channel.close()
-        return self._last_stderr
 
 
 repairs_of = cache(Repairs)
@@ -353,20 +349,28 @@ class Trial:
                 scenario, "unsupported", None, 0, lacks=lacks, missing=missing, note=lack
             )
         first = self._play_allowing_repairs()
-        if first.mismatch is None and not first.calls:
-            return self._make_result(
-                first, "inconclusive", note="it makes no call of an open broker"
-            )
-        if first.mismatch is None:
-            return self._make_result(first, "pass", self.level)
-        if first.mismatch.signature in bench.fatal:
-            return self._stopped_result(first, first.mismatch)
+        result = ScenarioResult(
+            scenario,
+            "inconclusive",
+            None,
+            first.calls,
+            complaints=first.complaints,
+            lines=first.lines,
+        )
+        mismatch = first.mismatch
+        if mismatch is None and not first.calls:
+            return replace(result, note="it makes no call of an open broker")
+        if mismatch is None:
+            return replace(result, outcome="pass", level=self.level)
+        steps = scenario.steps[: mismatch.step + 1]
+        result = replace(result, outcome=mismatch.outcome, mismatch=mismatch, steps=steps)
+        if mismatch.signature in bench.fatal:
+            return result
         try:
-            return self._confirm_failure(first, first.mismatch)
+            return self._confirm_failure(result, mismatch)
         except StartError as error:
             # It did start before, so this scenario's failure is still worth reporting.
-            note = f"the adapter could not be started again: {error}"
-            return self._stopped_result(first, first.mismatch, note)
+            return replace(result, note=f"the adapter could not be started again: {error}")
 
     def _play_allowing_repairs(self) -> PlayResult:
         """Play the scenario, and play it again if its failure may be due to a repair.
@@ -422,36 +426,15 @@ class Trial:
         """Play steps of this scenario at this trial's level."""
         return self.bench.play(self.scenario, steps, self.level)
 
-    def _make_result(
-        self,
-        first: PlayResult,
-        outcome: Outcome,
-        level: Level | None = None,
-        **more: Any,  # noqa: ANN401 # fields of a result
-    ) -> ScenarioResult:
-        """Build the scenario's result from its first run; `more` sets further fields of it."""
-        given = {"complaints": first.complaints, "lines": first.lines, **more}
-        return ScenarioResult(self.scenario, outcome, level, first.calls, **given)
-
-    def _stopped_result(
-        self, played: PlayResult, mismatch: CallMismatch, note: str = ""
-    ) -> ScenarioResult:
-        """Return the result of a run that stopped the adapter, with its steps up to there."""
-        steps = self.scenario.steps[: mismatch.step + 1]
-        return self._make_result(
-            played, mismatch.outcome, mismatch=mismatch, steps=steps, note=note
-        )
-
-    def _confirm_failure(self, first: PlayResult, mismatch: CallMismatch) -> ScenarioResult:
+    def _confirm_failure(self, first: ScenarioResult, mismatch: CallMismatch) -> ScenarioResult:
         """Replay a failed scenario; return it as flaky, or else as a (usually shrunk) failure."""
-        again = self._play(self.scenario.steps)
-        if failure_signature(again) != failure_signature(first):
-            once, then = (failure_signature(each) or "pass" for each in (first, again))
-            note = f"once {once}, then {then}"
+        again = failure_signature(self._play(self.scenario.steps))
+        if again != mismatch.signature:
+            note = f"once {mismatch.signature}, then {again or 'pass'}"
             return ScenarioResult(self.scenario, "flaky", None, first.calls, mismatch, note=note)
         if mismatch.outcome.startswith("error/"):
             self.bench.fatal.add(mismatch.signature)
-            return self._stopped_result(first, mismatch)
+            return first
         shrunk, near = self._shrink(self.scenario.steps, mismatch)
         replayed = self._play(shrunk)
         further = tuple(self._further_failures(mismatch))
@@ -459,15 +442,16 @@ class Trial:
             self._with_repair_spec_rule(replayed.mismatch or mismatch, shrunk), near=near
         )
         mismatch = self._with_known_bug(mismatch)
-        behind = self._without_repeated_bugs(further, mismatch)
-        level = self._retry_at_lower_levels(mismatch.outcome)
-        more = {
-            "steps": shrunk,
-            "lines": replayed.lines,
-            "complaints": replayed.complaints,
-            "behind": behind,
-        }
-        return self._make_result(first, mismatch.outcome, level, mismatch=mismatch, **more)
+        return replace(
+            first,
+            outcome=mismatch.outcome,
+            mismatch=mismatch,
+            steps=shrunk,
+            lines=replayed.lines,
+            complaints=replayed.complaints,
+            behind=self._without_repeated_bugs(further, mismatch),
+            level=self._retry_at_lower_levels(mismatch.outcome),
+        )
 
     def _shrink(
         self, steps: tuple[Step, ...], mismatch: CallMismatch
@@ -492,7 +476,7 @@ class Trial:
         """
         if not self.scenario.id.startswith(WALK):
             return
-        causes = {(first.cause, first.suspects)}
+        causes = {(first.own_key, first.suspects)}
         steps = without_failing_step(self.scenario.steps, first)
         for _ in range(BEHIND):
             mismatch = self._play(steps).mismatch
@@ -504,11 +488,11 @@ class Trial:
                 if failure_signature(self._play(steps)) == mismatch.signature:
                     yield ShrunkFailure(mismatch, shrunk)
                 return
-            if (mismatch.cause, mismatch.suspects) in causes:
+            if (mismatch.own_key, mismatch.suspects) in causes:
                 # The same failure again. Drop all later calls of its kind, to get past it.
                 steps = without_failing_step(steps, mismatch, is_op_left_out=True)
                 continue
-            causes.add((mismatch.cause, mismatch.suspects))
+            causes.add((mismatch.own_key, mismatch.suspects))
             shrunk, near = self._shrink(shrunk, mismatch)
             replayed = self._play(shrunk).mismatch
             if replayed is None or replayed.signature != mismatch.signature:

@@ -187,8 +187,7 @@ def decode_transition(line: str) -> Transition:
 def read_edge_cases() -> ScopeCalls:
     """Read the boundary cases in `edges.jsonl`, in the same form as a scope's calls."""
     text = files("malachi_model.checker.generated").joinpath("edges.jsonl").read_text("utf-8")
-    digest = hashlib.sha256(text.encode()).hexdigest()[:12]
-    return ScopeCalls(EDGES, tuple(map(decode_transition, text.splitlines())), digest)
+    return ScopeCalls(EDGES, tuple(map(decode_transition, text.splitlines())), short_hash(text))
 
 
 SOURCES = (*LEARNT, EDGES)
@@ -258,15 +257,12 @@ def exhaustive_suite(scope: str, welcome: Welcome, profiles: Iterable[Profile]) 
             left_out.append(LeftOut(transition, why))
         else:
             groups.setdefault(transition.before, []).append(transition)
-    capabilities, backend = (
-        welcome.capabilities,
-        environment.new_backend("memory", policies=found.policies),
-    )
+    backend = environment.new_backend("memory", policies=found.policies)
     scenarios = tuple(
         scenario
         for number, transitions in enumerate(groups.values(), 1)
         for scenario in scenarios_for_state(
-            f"local-{scope}-{number}", backend, transitions, capabilities, paths
+            f"local-{scope}-{number}", backend, transitions, welcome.capabilities, paths
         )
     )
     return Exhaustive(scope, found.hash, len(found.transitions), scenarios, tuple(left_out))
@@ -308,15 +304,9 @@ def why_untestable(
 ) -> str:
     """Return why a recorded call cannot be tested on an adapter; empty if it can."""
     capabilities = welcome.capabilities
-    ops = (
-        required_calls(transition)
-        if capabilities.load
-        else {
-            *required_calls(transition),
-            "open",
-            *(each.op for each in calls_leading_to(transition, paths)),
-        }
-    )
+    ops = required_calls(transition)
+    if not capabilities.load:
+        ops |= {"open", *(each.op for each in paths.get(transition.before, ()))}
     if OPERATIONS[transition.op].profile not in wanted:
         return "its profile is not asked for"
     if lacking := sorted(ops - welcome.ops):
@@ -326,7 +316,7 @@ def why_untestable(
 
 def why_unreachable(transition: Transition, capabilities: Capabilities, paths: Ways) -> str:
     """Return why an adapter cannot be put in a recorded call's start state; empty if it can."""
-    lead_in = () if capabilities.load else calls_leading_to(transition, paths)
+    lead_in = () if capabilities.load else paths.get(transition.before, ())
     if capabilities.view == "log" and None in map(
         command_log, required_views((*lead_in, transition))
     ):
@@ -339,11 +329,6 @@ def why_unreachable(transition: Transition, capabilities: Capabilities, paths: W
     if not capabilities.load and "oracle" in {capabilities.placement, capabilities.position}:
         return "the adapter hashes otherwise, and does not take states"
     return ""
-
-
-def calls_leading_to(transition: Transition, paths: Ways) -> tuple[Transition, ...]:
-    """Return the calls that lead from `open` to a transition's start state; empty if unknown."""
-    return paths.get(transition.before, ())
 
 
 def required_views(transitions: Iterable[Transition]) -> Iterator[View]:
@@ -382,7 +367,7 @@ def scenarios_for_state(
             name, empty_backend, tuple(load_and_call_steps(transitions, capabilities)), (), about
         )
         return
-    lead_in = calls_leading_to(transitions[0], paths)
+    lead_in = paths[transitions[0].before]
     for number, transition in enumerate(transitions, 1):
         initial = (lead_in[0] if lead_in else transition).before
         steps = (*opening_calls(initial), *map(call_step, (*lead_in, transition)))

@@ -20,6 +20,7 @@ from malachi_model.checker.conform.frontend.checking.steps import (
     BrokerCall,
     Step,
     ViewOf,
+    foreign_step,
     outer_event,
 )
 from malachi_model.checker.conform.frontend.checking.variants import FETCH, OF_FRONTENDS, Repairs
@@ -57,11 +58,6 @@ def _call_step(op: str, *faults: Injected, **args: object) -> BrokerCall:
     return BrokerCall("f1", op, args, faults)
 
 
-def _foreign_step(command: commands.Command) -> Step:
-    """Return a step in which another party sends a command to the control plane."""
-    return outer_event("authority_command", command=command)
-
-
 def _seal_command(segment: SegmentId, length: int) -> commands.Command:
     """Return the command that seals a segment with this many records."""
     return commands.SealSegment(
@@ -71,7 +67,7 @@ def _seal_command(segment: SegmentId, length: int) -> commands.Command:
 
 def _register_step(replicas: tuple[Broker, ...]) -> Step:
     """Return a step in which another party registers the first segment."""
-    return _foreign_step(commands.RegisterSegment(ROOT, FIRST, replicas, Offset(0)))
+    return foreign_step(commands.RegisterSegment(ROOT, FIRST, replicas, Offset(0)))
 
 
 def _commit_step(offset: int, *faults: Injected) -> BrokerCall:
@@ -86,14 +82,14 @@ def _move_replica_step(*faults: Injected) -> BrokerCall:
     return _call_step("apply_heal_reply", *faults, commands=(command,))
 
 
-CREATED = _foreign_step(commands.CreateTopic(TOPIC, 2))
+CREATED = foreign_step(commands.CreateTopic(TOPIC, 2))
 OPEN = _call_step("open", **plain_options(Options((B1,), 1)), view=ViewOf())
 PRODUCE = _call_step("produce", topic=TOPIC, records=RECORDS)
 PLAN = _call_step("produce_plan", topic=TOPIC, records=RECORDS)
 CONSUME = _call_step("read_consume", range=ROOT, cursor=START, max=5)
 LISTED = _call_step("metadata")
 APPENDED = outer_event("store_append", segment=FIRST, base_offset=0, records=RECORDS)
-SEALED = (_register_step((B1, B2)), APPENDED, _foreign_step(_seal_command(FIRST, 1)))
+SEALED = (_register_step((B1, B2)), APPENDED, foreign_step(_seal_command(FIRST, 1)))
 RECORD_SEAL = _call_step(
     "record_seal", roll=Roll(ROOT, FIRST, B1, Offset(0)), end_offset=1, byte_size=41, sealed_at=0
 )
@@ -131,7 +127,7 @@ def _control_plane_probes() -> Iterator[RepairProbe]:
     yield _make_probe(
         "commit-upward", OPEN, _commit_step(2), _commit_step(1, taken), LISTED, mode="memory"
     )
-    moved = _foreign_step(commands.SetSegmentReplicas(FIRST, (B3,)))
+    moved = foreign_step(commands.SetSegmentReplicas(FIRST, (B3,)))
     yield _make_probe("expected-replicas", *SEALED, OPEN, moved, _move_replica_step())
     yield _make_probe(
         "fixed-head", _register_step((B1,)), OPEN, _move_replica_step(taken), LISTED, mode="memory"
@@ -141,8 +137,8 @@ def _control_plane_probes() -> Iterator[RepairProbe]:
 def _view_probes() -> Iterator[RepairProbe]:
     """Yield the scenarios that detect repairs to how a frontend updates its view."""
     yield _make_probe(FETCH, OPEN, _register_step((B2,)), PLAN, bug="refused-command")
-    split = _foreign_step(commands.SplitRange(ROOT))
-    other = _foreign_step(commands.SplitRange(LEFT))
+    split = foreign_step(commands.SplitRange(ROOT))
+    other = foreign_step(commands.SplitRange(LEFT))
     own = _call_step("split_range", range=RIGHT)
     active = _call_step("active_range_ids", topic=TOPIC)
     yield _make_probe(FETCH, split, OPEN, other, own, active, bug="split-ids")
@@ -159,13 +155,13 @@ def _call_probes() -> Iterator[RepairProbe]:
     yield _make_probe("open-at-edge", *SEALED, OPEN, too_high, PLAN)
     refused = _call_step("forget_sealed", range=ROOT, segment=FIRST, end_offset=1)
     yield _make_probe(
-        "pass-closed", OPEN, PRODUCE, _foreign_step(_seal_command(FIRST, 1)), refused, PLAN
+        "pass-closed", OPEN, PRODUCE, foreign_step(_seal_command(FIRST, 1)), refused, PLAN
     )
     append = outer_event("store_append", segment=FIRST, base_offset=1, records=RECORDS)
     unacknowledged = (PLAN, append)
     yield _make_probe("read-horizon", OPEN, PRODUCE, *unacknowledged, CONSUME)
     yield _make_probe("steady-horizon", OPEN, PRODUCE, RECORD_SEAL, PRODUCE, RECORD_SEAL, CONSUME)
-    retired = (*SEALED, _foreign_step(commands.SplitRange(ROOT)), OPEN)
+    retired = (*SEALED, foreign_step(commands.SplitRange(ROOT)), OPEN)
     pages = (_call_step("read_consume", range=each, cursor=START, max=5) for each in (LEFT, RIGHT))
     yield _make_probe("known-ends", *retired, *pages)
     known = _call_step("seed_range_state", range=ROOT, next_offset=1, min_seq=1)

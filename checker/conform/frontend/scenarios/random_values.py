@@ -128,16 +128,14 @@ class Walker:
             return RangeId(self.draw_topic(), Sequence(self.chance.randrange(9)))
         return self.choose(self.metadata(broker).ranges, RangeId(TOPICS[0], Sequence(0)))
 
-    def active_ranges(self) -> list[RangeId]:
-        """Return the sorted ids of the ranges that are active in the control plane."""
-        listed = self.metadata().ranges.items()
+    def active_ranges(self, broker: str | None = None) -> list[RangeId]:
+        """Return the sorted ids of the active ranges in a frontend's view or the control plane."""
+        listed = self.metadata(broker).ranges.items()
         return sorted(key for key, one in listed if one.state.value == "active")
 
     def draw_active_range(self, broker: str) -> RangeId:
         """Draw a range that is active in the frontend's view, or else the first topic's root."""
-        listed = self.metadata(broker).ranges.items()
-        active = [key for key, one in listed if one.state.value == "active"]
-        return self.choose(active, RangeId(TOPICS[0], Sequence(0)))
+        return self.choose(self.active_ranges(broker), RangeId(TOPICS[0], Sequence(0)))
 
     def draw_segment_id(self, broker: str | None = None) -> SegmentId:
         """Pick a random segment id, usually one that is listed in a view or cached as a head."""
@@ -219,9 +217,8 @@ class Walker:
 
     def draw_command(self) -> Command:
         """Pick a random command that another party could send to the control plane."""
-        segment_id, range_id = self.draw_segment_id(), self.draw_active_range(self.brokers[0])
-        listed = self.metadata().segments.get(segment_id)
-        start = Offset(0) if listed is None else listed.start_offset
+        segment_id, start = self.draw_segment_and_start()
+        range_id = self.draw_active_range(self.brokers[0])
         length = vocabulary.Count(self.chance.randrange(4))
         new = SegmentId(range_id, Sequence(self.chance.randrange(5)))
         return self.chance.choice(

@@ -15,7 +15,6 @@ from malachi_model.checker.conform.frontend.checking.steps import (
     BrokerCall,
     Fork,
     Load,
-    StateCheck,
     Step,
     ViewOf,
 )
@@ -263,18 +262,7 @@ def case_of(scenario: Scenario, steps: tuple[Step, ...], about: str = "") -> Cal
     vnodes = None if len(ring) == 1 else tuple((vnode, token) for token, vnode in ring)
     plane = Plane(scenario.backend.mode, vnodes, dict(scenario.backend.policies))
     heading = Heading(scenario.id, about or scenario.about, scenario.rule_ids)
-    return CallCase(heading, plane, tuple(each for step in steps for each in to_case_steps(step)))
-
-
-def to_case_steps(step: Step) -> Iterator[CallStep]:
-    """Yield the case step for one scenario step. Raises UnwritableError if there is none."""
-    match step:
-        case BrokerCall():
-            yield to_case_call(step)
-        case OuterEvent(call, args):
-            yield CallStep("f1", call, encode_args(call, args))
-        case Load() | Fork() | StateCheck():
-            raise UnwritableError("a case cannot load, copy or inspect a broker's state")
+    return CallCase(heading, plane, tuple(map(to_case_step, steps)))
 
 
 def has_plain_records(step: BrokerCall) -> bool:
@@ -286,8 +274,12 @@ def has_plain_records(step: BrokerCall) -> bool:
     return True
 
 
-def to_case_call(step: BrokerCall) -> CallStep:
-    """Convert a scenario's call to a case step. Raises UnwritableError."""
+def to_case_step(step: Step) -> CallStep:
+    """Convert a scenario's step to a case step. Raises UnwritableError."""
+    if isinstance(step, OuterEvent):
+        return CallStep("f1", step.call, encode_args(step.call, step.args))
+    if not isinstance(step, BrokerCall):
+        raise UnwritableError("a case cannot load, copy or inspect a broker's state")
     if not has_plain_records(step):
         raise UnwritableError("a case cannot hold binary records or timestamps")
     if step.op == "domain_violations_over":

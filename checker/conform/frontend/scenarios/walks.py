@@ -10,7 +10,12 @@ from functools import lru_cache
 from random import Random
 from typing import TYPE_CHECKING, Literal
 
-from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, Step, outer_event
+from malachi_model.checker.conform.frontend.checking.steps import (
+    BrokerCall,
+    Step,
+    foreign_step,
+    outer_event,
+)
 from malachi_model.checker.conform.frontend.scenarios import arguments, random_values
 from malachi_model.checker.conform.frontend.scenarios.arguments import draw_arguments
 from malachi_model.checker.conform.frontend.scenarios.random_values import Walker
@@ -128,17 +133,14 @@ def profiles_of_walk(kind: WalkKind) -> frozenset[Profile]:
 def add_topic_history(walker: Walker) -> None:
     """Add steps that create a topic, with random splits, merges and sealed segments."""
     chance, topic = walker.chance, vocabulary.TopicName("t")
-    create = commands.CreateTopic(topic, chance.choice((1, 2, 3)))
-    walker.add_step(outer_event("authority_command", command=create))
+    walker.add_step(foreign_step(commands.CreateTopic(topic, chance.choice((1, 2, 3)))))
     for _ in range(chance.choice((0, 1, 2, 3))):
         add_sealed_segments(walker)
         active = walker.active_ranges()
         if len(active) > 1 and walker.half_the_time():
-            merge = commands.MergeRanges(*chance.sample(active, 2))
-            walker.add_step(outer_event("authority_command", command=merge))
+            walker.add_step(foreign_step(commands.MergeRanges(*chance.sample(active, 2))))
         else:
-            split_range = commands.SplitRange(chance.choice(active))
-            walker.add_step(outer_event("authority_command", command=split_range))
+            walker.add_step(foreign_step(commands.SplitRange(chance.choice(active))))
     add_sealed_segments(walker)
 
 
@@ -151,7 +153,7 @@ def add_sealed_segments(walker: Walker) -> None:
         segment_id = vocabulary.SegmentId(range_id, vocabulary.Sequence(number))
         replicas = walker.draw_brokers()
         register = commands.RegisterSegment(range_id, segment_id, replicas, start)
-        walker.add_step(outer_event("authority_command", command=register))
+        walker.add_step(foreign_step(register))
         records = walker.draw_records()
         append = outer_event("store_append", segment=segment_id, base_offset=start, records=records)
         walker.add_step(append)
@@ -159,12 +161,10 @@ def add_sealed_segments(walker: Walker) -> None:
         # Some seals are below the stored end, so that a read has to stop before the copy does.
         length = Count(chance.choice((0, stored, stored, max(0, stored - 1))))
         size = ByteSize(40 * length)
-        seal = commands.SealSegment(segment_id, length, size, walker.now)
-        walker.add_step(outer_event("authority_command", command=seal))
+        walker.add_step(foreign_step(commands.SealSegment(segment_id, length, size, walker.now)))
         start = Offset(start + length)
         if chance.randrange(4) == 0:
-            delete = commands.DeleteSegment(segment_id)
-            walker.add_step(outer_event("authority_command", command=delete))
+            walker.add_step(foreign_step(commands.DeleteSegment(segment_id)))
 
 
 def add_call(walker: Walker, op: str) -> None:
@@ -262,7 +262,7 @@ def add_outer_event(walker: Walker) -> None:
             )
             walker.add_step(append)
         case _:
-            walker.add_step(outer_event("authority_command", command=walker.draw_command()))
+            walker.add_step(foreign_step(walker.draw_command()))
 
 
 if not TYPE_CHECKING:  # the type checker should still report a misspelt name

@@ -10,6 +10,7 @@ the control plane's metadata.
 import gc
 import os
 import socket
+import sys
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
@@ -144,37 +145,27 @@ class ReferenceAdapter:
 
     def handle(self, message: Message, effect: AnswerFun) -> Message | None:
         """Handle one message and return the reply, or None for `bye`."""
-        kind = messages.type_of(message)
-        if kind == "call":
-            return self._handle_call(message, effect)
-        if kind == "snapshot":
-            frontend = self.brokers[text(message["broker"], "broker")]
-            return {
-                "type": "state",
-                "id": message["id"],
-                "value": reported_state.encode_state(frontend),
-            }
-        if kind == "hello":
-            return self._welcome()
-        if kind == "bye":
-            return None
-        self._set_up_frontends(kind, message)
-        return {"type": "ready", "id": message["id"]}
-
-    def _set_up_frontends(self, kind: str, message: Message) -> None:
-        """Discard all frontends, load one or copy one, for a `reset`, `load` or `fork` message."""
-        match kind:
+        match messages.type_of(message):
+            case "call":
+                return self._handle_call(message, effect)
+            case "snapshot":
+                shown = reported_state.encode_state(self.brokers[text(message["broker"], "broker")])
+                return {"type": "state", "id": message["id"], "value": shown}
+            case "hello":
+                return self._welcome()
+            case "bye":
+                return None
             case "reset":
                 self.brokers.clear()
             case "load":
-                self.brokers[text(message["broker"], "broker")] = loaded_frontend(
-                    message, self.blank.options
-                )
+                loaded = loaded_frontend(message, self.blank.options)
+                self.brokers[text(message["broker"], "broker")] = loaded
             case "fork":
                 source = text(message["from"], "from")
                 self.brokers[text(message["broker"], "broker")] = self.brokers[source]
-            case _:
+            case kind:
                 raise MalformedError(f"unknown message type {kind[:60]}")
+        return {"type": "ready", "id": message["id"]}
 
     def _handle_call(self, message: Message, effect: AnswerFun) -> Message:
         """Execute a `call` message on a frontend, and return the reply or the crash."""
@@ -273,13 +264,12 @@ def serve(adapter: ReferenceAdapter, incoming: BinaryIO, outgoing: BinaryIO) -> 
         send(answer)
 
 
-def collect_garbage_rarely() -> None:
-    """Tune a process that only serves. Decoding views makes many objects, and no cycles."""
-    gc.set_threshold(50_000, 50, 100)
-
-
-def serve_socket(adapter: ReferenceAdapter) -> None:
-    """Connect to the address in the environment variables and serve messages over it."""
+def serve_process(adapter: ReferenceAdapter, *, tcp: bool) -> None:
+    """Serve on standard input and output, or at the address in the environment variables."""
+    gc.set_threshold(50_000, 50, 100)  # Decoding views makes many objects, and no cycles.
+    if not tcp:
+        serve(adapter, sys.stdin.buffer, sys.stdout.buffer)
+        return
     address = os.environ[HOST], int(os.environ[PORT])
     with socket.create_connection(address) as connection:
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
