@@ -271,3 +271,14 @@ def test_an_unexpected_effect_is_shown_with_the_expected_reply() -> None:
     assert found.outcome == "fail/effect"
     assert isinstance(found.observed, CommandEffect | ReplicateEffect)
     assert isinstance(found.allowed[0], Produced)
+
+
+def test_a_read_in_a_call_without_a_range_is_a_wrong_effect() -> None:
+    def reading(front: Frontend, args: Arguments, effects: Effects) -> Answered:
+        effects.read("b1", FIRST, 0, 1)
+        return OPERATIONS["produce"].run(front, args, effects)
+
+    found = judged(opened(), created(), produced(b"a"), adapter=with_call("produce", run=reading))
+
+    assert found is not None
+    assert (found.outcome, found.op) == ("fail/effect", "produce")

@@ -215,7 +215,9 @@ class CallChecker:
         if not self._has_valid_arguments:
             return True
         op, args = self._call.operation.name, self._call.args
-        return isinstance(effect, environment.ReadEffect) and any(
+        if op not in READS.calls or not isinstance(effect, environment.ReadEffect):
+            return False
+        return any(
             is_read_allowed(each.front, op, args["range"], effect) for each in self._candidates
         )
 
