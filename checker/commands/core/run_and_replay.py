@@ -41,7 +41,8 @@ from malachi_model.checker.report.malachi.runs.malachi_stories import story_of
 from malachi_model.checker.report.malachi.runs.marked_steps import defect_in, edit_in
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.inputs import files_below
-from malachi_model.checker.support.output import complain, progress_line
+from malachi_model.checker.support.output import complain
+from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.verdicts import (
     Failed,
     Untested,
@@ -302,10 +303,10 @@ def replay_recordings(
 ) -> JudgeOutcome:
     """Replay recordings and folders. `copies` maps each pipe to a file with its content."""
     try:
-        with progress_line() as show:
+        with METER.running():
             found = replay_paths(
                 [copies.get(each, each) for each in paths],
-                lambda done, of: show(f"{done}/{of} files") if show else None,
+                lambda done, of: METER.show(f"{done}/{of} files"),
                 repairs=repairs,
             )
     except DeviationsError as error:

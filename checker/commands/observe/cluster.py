@@ -56,6 +56,7 @@ from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import PROGRAM, CommandError, Exit, unknown_name
 from malachi_model.checker.support.garbage import infrequent_gc
 from malachi_model.checker.support.output import Show, complain, say
+from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.shards import Shard
 from malachi_model.checker.support.verdicts import Failed, Item, Untested, conclude
 from malachi_model.checker.support.wording import counted, listed, printable
@@ -309,7 +310,7 @@ def run_campaign(
             remotes = start_adapters(asked, adapter, limits, stack)
             repairs = cluster_repairs(asked, remotes)
         except UnfitAdapterError as unfit:
-            return build_report(asked, Campaign((), shape), None, is_hurried=True), [unfit.item]
+            return build_report(asked, Campaign((), shape), is_hurried=True), [unfit.item]
         are_defensive = (each.bench().welcome().capabilities.defensive for each in remotes)
         shape = replace(shape, repairs=repairs, is_defensive=asked.defensive or all(are_defensive))
         campaign = Campaign(list(cluster_members(asked.names, remotes, repairs)), shape)
@@ -319,14 +320,14 @@ def run_campaign(
             if is_interrupted:
                 problems.append(Untested("the runs", "interrupted", Exit.UNFINISHED, "unfinished"))
             is_hurried = is_interrupted or count_unplayed(asked, campaign) > 0
-            with output.progress_line() as show:
-                report = build_report(asked, campaign, show, is_hurried=is_hurried)
+            with METER.running():
+                report = build_report(asked, campaign, is_hurried=is_hurried)
         except (ChannelError, MalformedError) as error:
             outcome = error.outcome if isinstance(error, ChannelError) else "error/protocol"
             bench = max((each.bench() for each in remotes), key=lambda one: len(one.stderr_tail()))
             failure = adapter_error(ChannelError(outcome, str(error)), adapter, bench)
             problems.append(adapter_failure(f"seed {campaign.seed}", failure))
-            report = build_report(asked, campaign, None, is_hurried=True)
+            report = build_report(asked, campaign, is_hurried=True)
         else:
             # An interrupt may leave an adapter in the middle of a call, so its exit says nothing.
             if not is_interrupted:
@@ -484,11 +485,11 @@ def start_adapter(
 def play_seeds(asked: ClusterOptions, campaign: Campaign, kinds: Collection[str]) -> bool:
     """Play the seeds into `campaign`, and return whether the user has interrupted that."""
     try:
-        with output.progress_line() as show:
+        with METER.running():
             if asked.address is None:
-                play_locally(asked, campaign, kinds, show)
+                play_locally(asked, campaign, kinds, METER.show)
             else:
-                play_on_workers(asked, asked.address, campaign, show)
+                play_on_workers(asked, asked.address, campaign)
     except KeyboardInterrupt:
         return True
     return False
@@ -506,7 +507,7 @@ def count_unplayed(asked: ClusterOptions, campaign: Campaign) -> int:
 
 
 def play_locally(
-    asked: ClusterOptions, campaign: Campaign, kinds: Collection[str], show: Show | None
+    asked: ClusterOptions, campaign: Campaign, kinds: Collection[str], show: Show
 ) -> None:
     """Play the seeds in this process, add the results to `campaign`, and write requested logs."""
     due = sum(each.runs for each in asked.ranges)
@@ -516,8 +517,7 @@ def play_locally(
             for run in own.play_seeds(*seeds, needs_steps=asked.events is not None):
                 write_json_lines(asked.events, event_log_lines(run, kinds, asked.skew_ms))
                 write_json_lines(asked.history, client_history_lines(run))
-                if show is not None:
-                    show(f"{campaign.runs + own.runs} of {due} seeds run")
+                show(f"{campaign.runs + own.runs} of {due} seeds run")
                 if should_stop(asked, own):
                     return
         finally:
@@ -546,9 +546,7 @@ class SeedJob:
         return replace(campaign, members=())
 
 
-def play_on_workers(
-    asked: ClusterOptions, address: str, campaign: Campaign, show: Show | None
-) -> None:
+def play_on_workers(asked: ClusterOptions, address: str, campaign: Campaign) -> None:
     """Play seeds on Dask workers and merge the results into `campaign`, until `should_stop`."""
     from malachi_model.checker.tools.distribution.scheduler import connect_scheduler  # noqa: PLC0415 - rarely needed
 
@@ -557,9 +555,8 @@ def play_on_workers(
 
     def show_progress(said: str) -> None:
         """Show how many seeds have been played, followed by a worker's progress text."""
-        if show is not None:
-            runs = sum(each.runs for each in arrived.values())
-            show(f"{runs} of {due} seeds run{said and '; '}{said}")
+        runs = sum(each.runs for each in arrived.values())
+        METER.show(f"{runs} of {due} seeds run{said and '; '}{said}")
 
     try:
         with connect_scheduler(address) as scheduler:
@@ -588,9 +585,7 @@ def write_json_lines(path: Path | None, lines: Iterable[dict[str, Any]]) -> None
             complain(f"{said}: for a complete run, give --faults without migrate and delete")
 
 
-def build_report(
-    asked: ClusterOptions, campaign: Campaign, show: Show | None, *, is_hurried: bool
-) -> dict[str, Any]:
+def build_report(asked: ClusterOptions, campaign: Campaign, *, is_hurried: bool) -> dict[str, Any]:
     """Return the report on all seeds. Shrinks and saves some failures, unless `is_hurried`."""
     coverage = campaign.coverage
     wrong = sorted(campaign.mismatches.values(), key=lambda each: -each.damage)
@@ -612,11 +607,11 @@ def build_report(
         "calls": campaign.calls,
         "judged": judged,
         "departures": [
-            failure_json(asked, campaign, each, show, is_told=at < SHRUNK and not is_brief)
+            failure_json(asked, campaign, each, is_told=at < SHRUNK and not is_brief)
             for at, each in enumerate(wrong)
         ],
         "holes": [
-            failure_json(asked, campaign, each, show, is_told=reports_bugs and not is_brief)
+            failure_json(asked, campaign, each, is_told=reports_bugs and not is_brief)
             for _, each in sorted(campaign.bugs.items())
         ],
         "known": [
@@ -635,15 +630,10 @@ def build_report(
 
 
 def failure_json(
-    asked: ClusterOptions,
-    campaign: Campaign,
-    found: SeedFailure,
-    show: Show | None,
-    *,
-    is_told: bool,
+    asked: ClusterOptions, campaign: Campaign, found: SeedFailure, *, is_told: bool
 ) -> dict[str, Any]:
     """Return the report entry for one failure; with `is_told`, shrink and save it first."""
-    failure = campaign.shrink(found, show) if is_told else found
+    failure = campaign.shrink(found, METER.show) if is_told else found
     run, wrong = failure.run, failure.run.mismatch
     content: dict[str, Any] = {
         "seed": run.schedule.seed,

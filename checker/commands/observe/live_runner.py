@@ -46,6 +46,7 @@ from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.job_logs import is_on_github
 from malachi_model.checker.support.output import complain
 from malachi_model.checker.support.processes import REQUEST, handle_signal
+from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.wording import printable
 
 ADDRESS = re.compile(r"(?:\[([0-9A-Fa-f:.]+)\]|([A-Za-z0-9_.-]{1,253})):([0-9]{1,5})")
@@ -405,8 +406,8 @@ def _signals_as_interrupts() -> Iterator[None]:
 def _run_with_progress(run: Callable[[Watcher], Coroutine[Any, Any, Result]]) -> Result:
     """Perform a run, show its progress line, and let it notice signals."""
     try:
-        with _signals_as_interrupts(), output.progress_line() as show:
-            return asyncio.run(run(Watcher(show or (lambda _: None), complain, _is_interrupted)))
+        with _signals_as_interrupts(), METER.running():
+            return asyncio.run(run(Watcher(METER.show, complain, _is_interrupted)))
     except asyncio.CancelledError:
         raise KeyboardInterrupt from None
 

@@ -4,7 +4,7 @@ import os
 import re
 import sys
 import webbrowser
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import replace
 from itertools import islice
@@ -25,7 +25,8 @@ from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.support.exits import PROGRAM, CommandError, Exit
 from malachi_model.checker.support.garbage import infrequent_gc
 from malachi_model.checker.support.inputs import UnreadableError, read_lines
-from malachi_model.checker.support.output import flush_stdout, progress_line, say
+from malachi_model.checker.support.output import flush_stdout, say
+from malachi_model.checker.support.progress import METER
 from malachi_model.checker.tools.explorer.screens import OF_A_LOG, handle_request
 from malachi_model.checker.tools.explorer.server import ExplorerServer
 from malachi_model.checker.tools.explorer.stepping import subjects
@@ -206,18 +207,18 @@ def link_to_log(paths: list[Path], mapping: str | None = None) -> links.Link:
             )
     rules = read_mapping(mapping) if mapping else None
     name = paths[0].name + f" and {len(paths) - 1} more" * (len(paths) > 1)
-    with infrequent_gc(), progress_line() as show:
+    with infrequent_gc(), METER.running():
         excerpt = excerpt_of(
-            name, lambda report: with_progress(events_from_files(paths, report, rules), show)
+            name, lambda report: with_progress(events_from_files(paths, report, rules))
         )
     return links.Link(version=version(), log=excerpt.pack())
 
 
-def with_progress(events: Iterable[Item], show: Callable[[str], None] | None) -> Iterator[Item]:
+def with_progress(events: Iterable[Item]) -> Iterator[Item]:
     """Yield the events unchanged, and show a progress line for a long log."""
     for done, event in enumerate(events, 1):
-        if show is not None and done % 10_000 == 0:
-            show(f"reading the log: {done:,} events")
+        if done % 10_000 == 0:
+            METER.show(f"reading the log: {done:,} events")
         yield event
 
 

@@ -1,6 +1,5 @@
 """`malachi-model mutants`: mutation testing of the reference against invariants and tests."""
 
-from collections.abc import Callable
 from pathlib import Path
 
 import click
@@ -11,8 +10,9 @@ from malachi_model.checker.report.common.endings import (
     end_with_verdict,
 )
 from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
-from malachi_model.checker.support.output import complain, progress_line, say
+from malachi_model.checker.support.output import complain, say
 from malachi_model.checker.support.processes import cores
+from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.verdicts import (
     Checklist,
     Failed,
@@ -88,11 +88,13 @@ def mutants(
         raise CommandError("--resume needs a journal: give its file with --journal")
     plan = Plan(names, sample, seed, by, jobs or min(2, cores()), max_seconds)
     if is_listed:
-        for mutant in sample_mutants(selected_mutants(plan), sample, seed):
+        selected = [it for it in all_mutants(plan) if mutation_run.is_selected(it, names)]
+        for mutant in sample_mutants(selected, sample, seed):
             say(f"{mutant.name}  {mutant.change}")
         return Exit.OK
-    with progress_line() as show:
-        run = prepare_run(plan, path, show, resume=resume)
+    with METER.running():
+        journal = mutation_run.Journal(path, mutation_run.sources_hash(ROOT), resume=resume)
+        run = mutation_run.MutationRun(plan, all_mutants(plan), journal, METER.show)
         is_interrupted = not run_to_end(run)
     for test in run.disturbed_tests():
         complain(f"{test} was not used, because it failed with coverage on but passed alone")
@@ -109,14 +111,6 @@ def mutants(
     return end_with_verdict(checklist)
 
 
-def prepare_run(
-    plan: Plan, path: Path | None, show: Callable[[str], None] | None, *, resume: bool
-) -> mutation_run.MutationRun:
-    """Validate the selection of mutants, and return the mutation run with its results journal."""
-    journal = mutation_run.Journal(path, mutation_run.sources_hash(ROOT), resume=resume)
-    return mutation_run.MutationRun(plan, all_mutants(plan), journal, show)
-
-
 def all_mutants(plan: Plan) -> tuple[Mutant, ...]:
     """Return all mutants, selected or not; raise if tests are missing or a name is unknown."""
     relevant_test_files(ROOT)
@@ -126,11 +120,6 @@ def all_mutants(plan: Plan) -> tuple[Mutant, ...]:
             known = {":".join(mutant.name.split(":")[:2]) for mutant in mutants}
             raise unknown_name("mutant", name, sorted(known), "malachi-model mutants --list")
     return mutants
-
-
-def selected_mutants(plan: Plan) -> list[Mutant]:
-    """Return the mutants that the user selected by name or prefix; all if none is named."""
-    return [mutant for mutant in all_mutants(plan) if mutation_run.is_selected(mutant, plan.names)]
 
 
 def run_to_end(run: mutation_run.MutationRun) -> bool:

@@ -10,6 +10,7 @@ from malachi_model.checker.report.malachi.bugs.stories import all_explanations, 
 from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.output import write_file
+from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.wording import counted
 
 
@@ -45,8 +46,8 @@ def site(folder: Path, results: tuple[Path, ...]) -> Exit:
         pyodide, left_out = bundle.pyodide_files(), ""
     except bundle.NoPyodideError as error:
         pyodide, left_out = None, str(error)
-    with output.progress_line() as show:
-        count = build(folder, show=show, results=results, pyodide=pyodide)
+    with METER.running():
+        count = build(folder, show=METER.show, results=results, pyodide=pyodide)
     if left_out:
         output.complain(
             f"the explorer and its lessons are left out: {left_out}. `malachi-model explore` runs"
@@ -78,10 +79,9 @@ def draw(folder: Path | None, *, is_graphs: bool) -> Exit:
         write_file(into / f"{each.name}.dot", each.dot)
         write_file(into / f"{each.name}.svg", render_svg(each))
         count += 1
-    with output.progress_line() as show:
+    with METER.running():
         for story in stories(() if is_graphs else all_explanations()):
-            if show is not None:
-                show(story.record.name)
+            METER.show(story.record.name)
             write_file(into / f"{story.record.name}.mmd", story.told.diagram)
             write_file(into / f"{story.record.name}.svg", story.svg)
             count += 1

@@ -1,8 +1,7 @@
 """How `check` sets up the search of one scope: its options, its job and its progress line."""
 
 import math
-from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from malachi_model.checker.model.parallel.parallel_searches import Job
 from malachi_model.checker.model.scopes.scope_types import Scope
@@ -10,16 +9,12 @@ from malachi_model.checker.search.explore import PLAIN_STATES, Options
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import (
     Progress,
-    ProgressFun,
 )
 from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import CommandError
-from malachi_model.checker.support.output import Show, complain
+from malachi_model.checker.support.output import complain
 from malachi_model.checker.support.process_memory import resident_bytes
 from malachi_model.checker.support.progress import METER
-
-if TYPE_CHECKING:
-    from malachi_model.checker.report.malachi.bugs.expectations import ExpectedSearch
 
 GROWTH, SLACK = 2, 2_000
 """A scope waits for the others once it has `GROWTH` times its recorded states, plus `SLACK`."""
@@ -65,22 +60,11 @@ def job_of(scope: Scope, *, is_bounded: bool = False) -> Job:
     )
 
 
-def search_kinds(scopes: Sequence[Scope], records: "Sequence[ExpectedSearch]") -> list[str]:
-    """Return "scope", "defect" or "finding" for each search: the scopes first, then `records`."""
-    return ["scope"] * len(scopes) + [record.kind for record in records]
-
-
-def progress_callback(show: Show | None, scope: Scope) -> ProgressFun | None:
-    """Return a callback that shows the progress of a scope's search; None if `show` is None."""
-    if show is None:
-        return None
-
-    def show_progress(progress: Progress) -> None:
-        if scope.size is not None and progress.states < scope.size.states:
-            METER.advance(scope.name, progress.states / scope.size.states)
-        show(progress_text(scope.name, progress))
-
-    return show_progress
+def show_progress(scope: Scope, progress: Progress) -> None:
+    """Show on the meter how far the search of a scope has come."""
+    if scope.size is not None and progress.states < scope.size.states:
+        METER.advance(scope.name, progress.states / scope.size.states)
+    METER.show(progress_text(scope.name, progress))
 
 
 def progress_text(name: str, progress: Progress) -> str:

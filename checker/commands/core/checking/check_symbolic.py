@@ -1,10 +1,11 @@
 """`check --data symbolic`: searches in which batch sizes and byte counts are unknowns."""
 
 from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
 from types import MappingProxyType
 
 from malachi_model.checker.commands.core.checking.check_run import CheckRun
-from malachi_model.checker.commands.core.checking.check_searches import progress_callback
+from malachi_model.checker.commands.core.checking.check_searches import show_progress
 from malachi_model.checker.commands.core.shared import check_report
 from malachi_model.checker.model.malachi.scopes.naming import tolerated_counterexamples
 from malachi_model.checker.model.scopes.scope_types import Scope
@@ -14,7 +15,6 @@ from malachi_model.checker.search.report import (
     Report,
 )
 from malachi_model.checker.support.exits import CommandError
-from malachi_model.checker.support.output import Show
 from malachi_model.checker.support.verdicts import Conclusion, Untested
 from malachi_model.checker.support.wording import counted
 
@@ -49,11 +49,11 @@ class SymbolicRun(CheckRun):
         """Always False: a symbolic search never uses a cached report."""
         return False
 
-    def search_scope(self, scope: Scope, show: Show | None) -> Report:
+    def search_scope(self, scope: Scope) -> Report:
         """Search a scope symbolically, store the details in `seen`, and return its report."""
         from malachi_model.checker.prove.documented.symbolic_search import search_all_integers  # noqa: PLC0415 - as above
 
-        limits = Limits(self.max_states, self.max_seconds, progress_callback(show, scope))
+        limits = Limits(self.max_states, self.max_seconds, partial(show_progress, scope))
         found = search_all_integers(scope.build(), limits, self.given["memory"])
         self.seen[scope.name] = check_report.ExtraAnalyses(symbolic=found)
         return check_report.with_milder_verdict(scope, found.report)

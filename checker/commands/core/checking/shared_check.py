@@ -3,6 +3,7 @@
 from collections.abc import Generator, Iterable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -17,8 +18,9 @@ from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.report import Progress, Report, with_evidence
 from malachi_model.checker.support.exits import CommandError, Exit
-from malachi_model.checker.support.output import Show, TaskCounts, complain, progress_line
+from malachi_model.checker.support.output import Show, TaskCounts, complain
 from malachi_model.checker.support.processes import REQUEST, map_in_workers
+from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.tools.distribution.scheduler import Scheduler, connect_scheduler
 from malachi_model.checker.tools.distribution.search_parts import (
@@ -278,8 +280,8 @@ class SharedRun(check_run.CheckRun):
         left = [at for at, report in enumerate(stored) if report is None]
         batches = group_jobs(jobs, left)
         tasks = [SearchBatch(tuple(searches[at] for at in batch)) for batch in batches]
-        with progress_line() as show:
-            count = ProgressCount(show, TaskCounts(check_searches.search_kinds(scopes, records)))
+        count = ProgressCount(["scope"] * len(scopes) + [record.kind for record in records])
+        with METER.running():
             count.add(at for at, report in enumerate(stored) if report is not None)
             with closing(
                 self.scheduler.run_all(SearchBatch.run_searches, tasks, count.show_progress)
@@ -302,12 +304,12 @@ class SharedRun(check_run.CheckRun):
 
     # Parts
 
-    def find_or_search(self, scope: Scope, show: Show | None) -> Report:
+    def find_or_search(self, scope: Scope) -> Report:
         """Return a scope's report, merging its parts if split. Raises CommandError if none ran."""
         parts = self.split.get(scope.name)
         if parts is None:
-            return check_run.CheckRun.find_or_search(self, scope, show)
-        ends = self.search_parts(scope, parts, show)
+            return check_run.CheckRun.find_or_search(self, scope)
+        ends = self.search_parts(scope, parts)
         self.searched_parts[scope.name] = tuple(sorted(each.number for each in ends))
         reports = [report for part in parts if (report := ends.get(part)) is not None]
         if not reports:
@@ -320,15 +322,13 @@ class SharedRun(check_run.CheckRun):
         report = merge_reports(reports, is_missing=is_missing)
         return replace(report, stopped_by="interrupt") if is_missing and REQUEST.is_made else report
 
-    def search_parts(
-        self, scope: Scope, parts: Sequence[Part], show: Show | None
-    ) -> dict[Part, Report | None]:
+    def search_parts(self, scope: Scope, parts: Sequence[Part]) -> dict[Part, Report | None]:
         """Search the parts of a split search, and return the report of each that ended.
 
         After a counterexample, the rest search only to its depth, and give None if they pass it.
         """
         ends: dict[Part, Report | None] = {}
-        count = ProgressCount(show, TaskCounts(["part"] * len(parts)), f"{scope.name}: ")
+        count = ProgressCount(["part"] * len(parts), f"{scope.name}: ")
         whole = self.search_request(scope)
         with closing(self.part_reports(whole, parts, count)) as answers:
             for part, report in answers:
@@ -352,18 +352,16 @@ class SharedRun(check_run.CheckRun):
             answers: Any = self.scheduler.run_all(ScopeSearch.report, tasks, count.show_progress)
         else:
             workers, batches = self.given["workers"], [[at] for at in range(len(tasks))]
-            tell = (
-                count.show_progress if min(workers, len(tasks)) == 1 else None
-            )  # forks share one line
-            answers = map_in_workers(lambda task: task.report(tell), tasks, workers, batches)
+            search_part = partial(ScopeSearch.report, show=count.show_progress)
+            answers = map_in_workers(search_part, tasks, workers, batches)
         with closing(answers):
             for at, report in answers:
                 count.add([at])
                 yield parts[at], report
 
-    def search_scope(self, scope: Scope, show: Show | None) -> Report:
+    def search_scope(self, scope: Scope) -> Report:
         """Return a scope's report; if its search is split, note which parts were searched."""
-        report = check_run.CheckRun.search_scope(self, scope, show)
+        report = check_run.CheckRun.search_scope(self, scope)
         if scope.name in self.split:
             parts = self.searched_parts[scope.name], self.split[scope.name][0].total
             self.seen[scope.name] = replace(self.seen[scope.name], parts=parts)
@@ -376,13 +374,11 @@ class SharedRun(check_run.CheckRun):
         return check_run.CheckRun.extra_json(self) | (self.shard.as_json() if self.shard else {})
 
 
-@dataclass(slots=True)
 class ProgressCount:
     """The progress line: how many searches have ended, and how far a running one has come."""
 
-    show: Show | None
-    tally: TaskCounts
-    prefix: str = ""
+    def __init__(self, kinds: Sequence[str], prefix: str = "") -> None:
+        self.tally, self.prefix = TaskCounts(kinds), prefix
 
     def add(self, ended: Iterable[int]) -> None:
         """Count the searches with these indices as finished, and update the progress line."""
@@ -392,5 +388,4 @@ class ProgressCount:
 
     def show_progress(self, said: str) -> None:
         """Show the number of finished searches, followed by a running search's progress text."""
-        if self.show is not None:
-            self.show(f"{self.prefix}{self.tally}{said and '; '}{said}")
+        METER.show(f"{self.prefix}{self.tally}{said and '; '}{said}")
