@@ -31,10 +31,6 @@ class ProofNews(NamedTuple):
     held: list[str]
     not_tried: list[str]
 
-    def as_json(self) -> dict[str, object]:
-        """Return its entry in a JSON report."""
-        return self._asdict()
-
 
 def unproved_hash() -> str:
     """Return the prover's hash of today's rules; an empty string if the last proof is of them."""

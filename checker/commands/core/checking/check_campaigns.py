@@ -3,13 +3,13 @@
 `random_runs` is slow to import, so only a check that has a campaign imports it.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from itertools import zip_longest
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from malachi_model.checker.commands.core.shared.protocols import DOCUMENTED, Protocol
+from malachi_model.checker.commands.core.shared.protocols import Protocol
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.support.processes import REQUEST
 from malachi_model.checker.support.shards import Shard
@@ -39,21 +39,9 @@ class Campaign:
         samples = random_runs.make_samples(self.protocol.sampler(), self.seeds)
         return [replace(sample, has_both_sorts=True) for sample in samples]
 
-    def owns(self, sample: "Sample") -> bool:
-        """Return whether a batch of runs is one of this campaign's protocol."""
-        return sample.sampler == self.protocol.sampler()
-
     def ended_tallies(self) -> "list[Tally]":
         """Return the results of the runs so far, even if the report leaves the campaign out."""
         return [self.sampled.tally] if self.sampled else [*self.tallies.values()]
-
-    def judge(self, tally: "Tally", folder: Path | None, *, shrinks: bool) -> None:
-        """Store the result of all runs. With `shrinks`, shrink any failure and save it."""
-        sampled = self.protocol.sampled(tally, is_complete=tally.runs == len(self.seeds))
-        self.failed_run = sampled.shrink_failure() if shrinks else None
-        if self.failed_run is not None and folder is not None:
-            sampled.save(self.failed_run, folder)
-        self.sampled = sampled
 
 
 @dataclass(slots=True)
@@ -84,11 +72,6 @@ class Campaigns:
         """The protocols whose first seed is played here, and not by another shard."""
         return [each.protocol for each in self.campaigns if self.first_seed in each.seeds]
 
-    @property
-    def has_passed_documented_runs(self) -> bool:
-        """Whether all runs of the documented protocol were played here, and none has failed."""
-        return self.has_passed(DOCUMENTED)
-
     def has_passed(self, protocol: Protocol) -> bool:
         """Return whether all runs of a protocol were played here, and none has failed."""
         return any(
@@ -103,13 +86,16 @@ class Campaigns:
             each.seeds = each.seeds[shard.number - 1 :: shard.total]
         self.campaigns = [each for each in self.campaigns if each.seeds]
 
+    def _owner_of(self, sample: "Sample") -> Campaign:
+        return next(each for each in self.campaigns if each.protocol.sampler() == sample.sampler)
+
     def protocol_of(self, sample: "Sample") -> Protocol:
         """Return the protocol of which a batch has runs."""
-        return next(each.protocol for each in self.campaigns if each.owns(sample))
+        return self._owner_of(sample).protocol
 
     def share_before(self, sample: "Sample") -> float:
         """Return the share of its protocol's runs that come before a batch."""
-        seeds = next(each.seeds for each in self.campaigns if each.owns(sample))
+        seeds = self._owner_of(sample).seeds
         return seeds.index(sample.seeds[0]) / len(seeds)
 
     def samples(self) -> "list[Sample]":
@@ -124,7 +110,7 @@ class Campaigns:
         """
         from malachi_model.checker.commands.core.shared import random_runs  # noqa: PLC0415 - slow to import
 
-        campaign = next(each for each in self.campaigns if each.owns(sample))
+        campaign = self._owner_of(sample)
         index = campaign.seeds.index(sample.seeds[0]) // random_runs.SAMPLE
         campaign.tallies[index] = tally
         self._announce(campaign, tally)
@@ -149,9 +135,13 @@ class Campaigns:
             campaign.protocol.sampled(tally, is_complete=False).announce()
 
     def _judge(self, campaign: Campaign, tally: "Tally") -> None:
+        """Store the result of all runs, and shrink a failure unless an earlier campaign has one."""
         self._announce(campaign, tally)
+        sampled = campaign.protocol.sampled(tally, is_complete=tally.runs == len(campaign.seeds))
         earlier = self.campaigns[: self.campaigns.index(campaign)]
-        campaign.judge(tally, self.folder, shrinks=not any(each.failed_run for each in earlier))
+        is_shown = not any(each.failed_run for each in earlier)
+        campaign.failed_run = sampled.shrink_failure(self.folder) if is_shown else None
+        campaign.sampled = sampled
 
     def drop_results(self) -> None:
         """Leave the random runs out of the report, as when a scope has a counterexample."""
@@ -172,11 +162,6 @@ class Campaigns:
         """Return how many runs of each protocol were played, and whether one broke an invariant."""
         played = (it for it in self.results if it.tally.runs or self.failed_run is None)
         return [line for each in played for line in each.lines()]
-
-    def race_lines(self) -> Iterator[str]:
-        """Yield the table of the races that the runs reached, where they count them."""
-        for each in self.results:
-            yield from each.race_lines()
 
     def as_json(self) -> dict[str, object]:
         """Return the JSON field of each campaign that has a result."""

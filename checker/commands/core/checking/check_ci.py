@@ -89,7 +89,7 @@ def junit_report(run: CheckState, conclusion: Conclusion, edited: str) -> str:
         changes = changed(*change_messages(scope, report))
         suites[scope.name] = [_invariant_test(scope, report, it, run, edited) for it in report.laws]
         suites[scope.name].append(Case(AS_RECORDED, scope.name, changes, skipped, report.seconds))
-    for kind, searched in run.expected.by_key().items() if run.expected else ():
+    for kind, searched in run.expected.items():
         suites[kind] = []
         for each in searched.caught:
             name, title = each.record.name, each.record.title
@@ -193,8 +193,7 @@ def _details(run: CheckState, edited: str) -> Iterator[str]:
     if changed:
         yield from ("", "### Not as recorded", "")
         yield from (f"- {escape(f'{scope.name}: {each}')}" for scope, each in changed)
-    for found in run.expected.by_key().values() if run.expected else ():
-        yield from (f"- {escape(each.problem)}" for each in found.caught if each.problem)
+    yield from (f"- {escape(each.problem)}" for each in run.caught if each.problem)
     yield from (f"- {escape(each.problem)}" for each in run.target_defects if each.problem)
 
 
@@ -209,7 +208,7 @@ def _expected_failure_lines(searched: Searched) -> Iterator[str]:
 
 def _other_expected_failure_lines(run: CheckState) -> Iterator[str]:
     """Yield the known bugs that the known counterexamples and the random runs have shown."""
-    caught = run.expected.counterexamples.caught if run.expected else ()
+    caught = run.expected["findings"].caught if run.expected else ()
     if shown := [each.record.name for each in caught if each.caught_by]:
         yield f"known counterexamples: {check_report.causes_text(shown)}"
     for protocol, bugs in _bugs_of_runs(run):

@@ -11,6 +11,7 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
+from malachi_model.checker.commands.core.checking.check_verdict import allows_a_pass, json_verdict
 from malachi_model.checker.commands.options import Format
 from malachi_model.checker.model.edits.fix_watcher import try_guided_runs
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS
@@ -243,10 +244,7 @@ class FixedCheck:
 
     def _next_step(self) -> str:
         if self.counterexample is None:
-            has_gaps = any(
-                isinstance(item, Untested) and not item.is_optional for item in self.items
-            )
-            return "" if has_gaps else self.fixed.advice()
+            return self.fixed.advice() if all(map(allows_a_pass, self.items)) else ""
         if self.missing_fix:
             return f"This run passes if you also fix {self.missing_fix}."
         return "`malachi-model findings --plan` lists our complete fixes, in order."
@@ -273,11 +271,10 @@ class FixedCheck:
         return conclusion.show()
 
     def _as_json(self, conclusion: Conclusion) -> dict[str, object]:
-        verdicts = {Exit.OK: "holds", Exit.BROKEN: "broken", Exit.UNFINISHED: "unfinished"}
         return {
             "scopes": [],
             "unsearched": [part.item.name for part in self.parts()][len(self.results) :],
-            "verdict": verdicts.get(conclusion.exit_code, "undetermined"),
+            "verdict": json_verdict(conclusion),
             "conclusion": conclusion.as_json(),
             "fixed": {**self.fixed.as_json(), "counterexample": self.story},
         }

@@ -158,17 +158,14 @@ def _random_run_items(run: CheckState) -> Iterator[Item]:
 
 
 def _self_test_items(run: CheckState) -> Iterator[Item]:
-    searched = (
-        [*run.expected.defects.caught, *run.expected.counterexamples.caught] if run.expected else []
-    )
-    problems = [result.problem for result in searched]
+    problems = [result.problem for result in run.caught]
     problems += [result.problem for result in run.target_defects]
     for problem in filter(None, problems):
         if run.is_recording:  # the user accepts the change, and has yet to adapt the defect to it
             yield Untested(SELF_TEST, problem, is_optional=True)
         else:
             yield Failed(SELF_TEST, problem, "changed")
-    if len(searched) < len(run.records()) or run.are_defects_left:
+    if len(run.caught) < len(run.records()) or run.are_defects_left:
         yield unfinished(SELF_TEST, _why_left(run))
     elif problems and not any(problems):
         yield Passed(SELF_TEST, len(problems), "self-test")

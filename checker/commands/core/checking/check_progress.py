@@ -107,8 +107,8 @@ class CheckProgress:
             for record in records:
                 if not run.searches.has_result(record.job):
                     self._costs[record.kind, record.name] = RECORD_SECONDS
-        if run.edit_check is not None and (guided := run.edit_check.runs):
-            seconds = sum(it.budget * RUN_SECONDS[it.protocol.name] for it in guided)
+        if run.guided:
+            seconds = sum(it.budget * RUN_SECONDS[it.protocol.name] for it in run.guided)
             self._costs[run.edit_check] = GUIDED_FACTOR * seconds
         METER.expect(self._costs)
         self._show_counts()
@@ -168,8 +168,7 @@ class CheckProgress:
 
 
 def _has_guided_runs_left(run: CheckState, protocol: Protocol) -> bool:
-    guided = run.edit_check.runs if run.edit_check else ()
-    return any(it.protocol == protocol and it.near.tally.spent < it.budget for it in guided)
+    return any(it.protocol == protocol and it.near.tally.spent < it.budget for it in run.guided)
 
 
 def _tell(run: CheckState, line: str) -> None:

@@ -9,7 +9,7 @@ from malachi_model.checker.commands.core.checking.check_campaigns import (
     Campaigns,
 )
 from malachi_model.checker.commands.core.shared import check_report
-from malachi_model.checker.commands.core.shared.protocols import PROTOCOLS, Protocol
+from malachi_model.checker.commands.core.shared.protocols import DOCUMENTED, PROTOCOLS, Protocol
 from malachi_model.checker.commands.error_reports import ErrorReport, error_report
 from malachi_model.checker.commands.options import Format
 from malachi_model.checker.model.parallel.parallel_searches import Searches
@@ -24,11 +24,12 @@ from malachi_model.checker.versions.snapshots import Snapshot
 from malachi_model.checker.versions.watched_edits import WatchedEdits
 
 if TYPE_CHECKING:
-    from malachi_model.checker.commands.core.checking.check_edit import EditCheck
+    from malachi_model.checker.commands.core.checking.check_edit import EditCheck, EditRuns
     from malachi_model.checker.model.target.role_coverage import RoleCoverage
     from malachi_model.checker.report.malachi.bugs.expectations import (
-        DefectsAndCounterexamples,
         ExpectedSearch,
+        RecordResult,
+        ResultsByKind,
     )
     from malachi_model.checker.report.target.target_defects import TargetResult
     from malachi_model.checker.versions.rule_edits import RuleEdit
@@ -40,6 +41,8 @@ class CheckState:
 
     state_unit: ClassVar[str] = "state"
     """What the verdict calls the states that its searches count."""
+    prints_each_scope: ClassVar[bool] = False
+    """Whether each result is printed as soon as its search ends, even if no scope is named."""
 
     form: Format
     given: dict[str, Any]
@@ -100,7 +103,8 @@ class CheckState:
     is_named: bool = False
     """Whether the user named the scopes. Each result is then printed as soon as it is ready."""
     seen: dict[str, check_report.ExtraAnalyses] = field(default_factory=dict)
-    expected: "DefectsAndCounterexamples | None" = None
+    expected: "ResultsByKind" = field(default_factory=dict)
+    """Empty until the defects and known counterexamples have been searched."""
     target_defects: "Sequence[TargetResult]" = ()
     ahead: dict[str, Report] = field(default_factory=dict)
     """The reports of the scopes that were already searched in parallel, by scope name."""
@@ -131,6 +135,11 @@ class CheckState:
         return [scope for scope in self.scopes if scope.name not in done]
 
     @property
+    def caught(self) -> "list[RecordResult]":
+        """The results of the searches for defects and known counterexamples."""
+        return [each for results in self.expected.values() for each in results.caught]
+
+    @property
     def may_hide_known_bugs(self) -> bool:
         """Whether a search lets known bugs pass without reporting which of them occurred."""
         return False
@@ -148,9 +157,13 @@ class CheckState:
         parts = [report.evidence for _, report in self.reports]
         for campaign in self.campaigns.campaigns:
             parts += (tally.evidence for tally in campaign.ended_tallies())
-        if self.edit_check is not None:
-            parts += (runs.near.tally.evidence for runs in self.edit_check.runs)
+        parts += (runs.near.tally.evidence for runs in self.guided)
         return sum(parts, Evidence())
+
+    @property
+    def guided(self) -> "Sequence[EditRuns]":
+        """The edit-guided runs of each protocol that an edit concerns."""
+        return self.edit_check.runs if self.edit_check else ()
 
     @property
     def edit_outcome(self) -> str | None:
@@ -177,7 +190,7 @@ class CheckState:
     @property
     def lists_branches(self) -> bool:
         """Whether the report lists the branches of the reference that were never taken."""
-        is_whole = self.campaigns.has_passed_documented_runs and not self.is_broken
+        is_whole = self.campaigns.has_passed(DOCUMENTED) and not self.is_broken
         return self.is_verbose and is_whole
 
     @property
@@ -223,12 +236,10 @@ class CheckState:
         that have no result.
         """
         found = {"scopes": [scope.name for scope in self.skipped]}
-        records = self.records()
+        done = {each.record.name for each in self.caught}
+        left = [each for each in self.records() if each.name not in done]
         for kind in ("defect", "finding"):
-            caught = self.expected.by_key()[f"{kind}s"].caught if self.expected else ()
-            names = (each.name for each in records if each.kind == kind)
-            done = {each.record.name for each in caught}
-            found[f"{kind}s"] = [each for each in names if each not in done]
+            found[f"{kind}s"] = [each.name for each in left if each.kind == kind]
         found["random runs"] = self.campaigns.unplayed()
         return {kind: names for kind, names in found.items() if names}
 

@@ -19,7 +19,7 @@ from malachi_model.checker.support.wording import counted
 from malachi_model.spec.laws import harm, producing
 
 if TYPE_CHECKING:
-    from malachi_model.checker.report.malachi.bugs.expectations import DefectsAndCounterexamples
+    from malachi_model.checker.report.malachi.bugs.expectations import ResultsByKind
 
 LOSSES = frozenset(
     each.__name__
@@ -35,15 +35,13 @@ Violations = set[tuple[str, str]]
 """Known violations, as pairs of an invariant and the bug or known counterexample that breaks it."""
 
 
-def known_violations(
-    searched: Searched, expected: "DefectsAndCounterexamples | None" = None
-) -> Violations:
+def known_violations(searched: Searched, expected: "ResultsByKind | None" = None) -> Violations:
     """Return the known violations that occurred in the scopes,
     or in the searches for known counterexamples.
     """
     invariants = (invariant for _, report in searched for invariant in report.laws)
     found = {(invariant.name, name) for invariant in invariants for name in invariant.but_for}
-    counterexamples = () if expected is None else expected.counterexamples.caught
+    counterexamples = expected["findings"].caught if expected else ()
     return found | {
         (each.caught_by, each.record.name) for each in counterexamples if each.caught_by
     }
@@ -64,7 +62,7 @@ def pass_claim(*, has_known_bugs: bool) -> str:
 
 def passed_lines(
     searched: Searched,
-    expected: "DefectsAndCounterexamples | None",
+    expected: "ResultsByKind | None",
     sampled: Sequence[str] = (),
     *,
     has_target_defects: bool = False,
@@ -76,16 +74,14 @@ def passed_lines(
     if count := sum(SAMPLED_COORDINATOR in report.sampled for _, report in searched):
         yield f"  In {count} of these scopes, what the coordinator can do is only sampled."
     yield from sampled
-    if has_target_defects or (expected and expected.defects.caught):
+    if has_target_defects or (expected and expected["defects"].caught):
         yield "Self-test: the check caught every bug that we injected on purpose to test it."
     yield ""
     yield from next_command_lines(searched, expected)
     yield "A proof of the target protocol: malachi-model prove --protocol target"
 
 
-def protocol_lines(
-    searched: Searched, expected: "DefectsAndCounterexamples | None" = None
-) -> Iterator[str]:
+def protocol_lines(searched: Searched, expected: "ResultsByKind | None" = None) -> Iterator[str]:
     """Yield what the searches have shown of each protocol that one of them ran."""
     older = [each for each in searched if each[0].mode is not None and not each[0].is_target]
     repaired = [each for each in older if parse_name(each[0].name).repairs == REPAIRS.keys()]
@@ -124,9 +120,7 @@ def _target_lines(searched: Searched) -> Iterator[str]:
         )
 
 
-def next_command_lines(
-    searched: Searched, expected: "DefectsAndCounterexamples | None"
-) -> Iterator[str]:
+def next_command_lines(searched: Searched, expected: "ResultsByKind | None") -> Iterator[str]:
     """Yield the commands that say more about the bugs, if one occurred."""
     violations = known_violations(searched, expected)
     if not (protocol_bugs := bugs_causing(losses(violations)) or bugs_causing(violations)):

@@ -23,6 +23,7 @@ class SymbolicRun(CheckRun):
     """A run of `check --data symbolic`, in which batch sizes and byte counts are unknowns."""
 
     state_unit = "symbolic state"
+    prints_each_scope = True
 
     refused: Mapping[str, str] = MappingProxyType({})
     """For each scope that cannot be searched symbolically, the reason."""
@@ -57,10 +58,6 @@ class SymbolicRun(CheckRun):
         found = search_all_integers(scope.build(), limits, self.given["memory"])
         self.seen[scope.name] = check_report.ExtraAnalyses(symbolic=found)
         return check_report.with_milder_verdict(scope, found.report)
-
-    def prints_at_once(self, _scope: Scope) -> bool:
-        """Return True: each result is printed as soon as its search ends."""
-        return True
 
     @property
     def may_hide_known_bugs(self) -> bool:

@@ -100,23 +100,21 @@ def rows_of(run: CheckState) -> Iterator[Row]:
         if protocol in {DOCUMENTED, TODAY} and result in {KNOWN_BUGS, CLEAN}:
             result = _loss_result(run, protocol, searched, bugs_in_runs) or result
         whole = sum(not (it.stopped_by or it.trace) for _, it in searched)
-        guided = run.edit_check.runs if run.edit_check else ()
-        guided_runs = sum(it.near.tally.runs for it in guided if it.protocol == protocol)
+        guided_runs = sum(it.near.tally.runs for it in run.guided if it.protocol == protocol)
         yield Row(protocol, result, whole, runs, guided_runs)
 
 
 def _result_of_other_checks(run: CheckState, protocol: Protocol) -> str | None:
     """Return what the check of an edit or the self-test holds against a protocol, if anything."""
-    is_edited = run.edit_check and any(it.protocol == protocol for it in run.edit_check.runs)
+    is_edited = any(it.protocol == protocol for it in run.guided)
     if is_edited and run.edit_outcome in EDIT_RESULTS:
         return EDIT_RESULTS[run.edit_outcome]
     if protocol == TARGET and run.proof_verdict == "refuted":
         return UNDECIDED
     if protocol == TARGET and any(each.problem for each in run.target_defects):
         return CHANGED
-    if protocol == DOCUMENTED and run.expected:
-        searched = (*run.expected.defects.caught, *run.expected.counterexamples.caught)
-        return CHANGED if any(result.problem for result in searched) else None
+    if protocol == DOCUMENTED and any(each.problem for each in run.caught):
+        return CHANGED
     return None
 
 

@@ -1,7 +1,6 @@
 """The text that `check` prints after its last search."""
 
 import math
-import os
 from collections.abc import Iterator, Sequence
 
 from malachi_model.checker.commands.core.checking import check_summary, check_table
@@ -15,6 +14,7 @@ from malachi_model.checker.commands.core.shared.check_report import (
 from malachi_model.checker.commands.core.shared.long_runs import abridged
 from malachi_model.checker.model.scopes.counts import count_problem
 from malachi_model.checker.report.malachi.runs.modes import mode_in_words
+from malachi_model.checker.support.job_logs import is_on_github
 from malachi_model.checker.support.verdicts import Conclusion
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.versions.probes import Probe
@@ -34,8 +34,8 @@ def _detail_lines(run: CheckState, conclusion: Conclusion) -> Iterator[str]:
     """Yield what has changed, what was left undone, and all that `-v` adds."""
     skipped, unsearched = run.skipped, run.unsearched()
     has_passed, is_changed = conclusion.verdict == "PASS", is_only_changed(conclusion.items)
-    is_cut_short = run.is_brief and run.expected is None and run.is_broken
-    if os.environ.get("GITHUB_ACTIONS") == "true":
+    is_cut_short = run.is_brief and not run.expected and run.is_broken
+    if is_on_github():
         # Imported for a CI alone: what it needs takes a quarter of a second.
         from malachi_model.checker.commands.core.checking.check_ci import annotations  # noqa: PLC0415 - see above
 
@@ -48,7 +48,7 @@ def _detail_lines(run: CheckState, conclusion: Conclusion) -> Iterator[str]:
     if has_rows and any(scope.mode == "authoritative" for scope, _ in run.reports):
         yield f"mode {mode_in_words('authoritative')}"
     if run.is_verbose:
-        yield from run.campaigns.race_lines()
+        yield from (line for each in run.campaigns.results for line in each.race_lines())
         yield from _branch_lines(run.untaken) if run.lists_branches else ()
         yield from _role_coverage_lines(run)
     sampled = run.campaigns.lines()

@@ -33,7 +33,7 @@ def conclusion_of(run: CheckState) -> Conclusion:
     items = list(items_of(run))
     protocols = _protocols_of(run)
     has_known_bugs = _has_known_bugs(run)
-    is_pass = all(map(_allows_a_pass, items))
+    is_pass = all(map(allows_a_pass, items))
     if is_pass:
         limits = list(_limits_of_a_pass(run, protocols))
         next_step = _further_reading(run, has_known_bugs=has_known_bugs)
@@ -50,11 +50,11 @@ def conclusion_of(run: CheckState) -> Conclusion:
     return conclude(with_overruled(checklist, run.evidence))
 
 
-def json_verdict(run: CheckState, conclusion: Conclusion) -> str:
+def json_verdict(conclusion: Conclusion, *, has_error: bool = False) -> str:
     """Return the field `verdict` of the JSON report."""
     if any(isinstance(item, Failed) for item in conclusion.items):
         return "broken"
-    if run.error is not None or conclusion.exit_code is Exit.UNFINISHED:
+    if has_error or conclusion.exit_code is Exit.UNFINISHED:
         return "unfinished"
     return "holds" if conclusion.verdict == "PASS" else "undetermined"
 
@@ -64,7 +64,8 @@ def is_only_changed(items: Sequence[Item]) -> bool:
     return {item.kind for item in items if isinstance(item, Failed)} == {"changed"}
 
 
-def _allows_a_pass(item: Item) -> bool:
+def allows_a_pass(item: Item) -> bool:
+    """Return whether a check can pass with this item on its checklist."""
     return isinstance(item, Passed) or (isinstance(item, Untested) and item.is_optional)
 
 

@@ -45,7 +45,7 @@ from malachi_model.spec.premises import laws_read
 
 if TYPE_CHECKING:
     from malachi_model.checker.prove.documented.symbolic_search import SymbolicResult
-    from malachi_model.checker.report.malachi.bugs.expectations import DefectsAndCounterexamples
+    from malachi_model.checker.report.malachi.bugs.expectations import ResultsByKind
 
 INCOMPLETE = "no violation found in the states checked, but the search is incomplete"
 """A search that stops early may have collected states that it has not checked."""
@@ -190,7 +190,7 @@ def precondition_note(scope: Scope, invariant: InvariantReport) -> str:
     if invariant.met is None:
         return ""
     if invariant.met == 0:
-        reason = why_vacuous(scope.name, invariant.name) or why_never_met(invariant.name)
+        reason = _why_idle(scope, invariant)
         return f"; its precondition never holds here{reason and f': {reason}'}"
     number = f"{'' if invariant.is_all else 'at least '}{invariant.met:,}"
     return (
@@ -286,12 +286,13 @@ def invariant_json(scope: Scope, invariant: InvariantReport) -> dict[str, object
         content["cases"] = invariant.cases
     if invariant.met is not None:
         content |= {"met": invariant.met, "is_all_met": invariant.is_all}
-    reason = (
-        why_vacuous(scope.name, invariant.name) or why_never_met(invariant.name)
-        if invariant.met == 0
-        else ""
-    )
-    return content | {"idle": reason} if reason else content
+    if invariant.met == 0 and (reason := _why_idle(scope, invariant)):
+        content["idle"] = reason
+    return content
+
+
+def _why_idle(scope: Scope, invariant: InvariantReport) -> str:
+    return why_vacuous(scope.name, invariant.name) or why_never_met(invariant.name)
 
 
 def goal_json(goal: GoalReport) -> dict[str, object]:
@@ -334,7 +335,7 @@ class ExtraAnalyses:
             added["symbolic"] = {name: getattr(self.symbolic, name) for name in names} | numbers
         return added
 
-    def lines(self, scope: Scope, command: str) -> Iterator[str]:
+    def lines(self, scope: Scope) -> Iterator[str]:
         """Yield the lines that the optional analyses, such as `--audit`, add to the text report."""
         if self.parts is not None:
             said = f"{len(self.parts[0]):,} of its {self.parts[1]:,} parts searched"
@@ -348,7 +349,7 @@ class ExtraAnalyses:
             )
         for number, trace in enumerate(self.traces, 1):
             yield f"shortest counterexample {number} of {len(self.traces)}:"
-            yield run_report(scope, trace, command)
+            yield run_report(scope, trace, scope.command)
 
 
 LONGEST = 270
@@ -370,17 +371,15 @@ class BrokenInvariant:
 
 def broken_invariants(searched: Searched) -> tuple[BrokenInvariant, ...]:
     """Return each broken invariant with its shortest counterexample, invariants of harm first."""
-    found: dict[str, list[tuple[int, int, Scope, Trace]]] = {}
-    for index, (scope, report) in enumerate(searched):
+    found: dict[str, list[tuple[Scope, Trace]]] = {}
+    for scope, report in searched:
         if report.trace is not None:
-            place = (len(report.trace.moves), index, scope, report.trace)
-            found.setdefault(report.trace.law.name, []).append(place)
+            found.setdefault(report.trace.law.name, []).append((scope, report.trace))
     invariants = []
     for places in found.values():
-        _, _, scope, trace = min(places, key=lambda each: (is_inherited(each[3]), *each[:2]))
-        invariants.append(
-            BrokenInvariant(trace.law, scope, trace, tuple(each[2].name for each in places))
-        )
+        names = tuple(scope.name for scope, _ in places)
+        scope, trace = min(places, key=lambda each: (is_inherited(each[1]), len(each[1].moves)))
+        invariants.append(BrokenInvariant(trace.law, scope, trace, names))
     return tuple(sorted(invariants, key=lambda it: (is_inherited(it.trace), _sort_key(it))))
 
 
@@ -444,7 +443,7 @@ def names_line(heading: str, names: Sequence[str]) -> str:
 
 
 def recorded_change_lines(
-    searched: Searched, expected: "DefectsAndCounterexamples | None", *, is_whole: bool = False
+    searched: Searched, expected: "ResultsByKind", *, is_whole: bool = False
 ) -> Iterator[str]:
     """Yield lines on the scopes, defects and counterexamples that differ from their records.
 
@@ -464,9 +463,7 @@ def recorded_change_lines(
         )
     if rest := [*dict.fromkeys(name for name, _ in changed[len(shown) :])]:
         yield names_line(f"{counted(len(names), 'scope')} changed; -v says how in: ", rest)
-    if expected is None:
-        return
-    for kind, found in (("defects", expected.defects), ("findings", expected.counterexamples)):
+    for kind, found in expected.items():
         problems = [each.problem for each in found.caught if each.problem is not None]
         if problems and is_broken:
             yield wrap_sentence(
@@ -696,7 +693,7 @@ def detail_lines(
         from malachi_model.checker.report.target.target_stories import stuck_lines  # noqa: PLC0415 - slow to import
 
         yield from stuck_lines(scope, report.stuck)
-    yield from seen.lines(scope, scope.command)
+    yield from seen.lines(scope)
     goals, rules = sum(not goal.reached for goal in report.goals), len(report.dead_rules)
     if is_verbose:
         yield from (f"  {line}" for line in (*invariant_lines(scope, report), *bound_lines(report)))

@@ -319,20 +319,8 @@ def save_counterexamples(caught: Sequence[RecordResult], folder: Path | None) ->
             )
 
 
-@dataclass(frozen=True, slots=True)
-class DefectsAndCounterexamples:
-    """The search results of all defects and counterexamples, which a full `check` includes."""
-
-    defects: RecordResults
-    counterexamples: RecordResults
-
-    def by_key(self) -> dict[str, RecordResults]:
-        """Return both results, by their keys in JSON and JUnit reports."""
-        return {"defects": self.defects, "findings": self.counterexamples}
-
-    def as_json(self) -> dict[str, object]:
-        """Return the fields that defects and counterexamples add to the JSON report of a check."""
-        return {kind: searched.rows(has_traces=False) for kind, searched in self.by_key().items()}
+ResultsByKind = Mapping[str, RecordResults]
+"""The results of a check's `defects` and `findings`, by these keys of JSON and JUnit reports."""
 
 
 def expected_records() -> list[ExpectedSearch]:
@@ -340,14 +328,11 @@ def expected_records() -> list[ExpectedSearch]:
     return [*map(expectation_of, COUNTEREXAMPLES), *map(expectation_of, DEFECTS)]
 
 
-def split_results(
-    records: Sequence[ExpectedSearch], ends: Mapping[int, Report]
-) -> DefectsAndCounterexamples:
-    """Pair each record with the report at its index in `ends`,
-    and split defects from known counterexamples.
-    """
-    defects, counterexamples = (
-        _pair_with_reports({at: each for at, each in enumerate(records) if each.kind == kind}, ends)
+def split_results(records: Sequence[ExpectedSearch], ends: Mapping[int, Report]) -> ResultsByKind:
+    """Pair each record with the report at its index in `ends`, and group the results by kind."""
+    return {
+        f"{kind}s": _pair_with_reports(
+            {at: each for at, each in enumerate(records) if each.kind == kind}, ends
+        )
         for kind in ("defect", "finding")
-    )
-    return DefectsAndCounterexamples(defects, counterexamples)
+    }
