@@ -1,12 +1,12 @@
 """The options of `conform run --role`, and the programs that they name."""
 
-import shlex
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
 from malachi_model.checker.commands.conform import role_durability
+from malachi_model.checker.commands.options import split_command
 from malachi_model.checker.conform.frontend.reports.summary import shell_command
 from malachi_model.checker.conform.frontend.selection import name_matches
 from malachi_model.checker.conform.roles.durability import fault_injection as durability
@@ -121,10 +121,7 @@ def start_role_over_tcp(argv: Sequence[str], limits: Limits) -> Process:
 def read_program(given: str) -> tuple[str, list[str]]:
     """Return the role and the words of the command in a `--program`."""
     role, _, command = given.partition("=")
-    try:
-        argv = shlex.split(command)
-    except ValueError as error:
-        raise CommandError(f"--program {given}: {str(error).lower()}") from None
+    argv = split_command(command, f"--program {given}")
     if not argv:
         raise CommandError(f"--program {given}: write ROLE=COMMAND, as in 'store=node store.js'")
     if role not in RECEIVED:

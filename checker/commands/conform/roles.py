@@ -6,7 +6,6 @@ from functools import partial
 from itertools import chain, product
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any
 
 from malachi_model.checker.commands.conform import role_durability
 from malachi_model.checker.commands.conform.role_options import RoleOptions
@@ -446,8 +445,3 @@ def markdown_report(conclusion: Conclusion, report: Sequence[str]) -> str:
         shown = (cut_middle(printable(line), ci_formats.WIDTH) for line in report[-PAGE_LINES:])
         details.append(ci_formats.code_block(*shown))
     return ci_formats.markdown_page(f"Conformance: {conclusion.verdict}", conclusion, details)
-
-
-def role_options(given: Mapping[str, Any]) -> RoleOptions:
-    """Collect the options of `conform run --role`."""
-    return RoleOptions(**{name: given[name] for name in RoleOptions.__dataclass_fields__})

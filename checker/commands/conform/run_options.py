@@ -8,10 +8,8 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
-import click
-from click.core import ParameterSource
-
 from malachi_model.checker.commands.conform.run_reports import ReportPaths
+from malachi_model.checker.commands.options import given_parameters, is_on_command_line
 from malachi_model.checker.conform.frontend.reports.summary import Rerun
 from malachi_model.checker.conform.frontend.runner import configuration
 from malachi_model.checker.conform.frontend.runner.configuration import (
@@ -75,14 +73,6 @@ def with_configured_options(given: dict[str, Any]) -> dict[str, Any]:
     return merged | configured | {"configured": frozenset(configured)}
 
 
-def is_on_command_line(name: str) -> bool:
-    """Return whether an option or argument was given on the command line."""
-    context = click.get_current_context()
-    source = context.get_parameter_source(name)
-    # Older releases of click say COMMANDLINE of an argument that takes many words and got none.
-    return source is ParameterSource.COMMANDLINE and context.params[name] != ()
-
-
 def refuse_unknown_scopes(scopes: tuple[str, ...]) -> None:
     """Raise an error for a scope whose transitions cannot be tested exhaustively."""
     for scope in scopes:
@@ -127,8 +117,8 @@ def rerun_arguments(given: dict[str, Any], adapter: AdapterSpec) -> Rerun:
     """Return the arguments that replay a scenario with this run's settings and adapter."""
     deciding = repeated_options(given["scopes"], given["profiles"])
     options = [] if given["config"] is None else ["--config", str(given["config"])]
-    for each in click.get_current_context().command.params:
-        if each.name in deciding and is_on_command_line(each.name):
+    for each in given_parameters():
+        if each.name in deciding:
             value = given[each.name]
             for one in value if isinstance(value, tuple) else (value,):
                 options += [each.opts[0]] if one is True else [each.opts[0], str(one)]

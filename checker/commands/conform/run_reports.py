@@ -1,7 +1,7 @@
 """Prints the report of `conform run`, and writes the report files that were asked for."""
 
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, fields, replace
 from datetime import UTC, date, datetime
 from pathlib import Path
@@ -90,12 +90,8 @@ def file_identity(path: Path) -> object:
     return None if path.exists() and not path.is_dir() else os.path.realpath(path)
 
 
-@dataclass(frozen=True, slots=True)
-class EarlierKnown:
-    """The entries of `--known` that the file of `--write-known` lacks, and today's date."""
-
-    known: tuple[known_failures.KnownFailure, ...]
-    today: date
+EarlierKnown = Sequence[known_failures.KnownFailure]
+"""The entries of `--known` that the file of `--write-known` lacks."""
 
 
 def write_reports(
@@ -128,10 +124,24 @@ def write_report_files(
     reports: ReportPaths, summary: Summary, stream: event_stream.Writer, earlier: EarlierKnown
 ) -> None:
     """Write each requested report file; raise CommandError at the end if any failed."""
+    ways: tuple[tuple[Path | None, Callable[[Path], object]], ...] = (
+        (reports.events_path, lambda _: stream.finish(summary)),
+        (reports.markdown_path, lambda path: write_file(path, markdown.markdown_report(summary))),
+        (reports.sarif_path, lambda path: write_file(path, sarif.sarif_report(summary))),
+        (
+            reports.transcript_path,
+            lambda path: write_file(path, b"".join(transcript_chunks(summary))),
+        ),
+        (reports.junit_path, lambda path: junit.write_junit(summary, path)),
+        (reports.html_path, lambda path: write_file(path, page.html_report(summary))),
+        (reports.save, lambda path: save_failures(path, summary)),
+        (reports.write_known, lambda path: rewrite_known(path, summary, earlier)),
+    )
     unwritten = []
-    for path, write in report_writers(reports, summary, stream, earlier):
+    for path, write in ways:
         try:
-            write(path)
+            if path is not None:
+                write(path)
         except CommandError as error:
             unwritten.append(str(error))
         except (OSError, ValueError) as error:
@@ -148,34 +158,12 @@ def terminal_lines(summary: Summary, *, is_verbose: bool) -> Iterator[str]:
     yield from map(printable, terminal.report_lines(summary, is_verbose=is_verbose))
 
 
-def report_writers(
-    reports: ReportPaths, summary: Summary, stream: event_stream.Writer, earlier: EarlierKnown
-) -> Iterator[tuple[Path, Callable[[Path], object]]]:
-    """Yield the path of each requested report, with the function that writes it."""
-    ways: tuple[tuple[Path | None, Callable[[Path], object]], ...] = (
-        (reports.events_path, lambda _: stream.finish(summary)),
-        (reports.markdown_path, lambda path: write_file(path, markdown.markdown_report(summary))),
-        (reports.sarif_path, lambda path: write_file(path, sarif.sarif_report(summary))),
-        (
-            reports.transcript_path,
-            lambda path: write_file(path, b"".join(transcript_chunks(summary))),
-        ),
-        (reports.junit_path, lambda path: junit.write_junit(summary, path)),
-        (reports.html_path, lambda path: write_file(path, page.html_report(summary))),
-        (reports.save, lambda path: save_failures(path, summary)),
-        (reports.write_known, lambda path: rewrite_known(path, summary, earlier)),
-    )
-    for path, write in ways:
-        if path is not None:
-            yield path, write
-
-
 def rewrite_known(path: Path, summary: Summary, earlier: EarlierKnown) -> None:
     """Update a list of known failures, and keep what was written into it during this run."""
     with locked(path):
-        before = (*earlier.known, *read_earlier_known(path))
+        before = (*earlier, *read_earlier_known(path))
         text = known_failures.known_failures_toml(
-            summary.weighed, summary.shared_defects, before, earlier.today
+            summary.weighed, summary.shared_defects, before, today()
         )
         write_file(path, text)
 

@@ -10,7 +10,7 @@ from malachi_model.checker.commands.conform.adapter_start import (
     read_welcome,
     start_error,
 )
-from malachi_model.checker.commands.conform.run import limit_option
+from malachi_model.checker.commands.conform.run import limit_option, tcp_option
 from malachi_model.checker.commands.conform.run_reports import today
 from malachi_model.checker.commands.options import role_option
 from malachi_model.checker.conform.frontend.checking.mismatches import summarise
@@ -65,12 +65,7 @@ FEW = 6
 
 @click.command("smoke", context_settings={"ignore_unknown_options": True})
 @click.argument("argv", nargs=-1, type=click.UNPROCESSED, required=True, metavar="[--] PROGRAM...")
-@click.option(
-    "--tcp",
-    is_flag=True,
-    help="Talk to the adapter over TCP instead of standard input and output. The adapter finds the"
-    " address in its environment.",
-)
+@tcp_option
 @limit_option("start_ms", Limits().start_ms, "Milliseconds to wait for the adapter to start.")
 @limit_option("turn_ms", Limits().turn_ms, "Milliseconds to wait for the adapter to reply.")
 def smoke_command(argv: tuple[str, ...], start_ms: int, turn_ms: int, *, tcp: bool) -> int:

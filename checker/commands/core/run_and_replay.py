@@ -1,5 +1,6 @@
 """`malachi-model run` and `replay`: play case files, and check recorded calls of a frontend."""
 
+import os
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict, replace
@@ -103,8 +104,9 @@ def run_cases(
         verdict = VERDICTS[conclude(checklist).exit_code]
         return {"files": files, "unreadable": run.unreadable, "verdict": verdict}
 
-    lines = (line for each in run.results for line in printable_case_lines(*each, is_told=is_told))
-    return JudgeOutcome(checklist, "run", json_report, chain(lines, [run.summary]))
+    lines = (line for each in run.results for line in case_lines(*each, is_told=is_told))
+    shown = (printable(cut_middle(line)) for line in lines)
+    return JudgeOutcome(checklist, "run", json_report, chain(shown, [run.summary]))
 
 
 class CaseRunner:
@@ -167,7 +169,7 @@ def find_case_files(paths: Sequence[str], run: CaseRunner) -> Iterator[Path]:
         raise CommandError("a PATH is empty: name a case or a folder of them (. is this one)")
     for each in paths:
         path = Path(each)
-        if not is_folder(path):
+        if not os.path.isdir(path):  # noqa: PTH112 - Path raises for too long a name
             yield path
             continue
         below = files_below(path, {SUFFIX})
@@ -179,26 +181,12 @@ def find_case_files(paths: Sequence[str], run: CaseRunner) -> Iterator[Path]:
         yield from below.files
 
 
-def is_folder(path: Path) -> bool:
-    """Return whether a path is a folder; False on any OSError, such as too long a name."""
-    try:
-        return path.is_dir()
-    except OSError:
-        return False
-
-
-def printable_case_lines(path: Path, result: CaseResult, *, is_told: bool) -> Iterator[str]:
-    """Yield the text report of one case, with each line shortened and safe to print."""
+def case_lines(path: Path, result: CaseResult, *, is_told: bool) -> Iterator[str]:
+    """Yield the text report of one case. Its lines may be long, and hold a user's text."""
     taken, steps = len(result.taken), len(result.case.steps)
     whole = counted(steps, "step") if taken == steps else f"{taken} of {counted(steps, 'step')}"
     if revision := frozen_revision(result.case):
         whole += f" on frozen revision {revision}"
-    for line in raw_case_lines(path, result, whole, is_told=is_told):
-        yield printable(cut_middle(line))
-
-
-def raw_case_lines(path: Path, result: CaseResult, whole: str, *, is_told: bool) -> Iterator[str]:
-    """Yield a case's report lines at full width. `whole` is a phrase such as `3 of 5 steps`."""
     name = result.case.heading.name
     yield f"{path}: {result.verdict}, {whole}" + (f": {name}" if name != path.stem else "")
     if is_told:

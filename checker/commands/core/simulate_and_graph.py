@@ -6,7 +6,6 @@ from pathlib import Path
 from typing import Literal
 
 import click
-from click.core import ParameterSource
 
 from malachi_model.checker.commands import options
 from malachi_model.checker.commands.core.checking.check_items import (
@@ -228,8 +227,7 @@ def walk_checklist(scope: Scope, report: WalkReport, repairs: tuple[str, ...]) -
 
 def refuse_misplaced_options(name: str | None, protocol: Protocol, *, is_verbose: bool) -> None:
     """Raise UsageError for an option that does not go with the SCOPE, or needs one."""
-    source = click.get_current_context().get_parameter_source("steps")
-    if name is None and source is ParameterSource.COMMANDLINE:
+    if name is None and options.is_on_command_line("steps"):
         raise click.UsageError("--steps is for a SCOPE: a random run draws its own length")
     if is_verbose and (name is not None or not protocol.counts_races):
         raise click.UsageError("-v is for the random runs of --protocol target, without a SCOPE")

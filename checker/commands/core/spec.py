@@ -2,7 +2,7 @@
 
 import json
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import asdict
 from importlib import import_module
 from importlib.resources import files
@@ -119,7 +119,7 @@ def table_of_contents() -> str:
         lines += [f"  - `{part}`" for part in pages_of(name)[1:]]
     for kind in ("functions", "commands", "replies"):
         named = sorted({each for spec_rule in clauses() for each in getattr(spec_rule, kind)})
-        lines += ["", f"{kind.capitalize()}: {_with_commas(named)}."]
+        lines += ["", f"{kind.capitalize()}: {', '.join(named)}."]
     told = (
         "`malachi-model spec NAME` shows a chapter, a rule, or the rules that mention a name or a"
         " word."
@@ -159,12 +159,8 @@ def spec_rule_paragraphs(spec_rule: Clause) -> Iterator[str]:
         ("Replies", spec_rule.replies),
         ("Properties", spec_rule.properties),
     )
-    said = " ".join(f"{name}: {_with_commas(words)}." for name, words in trailers if words)
+    said = " ".join(f"{name}: {', '.join(words)}." for name, words in trailers if words)
     yield f"{said} Chapter: {spec_rule.chapter}.".strip()
-
-
-def _with_commas(words: Sequence[str]) -> str:
-    return ", ".join(words)
 
 
 def print_markdown(text: str) -> None:

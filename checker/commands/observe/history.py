@@ -6,7 +6,7 @@ from pathlib import Path
 import click
 
 from malachi_model.checker.commands.file_verdicts import JudgeOutcome
-from malachi_model.checker.commands.options import Format, format_option
+from malachi_model.checker.commands.options import Format, complete_option, format_option
 from malachi_model.checker.observe.histories import history_report
 from malachi_model.checker.observe.histories.formats import judge_files
 from malachi_model.checker.observe.histories.history_files import HistoryError, open_sources
@@ -19,14 +19,9 @@ from malachi_model.checker.support.wording import printable
 @click.argument(
     "paths", nargs=-1, required=True, type=click.Path(path_type=Path), metavar="FILE..."
 )
-@click.option(
-    "--complete",
-    is_flag=True,
-    help="For Kafka and Jepsen files, assume that the consumers read to the end, so that a record"
-    " that no consumer received counts as lost.",
-)
+@complete_option
 @format_option
-def history(paths: tuple[Path, ...], form: Format, *, complete: bool) -> Exit:
+def history(paths: tuple[Path, ...], form: Format, *, is_complete: bool) -> Exit:
     """Like `judge`, for client histories only.
 
     FILE is a client history, a history of Jepsen or Maelstrom, or all logs of Kafka's verifiable
@@ -34,7 +29,7 @@ def history(paths: tuple[Path, ...], form: Format, *, complete: bool) -> Exit:
     """
     if paths.count(Path("-")) > 1:
         raise CommandError("standard input can be read once")
-    return judge_histories(paths, {}, is_complete=complete).show(form)
+    return judge_histories(paths, {}, is_complete=is_complete).show(form)
 
 
 def judge_histories(

@@ -22,6 +22,7 @@ from malachi_model.checker.commands.observe.judge_logs import judge_logs
 from malachi_model.checker.commands.options import (
     FILE,
     Format,
+    complete_option,
     format_option,
     output_option,
     repair_options,
@@ -113,13 +114,7 @@ class FileGroup:
     help="For cases, save each run in this folder as a recording (.jsonl) and as states in the"
     " Informal Trace Format (.itf.json).",
 )
-@click.option(
-    "--complete",
-    "is_complete",
-    is_flag=True,
-    help="For Kafka and Jepsen files, assume that the consumers read to the end, so that a record"
-    " that no consumer received counts as lost.",
-)
+@complete_option
 @click.option(
     "--mapping",
     metavar="FILE",

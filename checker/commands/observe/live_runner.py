@@ -3,7 +3,6 @@
 import asyncio
 import os
 import re
-import shlex
 import signal
 import ssl
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Sequence
@@ -15,7 +14,7 @@ from secrets import token_urlsafe
 from tempfile import TemporaryDirectory
 from typing import Any, Generic, NoReturn, TypeVar
 
-from malachi_model.checker.commands.options import Format
+from malachi_model.checker.commands.options import Format, split_command
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.observe.live import live_page, live_report, live_run, served_faults
 from malachi_model.checker.observe.live.client_programs import ClientCommand
@@ -201,10 +200,7 @@ class LiveOptions:
         """Return how to start the client program, or None without one. Raises CommandError."""
         if self.client is None:
             return None
-        try:
-            words = shlex.split(self.client)
-        except ValueError as error:
-            raise CommandError(f"--client is not a command: {str(error).lower()}") from None
+        words = split_command(self.client, "--client is not a command")
         if not words:
             raise CommandError("--client is empty: give the command that starts your program")
         for fault in settings.plan.faults if settings.plan else ():

@@ -8,8 +8,8 @@ from contextlib import closing
 from pathlib import Path
 
 import click
-from click.core import ParameterSource
 
+from malachi_model.checker.commands import options
 from malachi_model.checker.commands.options import FOLDER, Format, format_option_for, int_option
 from malachi_model.checker.commands.tools.serve_status import show_status
 from malachi_model.checker.runtime import folders
@@ -115,10 +115,7 @@ def read_programs(programs: Iterable[str], nodes: Collection[str]) -> dict[str, 
     commands: dict[str, list[str]] = {}
     for given in programs:
         node, _, command = given.partition("=")
-        try:
-            words = shlex.split(command)
-        except ValueError as error:
-            raise CommandError(f"--program {given}: {str(error).lower()}") from None
+        words = options.split_command(command, f"--program {given}")
         if not words or node not in nodes:
             said = f"write NODE=COMMAND, where NODE is one of {', '.join(nodes)}"
             raise CommandError(f"--program {given}: {said}")
@@ -129,13 +126,11 @@ def read_programs(programs: Iterable[str], nodes: Collection[str]) -> dict[str, 
 
 
 def _refuse_unused_options(*, status: bool) -> None:
-    context = click.get_current_context()
-    for option in context.command.params:
-        if context.get_parameter_source(option.name or "") is ParameterSource.COMMANDLINE:
-            if option.name == "form" and not status:
-                raise CommandError("--format is only for --status: add that, or leave it out")
-            if status and option.name not in {"root", "status", "form"}:
-                raise CommandError(f"{option.opts[0]} is not for --status: leave one of them out")
+    for option in options.given_parameters():
+        if option.name == "form" and not status:
+            raise CommandError("--format is only for --status: add that, or leave it out")
+        if status and option.name not in {"root", "status", "form"}:
+            raise CommandError(f"{option.opts[0]} is not for --status: leave one of them out")
 
 
 def _refuse_changes(
