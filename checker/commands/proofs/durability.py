@@ -75,12 +75,17 @@ def covered_functions(results: Iterable[Mapping[str, Any]]) -> dict[str, list[st
 def print_theorem(conclusion: Conclusion, asked: ProofSetup) -> None:
     """Print whether the theorem is proved with these settings, and what it covers and assumes."""
     word = "proved" if conclusion.verdict == "PASS" else "NOT PROVED"
-    _print_wrapped(f"{word}: in the {conclusion.protocol}, {THEOREM}.")
-    for heading, lines in (("it covers", COVERED), ("it assumes", assumptions(asked))):
+    print_wrapped(f"{word}: in the {conclusion.protocol}, {THEOREM}.")
+    print_limits({"it covers": COVERED, "it assumes": assumptions(asked)}, LEFT_OUT)
+
+
+def print_limits(sections: Mapping[str, Sequence[str]], left_out: Iterable[str]) -> None:
+    """Print the lists below a theorem, by their headings, and then what it leaves out."""
+    for heading, lines in sections.items():
         say(f"{heading}:")
         for line in lines:
-            _print_wrapped(f"  {line}", "    ")
-    _print_wrapped(f"only the search and the random runs check: {'; '.join(LEFT_OUT)}")
+            print_wrapped(f"  {line}", "    ")
+    print_wrapped(f"only the search and the random runs check: {'; '.join(left_out)}")
 
 
 def print_covered_functions(functions: Mapping[str, list[str]], *, is_verbose: bool) -> None:
@@ -89,12 +94,12 @@ def print_covered_functions(functions: Mapping[str, list[str]], *, is_verbose: b
     total, untouched = sum(map(len, functions.values())), ", ".join(sorted(left.keys() - ran))
     said = f"it ran {len(functions['ran'])} of the {total} functions of the reference"
     if not is_verbose:
-        _print_wrapped(f"{said} (-v names them), and none of {untouched}")
+        print_wrapped(f"{said} (-v names them), and none of {untouched}")
         return
     for heading, modules in ((said, ran), ("it did not run", left)):
         say(f"{heading}:")
         for module, names in modules.items():
-            _print_wrapped(f"  {module}: {', '.join(names)}", "    ")
+            print_wrapped(f"  {module}: {', '.join(names)}", "    ")
 
 
 def print_failures(refuted: Refuted, repairs: Sequence[str], *, shows_all: bool) -> None:
@@ -108,7 +113,7 @@ def print_failures(refuted: Refuted, repairs: Sequence[str], *, shows_all: bool)
         counterexample = next(
             next(iter(it.variants)) for it in PROTOCOL_BUGS if it.name == each["hole"]
         )
-        _print_wrapped(
+        print_wrapped(
             f"KNOWN BUG {each['hole']} ({counterexample}), repaired by {closed};"
             " the proof fails where"
             f" {_join_with_or(each['steps'])}"
@@ -118,13 +123,13 @@ def print_failures(refuted: Refuted, repairs: Sequence[str], *, shows_all: bool)
     for step, invariant in refuted:
         if shows_all or not missing_repairs(step, repairs):
             shown = invariant["refuted"]
-            _print_wrapped(
+            print_wrapped(
                 f"REFUTED where {shown['label']}:"
                 f" {in_words(invariant['law'])} [{invariant['clause']}]"
             )
             for line in (*shown["before"], "; ".join(shown["changes"])):
                 if line:
-                    _print_wrapped(f"  {line}", "    ")
+                    print_wrapped(f"  {line}", "    ")
 
 
 def _join_with_or(steps: Sequence[str]) -> str:
@@ -141,6 +146,6 @@ def _group_by_module(names: Iterable[str]) -> dict[str, list[str]]:
     return found
 
 
-def _print_wrapped(text: str, indent: str = "  ") -> None:
+def print_wrapped(text: str, indent: str = "  ") -> None:
     """Print a paragraph wrapped at `WIDTH`, with all lines but the first indented."""
     say(fill(text, WIDTH, subsequent_indent=indent, break_on_hyphens=False))

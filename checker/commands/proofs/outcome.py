@@ -5,11 +5,9 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from malachi_model.checker.prove.documented.exact_pages import INVARIANT_NAMES
-from malachi_model.checker.prove.documented.obligations import (
-    CUT,
-)
 from malachi_model.checker.prove.documented.refuting import Reach
-from malachi_model.checker.prove.proof_run import Plain
+from malachi_model.checker.prove.proof_run import Plain, ProofSetup
+from malachi_model.checker.support.output import write_json
 from malachi_model.checker.support.verdicts import Conclusion
 
 JSON_VERDICTS = {"PASS": "proved", "FAIL": "refuted", "UNDECIDED": "unknown"}
@@ -89,13 +87,20 @@ class ProofOutcome:
                     (row.invariant, f"its proof assumes the other invariants, and {said}")
                 )
 
-    def as_json(self, conclusion: Conclusion) -> dict[str, object]:
-        """Return the result as a JSON object."""
-        return {
+    def write_json(
+        self,
+        conclusion: Conclusion,
+        asked: ProofSetup,
+        defect: str | None,
+        left_out: Mapping[str, str],
+        **more: object,
+    ) -> None:
+        """Print the JSON report, with `more` fields that only one of the proofs has."""
+        content = {
             "verdict": JSON_VERDICTS[conclusion.verdict],
             "conclusion": conclusion.as_json(),
             "steps": list(self.results),
-            "cut": [{"step": step, "why": why} for step, why in CUT.items()],
+            "cut": [{"step": step, "why": why} for step, why in left_out.items()],
             "reached": [
                 {
                     "law": invariant,
@@ -105,7 +110,11 @@ class ProofOutcome:
                 for invariant, trace in sorted(self.reach.traces.items())
             ],
             "searched": [{"world": scope, "states": states} for scope, states in self.reach.scopes],
+            "segments": asked.segments,
+            "defect": defect,
+            "without": sorted(asked.without),
         }
+        write_json("prove", content | more)
 
 
 def filter_result(result: Plain, invariants: frozenset[str] | None) -> Plain:

@@ -21,7 +21,6 @@ from malachi_model.checker.prove.proof_run import Plain, ProofSetup
 from malachi_model.checker.prove.repaired.proof import PARTS
 from malachi_model.checker.report.malachi.runs.counterexamples import format_trace
 from malachi_model.checker.search.model import Parts
-from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.output import say
@@ -53,12 +52,11 @@ def print_authoritative_report(
         print_invariant_table(outcome, is_long=is_long)
     for step, invariant in outcome.refuted:
         print_refutation(step, invariant, outcome.reach)
-    told: set[tuple[str, ...]] = set()
-    for _, trace in sorted(outcome.reach.traces.items()):
-        labels = tuple(move.label for move in trace.moves)
-        if labels not in told:
-            told.add(labels)
-            print_counterexample(outcome.reach, labels, trace)
+    broken_by_run: dict[tuple[str, ...], list[str]] = {}
+    for name, trace in sorted(outcome.reach.traces.items()):
+        broken_by_run.setdefault(tuple(move.label for move in trace.moves), []).append(name)
+    for broken in broken_by_run.values():
+        print_counterexample(outcome.reach, broken)
     print_open_points(outcome.unknown)
     say(
         f"bound: at most {counted(asked.segments, 'segment')}; any number of frontends, batches,"
@@ -79,20 +77,6 @@ def print_open_points(points: Sequence[tuple[str, str]]) -> None:
     if len(points) > 1:
         for what, why in points:
             say(f"not proved: {what}: {why}")
-
-
-def print_raft_report(
-    outcome: ProofOutcome, asked: ProofSetup, defect: str | None, *, is_verbose: bool
-) -> None:
-    """Print what stands between the theorem and the verdict of the proof in the mode `raft`."""
-    repairs = asked.repairs or ()
-    durability.print_covered_functions(
-        durability.covered_functions(outcome.results), is_verbose=is_verbose
-    )
-    if is_verbose:
-        print_invariant_table(outcome, is_long=False)
-    durability.print_failures(outcome.refuted, repairs, shows_all=is_verbose or defect is not None)
-    print_open_points(outcome.unknown)
 
 
 def print_step_results(outcome: ProofOutcome, invariant: str) -> None:
@@ -142,14 +126,9 @@ def print_refutation(step: str, invariant: Mapping[str, Any], reach: Reach) -> N
         )
 
 
-def print_counterexample(reach: Reach, labels: tuple[str, ...], trace: Trace) -> None:
+def print_counterexample(reach: Reach, broken: Sequence[str]) -> None:
     """Print a run from the initial state, headed by all invariants that the same steps break."""
-    traces = sorted(reach.traces.items())
-    broken = [
-        invariant
-        for invariant, other in traces
-        if tuple(move.label for move in other.moves) == labels
-    ]
+    trace = reach.traces[broken[0]]
     numbers = reach.numbers.get(trace.law.name)
     show = format_one_range if numbers is None else _format_with_merged_batches
     moves = tuple(replace(move, parts=show(move.parts)) for move in trace.moves)
@@ -175,27 +154,26 @@ def report_durability(
     """Print the result of the proof in the mode `raft`, and return its verdict."""
     outcome, repairs = ProofOutcome(results, (each.__name__ for each in PARTS)), asked.repairs or ()
     conclusion = conclude(raft_checklist(outcome, asked, defect))
-    if form != "json":
-        durability.print_theorem(conclusion, asked)
-        print_raft_report(outcome, asked, defect, is_verbose=is_verbose)
-        say("")
-        conclusion.show()
-        return conclusion
-    about = {
-        "segments": asked.segments,
-        "defect": defect,
-        "without": [],
-        "cut": [{"step": step, "why": why} for step, why in durability.LEFT_OUT.items()],
-        "durability": {
+    functions = durability.covered_functions(results)
+    if form == "json":
+        about = {
             "theorem": durability.THEOREM,
             "repairs": list(repairs),
             "assumptions": durability.assumptions(asked),
             "replicas": asked.replicas,
             "holes": durability.explaining_bugs(outcome.refuted, repairs),
-            **durability.covered_functions(results),
-        },
-    }
-    output.write_json("prove", {**outcome.as_json(conclusion), **about})
+            **functions,
+        }
+        outcome.write_json(conclusion, asked, defect, durability.LEFT_OUT, durability=about)
+        return conclusion
+    durability.print_theorem(conclusion, asked)
+    durability.print_covered_functions(functions, is_verbose=is_verbose)
+    if is_verbose:
+        print_invariant_table(outcome, is_long=False)
+    durability.print_failures(outcome.refuted, repairs, shows_all=is_verbose or defect is not None)
+    print_open_points(outcome.unknown)
+    say("")
+    conclusion.show()
     return conclusion
 
 

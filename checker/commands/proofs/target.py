@@ -5,10 +5,9 @@ import math
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from functools import cache, partial
-from textwrap import fill
-from typing import Any
+from typing import Any, NamedTuple
 
-from malachi_model.checker.commands.proofs.durability import WIDTH
+from malachi_model.checker.commands.proofs.durability import print_limits, print_wrapped
 from malachi_model.checker.commands.proofs.reaching import NEAR_RUNS, look_for_harm
 from malachi_model.checker.model.target.defects.catalogue import target_defect_named
 from malachi_model.checker.prove import proof_run
@@ -98,22 +97,25 @@ def defect_name(defect: str) -> str:
     return found.name
 
 
+class TargetOptions(NamedTuple):
+    """The options that only the target's proof has."""
+
+    is_edited: bool = False
+    records: bool = False
+    is_uniform: bool = False
+    runs: int = 0
+    is_verbose: bool = False
+
+
 def prove_target(
-    words: Sequence[str],
-    asked: ProofSetup,
-    defect: str | None,
-    jobs: int,
-    *,
-    is_edited: bool = False,
-    records: bool = False,
-    is_uniform: bool = False,
-    runs: int = 0,
+    words: Sequence[str], asked: ProofSetup, defect: str | None, jobs: int, wanted: TargetOptions
 ) -> list[Plain]:
     """Return the results of the obligations, up to the first that is refuted.
 
     `words` or `is_edited` choose a part of them. Up to `runs` random runs may refute an edit that
     they leave undecided. Raises RuleError if a rule misbehaves.
     """
+    is_edited, records, is_uniform, runs, _ = wanted
     is_default = not words and not defect and Bounds(asked.replicas, asked.segments) == Bounds()
     if (is_edited or records) and (not is_default or is_edited == records):
         raise CommandError(
@@ -277,31 +279,21 @@ def prove_until_refuted(
     return [results[name] for name in names if name in results]
 
 
-def about(asked: ProofSetup, defect: str | None) -> Plain:
-    """Return what the JSON output says beside the results."""
+def about(asked: ProofSetup) -> Plain:
+    """Return the field `target` of the JSON report."""
     return {
-        "segments": asked.segments,
-        "defect": defect,
-        "without": [],
-        "cut": [{"step": step, "why": why} for step, why in LEFT_OUT.items()],
-        "target": {
-            "theorem": THEOREM,
-            "replicas": asked.replicas,
-            "bounds": [*bounds_of(asked), *narrowings(Bounds(asked.replicas, asked.segments))],
-            "assumptions": list(ASSUMPTIONS),
-        },
+        "theorem": THEOREM,
+        "replicas": asked.replicas,
+        "bounds": [*bounds_of(asked), *narrowings(Bounds(asked.replicas, asked.segments))],
+        "assumptions": list(ASSUMPTIONS),
     }
 
 
 def print_theorem(asked: ProofSetup) -> None:
     """Print the theorem, with what it covers, bounds and assumes."""
-    _print_wrapped(f"proved: in the target protocol, {THEOREM}.")
-    parts = ("it covers", COVERED), ("it bounds", bounds_of(asked)), ("it assumes", ASSUMPTIONS)
-    for heading, lines in parts:
-        say(f"{heading}:")
-        for line in lines:
-            _print_wrapped(f"  {line}", "    ")
-    _print_wrapped(f"only the search and the random runs check: {'; '.join(LEFT_OUT)}")
+    print_wrapped(f"proved: in the target protocol, {THEOREM}.")
+    sections = {"it covers": COVERED, "it bounds": bounds_of(asked), "it assumes": ASSUMPTIONS}
+    print_limits(sections, LEFT_OUT)
 
 
 def print_narrowings(asked: ProofSetup) -> None:
@@ -317,7 +309,7 @@ def print_narrowings(asked: ProofSetup) -> None:
 def print_lines(lines: Iterable[str]) -> None:
     """Print lines that may be too long for a screen."""
     for line in lines:
-        _print_wrapped(line, "      " if line.startswith(" ") else "  ")
+        print_wrapped(line, "      " if line.startswith(" ") else "  ")
 
 
 def is_an_obligation(step: str) -> bool:
@@ -331,7 +323,7 @@ def print_refutation(step: str, invariant: Any) -> None:  # noqa: ANN401 - JSON
         print_counterexample(invariant)
         return
     shown = invariant["refuted"]
-    _print_wrapped(f"REFUTED by {shown['label']} [{invariant['clause']}]")
+    print_wrapped(f"REFUTED by {shown['label']} [{invariant['clause']}]")
     if step == NEAR_RUNS and shown["before"]:
         for line in shown["before"]:  # a story, which begins with the harm
             say(line)
@@ -348,8 +340,8 @@ def print_refutation(step: str, invariant: Any) -> None:  # noqa: ANN401 - JSON
 def print_counterexample(invariant: Any) -> None:  # noqa: ANN401 - JSON
     """Print the step that breaks a condition."""
     shown = invariant["refuted"]
-    _print_wrapped(f"REFUTED where {shown['label']} [{invariant['clause']}]")
-    _print_wrapped(
+    print_wrapped(f"REFUTED where {shown['label']} [{invariant['clause']}]")
+    print_wrapped(
         "What happened: The proof allows the state below, and in that state this one step makes the"
         " sentence above false. The state need not be one that a run can reach."
     )
@@ -360,14 +352,10 @@ def print_counterexample(invariant: Any) -> None:  # noqa: ANN401 - JSON
         if lines:
             say(f"{heading}:")
         for line in lines:
-            _print_wrapped(f"  {line}", "      ")
+            print_wrapped(f"  {line}", "      ")
     say("b1 and b1' are two disks of one broker, r0/s2 is a segment, [3, 5) the offsets 3 and 4.")
     say('"In truth" is what no node sees. Of the rest, only what the step has read is shown.')
     if code := edited_code_lines([edit for edit in edited_definitions() if edit.is_rule]):
         say("The edit (- before, + after):")
         for line in code:
             say(f"  {line}")
-
-
-def _print_wrapped(text: str, indent: str = "  ") -> None:
-    say(fill(text, WIDTH, subsequent_indent=indent, break_on_hyphens=False))

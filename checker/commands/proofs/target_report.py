@@ -1,7 +1,6 @@
 """`prove --protocol target`: runs the target's proof and reports its result."""
 
 from collections.abc import Sequence
-from typing import NamedTuple
 
 from malachi_model.checker.commands.options import Format
 from malachi_model.checker.commands.proofs import reaching, target
@@ -12,8 +11,8 @@ from malachi_model.checker.commands.proofs.checklists import (
 )
 from malachi_model.checker.commands.proofs.outcome import ProofOutcome
 from malachi_model.checker.commands.proofs.reports import print_invariant_table, print_open_points
+from malachi_model.checker.commands.proofs.target import TargetOptions
 from malachi_model.checker.prove.proof_run import ProofSetup
-from malachi_model.checker.support import output
 from malachi_model.checker.support.output import say
 from malachi_model.checker.support.verdicts import (
     Checklist,
@@ -28,16 +27,6 @@ from malachi_model.checker.support.wording import counted
 from malachi_model.checker.versions.watched_edits import edits_of_other_protocols
 
 
-class TargetOptions(NamedTuple):
-    """The options that only the report of the target's proof needs."""
-
-    is_edited: bool
-    records: bool
-    is_uniform: bool
-    runs: int
-    is_verbose: bool
-
-
 def report_target(
     words: Sequence[str],
     asked: ProofSetup,
@@ -48,24 +37,14 @@ def report_target(
 ) -> Conclusion:
     """Prove the target protocol, print the result, and return its verdict."""
     changed = None if defect is None else target.defect_name(defect)
-    results = target.prove_target(
-        words,
-        asked,
-        changed,
-        jobs,
-        is_edited=wanted.is_edited,
-        records=wanted.records,
-        is_uniform=wanted.is_uniform,
-        runs=wanted.runs,
-    )
-    outcome = ProofOutcome(results)
+    outcome = ProofOutcome(target.prove_target(words, asked, changed, jobs, wanted))
     is_by_step = any(target.is_an_obligation(step) for step, _ in outcome.refuted)
     reached = reaching.look_for_harm(changed, wanted.runs if is_by_step else 0, jobs)
     is_harm_shown = not is_by_step or reached.harmful is not None
     conclusion = conclude(_checklist(outcome, changed, wanted, is_harm_shown=is_harm_shown))
     if form == "json":
-        about = {**target.about(asked, changed), "reached": reached.as_json()}
-        output.write_json("prove", {**outcome.as_json(conclusion), **about})
+        about = {"target": target.about(asked), "reached": reached.as_json()}
+        outcome.write_json(conclusion, asked, changed, target.LEFT_OUT, **about)
         return conclusion
 
     if conclusion.verdict == "PASS":

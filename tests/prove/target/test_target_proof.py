@@ -188,7 +188,7 @@ def test_a_rule_that_crashes_on_every_path_is_not_proved(line, monkeypatch):
         edited("closing", "    agreeing = [", f"    {line}\n    agreeing = ["),
         pytest.raises(RuleError, match=r"closing\.py:\d+: is_agreed .*raises"),
     ):
-        command.prove_target((), ProofSetup(), None, 1)
+        command.prove_target((), ProofSetup(), None, 1, command.TargetOptions())
 
 
 def test_a_step_that_no_state_takes_is_not_proved(monkeypatch):
