@@ -22,10 +22,10 @@ from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS, brok
 from malachi_model.checker.model.malachi.random.replaying import call_on_recorded_rules
 from malachi_model.checker.model.scopes.scope_types import SMALL_STATES, Scope
 from malachi_model.checker.report.malachi.runs.answer_harm import describe_answer
+from malachi_model.checker.report.malachi.runs.marked_steps import moves_of
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Law, Model, Parts, Step, StepLaw
 from malachi_model.checker.search.report import Control, Move, Trace
-from malachi_model.checker.search.tables import run_rule
 from malachi_model.checker.search.traces import holds_at_the_end
 from malachi_model.checker.versions.edits import Edit, old_functions
 from malachi_model.spec.answers import Consumed, Holding
@@ -153,7 +153,7 @@ def _invariants_named(model: Model, name: str) -> list[Law | StepLaw]:
 def _only_run(model: Model) -> Iterator[tuple[Step, Parts, Move]]:
     """Yield the transitions of a model that has one run, each with the state before it."""
     state = model.initial
-    while ways := [(step, move) for step in model.steps for move in _moves_of(step, state)]:
+    while ways := [(step, move) for step in model.steps for move in moves_of(step, state)]:
         step, move = ways[0]
         yield step, state, move
         if move.parts == state:
@@ -165,7 +165,7 @@ def _run_like(model: Model, trace: Trace) -> Iterator[tuple[Step, Parts, Move]]:
     """Take each step of a trace that can happen, with the outcome that is most like the trace's."""
     steps, state = {step.name: step for step in model.steps}, model.initial
     for wanted in trace.moves:
-        if (step := steps.get(wanted.step)) and (moves := _moves_of(step, state)):
+        if (step := steps.get(wanted.step)) and (moves := moves_of(step, state)):
             move = max(moves, key=partial(_likeness, wanted))
             yield step, state, move
             state = move.parts
@@ -173,11 +173,3 @@ def _run_like(model: Model, trace: Trace) -> Iterator[tuple[Step, Parts, Move]]:
 
 def _likeness(one: Move, other: Move) -> float:
     return 1 if one.label == other.label else SequenceMatcher(None, one.label, other.label).ratio()
-
-
-def _moves_of(step: Step, state: Parts) -> list[Move]:
-    moves = []
-    for outcome in run_rule(step, [state[name] for name in step.reads]):
-        written = dict(zip(step.writes, outcome.values, strict=True))
-        moves.append(Move(step.name, outcome.label, {**state, **written}))
-    return moves

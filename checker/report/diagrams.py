@@ -7,7 +7,7 @@ import ast
 import re
 import sys
 from collections import deque
-from collections.abc import Callable, Hashable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from hashlib import sha256
 from html import escape
@@ -21,6 +21,7 @@ from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
 from malachi_model.checker.model.malachi.mechanisms.variables import Copies
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report.lookup.citations import ROOT, python_files
+from malachi_model.checker.report.malachi.runs.marked_steps import moves_of
 from malachi_model.checker.search.graph import as_dot, reachable_graph
 from malachi_model.checker.search.model import Model, Parts
 from malachi_model.checker.support.exits import CommandError
@@ -67,59 +68,41 @@ Projection = Callable[[Parts], str]
 """A function that reduces a state to a short label, which names a node of the graph."""
 
 
-@dataclass(frozen=True, slots=True)
-class LifeCycle:
-    """A life-cycle graph: its nodes are short labels of states, and its edges are calls."""
-
-    start: str
-    arrows: Mapping[tuple[str, str], tuple[str, ...]]
-
-
-def life_cycle(models: Iterator[Model], projection: Projection, most: int = MOST) -> LifeCycle:
-    """Return a life-cycle graph of the first `most` states of each model, found breadth first.
+def draw_life_cycle(
+    name: str, title: str, projection: Projection, scopes: tuple[str, ...]
+) -> "GraphDrawing":
+    """Draw the first states of some scopes, with the calls that lead from one to another.
 
     `projection` reduces each state to a label, and states with the same label share a node.
     """
-    arrows: dict[tuple[str, str], set[str]] = {}
+    calls: dict[tuple[str, str], set[str]] = {}
     start = ""
-    for model in models:
-        start = projection(dict(model.initial))
-        for rule, before, after in transitions(model, most):
+    for scope in map(scope_named, scopes):
+        assert scope is not None, f"pictures are taken in the scopes {scopes}"
+        model = scope.build()
+        start = projection(model.initial)
+        for rule, before, after in transitions(model):
             ends = projection(before), projection(after)
             if ends[0] != ends[1]:
                 # A return to the first label gets a node of its own.
                 last = f"{start}\nagain" if ends[1] == start else ends[1]
-                arrows.setdefault((ends[0], last), set()).add(CALLS[rule])
-    return LifeCycle(start, {ends: tuple(sorted(said)) for ends, said in arrows.items()})
+                calls.setdefault((ends[0], last), set()).add(CALLS[rule])
+    arrows = {ends: "\n".join(sorted(said)) for ends, said in calls.items()}
+    return draw_arrows(f"life-of-{name}", title, arrows, start)
 
 
-def transitions(model: Model, most: int) -> Iterator[tuple[str, Parts, Parts]]:
-    """Yield the transitions from a model's first `most` states, as (rule name, before, after)."""
-    initial = dict(model.initial)
-    seen: set[Hashable] = {state_key(initial)}
-    waiting = deque([initial])
+def transitions(model: Model) -> Iterator[tuple[str, Parts, Parts]]:
+    """Yield (rule name, before, after) for a model's first `MOST` states, breadth first."""
+    seen = {tuple(model.initial.values())}
+    waiting = deque([model.initial])
     while waiting:
-        variables = waiting.popleft()
-        for rule, after in successors(model, variables):
-            yield rule, variables, after
-            if len(seen) < most and state_key(after) not in seen:
-                seen.add(state_key(after))
-                waiting.append(after)
-
-
-def successors(model: Model, variables: Parts) -> list[tuple[str, dict[str, Hashable]]]:
-    """Return every successor of a state, each with the name of the rule that leads to it."""
-    found = []
-    for step in model.steps:
-        for outcome in step.rule(*(variables[name] for name in step.reads)):
-            after = {**variables, **dict(zip(step.writes, outcome.values, strict=True))}
-            found.append((step.rule_name, after))
-    return found
-
-
-def state_key(variables: Parts) -> Hashable:
-    """Return a hashable key that identifies a state."""
-    return tuple(variables[name] for name in sorted(variables))
+        before = waiting.popleft()
+        for step in model.steps:
+            for move in moves_of(step, before):
+                yield step.rule_name, before, move.parts
+                if len(seen) < MOST and (key := tuple(move.parts.values())) not in seen:
+                    seen.add(key)
+                    waiting.append(move.parts)
 
 
 def view_label(view: View) -> str:
@@ -218,16 +201,7 @@ def drawings() -> Iterator[GraphDrawing]:
     yield draw_imports()
     yield draw_split_and_merge()
     yield draw_states()
-    for name, title, projection, scopes in LIVES:
-        found = life_cycle((scope_model(each) for each in scopes), projection)
-        yield draw_life_cycle(f"life-of-{name}", title, found)
-
-
-def scope_model(name: str) -> Model:
-    """Build the model of the named scope."""
-    scope = scope_named(name)
-    assert scope is not None, f"pictures are taken in the scope called {name}"
-    return scope.build()
+    yield from (draw_life_cycle(*life) for life in LIVES)
 
 
 def empty_graph(name: str) -> pydot.Dot:
@@ -255,12 +229,6 @@ def draw_arrows(
     said = [f"{a} to {b}" + (f" by {t}" if t else "") for (a, b), t in sorted(arrows.items())]
     text = "; ".join(said).replace("\n", ", ") + "."
     return GraphDrawing(name, title, text, made.to_string())
-
-
-def draw_life_cycle(name: str, title: str, life: LifeCycle) -> GraphDrawing:
-    """Return the drawing of a life-cycle graph."""
-    arrows = {ends: "\n".join(rules) for ends, rules in life.arrows.items()}
-    return draw_arrows(name, title, arrows, life.start)
 
 
 def draw_imports(root: Path = ROOT) -> GraphDrawing:

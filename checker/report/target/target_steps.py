@@ -10,7 +10,7 @@ import re
 from collections import Counter
 from collections.abc import Hashable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from itertools import groupby
+from itertools import groupby, takewhile
 
 from malachi_model.checker.model.target.invariants.harms import cursor_text, offsets_text
 from malachi_model.checker.model.target.invariants.truth import (
@@ -296,9 +296,7 @@ def _folded(steps: Sequence[StoryStep]) -> tuple[Sequence[StoryStep], str, Seque
         request, topic = first.played.message.request, steps[1].played.message.topic
         fetches = f"{steps[1].played.node} fetches a view from {first.played.node}"
         return steps[:2], f"{fetches} for {request_name(request)}: {wording.topic_text(topic)}", ()
-    group: list[StoryStep] = []
-    while len(group) < len(steps) and (told := steps[len(group)]).is_routine and not told.mark:
-        group.append(told)
+    group = list(takewhile(lambda told: told.is_routine and not told.mark, steps))
     if len(group) > 1:
         return group, _polling_text(group), _last_reports(group)
     group = []

@@ -41,7 +41,7 @@ def try_remedies(names: Sequence[str], chosen: Sequence[KnownCounterexample], fo
         for scope in remedy_scopes(counterexample)
     ]
     found, untried = output.run_in_parallel(
-        _try_remedy_task, tasks, lambda task: f"{task[0].name} in {task[1]}"
+        lambda task: try_remedy(*task), tasks, lambda task: f"{task[0].name} in {task[1]}"
     )
     tried = [(tasks[index][0], closed) for index, closed in found.items()]
     for counterexample in (
@@ -80,11 +80,6 @@ def items_without_remedy(
     if lacking := sum(counterexample.remedy is None for counterexample in chosen):
         return [Untested(counted(lacking, "counterexample"), reason, is_optional=True)]
     return []
-
-
-def _try_remedy_task(task: tuple[KnownCounterexample, str]) -> RemedyResult | None:
-    """Try one counterexample's remedy in one scope; the arguments come as one tuple."""
-    return try_remedy(*task)
 
 
 def remedy_lines(tried: Sequence[tuple[KnownCounterexample, RemedyResult]]) -> Iterator[str]:

@@ -3,7 +3,7 @@ and compares each result with the recorded one.
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Protocol, TypeVar
 
@@ -25,7 +25,6 @@ from malachi_model.checker.report.malachi.bugs.explanations import (
     step_justifications,
 )
 from malachi_model.checker.report.malachi.runs import counterexamples
-from malachi_model.checker.report.malachi.runs.counterexamples import SavedTrace
 from malachi_model.checker.report.malachi.runs.malachi_stories import RunStory, story_of
 from malachi_model.checker.report.malachi.runs.marked_steps import defect_in
 from malachi_model.checker.report.malachi.runs.state_texts import is_cluster
@@ -313,10 +312,8 @@ def save_counterexamples(caught: Sequence[RecordResult], folder: Path | None) ->
             record = each.record
             setup = Setup(record.scope, **{record.kind: record.name})
             name = f"{record.name} {record.title}"
-            counterexamples.save_trace(
-                folder,
-                SavedTrace(name, record.words, setup, record.build(), scope_of(record), each.trace),
-            )
+            scope = replace(scope_of(record), build=record.build)
+            counterexamples.save_trace(folder, name, record.words, setup, scope, each.trace)
 
 
 ResultsByKind = Mapping[str, RecordResults]

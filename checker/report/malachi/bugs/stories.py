@@ -120,11 +120,8 @@ def facts_after_run(found: Explanation) -> Iterator[tuple[str, str]]:
 
 def _location_suffix(found: Explanation) -> str:
     """Return the invariant's ` (file:line)`, or an empty string if it is unknown."""
-    return (
-        ""
-        if found.invariant_at is None
-        else f" ({found.invariant_at.file}:{found.invariant_at.line})"
-    )
+    place = found.invariant_at
+    return "" if place is None else f" ({place.file}:{place.line})"
 
 
 def _spec_rule_fact(found: Explanation) -> Iterator[tuple[str, str]]:
@@ -165,11 +162,13 @@ def _plain_run_lines(found: Explanation, told: DisplayedRun) -> Iterator[str]:
     yield from step_lines([phrase for phrase, _ in told.steps], details, loop=told.loop, width=1)
     if told.remark:
         yield told.remark
-    yield (
-        f"This violates {found.invariant.name} [{found.invariant.rule_id}]:"
-        f" {found.invariant.sentence}"
-    )
+    yield _violation_line(found)
     yield f"See it again: {told.again}"
+
+
+def _violation_line(found: Explanation) -> str:
+    invariant = found.invariant
+    return f"This violates {invariant.name} [{invariant.rule_id}]: {invariant.sentence}"
 
 
 def plain_facts(title: str, said: Sequence[tuple[str, str]]) -> Iterator[str]:
@@ -384,11 +383,7 @@ def _rich_run(found: Explanation, told: DisplayedRun) -> Iterator["RenderableTyp
         yield Padding(changed if rows else Text("nothing changes"), (0, 0, 0, 3))
     if told.remark:
         yield Text(told.remark)
-    broken = (
-        f"This violates {found.invariant.name} [{found.invariant.rule_id}]:"
-        f" {found.invariant.sentence}"
-    )
-    yield Text(broken, style="bold red")
+    yield Text(_violation_line(found), style="bold red")
     yield Text(f"See it again: {told.again}")
 
 

@@ -6,7 +6,7 @@ would get.
 
 import re
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from itertools import pairwise
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -20,7 +20,6 @@ from malachi_model.checker.report.malachi.runs.malachi_stories import (
 from malachi_model.checker.report.malachi.runs.marked_steps import MarkedRun
 from malachi_model.checker.report.malachi.runs.shown_steps import ShownStep
 from malachi_model.checker.report.malachi.runs.state_texts import label_text
-from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.differences import diff_lines
 from malachi_model.checker.support.output import complain, replace_file
@@ -111,30 +110,19 @@ def trace_json(trace: Trace) -> dict[str, object]:
 UNSAFE = re.compile(r"[^A-Za-z0-9.+-]+")
 
 
-@dataclass(frozen=True, slots=True)
-class SavedTrace:
-    """A counterexample to be saved, with the model and the scope in which it was found."""
-
-    name: str
-    """The counterexample's name. Its first word is used to name the files."""
-    about: str
-    setup: "Setup"
-    model: Model
-    scope: Scope
-    trace: Trace
-
-
-def save_trace(folder: Path, kept: SavedTrace) -> None:
-    """Write a counterexample to a folder in each file format that applies to it."""
+def save_trace(
+    folder: Path, name: str, about: str, setup: "Setup", scope: Scope, trace: Trace
+) -> None:
+    """Write a counterexample in each format that applies, named by the first word of `name`."""
     from malachi_model.checker.model.cases.case_files import case_to_toml  # noqa: PLC0415 - slow to import
     from malachi_model.checker.model.cases.exporting import export_trace  # noqa: PLC0415 - slow to import
     from malachi_model.checker.model.cases.scope_cases import case_of  # noqa: PLC0415 - slow to import
 
-    stem = safe_file_stem(kept.name.split(" ", 1)[0])
-    case = case_of(kept.trace, kept.setup, kept.scope.show, kept.name, kept.about)
+    stem = safe_file_stem(name.split(" ", 1)[0])
+    case = case_of(trace, setup, scope.show, name, about)
     replace_file(folder / f"{stem}.toml", case_to_toml(case))
-    exported = export_trace(kept.model, kept.trace, kept.name, kept.about)
-    save_exported(folder, stem, exported, has_defect=kept.setup.defect is not None)
+    exported = export_trace(scope.build(), trace, name, about)
+    save_exported(folder, stem, exported, has_defect=setup.defect is not None)
 
 
 def save_exported(folder: Path, stem: str, exported: "ExportedRun", *, has_defect: bool) -> None:

@@ -30,7 +30,7 @@ from malachi_model.checker.report.malachi.runs.state_texts import (
     label_text,
     state_text,
 )
-from malachi_model.checker.search.model import Model, Parts
+from malachi_model.checker.search.model import Model, Parts, Step
 from malachi_model.checker.search.report import Move, Trace
 from malachi_model.checker.search.tables import run_rule
 from malachi_model.checker.support.differences import Names, differences, shown
@@ -188,21 +188,24 @@ def _run_task(
     return Result(label, messages, cluster.state, internals)
 
 
+def moves_of(step: Step, state: Parts) -> list[Move]:
+    """Return each way in which a step can go in a state."""
+    return [
+        Move(step.name, it.label, {**state, **dict(zip(step.writes, it.values, strict=True))})
+        for it in run_rule(step, [state[name] for name in step.reads])
+    ]
+
+
 def _take_move(before: Parts, move: Move, earlier: Sequence[ShownStep], model: Model) -> Result:
     """Take the outcome of a move's step in a small model that is most like the move."""
     step = next((each for each in model.steps if each.name == move.step), None)
-    outcomes = run_rule(step, [before[name] for name in step.reads]) if step else ()
-    if step is None or not outcomes:
+    if step is None or not (moves := moves_of(step, before)):
         return Result("this step cannot happen", (), before, {})
 
     def likeness(other: Move) -> tuple[float, int]:
         same = sum(value == move.parts[name] for name, value in other.parts.items())
         return SequenceMatcher(None, move.label, other.label).ratio(), same
 
-    moves = (
-        Move(step.name, it.label, {**before, **dict(zip(step.writes, it.values, strict=True))})
-        for it in outcomes
-    )
     taken = max(moves, key=likeness)
     told = replay_step(step, before, taken, earlier)
     replies = _replies(events_in(step, before, taken.parts))
@@ -228,9 +231,9 @@ def _look_at_end(trace: Trace, model: Model) -> Result:
             f"the invariant calls the rules in this state, and {verdict}", (), end, {}, seen
         )
     possible = [
-        f"a possible next step: {label_text(outcome.label, end)}"
+        f"a possible next step: {label_text(move.label, end)}"
         for step in model.steps
-        for outcome in run_rule(step, [end[name] for name in step.reads])
+        for move in moves_of(step, end)
     ]
     return Result("", possible, end, {})
 
