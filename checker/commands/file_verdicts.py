@@ -4,8 +4,9 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from malachi_model.checker.commands.options import Format
+from malachi_model.checker.report.common.endings import end_with_json, end_with_verdict
 from malachi_model.checker.support.exits import Exit
-from malachi_model.checker.support.output import complain, flush_stdout, say, write_json
+from malachi_model.checker.support.output import complain, flush_stdout, say
 from malachi_model.checker.support.verdicts import Checklist, Conclusion, Item, conclude
 
 UNKNOWN_PROTOCOL = "protocol unknown"
@@ -52,10 +53,8 @@ class JudgeOutcome:
         """Print the whole report and the error messages, and return the exit code."""
         self.show_details(form)
         if form == "json":
-            write_json(self.schema, self.as_json())
-            return self.conclusion.exit_code
-        say("")
-        return self.conclusion.show()
+            return end_with_json(self.checklist, self.schema, self.content())
+        return end_with_verdict(self.checklist)
 
 
 def joined_protocols(titles: Iterable[str]) -> str:

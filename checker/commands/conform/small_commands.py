@@ -44,6 +44,7 @@ from malachi_model.checker.conform.transport.messages import PROTOCOL, Limits
 from malachi_model.checker.conform.transport.pipes_and_sockets import StartError
 from malachi_model.checker.model.malachi.calls.calls import PROFILES
 from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
+from malachi_model.checker.report.common.endings import end_with_verdict
 from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
 from malachi_model.checker.support.output import complain, say
 from malachi_model.checker.support.verdicts import (
@@ -52,7 +53,6 @@ from malachi_model.checker.support.verdicts import (
     Item,
     Passed,
     Untested,
-    conclude,
     protocol_title,
 )
 from malachi_model.checker.support.wording import counted, printable
@@ -91,8 +91,7 @@ def smoke_command(argv: tuple[str, ...], start_ms: int, turn_ms: int, *, tcp: bo
         items=[item, *(ending.item for ending in bench.bad_endings)],
         limits="This tries only `open` and `create_topic`. `conform run` tests the rules.",
     )
-    say("")
-    return conclude(checklist).show()
+    return end_with_verdict(checklist)
 
 
 def try_first_calls(adapter: AdapterSpec, bench: Bench) -> Item:
@@ -281,5 +280,4 @@ def diff_command(before: Path, after: Path) -> int:
     compared = event_stream.count_decided_in_both(old, new)
     say(f"{counted(compared, 'scenario')} compared between the two runs")
     say(printable(f"{counted(len(changed), 'scenario')} changed; level reached: {levels}"))
-    say("")
-    return conclude(event_stream.difference_checklist(old, new)).show()
+    return end_with_verdict(event_stream.difference_checklist(old, new))

@@ -34,6 +34,7 @@ from malachi_model.checker.model.malachi.scopes.naming import tolerated_countere
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import with_users_invariants
 from malachi_model.checker.model.target.own_design import with_own_code
+from malachi_model.checker.report.common.endings import end_with_json, end_with_verdict
 from malachi_model.checker.report.malachi.runs import counterexamples
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.explore import search_failed_run
@@ -56,7 +57,6 @@ from malachi_model.checker.support.output import (
     complain,
     say,
     write_file,
-    write_json,
 )
 from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.shards import Shard
@@ -66,7 +66,6 @@ from malachi_model.checker.support.verdicts import (
     Item,
     Passed,
     Untested,
-    conclude,
     protocol_title,
 )
 from malachi_model.checker.support.watchdog import WATCHDOG
@@ -190,13 +189,11 @@ def simulate_command(
     again = f"malachi-model simulate {shlex.quote(scope.name)} --runs {walks}"
     again += f" --steps {steps} --seed {seed}"
     checklist = walk_checklist(scope, report, repairs)
-    conclusion = conclude(with_own_code(checklist, evidence, watched, ran_target=scope.is_target))
+    checklist = with_own_code(checklist, evidence, watched, ran_target=scope.is_target)
     if form == "json":
-        write_json("simulate", walk_json(scope, report) | {"conclusion": conclusion.as_json()})
-        return conclusion.exit_code
+        return end_with_json(checklist, "simulate", walk_json(scope, report))
     print_walk_report(scope, report, again)
-    say("")
-    return conclusion.show()
+    return end_with_verdict(checklist)
 
 
 def walk_checklist(scope: Scope, report: WalkReport, repairs: tuple[str, ...]) -> Checklist:

@@ -24,19 +24,18 @@ from malachi_model.checker.model.target.own_design import (
     with_overruled,
 )
 from malachi_model.checker.model.target.simulator.new_requests import NEW_FIELDS, NEW_REQUESTS
+from malachi_model.checker.report.common.endings import end_with_json, end_with_verdict
 from malachi_model.checker.support.exits import CommandError, Exit
-from malachi_model.checker.support.output import say, write_json
+from malachi_model.checker.support.output import say
 from malachi_model.checker.support.processes import REQUEST, cores
 from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.shards import Shard
 from malachi_model.checker.support.verdicts import (
     Checklist,
-    Conclusion,
     Failed,
     Item,
     Passed,
     Untested,
-    conclude,
     protocol_title,
 )
 from malachi_model.checker.support.wording import counted
@@ -79,17 +78,14 @@ class Simulating:
         with REQUEST:  # an interrupt only ends the shrinking
             failure = sampled.shrink_failure()
         saved = [sampled.save(failure, folder)] if failure and folder else []
-        conclusion = self._conclusion(sampled, failure, edits)
+        checklist = self._checklist(sampled, failure, edits)
         if form == "json":
-            content = self._as_json(sampled, failure, seconds)
-            write_json("simulate", content | {"conclusion": conclusion.as_json()})
-            return conclusion.exit_code
+            return end_with_json(checklist, "simulate", self._as_json(sampled, failure, seconds))
         for line in (*self._run_lines(sampled, failure), *saved):
             say(line)
         totals = f"{counted(tally.runs, 'run')}, {counted(tally.acts, sampled.unit)}"
         say(f"Sampled: {totals}, from seed {self.first}, {seconds:.1f} s")
-        say("")
-        return conclusion.show()
+        return end_with_verdict(checklist)
 
     def _play(self, playing: Playing) -> tuple[Tally, bool]:
         """Play until the seeds or the time are used up, a run fails, or an interrupt comes.
@@ -162,10 +158,10 @@ class Simulating:
         titles |= {name: f"request with a non-default {name}" for name in NEW_FIELDS}
         return {title: tally.answered[name] for name, title in titles.items()}
 
-    def _conclusion(
+    def _checklist(
         self, sampled: Sampled, failure: ShrunkRun | None, edits: WatchedEdits
-    ) -> Conclusion:
-        """Return the verdict on the runs."""
+    ) -> Checklist:
+        """Return the checklist of the runs."""
         tally, name = sampled.tally, "the random runs"
         limits = [f"{self.shard.partial_warning().capitalize()}."] if self.shard else []
         if self.protocol is TARGET:
@@ -196,4 +192,4 @@ class Simulating:
         protocol = protocol_title(self.protocol.adjective)
         claim = pass_claim(has_known_bugs=bool(tally.bugs))
         checklist = Checklist(protocol, claim, items, " ".join(limits), next_step)
-        return conclude(with_overruled(checklist, tally.evidence))
+        return with_overruled(checklist, tally.evidence)

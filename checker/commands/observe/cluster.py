@@ -52,13 +52,14 @@ from malachi_model.checker.observe.simulation.run_text import run_lines
 from malachi_model.checker.observe.simulation.saving import case_of_bug, case_of_mismatch
 from malachi_model.checker.observe.simulation.schedule import FAULTS, SEED, Shape
 from malachi_model.checker.observe.simulation.seeded_run import client_history_lines
+from malachi_model.checker.report.common.endings import end_with_json, end_with_verdict
 from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import PROGRAM, CommandError, Exit, unknown_name
 from malachi_model.checker.support.garbage import infrequent_gc
 from malachi_model.checker.support.output import Show, complain, say
 from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.shards import Shard
-from malachi_model.checker.support.verdicts import Failed, Item, Untested, conclude
+from malachi_model.checker.support.verdicts import Failed, Item, Untested
 from malachi_model.checker.support.wording import counted, listed, printable
 
 RUNS = 100
@@ -290,14 +291,12 @@ def cluster(**given: Any) -> Exit:  # noqa: ANN401 # the fields of Asked
         len(asked.names), asked.actions, asked.mode, faults, repairs=asked.repairs, known=known
     )
     report, problems = run_campaign(asked, shape, kinds)
-    conclusion = conclude(cluster_checklist(report, problems, is_strict=asked.strict))
+    checklist = cluster_checklist(report, problems, is_strict=asked.strict)
     if asked.form == "json":
-        output.write_json("cluster", {**report, "conclusion": conclusion.as_json()})
-        return conclusion.exit_code
+        return end_with_json(checklist, "cluster", report)
     for line in report_lines(report, is_verbose=asked.verbose):
         say(printable(line))
-    say("")
-    return conclusion.show()
+    return end_with_verdict(checklist)
 
 
 def run_campaign(
