@@ -1,5 +1,7 @@
 """`malachi-model assumptions`: what the protocol relies on, and what breaks without it."""
 
+from collections.abc import Iterator
+
 import click
 
 from malachi_model.checker.commands.core.known_bugs.findings_searches import recorded_checklist
@@ -13,11 +15,13 @@ from malachi_model.checker.report.common.endings import (
     end_with_json,
 )
 from malachi_model.checker.report.malachi.bugs import expectations
-from malachi_model.checker.report.malachi.bugs.checklist import checklist
 from malachi_model.checker.report.malachi.bugs.expectations import print_results
 from malachi_model.checker.support.exits import CommandError, Exit
+from malachi_model.checker.support.inputs import shipped_toml
 from malachi_model.checker.support.output import say
 from malachi_model.checker.support.wording import counted
+
+PARTS = shipped_toml("malachi_model.checker.model.malachi.bugs", "checklist.toml")["part"]
 
 
 @click.command()
@@ -65,3 +69,20 @@ def assumptions(names: tuple[str, ...], is_checklist: bool, form: Format) -> int
     fallen = len(searched.caught) - len(searched.missed)
     say(f"{counted(len(searched.caught), 'assumption')}, {fallen} that an invariant depends on")
     return end_listing(checked)
+
+
+def checklist() -> Iterator[str]:
+    """Yield the lines of the Markdown checklist of what a frontend assumes of its callers."""
+    yield from ("# Checklist for a change around the Broker", "")
+    yield (
+        "The Broker is safe only if its callers keep these assumptions. Ask each question that your"
+        " change touches; the safe answer is yes. `malachi-model assumptions A21` and"
+        " `malachi-model findings F63` show the shortest run in which a no does harm."
+        " **Not today** marks a known bug of Malachi."
+        " `malachi-model assumptions --checklist` prints this page."
+    )
+    for part in PARTS:
+        yield from ("", f"## {part['name']}", "")
+        for each in part["questions"]:
+            mark = " **Not today.**" if each.get("is_broken") else ""
+            yield f"- [ ] {each['ask']} If not, {each['otherwise']}. ({each['of']}){mark}"

@@ -14,8 +14,7 @@ from malachi_model.checker.commands import options
 from malachi_model.checker.commands.conform.adapter_start import adapter_error, start_error
 from malachi_model.checker.commands.conform.run_options import repair_arguments
 from malachi_model.checker.commands.conform.run_reports import today
-from malachi_model.checker.commands.observe.cluster_report import report_lines
-from malachi_model.checker.commands.observe.cluster_verdict import cluster_checklist
+from malachi_model.checker.commands.observe.cluster_report import cluster_checklist, report_lines
 from malachi_model.checker.commands.options import FILE
 from malachi_model.checker.conform.frontend.checking.variants import OF_FRONTENDS
 from malachi_model.checker.conform.frontend.reports.summary import shell_command

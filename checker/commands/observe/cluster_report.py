@@ -1,18 +1,22 @@
-"""The text report of `malachi-model cluster`, which is made from its JSON report."""
+"""The text and the checklist of `malachi-model cluster`, both made from its JSON report."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
-from malachi_model.checker.support.exits import PROGRAM
+from malachi_model.checker.report.malachi.runs.protocol_titles import protocol_with
+from malachi_model.checker.support.exits import PROGRAM, Exit
+from malachi_model.checker.support.shards import Shard
+from malachi_model.checker.support.verdicts import Checklist, Failed, Item, Passed, Untested
 from malachi_model.checker.support.wording import counted
 from malachi_model.spec.clauses import sentence_of
 
+Report = Mapping[str, Any]
 MANY_RUNS = 100
 """After so many runs, the rules that none has reached are few enough to be listed."""
 
 
-def report_lines(report: dict[str, Any], *, is_verbose: bool) -> Iterator[str]:
+def report_lines(report: Report, *, is_verbose: bool) -> Iterator[str]:
     """Yield the lines of the text report, up to the verdict."""
     names = (f"f{at} {name.partition(':')[0]}" for at, name in enumerate(report["frontends"], 1))
     repairs = "all" if len(report["repairs"]) == len(REPAIRS) else ", ".join(report["repairs"])
@@ -57,7 +61,7 @@ def report_lines(report: dict[str, Any], *, is_verbose: bool) -> Iterator[str]:
     )
 
 
-def failure_lines(failure: dict[str, Any], command: str) -> Iterator[str]:
+def failure_lines(failure: Report, command: str) -> Iterator[str]:
     """Yield a failure's steps, harm and rerun command. `command` is what plays its saved case."""
     yield from (f"  {line}" for line in failure["story"])
     if harm := failure["harm"]:
@@ -83,3 +87,58 @@ def failure_lines(failure: dict[str, Any], command: str) -> Iterator[str]:
     elif "case" in failure:
         yield "  Not saved: `conform run` has one log for each segment, and does not see it there."
     yield f"  See it again: {failure['again']}"
+
+
+def cluster_checklist(report: Report, problems: Sequence[Item], *, is_strict: bool) -> Checklist:
+    """Return the checklist of a JSON report, with the `problems` that arose outside its runs."""
+    failures = [*report["departures"], *(report["holes"] if is_strict else ())]
+    items: list[Item] = [*map(_failed, failures), *problems]
+    items += (
+        Untested("the runs", reason.removeprefix("undecided: ")) for reason in report["unjudged"]
+    )
+    if "unplayed" in report:
+        seeds = counted(report["unplayed"], "seed")
+        items.append(Untested(seeds, "not run", Exit.UNFINISHED, "unfinished"))
+    if report["runs"] and not report["departures"]:
+        items.append(Passed("the calls of the frontends", report["runs"], "run"))
+
+    next_step = ""
+    if failures:
+        next_step = f"See it again with `{failures[0]['again']}`."
+    elif report["holes"]:
+        next_step = "Add --strict to fail on bugs of the protocol too."
+    return Checklist(
+        protocol=protocol_with(report["repairs"]),
+        claim=_claim(report),
+        items=items,
+        limits=" ".join(_limits(report)),
+        next_step=next_step,
+    )
+
+
+def _failed(failure: Report) -> Failed:
+    """Return the item for a frontend's mismatch, or for a bug of the protocol."""
+    harm = failure["harm"]
+    if "frontend" not in failure:
+        return Failed(f"seed {failure['seed']}", harm["text"], "bug in the protocol")
+    reason = f"the call does not follow {failure['clause']}"
+    if harm:
+        reason += ", and that harms a client"
+    return Failed(f"{failure['call']} at {failure['frontend']}", reason, "mismatch")
+
+
+def _claim(report: Report) -> str:
+    """Say what a pass shows, with the failures that it tolerates."""
+    claim = "every call follows the specification"
+    if report["known"]:
+        claim += f", apart from {counted(len(report['known']), 'known failure')}"
+    if report["holes"]:
+        claim += f", but {counted(report['runs_with_holes'], 'run')} hit a bug in the protocol"
+    return claim
+
+
+def _limits(report: Report) -> Iterator[str]:
+    if report["known"]:
+        yield "Harm to clients is ignored in the runs that have a known failure."
+    if "shard" in report:
+        yield f"{Shard(**report['shard']).partial_warning().capitalize()}."

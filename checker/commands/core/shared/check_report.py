@@ -27,9 +27,9 @@ from malachi_model.checker.report.malachi.runs.counterexamples import (
     trace_json,
     trace_report,
 )
-from malachi_model.checker.report.malachi.runs.edit_effects import first_changed_step
 from malachi_model.checker.report.malachi.runs.known_causes import (
     counterexamples_shown_by,
+    first_changed_step,
     may_be_known,
 )
 from malachi_model.checker.report.malachi.runs.malachi_stories import story_of_scope
@@ -550,7 +550,7 @@ def _story_lines(
             source, is_whole = "" if scope.is_one_run else scope.name, False
             scope, trace = shrunk
     edited = edits_to_blame(first.trace)
-    effect = first_changed_step(scope, trace, edited)
+    blamed = first_changed_step(scope, trace, edited)
     told = story_of_scope(scope, trace, edited)
     is_abridged = told.is_long and not is_whole
     # The harm of a broken rule may need the acts that shrinking has removed.
@@ -559,7 +559,7 @@ def _story_lines(
         if source and invariant.name not in INVARIANTS
         else (scope, trace)
     )
-    harm = describe_harm(*harmful, is_edited=effect is not None)
+    harm = describe_harm(*harmful, is_edited=blamed is not None)
     heading = heading_line(scope, trace, which, source)
     yield from ("", *told.lines(harm, heading, is_whole=is_whole), "")
     yield from broken_lines(scope, invariant, harm)
@@ -567,10 +567,10 @@ def _story_lines(
         yield names_line("  On the way, it violates: ", earlier)
     if more := [name for name in first.scopes if name != first.scope.name]:
         yield names_line("  Also in: ", more)
-    yield from () if effect else known_counterexample_hint(scope, invariant.name)
+    yield from known_counterexample_hint(scope, invariant.name) if blamed is None else ()
     if not is_inherited(first.trace):
         yield from _experiment_lines(scope, invariant.name)
-    yield from edit_lines(edited, effect.functions if effect else ())
+    yield from edit_lines(edited, blamed or ())
     if not scope.again:
         yield f"To see which other invariants are violated, add --without {invariant.name}"
     yield f"See it again{', with what each step changes' * is_abridged}: {scope.command}"
@@ -634,8 +634,8 @@ def suspected_edits(searched: Searched) -> list[Edit]:
     edited = edits.edited_definitions()
     for broken in broken_invariants(searched)[:1]:
         edited = edits_to_blame(broken.trace)
-        if effect := first_changed_step(broken.scope, broken.trace, edited):
-            return edits.ranked(edited, effect.functions)
+        if (blamed := first_changed_step(broken.scope, broken.trace, edited)) is not None:
+            return edits.ranked(edited, blamed)
     return edited
 
 

@@ -1,4 +1,7 @@
-"""Says which known bug, if any, explains a violation that a search has reported."""
+"""Says which known bug or edit, if any, explains a violation that a search has reported."""
+
+from collections.abc import Collection
+from contextlib import suppress
 
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
     ProtocolBug,
@@ -7,9 +10,12 @@ from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
 )
 from malachi_model.checker.model.malachi.scopes.naming import parse_name, tolerated_counterexamples
 from malachi_model.checker.model.scopes.scope_types import Scope
-from malachi_model.checker.report.malachi.runs.edit_effects import first_changed_step
+from malachi_model.checker.search.model import Law, Model, Parts, StepLaw
 from malachi_model.checker.search.report import Trace
-from malachi_model.checker.versions.edits import edited_definitions
+from malachi_model.checker.search.traces import holds_at_the_end, is_move_possible
+from malachi_model.checker.versions.edits import Edit, edited_definitions, old_functions
+from malachi_model.checker.versions.patching import clear_caches
+from malachi_model.checker.versions.tracing import tracing_calls
 
 
 def may_be_known(scope: Scope) -> bool:
@@ -43,5 +49,46 @@ def explaining_bug(scope: Scope, trace: Trace) -> ProtocolBug | None:
     still_open = open_bugs(parse_name(scope.name).repairs)
     for bug in map(protocol_bug_of, counterexamples_shown_by(scope)):
         if bug and bug in still_open and trace.law.name in bug.breaks:
-            return None if first_changed_step(scope, trace, edited_definitions()) else bug
+            return bug if first_changed_step(scope, trace, edited_definitions()) is None else None
     return None
+
+
+def first_changed_step(
+    scope: Scope, trace: Trace, edits: Collection[Edit]
+) -> tuple[str, ...] | None:
+    """Replay a trace on the old code; return the edited functions of the first step that differs.
+
+    A step differs if that code does not lead to its label and state. The last one also differs if
+    that code keeps the invariant. None if no step differs, or if the old code does not run with the
+    other edits, such as a renamed field.
+    """
+    if not edits:
+        return None
+    called: dict[str | None, None] = {}  # an ordered set, with None for any unedited function
+    with suppress(Exception), old_functions(edits) as names:
+        model, before = scope.build(), trace.initial
+        for number, move in enumerate(trace.moves, 1):
+            is_last = number == len(trace.moves)
+            clear_caches()  # a memoised step calls no function
+            called.clear()
+            with tracing_calls(lambda frame, *_: called.setdefault(names.get(frame.f_code))):
+                if not is_move_possible(model, before, move) or (
+                    is_last and _keeps_invariant(model, trace, before)
+                ):
+                    return tuple(filter(None, called))
+            before = move.parts
+    return None
+
+
+def _keeps_invariant(model: Model, trace: Trace, before: Parts) -> bool:
+    """Return whether the invariant that `trace` breaks holds for its last step in `model`.
+
+    `before` is the state before that step. For a progress goal, the result is always False.
+    """
+    step = next(each for each in model.steps if each.name == trace.moves[-1].step)
+    invariants: list[Law | StepLaw] = [*model.laws]
+    invariants += (
+        it for it in model.step_laws if not it.rule_names or step.rule_name in it.rule_names
+    )
+    broken = [each for each in invariants if each.name == trace.law.name]
+    return bool(broken) and all(holds_at_the_end(each, trace, step, before) for each in broken)

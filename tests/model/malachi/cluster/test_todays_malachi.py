@@ -13,6 +13,7 @@ from dataclasses import replace
 
 import pytest
 
+from malachi_model.checker.commands.core.assumptions import PARTS, checklist
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.bugs.today import STATUSES
@@ -25,7 +26,6 @@ from malachi_model.checker.model.malachi.cluster.steps.stepping import Stepper
 from malachi_model.checker.model.malachi.counterexamples.assumptions import ASSUMPTIONS
 from malachi_model.checker.model.malachi.guarantees import facts
 from malachi_model.checker.model.scopes.scopes import scope_named
-from malachi_model.checker.report.malachi.bugs.checklist import PARTS, checklist
 from malachi_model.checker.search.explore import search
 from tests.support.outputs.schemas import validator
 from tests.support.searches.shared_searches import shortest_run
