@@ -76,7 +76,7 @@ def map_in_workers(
     tasks: Sequence[Task],
     workers: int,
     batches: Sequence[Sequence[int]] | None = None,
-) -> Iterator[tuple[int, Answer]]:
+) -> Generator[tuple[int, Answer], None, None]:
     """Run `work` on the tasks in forked workers, and yield (index, result) as each finishes.
 
     The results must be picklable; the tasks need not be, since the workers are forks. A worker's

@@ -110,7 +110,9 @@ def write_reports(
         flush_stdout()
         complain(str(results.error), results.error.details)
         report += [str(results.error), *results.error.details]
-    write_transcript(asked, transcript_of(results, programs))
+    if asked.transcript_path is not None:
+        transcript = format_transcript(transcript_of(results, programs))
+        write_file(asked.transcript_path, transcript.decode(errors="replace"))
     if asked.junit_path is not None:
         write_file(asked.junit_path, junit_report("+".join(asked.commands()), results, conclusion))
     if asked.markdown_path is not None:
@@ -393,12 +395,6 @@ def save_logs(case: Path, failure: Failure) -> None:
             replace_file(path, failure.logs[node].decode(errors="replace"))
         else:
             move_to_backup(path)  # It would pass for a log of this run.
-
-
-def write_transcript(asked: RoleOptions, lines: Sequence[Line]) -> None:
-    """Write the lines of one run, if that is asked."""
-    if asked.transcript_path is not None:
-        write_file(asked.transcript_path, format_transcript(lines).decode(errors="replace"))
 
 
 def write_start_error(asked: RoleOptions, said: str) -> None:

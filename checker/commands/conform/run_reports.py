@@ -103,8 +103,11 @@ def write_reports(
     is_verbose: bool,
 ) -> Exit:
     """Print the terminal report, write the requested files, and end with the verdict."""
-    for line in terminal_lines(summary, is_verbose=is_verbose):
-        say(line)
+    if is_on_github():
+        for line in markdown.github_annotations(summary):
+            say(line)
+    for line in terminal.report_lines(summary, is_verbose=is_verbose):
+        say(printable(line))
     try:
         write_report_files(reports, summary, stream, earlier)
     except CommandError as error:
@@ -149,13 +152,6 @@ def write_report_files(
             unwritten.append(f"{path} cannot be written: {why or error}")
     if unwritten:
         raise CommandError("; ".join(unwritten))
-
-
-def terminal_lines(summary: Summary, *, is_verbose: bool) -> Iterator[str]:
-    """Yield the lines of the terminal report, with annotations under GitHub Actions."""
-    if is_on_github():
-        yield from markdown.github_annotations(summary)
-    yield from map(printable, terminal.report_lines(summary, is_verbose=is_verbose))
 
 
 def rewrite_known(path: Path, summary: Summary, earlier: EarlierKnown) -> None:

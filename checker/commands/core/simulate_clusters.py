@@ -4,6 +4,7 @@ import time
 from collections.abc import Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from malachi_model.checker.commands.core.checking.check_items import unfinished
@@ -17,7 +18,7 @@ from malachi_model.checker.commands.core.shared.random_runs import (
     ShrunkRun,
 )
 from malachi_model.checker.commands.options import Format
-from malachi_model.checker.model.parallel.campaign import Tally
+from malachi_model.checker.model.parallel.campaign import Sample, Tally
 from malachi_model.checker.model.target.own_design import (
     limits_of_own_design,
     own_items,
@@ -27,7 +28,7 @@ from malachi_model.checker.model.target.simulator.new_requests import NEW_FIELDS
 from malachi_model.checker.report.common.endings import end_with_json, end_with_verdict
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.output import say
-from malachi_model.checker.support.processes import REQUEST, cores
+from malachi_model.checker.support.processes import REQUEST, cores, map_in_workers
 from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.shards import Shard
 from malachi_model.checker.support.verdicts import (
@@ -64,7 +65,7 @@ class Simulating:
         begun = time.monotonic()
         edits = WatchedEdits(can_probe=address is None)
         with edits.probing(), ExitStack() as stack:
-            playing = random_runs.local_player(cores())
+            playing: Playing = partial(map_in_workers, Sample.play, workers=cores())
             if address is not None:
                 from malachi_model.checker.commands.core.checking.shared_check import connect_player  # noqa: PLC0415 - rarely needed
 

@@ -79,9 +79,13 @@ def implementers(rule_id: str) -> tuple[SourcePlace, ...]:
     return own or tuple(places)
 
 
+@cache
 def spec_invariant_names() -> tuple[str, ...]:
-    """Return the names of all invariants in `spec.laws`."""
-    return tuple(_invariant_places())
+    """Return the names of all invariants in `spec.laws`, in the order of the source."""
+    cited = gather_citations(ROOT, python_files(ROOT, "spec/laws"))
+    places = {place for found in cited.values() for place in found if place.line > 1}
+    ordered = sorted(places, key=lambda place: (place.file, place.line))
+    return tuple(dict.fromkeys(place.function for place in ordered))
 
 
 @cache
@@ -100,14 +104,6 @@ def _modules_with(words: str, *folders: str) -> list[Path]:
 def _read_modules(folder: str) -> list[tuple[Path, str]]:
     """Return each Python file under a folder with its text."""
     return [(page, page.read_text("utf-8-sig")) for page in python_files(ROOT, folder)]
-
-
-@cache
-def _invariant_places() -> Mapping[str, SourcePlace]:
-    """Map the name of each invariant in `spec.laws` to its source location."""
-    cited = gather_citations(ROOT, python_files(ROOT, "spec/laws"))
-    places = {place for found in cited.values() for place in found if place.line > 1}
-    return {each.function: each for each in sorted(places, key=lambda one: (one.file, one.line))}
 
 
 @cache

@@ -203,7 +203,7 @@ class SharedRun(check_run.CheckRun):
         for scope in by_size:
             parts = self.parts_of(scope, self.shard.total)
             units += [(scope.name, each) for each in parts] if parts else [(scope.name, None)]
-        records = check_run.CheckRun.records(self) if self.has_records else []
+        records = check_run.CheckRun.records(self)
         units += dict.fromkeys((each.job.batch, None) for each in records)
         own = self.shard.own_units(units)
         if not own:

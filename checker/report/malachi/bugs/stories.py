@@ -200,21 +200,17 @@ def change_lines(rows: tuple[FieldChange, ...]) -> Iterator[str]:
 
 def markdown(found: Explanation, told: DisplayedRun) -> str:
     """Return an explanation and its counterexample as a Markdown page."""
-    return "\n".join(_markdown_page_lines(found, told)) + "\n"
+    lines = [*markdown_facts(heading(found), facts_before_run(found)), ""]
+    lines += _markdown_run_lines(found, told)
+    for title, said in sections_after_run(found):
+        lines += ["", *markdown_facts(title, said, level=2)]
+    return "\n".join(lines) + "\n"
 
 
 def markdown_facts(title: str, said: Iterable[tuple[str, str]], level: int = 1) -> Iterator[str]:
     """Yield a Markdown heading, and below it a table of labelled facts."""
     yield from (f"{'#' * level} {escape_cell(title)}", "", "| | |", "| --- | --- |")
     yield from (f"| {what} | {escape_cell(text)} |" for what, text in said)
-
-
-def _markdown_page_lines(found: Explanation, told: DisplayedRun) -> Iterator[str]:
-    yield from markdown_facts(heading(found), facts_before_run(found))
-    yield ""
-    yield from _markdown_run_lines(found, told)
-    for title, said in sections_after_run(found):
-        yield from ("", *markdown_facts(title, said, level=2))
 
 
 def _markdown_run_lines(found: Explanation, told: DisplayedRun) -> Iterator[str]:

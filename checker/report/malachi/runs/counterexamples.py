@@ -91,12 +91,11 @@ def _with_spec_rule(lines: Sequence[str], trace: Trace, command: str) -> str:
 
 def trace_json(trace: Trace) -> dict[str, object]:
     """Return a counterexample as JSON: its steps, their changes and the broken invariant."""
-    before = trace.initial
-    steps: list[dict[str, object]] = []
-    for move in trace.moves:
-        changed = list(diff_lines(before, move.parts))
-        steps.append({"step": move.step, "label": move.label, "changes": changed})
-        before = move.parts
+    states = pairwise([trace.initial, *(move.parts for move in trace.moves)])
+    steps = [
+        {"step": move.step, "label": move.label, "changes": list(diff_lines(*ends))}
+        for move, ends in zip(trace.moves, states, strict=True)
+    ]
     invariant = trace.law
     broken = {"name": invariant.name, "clause": invariant.clause, "sentence": invariant.sentence}
     content: dict[str, object] = {"steps": steps, "law": broken}
