@@ -101,13 +101,6 @@ def flush_streams() -> OSError | None:
     return trouble
 
 
-@contextmanager
-def progress_line() -> Iterator[Show | None]:
-    """Yield a function that says on the meter what is being done; None if nobody can see that."""
-    with METER.running():
-        yield None if sys.stderr is None else METER.show
-
-
 MARK = ".malachi-model"
 """The file that marks an output folder; it holds the name of the command that wrote there."""
 

@@ -97,7 +97,7 @@ def _map_in_forks(
     tasks: Sequence[Task],
     most: int,
     batches: Iterable[Sequence[int]],
-) -> Iterator[tuple[int, Answer]]:
+) -> Generator[tuple[int, Answer], None, None]:
     forks = (Fork(work, tasks, batch) for batch in batches if batch)
     with closing(collect_answers(forks, most, lambda: REQUEST.is_made)) as answers:
         for worker, index, answer in answers:

@@ -35,7 +35,8 @@ from malachi_model.checker.support.atomic_files import locked
 from malachi_model.checker.support.checkouts import GENERATED
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.inputs import read_toml
-from malachi_model.checker.support.output import progress_line, say, write_file, write_json
+from malachi_model.checker.support.output import say, write_file, write_json
+from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.tools.mutants.mutants import Mutant, mutants_of
 from malachi_model.checker.tools.mutants.mutation_run import Pool
@@ -454,10 +455,9 @@ def rewrite_breaking_list(wanted: Sequence[str]) -> Exit:
     lacking = [row.spec_rule.id for row in table if row.spec_rule.id not in broken]
     new: dict[str, Breaker] = {}
     missed: list[str] = []
-    with progress_line() as show:
+    with METER.running():
         for spec_rule, found in find_breaking_mutants(lacking):
-            if show is not None:
-                show(spec_rule)
+            METER.show(spec_rule)
             if found is None:
                 missed.append(spec_rule)
             else:
