@@ -112,7 +112,6 @@ def _stop_steps(settings: ScopeSettings, rules: Rules, broker: Broker) -> Iterat
         f"{broker} stops",
         rule_name="stop",
         reads=variables[:1],
-        writes=variables[:1],
         rule=stop,
         conditions={broker: is_up},
     )
@@ -120,17 +119,14 @@ def _stop_steps(settings: ScopeSettings, rules: Rules, broker: Broker) -> Iterat
         f"{broker} comes back",
         rule_name="come back",
         reads=variables,
-        writes=variables,
         rule=come_back,
         conditions={broker: is_down},
     )
     if settings.may(FaultKind.DISK):
-        name = f"{broker} comes back blank"
         yield fault(
-            name,
+            f"{broker} comes back blank",
             rule_name="lose disk",
             reads=variables,
-            writes=variables,
             rule=lose_disk,
             conditions={broker: is_down},
             makes=["store_drop"],
@@ -160,11 +156,9 @@ class _BrokerAppend:
         """Yield the normal append step and, if allowed, a fault in which followers miss it."""
         slot, brokers = self.slot, self.settings.brokers
         writes = (slot, *(copy_name(broker, self.segment_id.seq) for broker in brokers))
-        reads, name, sent = (
-            (*writes, *brokers),
-            f"{slot} reaches {self.place}",
-            {slot: self.is_sent_here},
-        )
+        reads = (*writes, *brokers)
+        name = f"{slot} reaches {self.place}"
+        sent = {slot: self.is_sent_here}
         yield step(
             name,
             rule_name="append",
@@ -175,9 +169,8 @@ class _BrokerAppend:
             makes=APPEND,
         )
         if self.settings.may(FaultKind.MISS):
-            label = f"{name} short"
             yield fault(
-                label,
+                f"{name} short",
                 rule_name="append short",
                 reads=reads,
                 writes=writes,
@@ -332,9 +325,8 @@ def read_steps(settings: ScopeSettings, rules: Rules) -> Iterator[Step]:
         copies = (copy_name(broker, seq) for broker in settings.brokers)
         reads = (settings.frontends[0], "consumer", *copies, *settings.brokers)
         read, left = _Consume(settings, rules, segment_of(seq)), {"consumer": _has_pages_left}
-        title = f"the consumer reads s{seq}"
         yield step(
-            title,
+            f"the consumer reads s{seq}",
             rule_name="consume",
             reads=reads,
             writes=reads[1:2],

@@ -102,15 +102,12 @@ def call_steps(settings: ScopeSettings, rules: Rules) -> Iterator[Step]:
         yield from _CallSteps(settings, rules, slot.partition(".")[0], slot, order).steps()
     for number, command in enumerate(settings.operator, start=1):
         variables, operate = (f"o.{number}", "control"), _OperatorCommand(rules, command)
-        title = f"o.{number} is done"
-        due = {variables[0]: is_not_made}
         yield step(
-            title,
+            f"o.{number} is done",
             rule_name="operate",
             reads=variables,
-            writes=variables,
             rule=operate,
-            conditions=due,
+            conditions={variables[0]: is_not_made},
             makes=OTHERS,
         )
     if settings.may(FaultKind.LATENESS):
@@ -119,7 +116,6 @@ def call_steps(settings: ScopeSettings, rules: Rules) -> Iterator[Step]:
             "a command lands late",
             rule_name="land",
             reads=variables,
-            writes=variables,
             rule=_Land(rules),
             conditions=late,
             makes=OTHERS,
@@ -157,7 +153,6 @@ class _CallSteps:
                 f"{slot} is called",
                 rule_name=rule_name,
                 reads=told[:2],
-                writes=told[:2],
                 rule=self.call_locally,
                 conditions=due,
                 makes=[call],
@@ -169,32 +164,25 @@ class _CallSteps:
             f"{slot} is called",
             rule_name=rule_name,
             reads=reads,
-            writes=reads,
             rule=self.call_answered,
             conditions=due,
             makes=[call],
         )
         if may(FaultKind.UNTOLD) or may(FaultKind.UNANSWERED):
-            unheard = f"{rule_name} unheard"
-            makes = unanswered_names(call)
             yield fault(
                 f"{slot} is unheard",
-                rule_name=unheard,
+                rule_name=f"{rule_name} unheard",
                 reads=told,
-                writes=told,
                 rule=self.call_unanswered,
                 conditions=due,
-                makes=makes,
+                makes=unanswered_names(call),
             )
         if may(FaultKind.LATENESS):
             late, free = (*told, "late"), {**due, "late": is_nothing}
-            title = f"{slot} is late"
-            kind = f"{rule_name} late"
             yield fault(
-                title,
-                rule_name=kind,
+                f"{slot} is late",
+                rule_name=f"{rule_name} late",
                 reads=late,
-                writes=late,
                 rule=self.call_late,
                 conditions=free,
                 makes=unanswered_names(call),
@@ -324,14 +312,12 @@ def overlapping_refresh_steps(settings: ScopeSettings, rules: Rules) -> Iterator
             rule=refresh.begin_read,
             conditions=free,
         )
-        makes = with_unanswered("refresh")
         yield step(
             f"{name} refreshes",
             rule_name="install",
             reads=told,
-            writes=told,
             rule=refresh.install,
-            makes=makes,
+            makes=with_unanswered("refresh"),
         )
         if settings.may(FaultKind.UNREAD):
             yield fault(
@@ -343,13 +329,11 @@ def overlapping_refresh_steps(settings: ScopeSettings, rules: Rules) -> Iterator
                 conditions=free,
             )
         if settings.may(FaultKind.RESTART):
-            both = (name, reads)
-            known = (name, *seen)
             yield fault(
                 f"{name} restarts",
                 rule_name="restart",
-                reads=known,
-                writes=both,
+                reads=(name, *seen),
+                writes=(name, reads),
                 rule=refresh.restart,
                 makes=["restart"],
             )

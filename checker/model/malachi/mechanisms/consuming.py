@@ -69,13 +69,12 @@ def consumer_steps(settings: ScopeSettings, rules: Rules) -> Iterator[Step]:
     asks = ("f1", "c1", "control", "logs", "past", "troubles")
     served = ("c1", "troubles") if rules.after_page is None else ("c1", "troubles", "f1")
     for budget in settings.budgets:
-        ask = partial(reader.request_page, Count(budget))
         yield step(
             f"c1 reads {budget}",
             rule_name="page",
             reads=asks,
             writes=served,
-            rule=ask,
+            rule=partial(reader.request_page, Count(budget)),
             conditions=idle,
             makes=["read_consume"],
         )
@@ -83,7 +82,6 @@ def consumer_steps(settings: ScopeSettings, rules: Rules) -> Iterator[Step]:
         "c1 takes its page",
         rule_name="take",
         reads=("c1",),
-        writes=("c1",),
         rule=reader.receive_page,
         conditions=busy,
     )
@@ -115,13 +113,12 @@ def consumer_steps(settings: ScopeSettings, rules: Rules) -> Iterator[Step]:
             makes=RECOVER,
         )
     if troubles.restarts:
-        variables = ("f1", "troubles")
         makes = ("restart", *RECOVER, *(["seed_unrecovered_range"] if troubles.mutes else []))
         yield step(
             "f1 restarts",
             rule_name="reboot",
             reads=(*stored, "troubles"),
-            writes=variables,
+            writes=("f1", "troubles"),
             rule=reader.restart,
             makes=makes,
         )
@@ -130,7 +127,6 @@ def consumer_steps(settings: ScopeSettings, rules: Rules) -> Iterator[Step]:
             "c1 commits",
             rule_name="commit",
             reads=told,
-            writes=told,
             rule=reader.commit,
             conditions=idle,
             makes=["commit_offset"],

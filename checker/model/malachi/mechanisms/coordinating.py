@@ -102,35 +102,32 @@ class _FailoverDuty(DutySteps):
             makes=BEGIN,
         )
         if self.rules.is_shut is not ignore_fenced_followers:
-            seen = (*reads, *self.copy_variables.values())
             yield step(
                 f"{place} is shut",
                 rule_name="find shut",
-                reads=seen,
+                reads=(*reads, *self.copy_variables.values()),
                 writes=own,
                 rule=self.begin_if_fenced,
                 conditions=IDLE,
                 makes=BEGIN,
             )
         if self.settings.may(FaultKind.SUSPICION):
-            suspected = self.begin_on_suspicion
             yield fault(
                 f"{place}: suspect",
                 rule_name="suspect",
                 reads=reads,
                 writes=own,
-                rule=suspected,
+                rule=self.begin_on_suspicion,
                 conditions=IDLE,
                 makes=BEGIN,
             )
         if self.settings.may(FaultKind.REPORT):
-            reported = self.begin_on_failed_copy
             yield fault(
                 f"{place}: report",
                 rule_name="report",
                 reads=reads,
                 writes=own,
-                rule=reported,
+                rule=self.begin_on_failed_copy,
                 conditions=IDLE,
                 makes=BEGIN,
             )
@@ -147,9 +144,8 @@ class _FailoverDuty(DutySteps):
                 makes=FENCE,
             )
             if self.settings.may(FaultKind.BREAK):
-                name = f"{copy} is fenced unheard"
                 yield fault(
-                    name,
+                    f"{copy} is fenced unheard",
                     rule_name="ask unheard",
                     reads=(*variables, broker),
                     writes=(copy,),
@@ -170,7 +166,6 @@ class _FailoverDuty(DutySteps):
                 f"{place} breaks off",
                 rule_name="break off",
                 reads=own[:1],
-                writes=own[:1],
                 rule=self.abandon,
                 conditions=busy,
             )
@@ -275,16 +270,14 @@ class _Replacement(DutySteps):
     def steps(self) -> Iterator[Step]:
         """Yield the single step that changes the segment's replicas."""
         reads = (*self.own_variables, "control")
-        title = f"{self.place} is moved"
-        makes = REFRESH + HEAL
         yield fault(
-            title,
+            f"{self.place} is moved",
             rule_name="replace",
             reads=reads,
             writes=reads[1:],
             rule=self.change_replicas,
             conditions=IDLE,
-            makes=makes,
+            makes=REFRESH + HEAL,
         )
 
     def change_replicas(self, _: None, front: Frontend, view: View) -> Outcomes:
@@ -319,7 +312,6 @@ class _OrphanedFence(DutySteps):
         """Yield the steps that find a fenced primary and seal its segment, in order."""
         own, copies = self.own_variables, tuple(self.copy_variables.values())
         reads, writes = (*own, "control", *self.settings.brokers, *copies), (*own, *copies)
-        makes = (*REFRESH, "store_probe")
         yield step(
             f"{self.place} is probed",
             rule_name="probe",
@@ -327,17 +319,16 @@ class _OrphanedFence(DutySteps):
             writes=writes,
             rule=self.probe,
             conditions=IDLE,
-            makes=makes,
+            makes=(*REFRESH, "store_probe"),
         )
         yield from self.sending_steps("adopt", Probed, self.seal_commands)
-        busy = self.when_busy(Probed)
         yield step(
             f"{self.place} is no orphan",
             rule_name="leave",
             reads=own,
             writes=own[:1],
             rule=self.end_job,
-            conditions=busy,
+            conditions=self.when_busy(Probed),
         )
 
     def probe(self, _: None, front: Frontend, view: View, *variables: Hashable) -> Outcomes:
@@ -379,12 +370,11 @@ class _Overrun(DutySteps):
     def steps(self) -> Iterator[Step]:
         """Yield one truncation step for each copy of the segment."""
         for broker, copy in self.copy_variables.items():
-            reads = ("coordinator", copy, self.settings.coordinator, broker, "control")
             cut, up = partial(self.truncate, broker), {**IDLE, str(broker): is_up}
             yield step(
                 f"{copy} is cut",
                 rule_name="cut",
-                reads=reads,
+                reads=("coordinator", copy, self.settings.coordinator, broker, "control"),
                 writes=(copy,),
                 rule=cut,
                 conditions=up,

@@ -99,32 +99,24 @@ class DutySteps:
         In one step all commands are answered. In the other a command or its answer is lost, and a
         later job finds the unfinished work again.
         """
-        name, variables, busy = (
-            f"{self.place}: {rule_name}",
-            (*self.own_variables, "control"),
-            self.when_busy(kind),
-        )
+        variables = (*self.own_variables, "control")
+        busy = self.when_busy(kind)
         send = _CommandSender(self.rules, self.settings.coordinator, decide, finish)
         makes = (*HEAL, *([PLANS[kind]] if kind in PLANS else []))
         yield step(
-            name,
+            f"{self.place}: {rule_name}",
             rule_name=rule_name,
             reads=variables,
-            writes=variables,
             rule=send.send_answered,
             conditions=busy,
             makes=makes,
         )
         if self.settings.may(FaultKind.UNHEARD):
-            unheard = f"{rule_name} unheard"
-            title = f"{self.place}: {unheard}"
-            rule = send.send_unanswered
             yield fault(
-                title,
-                rule_name=unheard,
+                f"{self.place}: {rule_name} unheard",
+                rule_name=f"{rule_name} unheard",
                 reads=variables,
-                writes=variables,
-                rule=rule,
+                rule=send.send_unanswered,
                 conditions=busy,
                 makes=unanswered_names(*makes),
             )

@@ -8,7 +8,7 @@ from collections.abc import Callable, Hashable, Iterable, Iterator
 from dataclasses import fields
 
 from malachi_model.checker.model.malachi.calls.rules import NOW
-from malachi_model.checker.model.malachi.cluster.state import Surroundings
+from malachi_model.checker.model.malachi.cluster.state import Surroundings, segment_name
 from malachi_model.checker.model.malachi.invariants.projection import listing_in, seen_by
 from malachi_model.checker.model.malachi.mechanisms.consuming import cursor_text
 from malachi_model.checker.model.malachi.mechanisms.orders import describe, segment_in_words
@@ -35,7 +35,6 @@ from malachi_model.checker.model.malachi.mechanisms.variables import (
     Sent,
     Troubles,
     listed_ranges,
-    segment_label,
     stored_at,
     topic_listing,
 )
@@ -133,7 +132,7 @@ def _describe_ranges(name: str, value: Hashable) -> Words:
     match value:
         case Frontend():
             yield f"{name} counters", _format_counters(value)
-            heads = (segment_label(head.id) for _, head in sorted(value.heads.items()))
+            heads = (segment_name(head.id) for _, head in sorted(value.heads.items()))
             yield f"{name} heads", _join_or(heads, "none")
             yield f"{name} lists", _format_ranges(value.view)
             if value.journal is not None:
@@ -150,7 +149,7 @@ def _describe_ranges(name: str, value: Hashable) -> Words:
         case _ if isinstance(value, int):
             yield f"{name} left", value
         case _:
-            yield f"batch {name}", _format_batch(value, segment_label)
+            yield f"batch {name}", _format_batch(value, segment_name)
 
 
 def _describe_reader(name: str, value: Hashable) -> Words:
@@ -163,7 +162,7 @@ def _describe_reader(name: str, value: Hashable) -> Words:
             yield "f1 waits for", f"the ends of {unknown}" if unknown else "nothing"
         case Map() if name == "past":
             entries = (
-                f"{segment_label(each)}: {_records_text(held)}"
+                f"{segment_name(each)}: {_records_text(held)}"
                 for each, held in sorted(value.items())
             )
             yield "ever acknowledged", _join_or(entries, "nothing", "; ")
@@ -214,19 +213,19 @@ def _describe_clients(name: str, value: Hashable) -> Words:
     match value:
         case Frontend():
             yield f"{name} counters", _format_counters(value)
-            places = sorted(segment_label(e.id) for e in value.heads.values())
+            places = sorted(segment_name(e.id) for e in value.heads.values())
             yield f"{name} heads", _join_or(places, "none")
             yield f"{name} brokers", " ".join(value.options.brokers)
             yield from _describe_view(name, value.view)
-            owed = (segment_label(roll.segment_id) for _, roll in sorted(value.rolling.items()))
+            owed = (segment_name(roll.segment_id) for _, roll in sorted(value.rolling.items()))
             yield f"{name} owes", _join_or(owed, "none")
-            awaited = (segment_label(each.segment_id) for _, each in sorted(value.fencing.items()))
+            awaited = (segment_name(each.segment_id) for _, each in sorted(value.fencing.items()))
             yield f"{name} awaits", _join_or(awaited, "none")
         case Map():
             held = ((each, *copy) for each, copies in value.items() for copy in copies.items())
             yield (
                 name,
-                Map((f"{segment_label(each)} at {at}", format_log(log)) for each, at, log in held),
+                Map((f"{segment_name(each)} at {at}", format_log(log)) for each, at, log in held),
             )
         case Surroundings():
             yield "time", value.now
@@ -248,7 +247,7 @@ def _describe_view(name: str, view: View) -> Words:
     yield f"{name} calls active", _join_or(active, "no range")
     listed = merged(view).segments.items()
     said = (
-        (segment_label(each), f"{_span_text(one)} on {' '.join(one.replica_set)}")
+        (segment_name(each), f"{_span_text(one)} on {' '.join(one.replica_set)}")
         for each, one in listed
     )
     marks = ((topic, "migrating") for topic in merged(view).migrating)
@@ -266,10 +265,8 @@ def format_one_range(variables: Parts) -> Parts:
     Components that only record a frontend's restart or a segment's expiry come last.
     """
     kinds = (Orphan, Expired, frozenset)
-    left = {name: value for name, value in variables.items() if isinstance(value, kinds)}
-    usual = {name: value for name, value in variables.items() if name not in left}
-    of_usual = _state_formatter(_describe_one_range)(usual)
-    return {**of_usual, **_state_formatter(_describe_one_range)(left)}
+    names = sorted(variables, key=lambda name: isinstance(variables[name], kinds))
+    return _state_formatter(_describe_one_range)({name: variables[name] for name in names})
 
 
 of_copies = _state_formatter(_describe_brokers)
@@ -371,7 +368,7 @@ def format_log(log: Log) -> str:
 
 def _format_logs(logs: Logs) -> str:
     entries = (
-        f"{segment_label(each)}: {_values_text(log.records) or 'nothing'}"
+        f"{segment_name(each)}: {_values_text(log.records) or 'nothing'}"
         f"{', fenced' if log.fenced else ''}"
         for each, log in sorted(logs.items())
     )
@@ -424,8 +421,8 @@ def _format_reshape(work: Reshaping) -> str:
         return "heads closed: " + _join_or((f"r{each.seq}" for each in work.ready), "none")
     segment_id, closed = work.fence.roll.segment_id, work.fence.closed
     if closed is None:
-        return f"fence of {segment_label(segment_id)} under way"
-    return f"fence of {segment_label(segment_id)} answered: ends at {closed.end}"
+        return f"fence of {segment_name(segment_id)} under way"
+    return f"fence of {segment_name(segment_id)} answered: ends at {closed.end}"
 
 
 def _format_copy_name(name: str) -> str:

@@ -12,7 +12,7 @@ from collections.abc import Callable, Hashable, Iterator, Mapping
 from typing import Any
 
 from malachi_model.checker.model.malachi.calls.rules import NOW, WINDOW, Rules
-from malachi_model.checker.model.malachi.mechanisms.producing import segment_bound_tests
+from malachi_model.checker.model.malachi.mechanisms.producing import BatchSteps
 from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.variables import (
     Fence,
@@ -41,7 +41,9 @@ def _frontend_limits(settings: ScopeSettings, rules: Rules) -> Iterator[Limit]:
     for name in settings.frontends:
         slots = tuple(slot for slot in settings.batch_variables if slot.startswith(f"{name}."))
         yield Limit("batches", reads=slots, is_hit=all_are_started)
-    yield from (Limit("segments", *each) for each in segment_bound_tests(settings, rules))
+    for slot, records in settings.records.items():
+        batch = BatchSteps(settings, rules, slot, records)
+        yield Limit("segments", reads=batch.plan_reads, is_hit=batch.hits_segment_bound)
     refreshes = () if settings.has_brokers else settings.refreshes  # else they refresh with a pass
     for name, reads in zip(settings.frontends, refreshes, strict=False):
         yield Limit("refreshes", reads=(f"{name}.read",) if reads else (), is_hit=no_read_is_left)
@@ -51,6 +53,10 @@ def _frontend_limits(settings: ScopeSettings, rules: Rules) -> Iterator[Limit]:
         for seq in range(settings.segments):
             predicate = resend_predicate(rules, segment_of(seq))
             yield Limit("fences", reads=(name, f"{name}/s{seq}"), is_hit=predicate)
+    yield from _budget_limits(settings)
+
+
+def _budget_limits(settings: ScopeSettings) -> Iterator[Limit]:
     if settings.faults:
         yield Limit("faults", reads=("faults",), is_hit=nothing_is_left)
     for name in sorted(settings.restarts):

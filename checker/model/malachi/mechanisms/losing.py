@@ -54,28 +54,23 @@ def restart_steps(settings: ScopeSettings, rules: Rules) -> Iterator[Step]:
         fences = tuple(f"{name}/{place}" for place in settings.places)
         left = f"{name}.restarts"
         own = (name, f"{name}.read", left, *slots, *fences)
-        restart = _Restart(rules, name, len(slots))
-        title = f"{name} restarts"
-        reads = (*own, "control")
         yield step(
-            title,
+            f"{name} restarts",
             rule_name="restart",
-            reads=reads,
+            reads=(*own, "control"),
             writes=own,
-            rule=restart,
+            rule=_Restart(rules, name, len(slots)),
             conditions={left: has_budget},
             makes=["restart"],
         )
         for slot in slots:
             for place in log_slots(settings):
                 lands, variables = f"{slot} lands at {place.variable}", (slot, place.variable)
-                land = _OrphanArrival(rules, slot, place)
                 yield step(
                     lands,
                     rule_name="land",
                     reads=variables,
-                    writes=variables,
-                    rule=land,
+                    rule=_OrphanArrival(rules, slot, place),
                     conditions={slot: is_orphan},
                     makes=APPEND,
                 )
@@ -94,17 +89,13 @@ def expiry_steps(settings: ScopeSettings, rules: Rules) -> Iterator[Step]:
             "expiries",
             *settings.batch_variables,
         )
-        expire = _RetentionRule(rules, settings.retainer, segment_of(seq))
-        makes = ["delete_segment", "store_drop"]
-        allowed = {"expiries": has_budget}
         yield step(
             f"{place} expires",
             rule_name="expire",
             reads=variables,
-            writes=variables,
-            rule=expire,
-            conditions=allowed,
-            makes=makes,
+            rule=_RetentionRule(rules, settings.retainer, segment_of(seq)),
+            conditions={"expiries": has_budget},
+            makes=["delete_segment", "store_drop"],
         )
 
 

@@ -6,7 +6,7 @@ second try. A rule takes the variables that its step `reads`, and returns new va
 it `writes`.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass
 
 from malachi_model.checker.model.malachi.calls.event_recorder import Recorder
@@ -47,7 +47,6 @@ from malachi_model.spec.replies import Appended, Planned, Refusal, Sealed
 from malachi_model.spec.truth import Acknowledged
 from malachi_model.spec.vocabulary import Dispatch, Offset, Record, SegmentId
 
-Overflow = Callable[..., bool]
 PLAN = ("produce_plan",)
 
 
@@ -55,18 +54,6 @@ def batch_steps(settings: ScopeSettings, rules: Rules) -> Iterator[Step]:
     """Yield every step of every batch that the scope produces."""
     for slot, records in settings.records.items():
         yield from BatchSteps(settings, rules, slot, records).steps()
-
-
-def segment_bound_tests(
-    settings: ScopeSettings, rules: Rules
-) -> Iterator[tuple[tuple[str, ...], Overflow]]:
-    """Yield for each batch a test of whether the bound on segments blocks it.
-
-    Each item holds the names of the state variables to read, and the test of their values.
-    """
-    for slot, records in settings.records.items():
-        batch = BatchSteps(settings, rules, slot, records)
-        yield batch.plan_reads, batch.hits_segment_bound
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,52 +112,42 @@ class BatchSteps:
                 conditions=is_free,
                 makes=PLAN,
             )
-        title = f"{slot} is answered"
-        answered = {slot: is_a(Answered)}
         yield step(
-            title,
+            f"{slot} is answered",
             rule_name="hear",
             reads=both,
-            writes=both,
             rule=self.receive_answer,
-            conditions=answered,
+            conditions={slot: is_a(Answered)},
             makes=HEARING,
         )
         if not self.settings.is_reshaped:
-            held = {slot: is_a(Held)}
             yield step(
                 f"{slot} is held too long",
                 rule_name="hold",
                 reads=both,
                 writes=(slot,),
                 rule=self.time_out,
-                conditions=held,
+                conditions={slot: is_a(Held)},
             )
             if self.settings.may(FaultKind.SILENCE):
-                written = (name, "control")
-                rule = self.open_unheard
-                opens = f"{slot} opens unheard"
-                makes = unanswered_names(*PLAN)
                 yield fault(
-                    opens,
+                    f"{slot} opens unheard",
                     rule_name="open unheard",
                     reads=self.plan_reads,
-                    writes=written,
-                    rule=rule,
+                    writes=(name, "control"),
+                    rule=self.open_unheard,
                     conditions=is_free,
-                    makes=makes,
+                    makes=unanswered_names(*PLAN),
                 )
         if not self.settings.has_brokers:
             yield from append_steps(self.settings, self.rules, slot)
         if self.settings.may(FaultKind.LOSS):
-            under_way = {slot: is_under_way}
             yield fault(
                 f"{slot} is lost",
                 rule_name="lose",
                 reads=both,
-                writes=both,
                 rule=self.lose,
-                conditions=under_way,
+                conditions={slot: is_under_way},
                 makes=["give_up"],
             )
 

@@ -94,18 +94,9 @@ def roll_goals(settings: ScopeSettings) -> Iterator[ProgressGoal]:
             reads=(name,),
             reached=has_no_pending_roll,
         )
-        goal, said = (
-            f"an_owed_roll_of_{name}_is_settled_at_last",
-            (f"{name} eventually finishes every pending roll."),
-        )
-        yield ProgressGoal(
-            goal,
-            clause="ROL-38",
-            sentence=said,
-            kind="inevitable",
-            reads=(name,),
-            reached=has_no_pending_roll,
-        )
+        goal = f"an_owed_roll_of_{name}_is_settled_at_last"
+        said = f"{name} eventually finishes every pending roll."
+        yield _inevitable_goal(goal, "ROL-38", said, (name,), has_no_pending_roll)
 
 
 def held_batch_goals(settings: ScopeSettings) -> Iterator[ProgressGoal]:

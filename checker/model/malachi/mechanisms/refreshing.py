@@ -31,34 +31,29 @@ def refresh_steps(settings: ScopeSettings, rules: Rules) -> Iterator[Step]:
         slot, refresh = f"{name}.read", _RefreshRules(settings, rules, name)
         both, read = (name, slot), {slot: has_pending_read}
         stored, due = (*both, *settings.places), {slot: is_recovering}
-        title = f"{name} begins to read"
-        ready = {slot: may_begin_read}
         yield step(
-            title,
+            f"{name} begins to read",
             rule_name="read",
             reads=(slot, "control"),
             writes=(slot,),
             rule=refresh.begin_read,
-            conditions=ready,
+            conditions={slot: may_begin_read},
         )
         if settings.is_reshaped:
-            rule = refresh.install_and_recover
-            makes = REFRESH + RECOVER
             yield step(
                 f"{name} refreshes",
                 rule_name="install",
                 reads=stored,
                 writes=both,
-                rule=rule,
+                rule=refresh.install_and_recover,
                 conditions=read,
-                makes=makes,
+                makes=REFRESH + RECOVER,
             )
             continue
         yield step(
             f"{name} refreshes",
             rule_name="install",
             reads=both,
-            writes=both,
             rule=refresh.install,
             conditions=read,
             makes=REFRESH,
@@ -73,16 +68,13 @@ def refresh_steps(settings: ScopeSettings, rules: Rules) -> Iterator[Step]:
             makes=RECOVER,
         )
         if settings.may(FaultKind.MUTENESS):
-            mute = refresh.fail_recovery
-            seeds = ["seed_unrecovered_range"]
             yield fault(
                 f"{name} hears nothing",
                 rule_name="recover mute",
                 reads=both,
-                writes=both,
-                rule=mute,
+                rule=refresh.fail_recovery,
                 conditions=due,
-                makes=seeds,
+                makes=["seed_unrecovered_range"],
             )
 
 

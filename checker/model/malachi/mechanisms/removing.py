@@ -64,17 +64,13 @@ class _Removal(DutySteps):
 
     def skip_step(self, broker: Broker, name: str) -> Step:
         """Return the step in which a broker is down, and so keeps its copy."""
-        variables, down = (
-            ("coordinator", broker),
-            {**self.removal_condition(broker), broker: is_down},
-        )
         return step(
             name,
             rule_name="leave copy",
-            reads=variables,
-            writes=variables[:1],
+            reads=("coordinator", broker),
+            writes=("coordinator",),
             rule=partial(self.skip, broker),
-            conditions=down,
+            conditions={**self.removal_condition(broker), broker: is_down},
         )
 
     def skip(self, broker: Broker, held: Expiring | Scrubbing, _is_up: bool) -> Outcomes:
@@ -107,11 +103,10 @@ class SelfHealingDuty(_Removal):
     def steps(self) -> Iterator[Step]:
         """Yield the steps that replace a dead replica, in the order in which they happen."""
         place, own, brokers = self.place, self.own_variables, self.settings.brokers
-        seen = (*own, "control", *brokers)
         yield step(
             f"{place} is short",
             rule_name="find short",
-            reads=seen,
+            reads=(*own, "control", *brokers),
             writes=own,
             rule=self.begin_heal,
             conditions=IDLE,
@@ -119,13 +114,12 @@ class SelfHealingDuty(_Removal):
         )
         writes, busy = ("coordinator", *self.copy_variables.values()), self.when_busy(Healing)
         reads = (*writes, *brokers)
-        copying = self.copy_to_spare
         yield step(
             f"{place} is copied",
             rule_name="copy",
             reads=reads,
             writes=writes,
-            rule=copying,
+            rule=self.copy_to_spare,
             conditions=busy,
             makes=["store_copy"],
         )
@@ -140,15 +134,13 @@ class SelfHealingDuty(_Removal):
         yield from self.sending_steps("name", Healing, self.replica_commands, self.remaining_work)
         for broker, copy in self.copy_variables.items():
             reads = ("coordinator", copy, broker, "control", *self.settings.batch_variables)
-            up = {**self.removal_condition(broker), broker: is_up}
-            clear = partial(self.delete_old_copy, broker)
             yield step(
                 f"{copy} is scrubbed",
                 rule_name="scrub",
                 reads=reads,
                 writes=reads[:2],
-                rule=clear,
-                conditions=up,
+                rule=partial(self.delete_old_copy, broker),
+                conditions={**self.removal_condition(broker), broker: is_up},
                 makes=DROP,
             )
             yield self.skip_step(broker, f"{copy} is not there")
@@ -240,12 +232,10 @@ class RetentionDuty(_Removal):
             conditions=IDLE,
             makes=REFRESH,
         )
-        title = f"{place} is delisted"
-        read = (*listed, *slots)
         yield step(
-            title,
+            f"{place} is delisted",
             rule_name="delist",
-            reads=read,
+            reads=(*listed, *slots),
             writes=listed,
             rule=self.delist,
             conditions=busy,
@@ -253,15 +243,13 @@ class RetentionDuty(_Removal):
         )
         for broker, copy in self.copy_variables.items():
             reads = ("coordinator", copy, broker, "control")
-            up = {**self.removal_condition(broker), broker: is_up}
-            remove = partial(self.remove_copy, broker)
             yield step(
                 f"{copy} is removed",
                 rule_name="remove copy",
                 reads=reads,
                 writes=reads[:2],
-                rule=remove,
-                conditions=up,
+                rule=partial(self.remove_copy, broker),
+                conditions={**self.removal_condition(broker), broker: is_up},
                 makes=DROP,
             )
             yield self.skip_step(broker, f"{copy} stays")

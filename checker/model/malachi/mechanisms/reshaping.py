@@ -47,16 +47,13 @@ def reshape_steps(settings: ScopeSettings, rules: Rules) -> Iterator[Step]:
     for name, parents in settings.reshapers:
         yield from _ReshapeSteps(settings, rules, name, tuple(map(range_of, parents))).steps()
     if settings.is_healed:
-        reads = ("control", *settings.places)
-        heal = _SealOrphans(settings, rules)
-        makes = ["authority_command"]
         yield step(
             "a coordinator heals",
             rule_name="heal",
-            reads=reads,
+            reads=("control", *settings.places),
             writes=("control",),
-            rule=heal,
-            makes=makes,
+            rule=_SealOrphans(settings, rules),
+            makes=["authority_command"],
         )
 
 
@@ -73,39 +70,28 @@ class _ReshapeSteps:
         """Yield the steps of the split or merge in order, then those of the allowed faults."""
         name, work = self.name, f"{self.name}.work"
         told, free, closed = (name, work, "control"), {work: has_no_fence}, {work: has_fence_answer}
-        title = f"{name} looks for a head"
-        reads = (name, work)
         yield step(
-            title,
+            f"{name} looks for a head",
             rule_name="look",
-            reads=reads,
+            reads=(name, work),
             writes=(work,),
             rule=self.send_fence,
             conditions=free,
             makes=["active_roll"],
         )
-        stored = (work, *self.settings.places)
-        label = f"{name}'s fence arrives"
-        guard = {work: has_sent_fence}
         yield step(
-            label,
+            f"{name}'s fence arrives",
             rule_name="close",
-            reads=stored,
-            writes=stored,
+            reads=(work, *self.settings.places),
             rule=self.deliver_fence,
-            conditions=guard,
+            conditions={work: has_sent_fence},
             makes=FENCE,
-        )
-        record, reshape = (
-            partial(self.run_answered, self.seal),
-            partial(self.run_answered, self.reshape),
         )
         yield step(
             f"{name} records a seal",
             rule_name="record",
             reads=told,
-            writes=told,
-            rule=record,
+            rule=partial(self.run_answered, self.seal),
             conditions=closed,
             makes=["record_seal"],
         )
@@ -113,47 +99,34 @@ class _ReshapeSteps:
             f"{name} reshapes",
             rule_name="reshape",
             reads=told,
-            writes=told,
-            rule=reshape,
+            rule=partial(self.run_answered, self.reshape),
             conditions=free,
             makes=RESHAPING,
         )
         if self.settings.may(FaultKind.LOSS):
-            under_way = {work: has_fence}
             yield fault(
                 f"{name}'s fence is lost",
                 rule_name="lose fence",
                 reads=(work,),
-                writes=(work,),
                 rule=self.lose,
-                conditions=under_way,
+                conditions={work: has_fence},
             )
         if self.settings.may(FaultKind.SILENCE):
-            record, reshape = (
-                partial(self.run_unanswered, self.seal),
-                partial(self.run_unanswered, self.reshape),
-            )
-            records = f"{name} records unheard"
-            lost_seal = unanswered_names("record_seal")
             yield fault(
-                records,
+                f"{name} records unheard",
                 rule_name="record unheard",
                 reads=told,
-                writes=told,
-                rule=record,
+                rule=partial(self.run_unanswered, self.seal),
                 conditions=closed,
-                makes=lost_seal,
+                makes=unanswered_names("record_seal"),
             )
-            reshapes = f"{name} reshapes unheard"
-            makes = unanswered_names(*RESHAPING)
             yield fault(
-                reshapes,
+                f"{name} reshapes unheard",
                 rule_name="reshape unheard",
                 reads=told,
-                writes=told,
-                rule=reshape,
+                rule=partial(self.run_unanswered, self.reshape),
                 conditions=free,
-                makes=makes,
+                makes=unanswered_names(*RESHAPING),
             )
 
     def send_fence(self, front: Frontend, work: Reshaping) -> Outcomes:

@@ -57,23 +57,20 @@ def roll_steps(settings: ScopeSettings, rules: Rules) -> Iterator[Step]:
         for place, segment_id in places:
             yield from _FenceSteps(rules, name, place, segment_id).steps(settings)
     for name in settings.sweepers:
-        sweep = _AgeSweep(rules, name)
         yield step(
             f"{name} sweeps",
             rule_name="sweep",
             reads=(name, "control"),
             writes=(name,),
-            rule=sweep,
+            rule=_AgeSweep(rules, name),
             makes=["request_rolls"],
         )
     for place, segment_id in places if settings.may(FaultKind.FAILOVER) else ():
         variables, failover = ("control", place.variable), _FailoverRule(rules, place, segment_id)
-        title = f"{place.variable} fails over"
         yield fault(
-            title,
+            f"{place.variable} fails over",
             rule_name="fail over",
             reads=variables,
-            writes=variables,
             rule=failover,
             makes=["authority_command"],
         )
@@ -98,7 +95,6 @@ class _FenceSteps:
             f"{name} fences {place}",
             rule_name="fence",
             reads=both,
-            writes=both,
             rule=self.send,
             conditions=free,
             makes=["fences_to_send"],
@@ -109,7 +105,6 @@ class _FenceSteps:
                 f"{slot} closes",
                 rule_name="close",
                 reads=stored,
-                writes=stored,
                 rule=self.deliver,
                 conditions=asked,
                 makes=FENCE,
@@ -118,7 +113,6 @@ class _FenceSteps:
             f"{slot} is recorded",
             rule_name="record",
             reads=told,
-            writes=told,
             rule=self.seal,
             conditions=closed,
             makes=RECORD,
@@ -127,7 +121,6 @@ class _FenceSteps:
             f"{slot} is settled",
             rule_name="settle",
             reads=both,
-            writes=both,
             rule=self.settle,
             conditions=closed,
             makes=RECORD,
@@ -142,45 +135,37 @@ class _FenceSteps:
             makes=["wait"],
         )
         if settings.may(FaultKind.DELAY):
-            under_way = {slot: is_not_none}
             yield fault(
                 f"{slot} is slow",
                 rule_name="delay",
                 reads=both,
                 writes=(name,),
                 rule=self.time_out,
-                conditions=under_way,
+                conditions={slot: is_not_none},
                 makes=["wait"],
             )
         if settings.may(FaultKind.LOSS):
-            under_way = {slot: is_not_none}
             yield fault(
                 f"{slot} is lost",
                 rule_name="lose fence",
                 reads=(slot,),
-                writes=(slot,),
                 rule=self.lose,
-                conditions=under_way,
+                conditions={slot: is_not_none},
             )
         if settings.may(FaultKind.SILENCE):
-            unheard = self.record_unanswered
-            title = f"{slot} is unheard"
-            makes = unanswered_names(*RECORD)
             yield fault(
-                title,
+                f"{slot} is unheard",
                 rule_name="record unheard",
                 reads=told,
-                writes=told,
-                rule=unheard,
+                rule=self.record_unanswered,
                 conditions=closed,
-                makes=makes,
+                makes=unanswered_names(*RECORD),
             )
         if settings.may(FaultKind.FAILURE):
             yield fault(
                 f"{slot} fails",
                 rule_name="fail fence",
                 reads=both,
-                writes=both,
                 rule=self.fail,
                 conditions=asked,
                 makes=["forget_fence"],

@@ -24,42 +24,32 @@ ALWAYS: Conditions = MappingProxyType({})
 
 def step(
     name: str,
+    *,
     rule_name: str,
     reads: tuple[str, ...],
-    writes: tuple[str, ...],
+    writes: tuple[str, ...] | None = None,
     rule: Rule,
     conditions: Conditions = ALWAYS,
-    *,
     makes: Iterable[str] = (),
+    is_fault: bool = False,
 ) -> Step:
     """Return a step that calls `rule` on the values of `reads` if all `conditions` hold.
 
-    `makes` names the kinds of events that the step emits. The invariants about those events are
-    checked on the step.
+    Its outcomes have new values for `writes`, by default for all of `reads`. `makes` names the
+    kinds of events that the step emits. The invariants about those events are checked on the step.
     """
+    if writes is None:
+        writes = reads
+    if is_fault:
+        reads, writes = (*reads, "faults"), (*writes, "faults")
+        conditions = {**conditions, "faults": has_budget}
     places = tuple((reads.index(variable), holds) for variable, holds in conditions.items())
-    conditional = ConditionalRule(rule, len(reads), places, frozenset(makes))
+    conditional = ConditionalRule(rule, len(reads), places, frozenset(makes), is_fault)
     return Step(name, rule_name, reads, writes, conditional, _guard_for(conditions))
 
 
-def fault(
-    name: str,
-    rule_name: str,
-    reads: tuple[str, ...],
-    writes: tuple[str, ...],
-    rule: Rule,
-    conditions: Conditions = ALWAYS,
-    *,
-    makes: Iterable[str] = (),
-) -> Step:
-    """Return a step that injects a fault; taking it uses up one fault of the scope's budget.
-
-    The rule itself neither reads nor writes the budget.
-    """
-    left = {**conditions, "faults": has_budget}
-    both = (*reads, "faults"), (*writes, "faults")
-    made = step(name, rule_name, *both, rule, left, makes=makes)
-    return replace(made, rule=replace(cast("ConditionalRule", made.rule), is_fault=True))
+fault = partial(step, is_fault=True)
+"""Makes a step that uses up one fault of the scope's budget. Its rule does not see the budget."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -90,19 +90,16 @@ def append_steps(settings: ScopeSettings, rules: Rules, slot: str) -> Iterator[S
             name,
             rule_name="append",
             reads=variables,
-            writes=variables,
             rule=append.deliver,
             conditions={slot: each.takes},
             makes=APPEND,
         )
     for each in places if settings.may(FaultKind.SHORTAGE) else ():
         variables, append = (slot, each.variable), _PrimaryAppend(settings, rules, slot, each)
-        name = f"{slot} reaches {each.variable} alone"
         yield fault(
-            name,
+            f"{slot} reaches {each.variable} alone",
             rule_name="append short",
             reads=variables,
-            writes=variables,
             rule=append.store_alone,
             conditions={slot: each.takes},
             makes=APPEND,

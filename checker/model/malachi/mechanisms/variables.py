@@ -162,11 +162,6 @@ def record_of(frontend: str, batch: int, record: int) -> Record:
 
 Logs = Map[SegmentId, Log]
 """The primary's log of each segment that a batch or a fence has reached."""
-PRIMARY: tuple[Broker, ...] = BROKERS[:1]
-"""The replica set, with only one broker, in scopes that split or merge ranges.
-
-Other scopes check what a failover does to a range that was split or merged.
-"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -187,12 +182,6 @@ class Reshaping:
 def range_of(seq: int) -> RangeId:
     """Return the id of the topic's range with this sequence number."""
     return RangeId(TOPIC, Sequence(seq))
-
-
-def segment_label(segment_id: SegmentId) -> str:
-    """Return a segment's short name: `r0.s1`, or `r0.s1 of u` in a topic other than `t`."""
-    (topic, seq), number = segment_id
-    return f"r{seq}.s{number}" + ("" if topic == TOPIC else f" of {topic}")
 
 
 def record_with_key(frontend: str, batch: int, key: str) -> Record:

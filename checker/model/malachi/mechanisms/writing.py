@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 
 from malachi_model.checker.model.malachi.calls.event_recorder import Recorder
 from malachi_model.checker.model.malachi.calls.rules import NOW, Rules
+from malachi_model.checker.model.malachi.cluster.state import segment_name
 from malachi_model.checker.model.malachi.invariants.projection import listing_in
 from malachi_model.checker.model.malachi.mechanisms.refreshing import recover_ends
 from malachi_model.checker.model.malachi.mechanisms.rolling import fence_log
@@ -31,7 +32,6 @@ from malachi_model.checker.model.malachi.mechanisms.variables import (
     listed_ranges,
     position_of,
     range_of,
-    segment_label,
     spend,
 )
 from malachi_model.checker.search.model import Outcome, Step
@@ -86,12 +86,10 @@ def writer_steps(settings: ScopeSettings, rules: Rules) -> Iterator[Step]:
         return
     writer = _TopicChanges(settings, rules)
     for rule_name, act in writer.allowed_changes(settings.future):
-        name = NAMES.get(rule_name, f"f2 {rule_name}s")
         yield step(
-            name,
+            NAMES.get(rule_name, f"f2 {rule_name}s"),
             rule_name=rule_name,
             reads=VARIABLES,
-            writes=VARIABLES,
             rule=act,
             makes=JUDGED.get(rule_name, ()),
         )
@@ -181,7 +179,7 @@ class _TopicChanges:
                 kept = (*after.past.get(sent.segment_id, ()), log.records[-1])
                 past = after.past.set(sent.segment_id, kept)
                 logs = after.logs.set(sent.segment_id, log)
-                label = f"f2 produces key {key} to {segment_label(sent.segment_id)} at {reply.last}"
+                label = f"f2 produces key {key} to {segment_name(sent.segment_id)} at {reply.last}"
                 yield done(label, Topic(adopted, after.view, logs, past), calls)
 
     def open_empty(self, topic: Topic, _: Left) -> Iterator[Outcome]:
@@ -189,14 +187,14 @@ class _TopicChanges:
         for after, sent, calls in self._plan(topic, vocabulary.Record(b"0", b"lost")):
             if after.view != topic.view:
                 logs = after.logs.set(sent.segment_id, Log(sent.base_offset))
-                label = f"f2 opens {segment_label(sent.segment_id)}, and its batch is lost"
+                label = f"f2 opens {segment_name(sent.segment_id)}, and its batch is lost"
                 yield done(label, after._replace(logs=logs), calls)
 
     def store_unacknowledged(self, topic: Topic, _: Left) -> Iterator[Outcome]:
         """Store a batch at the primary only, without acknowledging it."""
         for after, sent, calls in self._plan(topic, vocabulary.Record(b"0", b"short")):
             log = append_past_latch(_log_for(sent, after), sent.records)
-            label = f"a batch reaches the primary of {segment_label(sent.segment_id)} alone"
+            label = f"a batch reaches the primary of {segment_name(sent.segment_id)} alone"
             note_append(calls, sent, Appended(vocabulary.Offset(log.end - 1)), "store_force")
             yield done(label, after._replace(logs=after.logs.set(sent.segment_id, log)), calls)
 
@@ -220,7 +218,7 @@ class _TopicChanges:
         for each in self._expirable_segments(topic.view):
             calls = Recorder(self.rules)
             after = topic._replace(view=calls.command_as_other(topic.view, DeleteSegment(each))[0])
-            label = f"retention removes {segment_label(each)}"
+            label = f"retention removes {segment_name(each)}"
             more = Recorder(self.rules, "", *calls.events)
             more.add_outer("store_drop", segment=each)
             yield done(
@@ -237,7 +235,7 @@ class _TopicChanges:
             calls = Recorder(self.rules, "f2")
             view = calls.command_as_other(topic.view, seal)[0]
             after = topic._replace(front=calls.install(topic.front, view), view=view)
-            yield done(f"a failover seals {segment_label(head)} at {end}", after, calls)
+            yield done(f"a failover seals {segment_name(head)} at {end}", after, calls)
 
     def restart(self, topic: Topic, _: Left) -> Iterator[Outcome]:
         """Restart the writing frontend: it loses its memory, and reads the control plane."""
