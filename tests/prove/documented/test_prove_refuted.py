@@ -20,8 +20,8 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.proofs import obligation_runs
 from malachi_model.checker.commands.proofs.outcome import ProofOutcome
 from malachi_model.checker.commands.proofs.reports import print_authoritative_report
+from malachi_model.checker.model.malachi.calls.repairs import ignoring_original
 from malachi_model.checker.model.malachi.calls.rules import REFERENCE, Rules, with_changes
-from malachi_model.checker.model.malachi.counterexamples.catalogue import as_remedy
 from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
 from malachi_model.checker.prove.documented.obligations import invariant_names, obligations
 from malachi_model.checker.prove.documented.proving import (
@@ -335,7 +335,7 @@ def test_a_run_is_found_for_a_defect_that_needs_a_million_records() -> None:
     invariant = "an_answer_only_raises_the_counter"
 
     found = search_violating_runs(
-        with_changes(REFERENCE, {"adopt_answer": as_remedy(adopt_below_a_million)}),
+        with_changes(REFERENCE, {"adopt_answer": ignoring_original(adopt_below_a_million)}),
         {invariant},
         1,
         200,

@@ -12,8 +12,8 @@ from functools import partial
 
 import pytest
 
+from malachi_model.checker.model.malachi.calls.repairs import ignoring_original
 from malachi_model.checker.model.malachi.calls.rules import REFERENCE, Rules, with_changes
-from malachi_model.checker.model.malachi.counterexamples.catalogue import as_remedy
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS
 from malachi_model.checker.model.malachi.invariants.known_counterexamples import RECOGNISERS
 from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
@@ -83,7 +83,7 @@ def test_a_rule_that_is_wrong_from_a_million_on_is_found_with_a_million_records(
     model = build_model(
         "million",
         ONE_SEGMENT,
-        with_changes(REFERENCE, {"adopt_answer": as_remedy(adopt_below_a_million)}),
+        with_changes(REFERENCE, {"adopt_answer": ignoring_original(adopt_below_a_million)}),
     )
 
     small = search(replace(model, goals=(), limits=()))
@@ -274,7 +274,9 @@ def test_a_rule_that_needs_the_concrete_value_of_a_symbolic_integer_is_refused(g
         return REFERENCE.adopt_answer(front, dispatch, Offset(len(range(last)) + 0))
 
     model = build_model(
-        "counting", ONE_SEGMENT, with_changes(REFERENCE, {"adopt_answer": as_remedy(counting)})
+        "counting",
+        ONE_SEGMENT,
+        with_changes(REFERENCE, {"adopt_answer": ignoring_original(counting)}),
     )
 
     with golden.raises("check", NotSymbolicError):
@@ -290,7 +292,9 @@ def test_an_error_on_a_feasible_path_is_raised() -> None:
         return REFERENCE.adopt_answer(front, dispatch, last)
 
     model = build_model(
-        "failing", ONE_SEGMENT, with_changes(REFERENCE, {"adopt_answer": as_remedy(failing)})
+        "failing",
+        ONE_SEGMENT,
+        with_changes(REFERENCE, {"adopt_answer": ignoring_original(failing)}),
     )
 
     with pytest.raises(Exception, match="ArithmeticError"):

@@ -104,14 +104,6 @@ def run_call(
     return made.split_result(front, getattr(rules, RULE_OF[made.name])(front, *given))
 
 
-def call_as_event(
-    make: Make, frontend: str, made: Call, front: Frontend, args: Arguments, effects: Callbacks
-) -> Event:
-    """Make a call of a frontend with the function `make`, and return its `Event`."""
-    after, reply = make(made, front, args, effects)
-    return Event(frontend, made.name, args, tuple(effects.made), reply, front, after)
-
-
 def intercept_calls(rules: Rules, make: Make) -> Rules:
     """Return a copy of `rules` in which every function of a frontend goes through `make`."""
 
@@ -128,17 +120,12 @@ def intercept_calls(rules: Rules, make: Make) -> Rules:
 def observed_rules(rules: Rules, listener: Callable[[Event], None]) -> Rules:
     """Return `rules` wrapped so that each call is reported to `listener` as an `Event`."""
 
-    def run_unobserved(
-        made: Call, front: Frontend, args: Arguments, effects: Callbacks
-    ) -> Answered:
-        return run_call(rules, made, front, args, effects)
-
     def run_and_notify(
         made: Call, front: Frontend, args: Arguments, effects: Callbacks
     ) -> Answered:
-        event = call_as_event(run_unobserved, "", made, front, args, effects)
-        listener(event)
-        return event.after, event.reply
+        after, reply = run_call(rules, made, front, args, effects)
+        listener(Event("", made.name, args, tuple(effects.made), reply, front, after))
+        return after, reply
 
     return intercept_calls(rules, run_and_notify)
 

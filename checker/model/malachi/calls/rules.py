@@ -83,6 +83,7 @@ WINDOW = Millis(1)
 
 Function = Callable[..., Any]
 Rule = TypeVar("Rule", bound=Function)
+Result = TypeVar("Result")
 Profile = Literal[
     "core", "plan", "roll", "reshape", "history", "heal", "recover", "cache", "policy"
 ]
@@ -487,8 +488,7 @@ class Rules(Calls):
 
     def install(self, front: Frontend, read: View | PendingRead, *tell: CommandFun) -> Frontend:
         """[RFR-3] Install a snapshot that was read from the control plane into the frontend."""
-        installed: Frontend = self._with_wrappers("install", self._install)(front, read, *tell)
-        return installed
+        return self._with_wrappers("install", self._install)(front, read, *tell)
 
     def adopt_answer(self, front: Frontend, sent: Dispatch, last: Offset) -> tuple[Frontend, bool]:
         """[PRD-31] Let the frontend adopt the offsets that a primary assigned to a batch.
@@ -496,26 +496,22 @@ class Rules(Calls):
         Returns the new frontend, and whether to acknowledge the batch.
         """
         adopt = self._with_wrappers("adopt_answer", partial(calling.adopt_answer, calls=self))
-        adopted: tuple[Frontend, bool] = adopt(front, sent, last)
-        return adopted
+        return adopt(front, sent, last)
 
     def reshape(self, front: Frontend, parents: RangeIds, tell: CommandFun) -> Commanded:
         """[RNG-14] Split one parent range, or merge two."""
         reshape = self._with_wrappers("reshape", partial(calling.reshape, calls=self))
-        reshaped: Commanded = reshape(front, parents, tell)
-        return reshaped
+        return reshape(front, parents, tell)
 
     def restart(self, front: Frontend, view: View) -> Frontend:
         """[RFR-28] Return a frontend restarted with `view` as its view of the control plane."""
         restart = self._with_wrappers("restart", partial(calling.restart, calls=self))
-        restarted: Frontend = restart(front, view)
-        return restarted
+        return restart(front, view)
 
     def recover(self, front: Frontend, ends: Ends) -> Frontend:
         """[RFR-29] Initialize each range's state from the end offset that its primary reported."""
         recover = self._with_wrappers("recover", partial(calling.recover, calls=self))
-        recovered: Frontend = recover(front, ends)
-        return recovered
+        return recover(front, ends)
 
     @property
     def whole_mode(self) -> Exchange | None:
@@ -537,7 +533,7 @@ class Rules(Calls):
             calls = replace(self, replay_journal=lambda *given: replay(*given, *tell))
         return calling.install(front, PendingRead(read) if isinstance(read, View) else read, calls)
 
-    def _with_wrappers(self, name: str, function: Function) -> Function:
+    def _with_wrappers(self, name: str, function: Callable[..., Result]) -> Callable[..., Result]:
         """Return `function` wrapped in the defects and repairs that apply to the rule `name`."""
         for each, change in self.around:
             if each == name:

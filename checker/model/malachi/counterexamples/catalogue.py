@@ -8,9 +8,10 @@ are listed in `catalogue.toml`, and the rules that fix them are in
 
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
-from functools import cache, partial, wraps
+from functools import cache, partial
 from typing import Any, Literal
 
+from malachi_model.checker.model.malachi.calls.repairs import ignoring_original
 from malachi_model.checker.model.malachi.calls.rules import Changes
 from malachi_model.checker.model.malachi.defects.seeding import (
     invariant_names_of,
@@ -171,23 +172,13 @@ def resolve_remedies(names: Mapping[str, str | bool]) -> Changes:
     }
 
 
+@cache
 def remedy_function(name: str) -> Callable[..., Any]:
-    """Return the function of this name in `remedies`, or else in `rule_variants`, as a remedy."""
+    """Return the function of this name in `trial_fixes` or else `rule_variants`, as a remedy."""
     if hasattr(trial_fixes, name):
         remedy: Callable[..., Any] = getattr(trial_fixes, name)
         return remedy
-    return as_remedy(getattr(rule_variants, name))
-
-
-@cache
-def as_remedy(rule: Callable[..., Any]) -> Callable[..., Any]:
-    """Wrap a rule as a remedy that ignores its first argument, the function that it replaces."""
-
-    @wraps(rule)
-    def remedy(_: object, *given: object) -> Any:  # noqa: ANN401 # whatever the rule answers
-        return rule(*given)
-
-    return remedy
+    return ignoring_original(getattr(rule_variants, name))
 
 
 def parse_counterexample(entry: dict[str, Any]) -> KnownCounterexample:

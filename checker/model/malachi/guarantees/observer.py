@@ -9,7 +9,7 @@ This module only dispatches: the handlers are in `SUBJECTS`. Begin with `records
 from collections.abc import Callable, Iterable, Mapping
 from operator import attrgetter
 from types import SimpleNamespace
-from typing import Any, NamedTuple, get_type_hints
+from typing import Any, get_type_hints
 
 from malachi_model.checker.model.malachi.guarantees import (
     closing,
@@ -26,7 +26,6 @@ from malachi_model.checker.model.malachi.guarantees.notes import (
     OF_EXPOSURE,
     OF_HISTORY,
     Configuration,
-    Exposure,
     History,
 )
 from malachi_model.checker.model.malachi.guarantees.observation import Observation
@@ -35,29 +34,16 @@ from malachi_model.spec.answers import Answer
 VALUES_OF_HISTORY, VALUES_OF_EXPOSURE = attrgetter(*OF_HISTORY), attrgetter(*OF_EXPOSURE)
 
 
-class Observed(NamedTuple):
-    """The observer's result for one step: new history, answers to check, and trace phrases."""
-
-    history: History
-    answers: tuple[Answer, ...]
-    phrases: tuple[str, ...]
-
-
 def observe(
     configuration: Configuration, history: History, happened: Iterable[Fact], *, is_wrong: bool
-) -> Observed:
-    """Process the facts of one step, and return the new history and the answers to check.
+) -> "Observer":
+    """Process one step's facts on a copy of a history, and return the observer with its answers.
 
     `is_wrong` says that the step's request has to be refused.
     """
-    own, exposures = editable_copies(history)
-    observer = Observer(configuration, own, exposures, is_wrong=is_wrong)
+    observer = Observer(configuration, *editable_copies(history), is_wrong=is_wrong)
     observer.process_facts(happened)
-    told = history.exposures
-    for name, each in exposures.items():
-        if VALUES_OF_EXPOSURE(each) != VALUES_OF_EXPOSURE(told[name]):
-            told = told.set(name, Exposure(**vars(each)))
-    return Observed(History(told, **vars(own)), tuple(observer.answers), tuple(observer.phrases))
+    return observer
 
 
 def editable_copies(history: History) -> tuple[Any, dict[str, Any]]:

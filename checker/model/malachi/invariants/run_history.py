@@ -1,6 +1,6 @@
 """Tracks what clients were told during a run, and which records each key has, in order."""
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
@@ -136,14 +136,6 @@ class TopicHistory:
         return any(len(index[at]) > 1 for at in range(one.said.first, one.said.last + 1))
 
 
-class TopicHistories(dict[TopicName, TopicHistory]):
-    """Maps each topic to its history, and creates an empty history on first access."""
-
-    def __missing__(self, topic: TopicName) -> TopicHistory:
-        found = self[topic] = TopicHistory()
-        return found
-
-
 @dataclass(slots=True)
 class RunLog:
     """The record of a run so far: each topic's history, and the batches under way."""
@@ -152,7 +144,7 @@ class RunLog:
     policies: Mapping[PolicyName, TopicPolicy]
     position_fun: Callable[[bytes | None, int], Position] = position_of
     """The frontends' function from a key and the size of a keyspace to the key's position."""
-    topics: TopicHistories = field(default_factory=TopicHistories)
+    topics: dict[TopicName, TopicHistory] = field(default_factory=lambda: defaultdict(TopicHistory))
     count: int = 0
     """The number of events so far."""
     marks: PastFacts = field(default_factory=PastFacts)

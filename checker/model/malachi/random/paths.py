@@ -36,8 +36,18 @@ OF_THE_AUDIT = "xyz"
 
 
 def script_of_trace(script: Script, model: Model, trace: Trace) -> Script | None:
-    """Return the run of a counterexample of `model`, which was built from `script`."""
-    return script_of_path(script, transitions_of(model, trace))
+    """Return the run of a counterexample of `model`, which was built from `script`.
+
+    Return None if it is empty, is not of the cluster model, or cannot be written as steps.
+    """
+    path = transitions_of(model, trace)
+    rule = model.steps[0].rule
+    if not isinstance(rule, JudgedRule):
+        return None  # only the steps of the cluster model have such a rule
+    tasks = [
+        (task, fault_at) for transition in path for _, _, task, fault_at in tasks_in(*transition)
+    ]
+    return script_of_tasks(script, rule.space.stepper.rules, tasks)
 
 
 def transitions_of(model: Model, trace: Trace) -> Iterator[Transition]:
@@ -47,24 +57,6 @@ def transitions_of(model: Model, trace: Trace) -> Iterator[Transition]:
     for move in trace.moves:
         yield steps[move.step], before, move.label
         before = move.parts
-
-
-def script_of_path(script: Script, path: Iterable[Transition]) -> Script | None:
-    """Return the run of a path from the initial state of a model that was built from `script`.
-
-    Return None if the path is empty, is not of the cluster model, or cannot be written as steps.
-    """
-    path = list(path)
-    if not path:
-        return None
-    first_step, _, _ = path[0]
-    rule = first_step.rule
-    if not isinstance(rule, JudgedRule):
-        return None  # only the steps of the cluster model have such a rule
-    tasks = [
-        (task, fault_at) for transition in path for _, _, task, fault_at in tasks_in(*transition)
-    ]
-    return script_of_tasks(script, rule.space.stepper.rules, tasks)
 
 
 def script_of_tasks(script: Script, rules: Rules, tasks: Iterable[Doing]) -> Script | None:

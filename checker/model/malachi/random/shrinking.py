@@ -105,7 +105,10 @@ class ScriptShrinker:
 
     def _may_play(self, step: RunStep, player: Player) -> bool:
         """Return whether a variant may contain a step, in the state that the player has reached."""
-        return _is_possible(step, player)
+        if not step.line:  # its message has to be in transit
+            _, remaining = step.take_task(player.messages)
+            return remaining != player.messages
+        return is_offered(step.line, player.situation())
 
 
 class PathShrinker(ScriptShrinker):
@@ -118,7 +121,7 @@ class PathShrinker(ScriptShrinker):
         script did before it. Otherwise the shrunk run could fail for a reason of its own.
         """
         if not step.line:
-            return _is_possible(step, player)
+            return super()._may_play(step, player)
         if not _is_act_of_audit(step) and is_offered(_as_offered(step.line), player.situation()):
             return True
         steps = [*(played.step for played in player.played), step]
@@ -140,14 +143,6 @@ def has_audit_acts(player: Player) -> bool:
 def _is_act_of_audit(step: RunStep) -> bool:
     """Return whether a step begins an act that has no kind, as those of the audit have none."""
     return bool(step.line) and not ACTS[parse_task(step.line, is_atomic=False).name].kind
-
-
-def _is_possible(step: RunStep, player: Player) -> bool:
-    """Return whether a step can be taken now: its message is in transit or its act is offered."""
-    if not step.line:
-        _, remaining = step.take_task(player.messages)
-        return remaining != player.messages
-    return is_offered(step.line, player.situation())
 
 
 def _run_size(player: Player) -> tuple[int, ...]:

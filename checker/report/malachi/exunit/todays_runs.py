@@ -90,5 +90,5 @@ def _script_steps(model: Model, trace: Trace) -> Iterator[ScriptStep]:
         assert isinstance(before, History), "that variable is the observer's notes"
         configuration = configuration_of(rule.space.stepper.setup)
         answers = observe(configuration, before, done.facts, is_wrong=task.is_wrong).answers
-        yield ScriptStep(task, done.facts, answers)
+        yield ScriptStep(task, done.facts, tuple(answers))
         variables = move.parts
