@@ -65,9 +65,9 @@ KEPT = 4096
 SMALL = 2**53
 """Integers of this size or more are written as strings: some JSON readers would lose digits."""
 UNIT: dict[str, Term] = {"#tup": []}
+"""The JSON encoding of the empty tuple. It is the value of a tag that carries no data."""
 UNIT_SCHEMA = record({"#tup": {"type": "array", "maxItems": 0}})
 """It is no `const`, since code generators stop at a constant that is an object."""
-"""The JSON encoding of the empty tuple. It is the value of a tag that carries no data."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -401,40 +401,52 @@ class UnionCase:
 
     tag: str
     is_mine: Callable[[Any], bool]
-    codec: Codec[Any] | None
-    """The codec of the alternative's payload; None if it has no payload."""
-    body: Callable[[Any], Any] | None
-    """A function that extracts the data to encode from a value; None encodes the whole value."""
-    make: Callable[[Any], Any]
-    """A function that builds the Python value from the decoded data under the tag."""
+    codec: Codec[Any]
+    """Converts between a value and the data under its tag."""
     kind: type | None = None
     """The class of all values of this alternative; None if they have different classes."""
 
 
 def constant_case(tag: str, value: object) -> UnionCase:
     """Return the union alternative that carries no data and stands for the constant `value`."""
-    return UnionCase(tag, lambda other: other == value, None, None, lambda _: value, type(value))
+
+    def decode(term: Term, path: str) -> object:
+        if term != UNIT:
+            raise wrong_value(f"{path.removesuffix(tag)}value", "the empty tuple", term)
+        return value
+
+    codec = Codec(lambda _: UNIT, decode, UNIT_SCHEMA)
+    return UnionCase(tag, lambda other: other == value, codec, type(value))
 
 
 def one_field_case(tag: str, kind: type, name: str, codec: Codec[Any]) -> UnionCase:
     """Return the union alternative that encodes a class as the value of its only field."""
-    return UnionCase(tag, lambda _: True, codec, attrgetter(name), kind, kind)
+    of_class: Codec[Any] = Codec(
+        lambda value: codec.encode(getattr(value, name)),
+        lambda term, path: kind(codec.decode(term, path)),
+        codec.used(),
+    )
+    return UnionCase(tag, lambda _: True, of_class, kind)
 
 
 def record_case(tag: str, kind: type, **codecs: Codec[Any]) -> UnionCase:
     """Return the union alternative that encodes a class as a JSON object of its fields."""
-    codec: Codec[Any] = record_of(kind, **codecs)
-    return UnionCase(tag, lambda _: True, codec, None, lambda value: value, kind)
-
-
-def whole_value_case(tag: str, is_mine: Callable[[Any], bool], codec: Codec[Any]) -> UnionCase:
-    """Return the union alternative that encodes with `codec` each value that `is_mine` accepts."""
-    return UnionCase(tag, is_mine, codec, None, lambda value: value)
+    return UnionCase(tag, lambda _: True, record_of(kind, **codecs), kind)
 
 
 def union_of(*cases: UnionCase) -> Codec[Any]:
     """Return the codec of a tagged union, written as `{"tag": ..., "value": ...}`."""
     by_tag = {case.tag: case for case in cases}
+    by_kind: dict[type | None, list[UnionCase]] = {None: []}
+    for case in cases:
+        by_kind.setdefault(case.kind, []).append(case)
+
+    def encode(value: object) -> Term:
+        """Use the first alternative that fits."""
+        for case in by_kind.get(type(value)) or by_kind[None]:
+            if case.is_mine(value):
+                return {"tag": case.tag, "value": case.codec.encode(value)}
+        raise TypeError(f"no alternative for {value!r} among {list(by_tag)}")
 
     def decode(term: Term, path: str) -> object:
         found = fields(term, path)
@@ -443,50 +455,10 @@ def union_of(*cases: UnionCase) -> Codec[Any]:
         tag = text(field(found, "tag", path), f"{path}.tag")
         if tag not in by_tag:
             raise wrong_value(f"{path}.tag", " or ".join(sorted(by_tag)), tag)
-        case = by_tag[tag]
-        if case.codec is None:
-            if found["value"] != UNIT:
-                raise wrong_value(f"{path}.value", "the empty tuple", found["value"])
-            return case.make(None)
-        return case.make(case.codec.decode(found["value"], f"{path}.{tag}"))
+        return by_tag[tag].codec.decode(found["value"], f"{path}.{tag}")
 
-    schema = {"oneOf": [case_schema(case) for case in cases]}
-    return Codec(union_writer(cases), decode, schema)
-
-
-def union_writer(cases: tuple[UnionCase, ...]) -> Callable[[object], Term]:
-    """Return the encoder of a tagged union; it uses the first alternative that fits a value."""
-    by_kind: dict[type, list[tuple[Callable[[Any], bool], Callable[[Any], Term]]]] = {}
-    for case in cases:
-        if case.kind is not None:
-            by_kind.setdefault(case.kind, []).append((case.is_mine, case_writer(case)))
-    others = [(case.is_mine, case_writer(case)) for case in cases if case.kind is None]
-
-    def encode(value: object) -> Term:
-        for is_mine, write in by_kind.get(type(value), others):
-            if is_mine(value):
-                return write(value)
-        raise TypeError(f"no alternative for {value!r} among {[case.tag for case in cases]}")
-
-    return encode
-
-
-def case_writer(case: UnionCase) -> Callable[[Any], Term]:
-    """Return a function that encodes a value as the given alternative of a tagged union."""
-    tag = case.tag
-    if case.codec is None:
-        alone: Term = {"tag": tag, "value": UNIT}
-        return lambda _: alone
-    write, body = case.codec.encode, case.body
-    if body is None:
-        return lambda value: {"tag": tag, "value": write(value)}
-    return lambda value: {"tag": tag, "value": write(body(value))}
-
-
-def case_schema(case: UnionCase) -> Schema:
-    """Return the schema of one alternative of a tagged union."""
-    value: Schema = UNIT_SCHEMA if case.codec is None else case.codec.used()
-    return record({"tag": {"const": case.tag}, "value": value})
+    schemas = [record({"tag": {"const": it.tag}, "value": it.codec.used()}) for it in cases]
+    return Codec(encode, decode, {"oneOf": schemas})
 
 
 def optional_of(codec: Codec[Value]) -> Codec[Value | None]:
@@ -495,7 +467,7 @@ def optional_of(codec: Codec[Value]) -> Codec[Value | None]:
     It writes `{"tag": "some", "value": x}` or `{"tag": "none", "value": {"#tup": []}}`.
     """
     none = constant_case("none", None)
-    either = union_of(none, whole_value_case("some", lambda value: value is not None, codec))
+    either = union_of(none, UnionCase("some", lambda value: value is not None, codec))
     write, nothing = codec.encode, either.encode(None)
 
     def encode(value: Value | None) -> Term:

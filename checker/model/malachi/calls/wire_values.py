@@ -36,7 +36,6 @@ from malachi_model.checker.model.common.wire_codecs import (
     string_codec,
     tuple_of,
     union_of,
-    whole_value_case,
 )
 from malachi_model.reference import vnodes
 from malachi_model.reference.controlplane import Metadata
@@ -191,9 +190,7 @@ def _union_codec(kinds: Collection[Any]) -> Codec[Any]:
     """Return the codec of a union, which must have a refusal or None among its alternatives."""
     others = [each for each in kinds if not is_refusal_type(each) and each not in NOT_SENT]
     if len(others) < len(kinds):
-        error = whole_value_case(
-            "error", lambda value: isinstance(value, Refusal), codec_of(Refusal)
-        )
+        error = UnionCase("error", lambda value: isinstance(value, Refusal), codec_of(Refusal))
         return union_of(*_success_cases(others), error)
     if NoneType not in kinds:
         raise TypeError(f"protocol 1 has no encoding for the union of {kinds}")
@@ -205,7 +202,7 @@ def _success_cases(kinds: Collection[Any]) -> Iterable[UnionCase]:
     if all(getattr(each, "__module__", "") == replies.__name__ for each in kinds):
         return [reply_case(each) for each in kinds]
     answer = codec_of(reduce(or_, kinds))
-    return [whole_value_case("ok", lambda value: not isinstance(value, Refusal), answer)]
+    return [UnionCase("ok", lambda value: not isinstance(value, Refusal), answer)]
 
 
 def reply_case(kind: type) -> UnionCase:
@@ -247,7 +244,7 @@ def _command_codec() -> Codec[Command]:
 def _cursor_codec(*words: str) -> Codec[Any]:
     """Return the codec of a cursor: a (source, offset) pair, or one of the constants `words`."""
     place = tuple_of(Cursor, *codecs_of(Cursor).values())
-    at = whole_value_case("at", lambda value: isinstance(value, Cursor), place)
+    at = UnionCase("at", lambda value: isinstance(value, Cursor), place)
     start, *others = (constant_case(word, word) for word in words)
     return union_of(start, at, *others)
 
