@@ -13,7 +13,11 @@ from typing import Any, Literal
 from malachi_model.checker.model.cases import case_types
 from malachi_model.checker.model.cases.broken_rules import rule_id_of
 from malachi_model.checker.model.cases.case_checker import CaseChecker, checked_invariants
-from malachi_model.checker.model.cases.case_files import StepError, reject_unknown_keys, toml_value
+from malachi_model.checker.model.cases.case_files import (
+    StepError,
+    in_step,
+    toml_value,
+)
 from malachi_model.checker.model.cases.case_types import AnyStep, CallStep, CaseResult, MessageStep
 from malachi_model.checker.model.cases.machine import IMPLEMENTATION, CaseCaller, MadeCall
 from malachi_model.checker.model.cases.recordings import CallLine, Preamble
@@ -22,7 +26,14 @@ from malachi_model.checker.model.cases.request_faults import decode_answers
 from malachi_model.checker.model.cases.scope_cases import possible_steps_text, run_scope_case
 from malachi_model.checker.model.cases.value_paths import Divergence, differences, term_at
 from malachi_model.checker.model.cases.write_summary import Write, summarize_writes, writes_in
-from malachi_model.checker.model.common.terms import MalformedError, Term, fields, items, text
+from malachi_model.checker.model.common.terms import (
+    MalformedError,
+    Term,
+    fields,
+    items,
+    require_known,
+    text,
+)
 from malachi_model.checker.model.malachi.calls import environment, recording_codecs
 from malachi_model.checker.model.malachi.calls.environment import (
     as_effect,
@@ -31,7 +42,7 @@ from malachi_model.checker.model.malachi.calls.environment import (
 )
 from malachi_model.checker.model.malachi.calls.recorded_calls import write_reply
 from malachi_model.checker.model.malachi.invariants.run_history import kept_prefix_length
-from malachi_model.checker.support.wording import in_brief, unknown
+from malachi_model.checker.support.wording import in_brief
 from malachi_model.reference.store import Latch, Log
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Appended, Failed, Ok, Planned, Refusal, Sealed
@@ -64,9 +75,7 @@ def state_differences(
     MalformedError if the path does not begin with a name in `known`.
     """
     at = f"store{path}" if key == "store" else path
-    root = at.partition(".")[0].partition("[")[0]
-    if root not in known:
-        raise MalformedError(unknown(f"part of {key} called", root, known))
+    require_known(f"part of {key} called", at.partition(".")[0].partition("[")[0], known)
     under = {"state": f"state.{path}", "plane": f"authority.{path}", "store": at}[key]
     yield from path_differences(there, at, value, under)
 
@@ -93,9 +102,7 @@ def effect_differences(expected: list[Term], there: list[Term]) -> Iterator[Dive
         yield Divergence("effects", [fields(one, "effect").get("kind") for one in expected], kinds)
         return
     for at, (one, other) in enumerate(zip(expected, there, strict=True)):
-        said = fields(one, "an effect")
-        reject_unknown_keys(said, ("kind", "request", "reply"), "an effect")
-        for name, value in said.items():
+        for name, value in fields(one, "an effect").items():
             yield from differences(f"effects[{at}].{name}", value, fields(other, "effect")[name])
 
 
@@ -173,15 +180,14 @@ class SavedMessages:
     def run_step(self, step: MessageStep) -> MadeCall | None:
         """Deliver or lose a saved message or its answer; return the call made, if any."""
         message = self.message_for(step)
-        due: Stage = "answered" if step.verb == "hear" else "sent"
-        if step.verb == "lose" and message.stage in {"sent", "answered"}:
+        if step.verb not in STAGES[message.stage] and not step.again:
+            raise MalformedError(self.wrong_stage_text(step, message))
+        if step.verb == "lose":
             message.stage = "lost"
             return None
-        if message.stage != due and not step.again:
-            raise MalformedError(self.wrong_stage_text(step, message))
         if step.verb == "deliver":
             made = self.deliver(message, step)
-            if message.stage == due:
+            if message.stage == "sent":
                 message.stage, message.answer = "answered", made.reply
             return made
         message.stage = "heard"
@@ -200,8 +206,7 @@ class SavedMessages:
 
     def message_for(self, step: MessageStep) -> SavedMessage:
         """Return the saved message that a step refers to, or raise MalformedError."""
-        if step.message not in self.kept:
-            raise MalformedError(unknown("message called", step.message, self.kept))
+        require_known("message called", step.message, self.kept)
         several = self.kept[step.message]
         if step.item >= len(several):
             raise MalformedError(f"{step.message!r} has {len(several)} messages, counted from 0")
@@ -278,9 +283,8 @@ def run_call_case(case: case_types.CallCase) -> CaseResult:
 
 def new_call_run(case: case_types.CallCase, *, keeps_states: bool = True) -> "CallCaseRun":
     """Return a new run of a case. Raises MalformedError if it names an unknown invariant."""
-    names = checked_invariants()
-    if case.breaks is not None and case.breaks.invariant not in names:
-        raise MalformedError(unknown("invariant of calls named", case.breaks.invariant, names))
+    if case.breaks is not None:
+        require_known("invariant of calls named", case.breaks.invariant, checked_invariants())
     return CallCaseRun(case, keeps_states=keeps_states)
 
 
@@ -312,12 +316,10 @@ class CallCaseRun:
     def run_and_check(self, number: int, step: AnyStep) -> MadeCall | None:
         """Run a step, record what it changes and which checks fail, and return any call made."""
         shown, logs = self.encoded_state(has_store=False), self.caller.machine.backend.logs
-        try:
+        with in_step(number):
             self.checker.begin_step(self.caller_of(step))
             made = self.run_step(step)
             self.record_mismatches(number, step, made)
-        except MalformedError as error:
-            raise StepError(number, str(error)) from None
         of_calls = differences("", shown, self.encoded_state(has_store=False))
         changed = (*of_calls, *store_differences(logs, self.caller.machine.backend.logs))
         said = tuple(
@@ -355,10 +357,8 @@ class CallCaseRun:
             if isinstance(step, case_types.ReplicaStep):
                 said = "a broker is tested over one log for each segment: leave out the replica"
                 raise StepError(number, f"{said}, or give this case to `malachi-model judge`")
-            try:
+            with in_step(number):
                 self.run_step(step)
-            except MalformedError as error:
-                raise StepError(number, str(error)) from None
         return self.caller.called
 
     def run_step(self, step: AnyStep) -> MadeCall | None:
@@ -409,8 +409,7 @@ class CallCaseRun:
         """Return an argument with each reference to a saved reply replaced by its value."""
         match term:
             case {"from": str(name), **rest} if rest.keys() <= {"at"}:
-                if name not in self.kept:
-                    raise MalformedError(unknown("kept reply called", name, self.kept))
+                require_known("kept reply called", name, self.kept)
                 path = text(fields(term, "a reference").get("at", ""), "at")
                 is_there, found = term_at(self.kept[name].shown, path)
                 if not is_there:
@@ -473,9 +472,7 @@ class CallCaseRun:
         match expected:
             case {"error": str(name)} | {"error": [str(name), *_]} if expected != made.shown:
                 injected = (each for step in self.case.steps for each in injected_errors(step))
-                known = {*ERRORS, *injected}
-                if name not in known:
-                    raise MalformedError(unknown("error called", name, sorted(known)))
+                require_known("error called", name, sorted({*ERRORS, *injected}))
             case _:
                 pass
 

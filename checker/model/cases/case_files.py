@@ -10,7 +10,9 @@ of each only names the place for an error, and is "" at the top level.
 
 import json
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import asdict
 from pathlib import Path
 
 from malachi_model.checker.model.cases import case_types
@@ -20,7 +22,6 @@ from malachi_model.checker.model.cases.machine import CALLS
 from malachi_model.checker.model.common import terms
 from malachi_model.checker.model.common.terms import count, field, fields, items, text, whole
 from malachi_model.checker.support.inputs import UnreadableError, parse_toml, read_text
-from malachi_model.checker.support.wording import unknown
 from malachi_model.spec.clauses import clauses
 
 NONE: terms.Term = {"none": True}
@@ -60,13 +61,20 @@ class StepError(terms.MalformedError):
         self.number = number
 
 
+@contextmanager
+def in_step(number: int) -> Iterator[None]:
+    """Turn a MalformedError in a block into a StepError."""
+    try:
+        yield
+    except terms.MalformedError as error:
+        raise StepError(number, str(error)) from None
+
+
 def load_case(path: Path) -> Case:
     """Load a case from a file. Raises CaseError, naming the path, if it is not a valid case."""
+    written = ""
     try:
         written = read(path)
-    except terms.MalformedError as error:
-        raise CaseError(error_with_location(path, "", error)) from None
-    try:
         return parse(written)
     except terms.MalformedError as error:
         raise CaseError(error_with_location(path, written, error)) from None
@@ -98,16 +106,11 @@ def read(path: Path) -> str:
 
 def parse(written: str) -> Case:
     """Parse a case from TOML text. Raises MalformedError if it is not a valid case."""
-    return case_of(parse_case_toml(written))
-
-
-def parse_case_toml(written: str) -> dict[str, terms.Term]:
-    """Parse the TOML text of a case file into plain JSON values."""
     try:
         table = parse_toml(written)
     except UnreadableError as error:
         raise LineError(error) from None
-    return {key: toml_to_json(value, key) for key, value in table.items()}
+    return case_of({key: toml_to_json(value, key) for key, value in table.items()})
 
 
 def toml_to_json(value: object, name: str) -> terms.Term:
@@ -174,10 +177,9 @@ def case_of(term: dict[str, terms.Term]) -> Case:
 def parse_heading(term: dict[str, terms.Term]) -> case_types.Heading:
     """Parse the name, the description and the cited rules of a case."""
     cited = tuple(text(each, "clauses") for each in items(term.get("clauses", []), "clauses"))
-    known = {spec_rule.id for spec_rule in clauses()}
+    known = sorted(spec_rule.id for spec_rule in clauses())
     for each in cited:
-        if each not in known:
-            raise terms.MalformedError(unknown("clause", each, sorted(known)))
+        terms.require_known("clause", each, known)
     name = text(field(term, "name", ""), "name")
     about = text(term.get("about", ""), "about")
     return case_types.Heading(name=name, about=about, rule_ids=cited)
@@ -210,26 +212,22 @@ def parse_breaks(term: dict[str, terms.Term], steps: int) -> case_types.Breaks:
 
 def parse_scope_step(number: int, term: dict[str, terms.Term]) -> case_types.ScopeStep:
     """Parse one step of a case that runs in a scope. Raises StepError."""
-    try:
+    with in_step(number):
         reject_unknown_keys(term, SCOPE_STEP_KEYS, "the step")
         expected = fields(term.get("state", {}), "state")
         name = text(field(term, "step", ""), "step")
         outcome = text(term["outcome"], "outcome") if "outcome" in term else None
         state = {path: restore_none(value) for path, value in expected.items()}
         return case_types.ScopeStep(step=name, outcome=outcome, state=state)
-    except terms.MalformedError as error:
-        raise StepError(number, str(error)) from None
 
 
 def parse_call_step(number: int, term: dict[str, terms.Term]) -> case_types.AnyStep:
     """Parse a step that calls a frontend, delivers or loses a message, or changes a replica."""
-    try:
+    with in_step(number):
         if "replica" in term:
             return parse_replica_step(term)
         verbs = [verb for verb in case_types.VERBS if verb in term]
         return parse_message_step(term, verbs[0]) if verbs else parse_frontend_call(term)
-    except terms.MalformedError as error:
-        raise StepError(number, str(error)) from None
 
 
 def parse_message_step(term: dict[str, terms.Term], verb: case_types.Verb) -> MessageStep:
@@ -282,13 +280,11 @@ def parse_frontend_call(term: dict[str, terms.Term]) -> case_types.CallStep:
     """Parse a step that calls a frontend, and validate the names of its arguments."""
     reject_unknown_keys(term, CALL_STEP, "the step")
     name = text(field(term, "call", ""), "call")
-    if name not in CALLS:
-        raise terms.MalformedError(unknown("call", name, sorted(CALLS)))
+    terms.require_known("call", name, sorted(CALLS))
     args = fields(restore_none(term.get("args", {})), "args")
-    known = CALLS[name].known - {"fault"}
+    known = sorted(CALLS[name].known - {"fault"})
     for key in args:
-        if key not in known:
-            raise terms.MalformedError(unknown(f"argument of {name} called", key, sorted(known)))
+        terms.require_known(f"argument of {name} called", key, known)
     missing = sorted(CALLS[name].required - args.keys())
     if missing:
         raise terms.MalformedError(f"args.{missing[0]} is missing")
@@ -333,12 +329,10 @@ def parse_expectations(term: dict[str, terms.Term]) -> dict[str, terms.Term]:
     return found
 
 
-def reject_unknown_keys(term: dict[str, terms.Term], known: Iterable[str], name: str) -> None:
+def reject_unknown_keys(term: dict[str, terms.Term], known: Collection[str], name: str) -> None:
     """Raise MalformedError for an unknown key, and suggest the closest known one."""
-    allowed = list(known)
     for key in term:
-        if key not in allowed:
-            raise terms.MalformedError(unknown(f"key of {name} called", key, allowed))
+        terms.require_known(f"key of {name} called", key, known)
 
 
 BARE = re.compile(r"[A-Za-z0-9_-]+")
@@ -346,122 +340,62 @@ BARE = re.compile(r"[A-Za-z0-9_-]+")
 
 def case_to_toml(case: Case) -> str:
     """Serialize a case as the TOML text of a case file."""
-    return "\n".join(_case_lines(case)) + "\n"
+    heading, breaks = case.heading, case.breaks
+    optional = _given(about=heading.about or None, clauses=[*heading.rule_ids] or None)
+    blocks = [_toml_lines({"format": case_types.FORMAT, "name": heading.name, **optional})]
+    tables = _setup_tables(case)
+    if breaks is not None:
+        tables["breaks"] = _given(law=breaks.invariant, step=breaks.step, loop=breaks.loop)
+    blocks += (f"[{name}]\n{_toml_lines(table)}" for name, table in tables.items())
+    blocks += map(_step_block, case.steps) if case.steps else ["steps = []\n"]
+    return "\n".join(blocks)
 
 
-def _case_lines(case: Case) -> Iterator[str]:
-    heading = case.heading
-    yield f"format = {toml_value(case_types.FORMAT)}"
-    yield f"name = {toml_value(heading.name)}"
-    if heading.about:
-        yield f"about = {toml_value(heading.about)}"
-    if heading.rule_ids:
-        yield f"clauses = {toml_value(list(heading.rule_ids))}"
-    yield ""
-    if isinstance(case, case_types.TargetCase):
-        yield from _target_lines(case)
-    else:
-        name = "world" if isinstance(case, ScopeCase) else "plane"
-        yield from _toml_table(name, _setup_table(case))
-    if case.breaks is not None:
-        said: dict[str, terms.Term] = {"law": case.breaks.invariant, "step": case.breaks.step}
-        if case.breaks.loop is not None:
-            said["loop"] = case.breaks.loop
-        yield ""
-        yield from _toml_table("breaks", said)
-    if not case.steps:
-        yield ""
-        yield "steps = []"
-    for step in case.steps:
-        yield ""
-        yield from _step_lines(step)
-
-
-def _target_lines(case: case_types.TargetCase) -> Iterator[str]:
-    """Yield a case's `[target]` table, and its settings as a table of their own."""
-    layout = dict(case.layout)
-    settings = layout.pop("settings") if isinstance(layout.get("settings"), dict) else None
-    yield from _toml_table("target", ({"defect": case.defect} if case.defect else {}) | layout)
-    if isinstance(settings, dict):
-        yield ""
-        yield from _toml_table("target.settings", settings)
-
-
-def _setup_table(case: ScopeCase | case_types.CallCase) -> dict[str, terms.Term]:
-    """Return the content of a case's `[world]` or `[plane]` table."""
+def _setup_tables(case: Case) -> dict[str, Mapping[str, terms.Term]]:
+    """Return a case's `[world]`, its `[plane]`, or its `[target]` with the settings apart."""
     if isinstance(case, ScopeCase):
-        setup = case.setup
-        named: dict[str, terms.Term] = {
-            "scope": setup.scope,
-            "defect": setup.defect,
-            "finding": setup.finding,
-            "remedy": setup.remedy,
-        }
-        return {key: value for key, value in named.items() if value is not None}
-    return trace.encode_plane(case.plane)
+        return {"world": _given(**asdict(case.setup))}
+    if isinstance(case, case_types.CallCase):
+        return {"plane": trace.encode_plane(case.plane)}
+    target = _given(defect=case.defect or None) | dict(case.layout)
+    if isinstance(settings := target.get("settings"), dict):
+        del target["settings"]
+        return {"target": target, "target.settings": settings}
+    return {"target": target}
 
 
-def _toml_table(name: str, content: Mapping[str, terms.Term]) -> Iterator[str]:
-    yield f"[{name}]"
-    for key, value in content.items():
-        yield f"{toml_key(key)} = {toml_value(value)}"
+def _step_block(step: case_types.ScopeStep | case_types.AnyStep | Mapping[str, terms.Term]) -> str:
+    """Return the TOML of a step. The values that it expects by path get tables of their own."""
+    # A step of the target is a plain table already.
+    table = dict(step) if isinstance(step, Mapping) else _step_table(step)
+    by_path = {key: fields(table.pop(key), key) for key in BY_PATH if table.get(key)}
+    below = (f"[steps.{key}]\n{_toml_lines(paths)}" for key, paths in by_path.items())
+    return f"[[steps]]\n{_toml_lines(table)}{''.join(below)}"
 
 
-def _step_lines(
-    step: case_types.ScopeStep | case_types.AnyStep | Mapping[str, terms.Term],
-) -> Iterator[str]:
-    # A step of the target is a plain table. The extra brackets give it the header `[[steps]]`.
-    if isinstance(step, Mapping):
-        yield from _toml_table("[steps]", step)
-        return
-    yield "[[steps]]"
-    if isinstance(step, case_types.ScopeStep):
-        yield f"step = {toml_value(step.step)}"
-        if step.outcome is not None:
-            yield f"outcome = {toml_value(step.outcome)}"
-        if step.state:
-            yield from _toml_table("steps.state", step.state)
-        return
-    yield from _action_lines(step)
-    if step.keep is not None:
-        yield f"keep = {toml_value(step.keep)}"
-    if not isinstance(step, ReplicaStep) and step.answers:
-        yield f"answers = {toml_value(dict(step.answers))}"
-    yield from _expectation_lines(step.expected)
-
-
-def _action_lines(step: case_types.AnyStep) -> Iterator[str]:
-    """Yield the TOML lines that say what a step does, without what it expects."""
+def _step_table(step: case_types.ScopeStep | case_types.AnyStep) -> dict[str, terms.Term]:
+    """Return what a step does and expects, without the keys that have their defaults."""
     match step:
+        case case_types.ScopeStep():
+            return _given(step=step.step, outcome=step.outcome, state=dict(step.state) or None)
         case case_types.CallStep():
-            yield f"frontend = {toml_value(step.frontend)}"
-            yield f"call = {toml_value(step.call)}"
-            if step.args:
-                yield f"args = {toml_value(dict(step.args))}"
+            table = _given(frontend=step.frontend, call=step.call, args=dict(step.args) or None)
         case MessageStep():
-            yield f"{step.verb} = {toml_value(step.message)}"
-            if step.item:
-                yield f"item = {step.item}"
-            if step.now:
-                yield f"now = {step.now}"
-            if step.again:
-                yield "again = true"
+            table = {step.verb: step.message}
+            table |= _given(item=step.item or None, now=step.now or None, again=step.again or None)
         case ReplicaStep():
-            yield f"replica = {toml_value(step.replica)}"
-            yield f"segment = {toml_value(step.segment)}"
-            yield "fenced = true" if step.fenced else f"holds = {toml_value(step.holds)}"
+            table = {"replica": step.replica, "segment": step.segment}
+            table |= {"fenced": True} if step.fenced else {"holds": step.holds}
+    answers = None if isinstance(step, ReplicaStep) else dict(step.answers)
+    return table | _given(keep=step.keep, answers=answers or None) | dict(step.expected)
 
 
-def _expectation_lines(expected: Mapping[str, terms.Term]) -> Iterator[str]:
-    """Yield the TOML lines that say what a step expects."""
-    tables = [key for key in ("reply_at", "state", "plane", "store") if expected.get(key)]
-    for key, value in expected.items():
-        if key not in tables:
-            yield f"{key} = {toml_value(value)}"
-    for key in tables:
-        value = expected[key]
-        assert isinstance(value, dict), "a state is expected by path"
-        yield from _toml_table(f"steps.{key}", value)
+def _given(**values: terms.Term) -> dict[str, terms.Term]:
+    return {key: value for key, value in values.items() if value is not None}
+
+
+def _toml_lines(table: Mapping[str, terms.Term]) -> str:
+    return "".join(f"{toml_key(key)} = {toml_value(value)}\n" for key, value in table.items())
 
 
 def toml_value(term: terms.Term) -> str:

@@ -184,7 +184,12 @@ def parse_deviation(term: terms.Term, name: str) -> Deviation:
     }
     if (words["call"], words["rule"]) not in RULES:
         raise terms.wrong_value(f"{name}.rule", f"a rule of {words['call']}", words["rule"])
-    return Deviation(**{**words, "clause": parse_rule_id(found, name)})
+    try:
+        words["clause"] = clause_of(words["clause"]).id
+    except KeyError:
+        wanted = "a rule of the specification"
+        raise terms.wrong_value(f"{name}.clause", wanted, words["clause"]) from None
+    return Deviation(**words)
 
 
 def required_text(found: dict[str, terms.Term], key: str, name: str) -> str:
@@ -193,12 +198,3 @@ def required_text(found: dict[str, terms.Term], key: str, name: str) -> str:
     if not words.strip():
         raise terms.MalformedError(f"{name}.{key} is blank")
     return words
-
-
-def parse_rule_id(found: dict[str, terms.Term], name: str) -> str:
-    """Return a deviation's rule id; raise MalformedError if the specification lacks it."""
-    named = required_text(found, "clause", name)
-    try:
-        return clause_of(named).id
-    except KeyError:
-        raise terms.wrong_value(f"{name}.clause", "a rule of the specification", named) from None

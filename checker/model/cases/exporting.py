@@ -11,17 +11,16 @@ from malachi_model.checker.model.cases import case_files
 from malachi_model.checker.model.cases.call_cases import new_call_run, run_call_case
 from malachi_model.checker.model.cases.case_types import Breaks, CallCase, Heading, ScopeCase
 from malachi_model.checker.model.cases.counterexample_calls import has_ring_changed, transcript_of
-from malachi_model.checker.model.cases.machine import MadeCall, recording_lines
-from malachi_model.checker.model.cases.recordings import Preamble
+from malachi_model.checker.model.cases.machine import CaseCaller, recording_lines
 from malachi_model.checker.model.cases.scope_cases import new_scope_run
 from malachi_model.checker.model.common.terms import MalformedError, Term
+from malachi_model.checker.model.common.wire_codecs import UNIT, encode_bigint
 from malachi_model.checker.model.malachi.mechanisms.variables import CommandResult
 from malachi_model.checker.model.malachi.scopes.naming import is_scripted
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
 
 FORMAT_PAGE = "https://apalache-mc.org/docs/adr/015adr-trace.html"
-UNIT: Term = {"#tup": []}
 RELEASED_TAGS: Mapping[type, str] = {CommandResult: "Told"}
 """The tags that differ from the name of their class. Readers of exported traces match on tags."""
 
@@ -79,7 +78,7 @@ def encode_value(value: object) -> Term:  # noqa: C901, PLR0911 - one case for e
         case Enum():
             return {"tag": value.name, "value": UNIT}
         case int():
-            return {"#bigint": str(value)}
+            return encode_bigint(value)
         case None:
             return {"tag": "None", "value": UNIT}
         case bytes():
@@ -146,7 +145,7 @@ def export_trace(model: Model, trace: Trace, name: str, about: str) -> ExportedR
     content = trace_in_itf(states, labels, f"{SOURCE} {model.name}", f"{name}: {said}", trace.loop)
     try:
         recorded = transcript_of(model, trace, name)
-        calls = as_recording(recorded.caller.header, recorded.caller.called)
+        calls = as_recording(recorded.caller)
         exported = ExportedRun(itf_text(content), calls, mismatch_at=recorded.mismatch_at)
     except MalformedError as error:
         exported = ExportedRun(itf_text(content), None, str(error))
@@ -181,17 +180,16 @@ def export_case(case: CallCase | ScopeCase) -> ExportedRun:
         return export_trace(run.model, run.trace(), heading.name, heading.about)
     made = new_call_run(case)
     result = made.result()
-    states: Sequence[State] = made.states
     phrases = [taken.said for taken in result.taken]
-    content = trace_in_itf(states, phrases, SOURCE, f"{heading.name}: {heading.about}")
-    if made.caller.unrecorded:
-        return ExportedRun(itf_text(content), None, made.caller.unrecorded)
+    content = trace_in_itf(made.states, phrases, SOURCE, f"{heading.name}: {heading.about}")
     try:
-        return ExportedRun(itf_text(content), as_recording(made.caller.header, made.caller.called))
+        return ExportedRun(itf_text(content), as_recording(made.caller))
     except MalformedError as error:
         return ExportedRun(itf_text(content), None, str(error))
 
 
-def as_recording(header: Preamble, called: Sequence[MadeCall]) -> str:
-    """Serialize a header and calls as a recording in JSON Lines."""
-    return "".join(dumps(line) + "\n" for line in recording_lines(header, called))
+def as_recording(caller: CaseCaller) -> str:
+    """Serialize the calls so far as a recording in JSON Lines. Raises MalformedError."""
+    if caller.unrecorded:
+        raise MalformedError(caller.unrecorded)
+    return "".join(dumps(line) + "\n" for line in recording_lines(caller.header, caller.called))

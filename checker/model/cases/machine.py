@@ -85,18 +85,14 @@ class Testbed:
     """The simulated cluster of one recording or case: frontends, control plane and stores."""
 
     backend: Backend
-    repairs: frozenset[str] = frozenset()
+    empty: View
+    """The initial control plane, which each frontend starts from in the mode `memory`."""
+    repairs: frozenset[str]
     frontends: dict[str, Frontend] = field(default_factory=dict)
     opened: dict[str, tuple[Options, bool]] = field(default_factory=dict)
     """The options that each frontend was last opened with, and whether it keeps a journal."""
     snapshots: dict[str, View] = field(default_factory=dict)
     """Saved snapshots of the control plane, by name."""
-    empty: View = field(init=False)
-    """The control plane before anything happened."""
-
-    def __post_init__(self) -> None:
-        """Keep the initial control plane, which each frontend starts from in the mode `memory`."""
-        self.empty = self.backend.authority
 
     @property
     def rules(self) -> Rules:
@@ -105,15 +101,8 @@ class Testbed:
 
     def copy(self) -> "Testbed":
         """Return a cluster in the same state, on which calls leave this one unchanged."""
-        other = Testbed(
-            self.backend,
-            self.repairs,
-            dict(self.frontends),
-            dict(self.opened),
-            dict(self.snapshots),
-        )
-        other.empty = self.empty
-        return other
+        tables = dict(self.frontends), dict(self.opened), dict(self.snapshots)
+        return Testbed(self.backend, self.empty, self.repairs, *tables)
 
     def front(self, name: str) -> Frontend:
         """Return the named frontend. Raises MalformedError if it is not open."""
@@ -144,7 +133,8 @@ class Testbed:
 def new_testbed(header: Preamble) -> Testbed:
     """Return the simulated cluster in the initial state that a recording's header describes."""
     backend = new_backend(header.plane.mode, header.plane.vnodes, Map(header.plane.policies))
-    return Testbed(replace(backend, repairs=header.repairs & OF_PLANE), header.repairs)
+    backend = replace(backend, repairs=header.repairs & OF_PLANE)
+    return Testbed(backend, backend.authority, header.repairs)
 
 
 @dataclass(slots=True)

@@ -358,24 +358,15 @@ def find_recordings(paths: Paths) -> FoundRecordings:
     return found
 
 
-def as_path_list(paths: Paths) -> list[str]:
+def as_path_list(paths: object) -> list[str]:
     """Return one path or several as a list of strings. Raises TypeError for anything else."""
-    several = [paths] if isinstance(paths, str | bytes | Path) else paths
-    if not isinstance(several, Iterable):
-        raise not_a_path_error(paths)
-    return [path_text(path) for path in several]
-
-
-def path_text(path: object) -> str:
-    """Return a path as a string. Raises TypeError if it is not a path."""
-    if not isinstance(path, str | Path):
-        raise not_a_path_error(path)
-    return str(path)
-
-
-def not_a_path_error(what: object) -> TypeError:
-    """Return the TypeError for an argument that is not a path."""
-    return TypeError(f"a recording is given as str or Path, not as {type(what).__name__}")
+    several: list[object] = [paths]
+    if isinstance(paths, Iterable) and not isinstance(paths, str | bytes):
+        several = list(paths)
+    for path in several:
+        if not isinstance(path, str | Path):
+            raise TypeError(f"a recording is given as str or Path, not as {type(path).__name__}")
+    return list(map(str, several))
 
 
 def why_invalid_path(path: str) -> str | None:

@@ -25,7 +25,7 @@ from malachi_model.checker.model.cases.machine import (
     new_testbed,
     runner_with,
 )
-from malachi_model.checker.model.cases.recordings import CallLine, InputProblem, Preamble, Recording
+from malachi_model.checker.model.cases.recordings import CallLine, InputProblem, Recording
 from malachi_model.checker.model.cases.request_faults import recorded_faults
 from malachi_model.checker.model.cases.value_paths import MISSING, Divergence, differences
 from malachi_model.checker.model.common.terms import MalformedError, Term
@@ -82,40 +82,29 @@ class LastSeen:
         return True
 
 
-@dataclass(frozen=True, slots=True)
-class Replayed:
-    """The result of replaying one call."""
-
-    places: tuple[Divergence, ...] = ()
-    """Every difference between the recorded call and the reference."""
-    known: Deviation | None = None
-    """The known deviation that explains all the differences, if any."""
-    lacking: str | None = None
-    """The required repair whose absence explains all the differences, if any."""
-
-
-AGREES = Replayed()
-
-
 def replay_call(
-    machine: Testbed, call: CallLine, seen: LastSeen, known: Iterable[Deviation] = ()
-) -> Replayed:
-    """Replay one recorded call on the reference, and return how the two differ.
+    file: str, machine: Testbed, call: CallLine, seen: LastSeen, known: Iterable[Deviation]
+) -> "CallDifference | KnownDeviation | None":
+    """Replay one recorded call on the reference, and return how the two differ, if they do.
 
     After a difference, the replay continues from the recorded state.
     """
-    entry = call_spec_named(call.call)
-    entry.check_args(call.args)
+    call_spec_named(call.call).check_args(call.args)
     seen.update(call)
     backend, front = machine.backend, machine.frontends.get(call.frontend)
     places = call_differences(machine, call, seen)
     if not places or (front is not None and try_alternatives(machine, call, seen, backend, front)):
-        return AGREES
-    kinds = (each for each in known if try_deviation(each, machine, call, seen, places[0]))
-    explaining = next(kinds, None)
-    lacking = None if front is None else lacking_repair(machine, call, seen, backend, front)
+        return None
+    rule_id = rule_id_of(call, places[0], backend.mode)
+    symptom = call.call, value_paths.without_indices(places[0].path), rule_id
+    fitting = (each for each in known if (each.call, each.path, each.clause) == symptom)
+    kind = next((it for it in fitting if not call_differences(machine, call, seen, it.run)), None)
+    if front is not None and (lacking := lacking_repair(machine, call, seen, backend, front)):
+        rule_id = REPAIRS[lacking].rule_id
     adopt_recorded_state(machine, call, seen)
-    return Replayed(places, explaining, lacking)
+    if kind is not None:
+        return KnownDeviation(file, call.n, kind.name, kind.clause)
+    return CallDifference(file, call.line, call.n, call.frontend, call.call, rule_id, places)
 
 
 def lacking_repair(
@@ -160,18 +149,6 @@ def try_alternatives(
             return True
     machine.backend, machine.frontends[call.frontend] = after
     return False
-
-
-def try_deviation(
-    kind: Deviation, machine: Testbed, call: CallLine, seen: LastSeen, first: Divergence
-) -> bool:
-    """Return whether a known deviation explains a mismatch; replaying it may change `machine`."""
-    return (
-        kind.call == call.call
-        and kind.path == value_paths.without_indices(first.path)
-        and kind.clause == rule_id_of(call, first, machine.backend.mode)
-        and not call_differences(machine, call, seen, kind.run)
-    )
 
 
 def call_differences(
@@ -476,45 +453,29 @@ def replay_recording(trace: Recording, tally: ReplayResult) -> None:
     repairs = header.repairs | tally.repairs
     tally.repair_sets.add(repairs)
     running, seen = new_testbed(replace(header, repairs=repairs)), LastSeen()
-    stem = trace.path.stem
-    is_pinned = is_in_deviation_table(header, stem, tally.deviations)
-    known = tally.deviations.entries_for(header.implementation)
+    file, stem, table = str(trace.path), trace.path.stem, tally.deviations
+    known = table.entries_for(header.implementation)
     made: list[str] = []
-    with blaming_rules(lambda: FailedRun(str(trace.path), tuple(made))):
+    with blaming_rules(lambda: FailedRun(file, tuple(made))):
         for call in trace.read_calls():
             made.append(intern(f"{call.frontend}: {call.call}"))
-            judged = replay_call(running, call, seen, known)
+            match replay_call(file, running, call, seen, known):
+                case None:
+                    tally.agree += 1
+                case KnownDeviation() as deviation:
+                    tally.known.append(deviation)
+                case difference:
+                    tally.differences.append(difference)
             tally.calls += 1
-            tally_call(trace, call, tally, header, judged)
-    calls = len(made)
-    pinned = tally.deviations.recordings[stem] if is_pinned else calls
-    if is_pinned:
+    if header.implementation == table.implementation and stem in table.recordings:
         tally.pinned.add(stem)
-    if calls != pinned:
-        problem = InputProblem(str(trace.path), None, wrong_length_text(calls, pinned))
-        tally.malformed.append(problem)
-    if not calls:
-        tally.unselected.append(
-            InputProblem(str(trace.path), None, "holds no call: nothing to replay")
-        )
-    elif not trace.is_ended and not is_pinned:
-        tally.without_footer.append(InputProblem(str(trace.path), None, WITHOUT_FOOTER))
-
-
-def tally_call(
-    trace: Recording, call: CallLine, tally: ReplayResult, header: Preamble, judged: Replayed
-) -> None:
-    """Count a replayed call as matching, as a known deviation, or as unexplained."""
-    if not judged.places:
-        tally.agree += 1
-    elif judged.known is not None:
-        kind = judged.known
-        tally.known.append(KnownDeviation(str(trace.path), call.n, kind.name, kind.clause))
-    else:
-        mismatch = call_mismatch(trace, header, call, judged.places)
-        if judged.lacking is not None:
-            mismatch = replace(mismatch, clause=REPAIRS[judged.lacking].rule_id)
-        tally.differences.append(mismatch)
+        if len(made) != table.recordings[stem]:
+            reason = wrong_length_text(len(made), table.recordings[stem])
+            tally.malformed.append(InputProblem(file, None, reason))
+    elif made and not trace.is_ended:
+        tally.without_footer.append(InputProblem(file, None, WITHOUT_FOOTER))
+    if not made:
+        tally.unselected.append(InputProblem(file, None, "holds no call: nothing to replay"))
 
 
 def wrong_length_text(calls: int, pinned: int) -> str:
@@ -522,23 +483,3 @@ def wrong_length_text(calls: int, pinned: int) -> str:
     if calls < pinned:
         return f"ends after {calls} of {pinned} calls"
     return f"has {calls} calls, and the table of known deviations knows {pinned} of it"
-
-
-def is_in_deviation_table(header: Preamble, stem: str, deviations: Deviations) -> bool:
-    """Return whether the table of known deviations lists this recording."""
-    return header.implementation == deviations.implementation and stem in deviations.recordings
-
-
-def call_mismatch(
-    trace: Recording, header: Preamble, call: CallLine, places: tuple[Divergence, ...]
-) -> CallDifference:
-    """Describe a recorded call's mismatch, with the rule that its first difference breaks."""
-    return CallDifference(
-        file=str(trace.path),
-        line=call.line,
-        n=call.n,
-        frontend=call.frontend,
-        call=call.call,
-        clause=rule_id_of(call, places[0], header.plane.mode),
-        places=places,
-    )

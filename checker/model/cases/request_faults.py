@@ -130,8 +130,7 @@ def with_quorum_faults(faults: Faults, exchanges: Iterable[RoundTrip]) -> Faults
 def decode_answers(answers: Mapping[str, terms.Term]) -> Faults:
     """Decode a step's `answers` table, which overrides the answers to its requests, into faults."""
     for key in answers:
-        if key not in KINDS:
-            raise terms.MalformedError(unknown("kind of effect called", key, KINDS))
+        terms.require_known("kind of effect called", key, KINDS)
     return tuple(
         each for kind in KINDS if kind in answers for each in _faults_of_kind(kind, answers[kind])
     )
@@ -158,10 +157,7 @@ def _decode_answer(kind: Kind, term: terms.Term) -> Injected | None:
         return None if word is None else Injected(kind, None, ANSWERS[kind](word[0], name), word[1])
     given = fields(term, name)
     for key in given:
-        if key not in {*SHAPES, *BESIDES}:
-            raise terms.MalformedError(
-                unknown(f"answer to {kind} called", key, (*SHAPES, *BESIDES))
-            )
+        terms.require_known(f"answer to {kind} called", key, (*SHAPES, *BESIDES))
     shapes = [key for key in SHAPES if key in given]
     if len(shapes) != 1:
         raise terms.MalformedError(f"{name} needs one of {', '.join(SHAPES)}")

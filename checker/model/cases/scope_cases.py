@@ -1,12 +1,13 @@
 """Runs a case whose steps are those of a scope's model."""
 
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import Any
 
 from malachi_model.checker.model.cases import case_types
-from malachi_model.checker.model.cases.case_files import StepError
+from malachi_model.checker.model.cases.case_files import StepError, in_step
 from malachi_model.checker.model.cases.case_types import CaseMismatch, CaseResult, ScopeStep, Setup
 from malachi_model.checker.model.cases.old_labels import (
     accepted_wordings,
@@ -14,7 +15,7 @@ from malachi_model.checker.model.cases.old_labels import (
     is_same_value,
 )
 from malachi_model.checker.model.cases.value_paths import text_at
-from malachi_model.checker.model.common.terms import MalformedError, Term
+from malachi_model.checker.model.common.terms import MalformedError, Term, require_known
 from malachi_model.checker.model.malachi.counterexamples.catalogue import (
     COUNTEREXAMPLES,
     KnownCounterexample,
@@ -40,7 +41,6 @@ from malachi_model.checker.search.model import (
     Model,
     Outcome,
     Parts,
-    ProgressGoal,
     Step,
     StepLaw,
 )
@@ -196,12 +196,11 @@ def check_names(case: case_types.ScopeCase, model: Model) -> None:
     for number, taken in enumerate(case.steps, 1):
         if taken.step not in steps:
             raise StepError(number, unknown(f"step of {model.name} called", taken.step, steps))
+    if case.breaks is None:
+        return
     invariants = [invariant.name for invariant in all_invariants_as_broken(model)]
-    if case.breaks is not None and case.breaks.invariant not in invariants:
-        raise MalformedError(
-            unknown(f"invariant of {model.name} called", case.breaks.invariant, invariants)
-        )
-    if case.breaks is not None and case.breaks.loop is not None:
+    require_known(f"invariant of {model.name} called", case.breaks.invariant, invariants)
+    if case.breaks.loop is not None:
         goals = [goal.name for goal in model.progress if goal.kind == "inevitable"]
         if case.breaks.invariant not in goals:
             raise MalformedError(
@@ -217,14 +216,9 @@ def label_words(label: str) -> set[str]:
 
 def all_invariants_as_broken(model: Model) -> list[InvariantReport]:
     """Return a `broken` report for each invariant, liveness goal and dead-end check of a model."""
-    invariants: list[Law | StepLaw | ProgressGoal] = [
-        *model.laws,
-        *model.step_laws,
-        *model.progress,
-    ]
     judged = [
         InvariantReport(invariant.name, invariant.clause, invariant.sentence, "broken")
-        for invariant in invariants
+        for invariant in all_checks(model)
     ]
     if model.accepting is not None:
         rest = model.accepting
@@ -318,10 +312,8 @@ class ScopeRun:
         """Compare a state with the step's expected values, and record each mismatch."""
         displayed = self.show(after)
         for path, value in taken.state.items():
-            try:
+            with in_step(number):
                 got, expected = text_at(displayed, path), shown(value)
-            except MalformedError as error:
-                raise StepError(number, str(error)) from None
             if not is_same_value(path, expected, got):
                 said = self.moves[-1].label
                 self.mismatches.append(CaseMismatch(number, said, path, expected, got))
@@ -369,23 +361,15 @@ class ScopeRun:
         """Yield the expected liveness violation or dead end, if the run really shows it."""
         trace = self.trace()
         goal = next((one for one in self.model.progress if one.name == trace.law.name), None)
-        rest = self.model.accepting if trace.law.name == NO_DEAD_END else None
-        try:
+        with suppress(InternalError):  # The run does not show it.
             if goal is not None:
-                self.confirm_goal_missed(trace, goal)
-            elif rest is not None:
-                confirm_dead_end(self.model, trace, rest)
-        except InternalError:
-            return
-        if goal is not None or rest is not None:
+                confirm = confirm_lasso if goal.kind == "inevitable" else confirm_unreachable
+                confirm(self.model, trace, goal)
+            elif trace.law.name == NO_DEAD_END and self.model.accepting is not None:
+                confirm_dead_end(self.model, trace, self.model.accepting)
+            else:
+                return
             yield self.violation_of(trace.law)
-
-    def confirm_goal_missed(self, trace: Trace, goal: ProgressGoal) -> None:
-        """Raise InternalError unless the trace really shows that the goal is never reached."""
-        if goal.kind == "inevitable":
-            confirm_lasso(self.model, trace, goal)
-        else:
-            confirm_unreachable(self.model, trace, goal)
 
 
 def case_of(

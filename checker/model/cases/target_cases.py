@@ -10,7 +10,7 @@ from dataclasses import replace
 from typing import NamedTuple, assert_never
 
 from malachi_model.checker.model.cases import case_types
-from malachi_model.checker.model.cases.case_files import StepError
+from malachi_model.checker.model.cases.case_files import StepError, in_step
 from malachi_model.checker.model.cases.case_types import CaseResult, Heading, TargetCase
 from malachi_model.checker.model.common.terms import MalformedError, Term, fields, text
 from malachi_model.checker.model.target.defects.catalogue import (
@@ -106,14 +106,12 @@ def script_of(case: TargetCase) -> Script:
     steps, replies = [], {}
     for number, written in enumerate(case.steps, 1):
         term: dict[str, Term] = dict(written)
-        try:
+        with in_step(number):
             text(term.pop("about", ""), "about")
             if term.get("type") == actions.Ask.__name__ and "reply" in term:
                 replies[number] = codecs.of(Result).decode(term.pop("reply"), "reply")
             steps.append(codecs.of(Step).decode(term, "step"))
             _check_suspects(steps[-1], layout)
-        except MalformedError as error:
-            raise StepError(number, str(error)) from None
     return Script(layout, tuple(steps), replies)
 
 

@@ -46,20 +46,13 @@ def without_indices(path: str) -> str:
 def differences(path: str, expected: Term, observed: Term) -> Iterator[Divergence]:
     """Yield each difference between two JSON values, with its path prefixed by `path`."""
     if isinstance(expected, dict) and isinstance(observed, dict):
-        yield from diff_objects(path, expected, observed)
+        for key in [*expected, *sorted(observed.keys() - expected.keys())]:
+            below = f"{path}.{key}" if path else key
+            yield from differences(below, expected.get(key, MISSING), observed.get(key, MISSING))
     elif isinstance(expected, list) and isinstance(observed, list):
         yield from diff_lists(path, expected, observed)
     elif expected != observed or isinstance(expected, bool) is not isinstance(observed, bool):
         yield Divergence(path, expected, observed)
-
-
-def diff_objects(
-    path: str, expected: dict[str, Term], observed: dict[str, Term]
-) -> Iterator[Divergence]:
-    """Yield the differences between two objects. Fields that only `observed` has come last."""
-    for key in [*expected, *sorted(observed.keys() - expected.keys())]:
-        below = f"{path}.{key}" if path else key
-        yield from differences(below, expected.get(key, MISSING), observed.get(key, MISSING))
 
 
 def diff_lists(path: str, expected: list[Term], observed: list[Term]) -> Iterator[Divergence]:
@@ -117,9 +110,7 @@ def text_at(variables: Mapping[str, object], path: str) -> str:
     Raises MalformedError if the path's first name is unknown. If only a later name is missing,
     returns the string `nothing`.
     """
-    roots = [
-        name for name in variables if path == name or path.startswith((f"{name}.", f"{name}["))
-    ]
+    roots = [name for name in variables if is_path_prefix(name, path)]
     if not roots:
         raise MalformedError(unknown("variable called", path, variables))
     root = max(roots, key=len)

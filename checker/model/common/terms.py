@@ -6,12 +6,13 @@ A value is validated when it is read as a particular type, and every error names
 import json
 import re
 from codecs import BOM_UTF8
+from collections.abc import Collection
 from typing import TypeAlias
 
 import orjson
 
 from malachi_model.checker.support.inputs import STRICT, UnreadableError, is_too_deep, parse_line
-from malachi_model.checker.support.wording import printable
+from malachi_model.checker.support.wording import printable, unknown
 
 Term: TypeAlias = "bool | int | str | list[Term] | dict[str, Term] | None"
 """A JSON value without floats. A float in a file is rejected where a number is expected."""
@@ -89,9 +90,14 @@ def field(term: dict[str, Term], key: str, name: str) -> Term:
 
 def check_known_fields(term: dict[str, Term], names: frozenset[str], name: str) -> None:
     """Raise MalformedError if the object has a field that is not in `names`."""
-    unknown = term.keys() - names
-    if unknown:
-        raise MalformedError(f"{name} has the unknown field {describe(min(unknown))}")
+    if others := term.keys() - names:
+        raise MalformedError(f"{name} has the unknown field {describe(min(others))}")
+
+
+def require_known(kind: str, name: str, known: Collection[str]) -> None:
+    """Raise MalformedError for a name that is not in `known`, and suggest the closest ones."""
+    if name not in known:
+        raise MalformedError(unknown(kind, name, known))
 
 
 def wrong_value(name: str, wanted: str, term: Term) -> MalformedError:
