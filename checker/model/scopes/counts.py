@@ -137,10 +137,13 @@ def count_problem(scope: Scope, report: Report, *, is_resized: bool) -> str | No
             for each in (old, new)
         )
     lost = dict(_lost_coverage(old, new))
-    moved = (
-        [] if is_resized else [text for name, text in _changed_counts(old, new) if name not in lost]
-    )
-    found = [*lost.values(), *moved]
+    found = list(lost.values())
+    if not is_resized:
+        for name, now in new.items():
+            if name not in old:
+                found.append(f"{name} has no counts on record")
+            elif now != old[name] and name not in lost:
+                found.append(f"{name} has {now} (on record: {old[name]})")
     if not found:
         return None
     more = [f"and {len(found) - MOST_SHOWN} more"] if len(found) > MOST_SHOWN else []
@@ -199,17 +202,6 @@ def _lost_coverage(
             yield name, f"{name} is no longer checked"
         elif new[name].met == "0" != was.met:
             yield name, f"the precondition of {name} is no longer met"
-
-
-def _changed_counts(
-    old: Mapping[str, Counts], new: Mapping[str, Counts]
-) -> Iterator[tuple[str, str]]:
-    """Yield (name, message) for each invariant or bug whose counts are new or have changed."""
-    for name, now in new.items():
-        if name not in old:
-            yield name, f"{name} has no counts on record"
-        elif now != old[name]:
-            yield name, f"{name} has {now} (on record: {old[name]})"
 
 
 def record_counts(scope: Scope, report: Report) -> None:

@@ -10,6 +10,7 @@ from typing import NamedTuple
 from malachi_model.checker.model.common.scopes_file import (
     ScopeError,
     Table,
+    entry_mistakes,
     error_at,
     read_entries_of,
 )
@@ -23,12 +24,13 @@ from malachi_model.checker.model.malachi.scopes.building import (
     reject_impossible_faults,
 )
 from malachi_model.checker.model.malachi.scopes.idle_faults import idle_faults
+from malachi_model.checker.model.malachi.scopes.malachi_settings import malachi_mistakes
 from malachi_model.checker.model.malachi.scopes.naming import rules_for
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import formatter_of, scope_named
 from malachi_model.checker.model.scopes.target_scopes import bounds_of, target_model, target_scope
-from malachi_model.checker.model.scopes.validation import mistakes_in
 from malachi_model.checker.model.target.scopes.bounds import Bounds
+from malachi_model.checker.model.target.scopes.target_settings import network_mistakes
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Limits
 from malachi_model.checker.support.wording import DataFileError, unknown
@@ -95,6 +97,13 @@ def _settings_in(entries: Mapping[str, Table]) -> dict[str, ScopeSettings | Boun
                 name, entry["world"], all_settings
             )
     return found
+
+
+def mistakes_in(entry: Table) -> Iterator[tuple[str, str]]:
+    """Yield the mistakes that no entry of either protocol may have. Only the first is reliable."""
+    yield from entry_mistakes(entry)
+    yield from network_mistakes(entry)
+    yield from malachi_mistakes(entry)
 
 
 def _mistakes(name: str, entry: object) -> Iterator[tuple[str, str]]:
@@ -183,34 +192,25 @@ def _reject_impossible_faults(
     limits: Limits,
 ) -> None:
     """Raise DataFileError if the scope asks for a fault, or allows one, that happens in no run."""
+
+    def require_faults(name: str, tolerated: tuple[str, ...]) -> None:
+        def build(variant: ScopeSettings) -> Model:
+            build_whole = partial(_model, name, variant, tolerated)
+            return build_skipping(build_whole, without) if without else build_whole()
+
+        if (script := settings.script) is not None:
+            written = replace(settings, script=replace(script, acts=0, anytime=()))
+            reject_impossible_faults(name, written, rules_for(name, settings), without)
+        for word in idle_faults(table, settings, build, limits):
+            reason = f"what `{word}` allows happens in no run: take it out, or add what it can hit"
+            raise error_at(name, word, reason)
+
     stem = naming.parse_name(name).base
     with _locating_errors(file):
         try:
-            _require_faults(name, table, settings, tolerated, without, limits)
+            require_faults(name, tolerated)
         except ScopeError as error:
             if not naming.parse_name(name).repairs:
                 raise error_at(stem, error.words, error.reason) from None
             # To keep a fault from happening may be just what a repair is for.
-            all_bugs = tuple(bug.name for bug in PROTOCOL_BUGS)
-            _require_faults(stem, table, settings, all_bugs, without, limits)
-
-
-def _require_faults(
-    name: str,
-    table: Table,
-    settings: ScopeSettings,
-    tolerated: tuple[str, ...],
-    without: tuple[str, ...],
-    limits: Limits,
-) -> None:
-    def build(variant: ScopeSettings) -> Model:
-        build_whole = partial(_model, name, variant, tolerated)
-        return build_skipping(build_whole, without) if without else build_whole()
-
-    if (script := settings.script) is not None:
-        written = replace(script, acts=0, anytime=())
-        rules = rules_for(name, settings)
-        reject_impossible_faults(name, replace(settings, script=written), rules, without)
-    for word in idle_faults(table, settings, build, limits):
-        reason = f"what `{word}` allows happens in no run: take it out, or add what it can hit"
-        raise error_at(name, word, reason)
+            require_faults(stem, tuple(bug.name for bug in PROTOCOL_BUGS))

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Mapping
 from functools import cache
+from itertools import product
 
 from malachi_model.checker.model.malachi.scopes.naming import is_scripted
 from malachi_model.checker.model.scopes.scope_types import Scope
@@ -15,9 +16,7 @@ def idle_reasons() -> Mapping[tuple[str, str], str]:
     """Return the reasons in `idle.toml` why preconditions are never met, by (scope, invariant)."""
     found: dict[tuple[str, str], str] = {}
     for each in shipped_toml("malachi_model.checker.model.scopes", "idle.toml")["idle"]:
-        for pair in (
-            (scope, invariant) for scope in each["scopes"] for invariant in each["invariants"]
-        ):
+        for pair in product(each["scopes"], each["invariants"]):
             assert pair not in found, f"{pair} is listed twice"
             found[pair] = each["reason"]
     return found

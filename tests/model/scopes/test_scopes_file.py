@@ -8,7 +8,7 @@ from malachi_model.checker.model.common import scopes_file
 from malachi_model.checker.model.malachi.scopes import naming
 from malachi_model.checker.model.malachi.scopes.malachi_settings import read_entries
 from malachi_model.checker.model.scopes import scopes
-from malachi_model.checker.model.scopes.validation import mistakes_in
+from malachi_model.checker.model.scopes.own_scopes import mistakes_in
 from malachi_model.checker.support.wording import DataFileError
 
 

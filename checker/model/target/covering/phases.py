@@ -24,7 +24,7 @@ has built the scope's initial state, and `scope.asks` has all requests of the sc
 from collections.abc import Hashable, Iterator, Mapping
 from typing import NamedTuple
 
-from malachi_model.checker.model.target.covering.rounds import SliceEvent, subject_of
+from malachi_model.checker.model.target.covering.rounds import SliceEvent
 from malachi_model.checker.model.target.covering.system import CaughtUp, CopySummary, Note
 from malachi_model.checker.model.target.invariants.partial_healing import (
     partly_healed_after,
@@ -35,7 +35,12 @@ from malachi_model.checker.model.target.scopes.history_variables import Calls, F
 from malachi_model.checker.model.target.scopes.links import Arrival
 from malachi_model.checker.model.target.scopes.plain_scope import TargetScope
 from malachi_model.checker.model.target.scopes.scope_lines import TOPIC
-from malachi_model.checker.model.target.simulator.actions import DamageCopy, Restart, Stop
+from malachi_model.checker.model.target.simulator.actions import (
+    DamageCopy,
+    Restart,
+    Stop,
+    segment_id_in,
+)
 from malachi_model.reference.target.messages import (
     Absent,
     Append,
@@ -135,7 +140,7 @@ class TargetPhase(NamedTuple):
 
     def _binds(self, sender: Address, message: Message) -> bool:  # noqa: PLR0911 - one case for each kind
         """Whether a message commits its sender to something that a later step could contradict."""
-        is_about_active = subject_of(message) in self.active
+        is_about_active = segment_id_in(message) in self.active
         match message:
             case Inventory():
                 # A report binds only if the coordinator may move a replica because of it.

@@ -40,7 +40,7 @@ from malachi_model.checker.model.target.covering.read_cache import ReadCache, St
 from malachi_model.checker.model.target.scopes.links import Arrival, Offer, take_step
 from malachi_model.checker.model.target.scopes.plain_scope import TargetScope
 from malachi_model.checker.model.target.scopes.scope_lines import TOPIC
-from malachi_model.checker.model.target.simulator.actions import Fire, Restart
+from malachi_model.checker.model.target.simulator.actions import Fire, Restart, segment_id_in
 from malachi_model.checker.model.target.simulator.nodes import Node, crashed
 from malachi_model.checker.search.contract import model_error_from
 from malachi_model.checker.search.covering.node_sets import MOST_IN_AN_INBOX
@@ -153,14 +153,6 @@ class Walk(NamedTuple):
             system.post(arrival.sender, arrival.to, arrival.message) & ~sent
             for arrival in self.sent
         )
-
-
-def subject_of(message: Message) -> SegmentId | None:
-    """Return the segment that a message is about, if it is about one."""
-    # A message names its segment by an id, or carries the whole segment.
-    subject = getattr(message, "segment_id", None) or getattr(message, "segment", None)
-    subject = getattr(subject, "id", subject)
-    return subject if isinstance(subject, SegmentId) else None
 
 
 def possible_segments(scope: TargetScope) -> list[SegmentId]:
@@ -285,7 +277,7 @@ class FreeCoordinator:
 
 def _group_of(arrival: Arrival) -> tuple[Address, str, SegmentId | None]:
     """Return a message's sender, kind and segment. Messages that share these are alternatives."""
-    return arrival.sender, type(arrival.message).__name__, subject_of(arrival.message)
+    return arrival.sender, type(arrival.message).__name__, segment_id_in(arrival.message)
 
 
 EventNumbers = tuple[int, ...]
@@ -354,7 +346,7 @@ class CoordinatorSlice:
 
     def _is_about(self, message: Message) -> bool:
         """Whether a message concerns this slice. One that names no segment concerns every slice."""
-        return self.segment is None or subject_of(message) in (None, self.segment)
+        return self.segment is None or segment_id_in(message) in (None, self.segment)
 
     def _view_key(self, arrival: Arrival, topic: Topic, segment: SegmentId) -> Hashable:
         """Return what a view says about a segment. Views with the same key count as one.
@@ -374,7 +366,7 @@ class CoordinatorSlice:
             later = tuple(
                 message
                 for _, message in sends
-                if (subject := subject_of(message)) and subject >= segment
+                if (subject := segment_id_in(message)) and subject >= segment
             )
         except Exception:  # noqa: BLE001 - a round on this very view raises it again
             return arrival  # With itself as its key, the view is merged with no other.

@@ -54,7 +54,7 @@ situation that some run has to reach, or else the scope has not tested what it w
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import astuple, fields, is_dataclass
+from dataclasses import astuple, fields, is_dataclass, replace
 from itertools import islice
 from random import Random
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
@@ -221,7 +221,10 @@ class Attempt:
         self.scope, self.model, self.limits, self.method = scope, model, limits, method
         self._most_work: int | None = None
         invariants: list[Law | StepLaw] = [*model.laws, *model.step_laws]
-        self.invariants = {invariant.name: invariant for invariant in invariants}
+        self.invariants = {
+            it.name: InvariantReport(it.name, it.clause, it.sentence, "broken") for it in invariants
+        }
+        """For each invariant to check, the report that a counterexample to it carries."""
         if unknown := self.invariants.keys() - _names_of(scope.checker.invariants):
             raise ModelError(f"{model.name}: the covering search cannot check {min(unknown)}")
         # The user may have selected some invariants, and only those are in the model.
@@ -347,16 +350,13 @@ class Attempt:
     def _look_for_goals(self, state: State) -> None:
         """Remove from `unreached` each goal that this state shows and a real run confirms."""
         for goal, finder in list(self.unreached.items()):
-            if finder(state) is not None and self._is_reached(goal, state):
-                del self.unreached[goal]
-
-    def _is_reached(self, goal: Goal, state: State) -> bool:
-        """Whether a real run confirms a goal that was seen in a state. The run is kept if so."""
-        for replay in self._runs_to(goal, self.unreached[goal], state):
-            if goal.reached(*(replay.last[name] for name in goal.reads)):
-                self._runs_to_goals.append(replay)
-                return True
-        return False
+            if finder(state) is None:
+                continue
+            for replay in self._runs_to(goal, finder, state):
+                if goal.reached(*(replay.last[name] for name in goal.reads)):
+                    self._runs_to_goals.append(replay)
+                    del self.unreached[goal]
+                    break
 
     def _counterexample(self, state: State) -> Trace | None:
         """Return a shrunk real run for the violation in a state, or None if none is found."""
@@ -364,25 +364,16 @@ class Attempt:
         replay = next((candidate for candidate in replays if candidate.broken), None)
         if replay is None:
             return None
-        checked_invariant = self.invariants[replay.broken[0]]
-        replay = self.replayer.shrunk(
-            replay, lambda shorter: checked_invariant.name in shorter.broken
-        )
+        name = replay.broken[0]
+        replay = self.replayer.shrunk(replay, lambda shorter: name in shorter.broken)
         # As a second opinion, the simulator of the random runs has to object to the run too. It
         # does not know the invariants that are passed to the library's `check`.
         run = played(self.scope.wiring, replay.happenings)
-        if checked_invariant.name in _names_of(SAFETY) and not run.broken:
-            if any(invariant.__name__ == checked_invariant.name for invariant in OWN.all):
-                raise UndecidedError(
-                    f"a violation of {checked_invariant.name} that a single run does not show"
-                )
-            raise InternalError(
-                f"{self.model.name}: the plain network does not break {checked_invariant.name}"
-            )
-        broken = InvariantReport(
-            checked_invariant.name, checked_invariant.clause, checked_invariant.sentence, "broken"
-        )
-        return Trace(self.model.initial, replay.moves, broken)
+        if name in _names_of(SAFETY) and not run.broken:
+            if any(invariant.__name__ == name for invariant in OWN.all):
+                raise UndecidedError(f"a violation of {name} that a single run does not show")
+            raise InternalError(f"{self.model.name}: the plain network does not break {name}")
+        return Trace(self.model.initial, replay.moves, self.invariants[name])
 
     def _retry_more_exactly(self) -> None:
         """Start again with one shortcut fewer, because no real run confirms what the search saw.
@@ -495,9 +486,7 @@ class Attempt:
         # Any other count of cases would depend on the order of the search.
         cases = dict.fromkeys(self._invariants_without_a_case(), 0)
         invariants = {
-            name: InvariantReport(
-                name, invariant.clause, invariant.sentence, verdict, cases.get(name)
-            )
+            name: replace(invariant, verdict=verdict, cases=cases.get(name))
             for name, invariant in self.invariants.items()
         }
         if trace is not None:

@@ -1,8 +1,6 @@
 """The defects of the target protocol, by their names and in each revision."""
 
-from dataclasses import replace
 from functools import cache
-from typing import Any
 
 from malachi_model.checker.model.target.defects import (  # noqa: F401 # what they seed is kept
     coordinator,
@@ -10,11 +8,10 @@ from malachi_model.checker.model.target.defects import (  # noqa: F401 # what th
     store,
     vnode,
 )
-from malachi_model.checker.model.target.defects.seeding import SEEDED, TargetDefect
-from malachi_model.checker.model.target.simulator.nodes import Event, Node, Roles, roles_in
+from malachi_model.checker.model.target.defects.seeding import SEEDED, TargetDefect, with_defect
+from malachi_model.checker.model.target.simulator.nodes import Roles, roles_in
 from malachi_model.checker.model.target.simulator.revisions import LATEST, frozen
 from malachi_model.checker.support.checkouts import module_name
-from malachi_model.reference.target.messages import Sends
 
 TARGET_DEFECTS: tuple[TargetDefect, ...] = tuple(sorted(SEEDED, key=lambda it: int(it.name[1:])))
 
@@ -41,13 +38,4 @@ def defect_roles_in(revision: int, defect: TargetDefect) -> Roles | None:
     if revision == LATEST:
         return defect.roles
     released = defects_in(revision).get(defect.name)
-    if released is None:
-        return None
-    roles = roles_in(revision)
-    true_step = getattr(roles, released.role)
-
-    def step(node: Node, event: Event) -> tuple[Any, Sends]:
-        return released.wrong_step(node, event) or true_step(node, event)
-
-    wrong: dict[str, Any] = {released.role: step}
-    return replace(roles, **wrong)
+    return None if released is None else with_defect(roles_in(revision), released)

@@ -134,8 +134,7 @@ def expired_batch_is_sent_again(node: Frontend, event: Delivery[m.View]) -> Step
     job = _job_of(node, event.message, m.Produce)
     if job is None or job.segment is None or not event.message.topic.has_expired(job.segment.id):
         return None
-    freed = node.jobs.set(job.request, replace(job, segment=None))
-    return frontend.step(replace(node, jobs=freed), event)
+    return frontend.step(_with_job(node, replace(job, segment=None)), event)
 
 
 @seeded(28, m.Decided, runs.repeated_opening, answers.a_refused_request_has_no_effect)
@@ -145,8 +144,7 @@ def sent_batch_is_refused(node: Frontend, event: Delivery[m.Decided]) -> Stepped
     if job is None:
         return None
     # The correct step ignores the vnode's refusal (`Decided`) while the job has a segment.
-    unsent = node.jobs.set(job.request, replace(job, segment=None))
-    return frontend.step(replace(node, jobs=unsent), event)
+    return frontend.step(_with_job(node, replace(job, segment=None)), event)
 
 
 # Closing.
@@ -235,13 +233,10 @@ def suspected_segment_is_skipped(node: Frontend, event: Delivery[m.View]) -> Ste
 def skip_is_not_reported(node: Frontend, event: Delivery[m.View | m.Served]) -> Stepped:
     """[TGT-40] A page passes expired records in silence."""
 
-    def silenced(message: m.Message) -> m.Message:
-        if isinstance(message, m.Response) and isinstance(message.result, Page):
-            return replace(message, result=replace(message.result, skips=()))
-        return message
+    def silenced(result: m.Result) -> m.Result:
+        return replace(result, skips=()) if isinstance(result, Page) else result
 
-    after, sends = frontend.step(node, event)
-    return after, tuple(m.Send(to, silenced(message)) for to, message in sends)
+    return _with_results(frontend.step(node, event), silenced)
 
 
 @seeded(35, Tick, runs.reading_on_limited_links, liveness.repeated_consumes_make_progress)

@@ -116,17 +116,22 @@ class TargetDefect:
     @property
     def roles(self) -> Roles:
         """The four roles, one of which has this defect."""
-        true_step = getattr(Roles(), self.role)
-
-        def step(node: Node, event: Event) -> tuple[Any, Sends]:
-            return self.wrong_step(node, event) or true_step(node, event)
-
-        wrong: dict[str, Any] = {self.role: step}
-        return Roles(**wrong)
+        return with_defect(Roles(), self)
 
     def play(self) -> Run:
         """Play the run that shows this defect."""
         return self.shown_in.play(self.roles, f"the run of {self.name}")
+
+
+def with_defect(roles: Roles, defect: TargetDefect) -> Roles:
+    """Return these roles with a defect, which may be that of a frozen revision."""
+    true_step = getattr(roles, defect.role)
+
+    def step(node: Node, event: Event) -> tuple[Any, Sends]:
+        return defect.wrong_step(node, event) or true_step(node, event)
+
+    wrong: dict[str, Any] = {defect.role: step}
+    return replace(roles, **wrong)
 
 
 SEEDED: list[TargetDefect] = []

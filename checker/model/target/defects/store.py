@@ -25,11 +25,12 @@ from malachi_model.checker.model.target.invariants import copy_invariants as cop
 from malachi_model.checker.model.target.invariants import cost_invariants as costs
 from malachi_model.checker.model.target.invariants import listing_invariants as listings
 from malachi_model.checker.model.target.invariants import liveness_invariants as liveness
+from malachi_model.checker.model.target.simulator.costs import batch_of
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target import store
 from malachi_model.reference.target.events import Delivery, Start, Tick
 from malachi_model.reference.target.store import Copy, Stepped, Store
-from malachi_model.reference.target.values import PART_MARK, Disk, RequestId, Segment, Span
+from malachi_model.reference.target.values import Disk, Segment, Span
 from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import SegmentId
 
@@ -219,12 +220,6 @@ def follower_is_not_reminded(node: Store, _event: Tick) -> Stepped:
 )
 def parts_share_an_id(node: Store, event: Delivery[m.Append]) -> Stepped | None:
     """[TGT-61] The primary takes a part of a batch for a repeat of another part."""
-
-    def batch_of(part: RequestId) -> RequestId:
-        # A part's id is that of its batch, with `PART_MARK` and a range number after the client's
-        # name.
-        return RequestId(part.client.partition(PART_MARK)[0], part.number)
-
     request, segment_id = event.message.request, event.message.segment.id
     copy = node.copies.get(segment_id)
     if copy is None or request in copy.span.requests:

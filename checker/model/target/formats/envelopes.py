@@ -156,12 +156,8 @@ def read_answer(line: Line, name: Address, msg_id: int, revision: int = LATEST) 
     body = terms.fields(terms.field(line, "body", "the answer"), "body")
     _demand(body, TAG, DONE, "body")
     _demand(body, "in_reply_to", msg_id, "body")
-    sends = terms.field(body, "sends", "body")
-    if not isinstance(sends, list):
-        raise terms.wrong_value("body.sends", "a list", sends)
-    is_pending = body.get(PENDING, False)
-    if not isinstance(is_pending, bool):
-        raise terms.wrong_value(f"body.{PENDING}", "true or false", is_pending)
+    sends = terms.items(terms.field(body, "sends", "body"), "body.sends")
+    is_pending = terms.as_boolean(body.get(PENDING, False), f"body.{PENDING}")
     read = (_read_send(each, name, f"sends[{at}]", revision) for at, each in enumerate(sends))
     return Answer(tuple(read), is_pending)
 

@@ -32,8 +32,8 @@ from malachi_model.checker.model.target.simulator.actions import (
     Elapse,
     Fire,
     MessageId,
+    segment_id_in,
 )
-from malachi_model.reference.target.messages import Message
 from malachi_model.reference.target.values import Address, RequestId
 from malachi_model.spec.vocabulary import Broker, SegmentId
 
@@ -64,12 +64,6 @@ class PlannedLoss:
     segment_id: SegmentId
     after: int
     """How many messages about that segment arrive first."""
-
-
-def _segment_id_in(message: Message) -> SegmentId | None:
-    """Return the segment that a message is about. It has either the whole segment, or its id."""
-    segment = getattr(message, "segment", None)
-    return getattr(message, "segment_id", None) if segment is None else segment.id
 
 
 class Rounds:
@@ -146,7 +140,7 @@ class Rounds:
         """Deliver a message, unless its link is cut or the planned loss falls on it."""
         is_lost = (message_id.sender, message_id.to) in self.cut
         loss = self.planned_loss
-        if loss and _segment_id_in(self.network.in_flight[message_id]) == loss.segment_id:
+        if loss and segment_id_in(self.network.in_flight[message_id]) == loss.segment_id:
             if loss.after == 0:
                 is_lost = True
                 self.planned_loss = None

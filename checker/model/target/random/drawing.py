@@ -104,14 +104,12 @@ def _subject_of(message_id: MessageId, message: Message) -> object:
 class Drawer:
     """Draws the actions of one run, and plays them."""
 
-    def __init__(self, dice: Dice, player: Player, mix: Mix, *, cuts_links: bool = False) -> None:
+    def __init__(self, dice: Dice, player: Player, mix: Mix) -> None:
         self.dice = dice
         self.player = player
         self.network = player.network
         self.layout = player.network.layout
         self.mix = mix
-        self.cuts_links = cuts_links
-        """Whether links may stay cut. A frontend with another `patience` need not pass that."""
         self.workload = mix.workload(dice, player.truth)
         self._step = 0
         self._unsent = set(mix.focus.messages)
@@ -168,7 +166,7 @@ class Drawer:
         """Run a liveness phase, in which clients ask at the same time for some rounds."""
         dice, mix = self.dice, self.mix
         keeps_writing = dice.chance(KEEP_WRITING)
-        cuts = dice.chance(LASTING_CUT) and self.cuts_links
+        cuts = dice.chance(LASTING_CUT)
         plan = Serve(
             dice.getrandbits(32),
             mix.names,

@@ -41,6 +41,7 @@ from malachi_model.checker.model.target.simulator.actions import (
     Deliver,
     Drop,
     MessageId,
+    segment_id_in,
 )
 from malachi_model.checker.model.target.simulator.nodes import Layout, Roles
 from malachi_model.checker.model.target.simulator.revisions import LATEST
@@ -142,7 +143,7 @@ def draw_run(seed: int, revision: int = LATEST) -> tuple[Dice, Layout, Mix]:
 def drawer_of(dice: Dice, player: Player, mix: Mix) -> Drawer | EpisodeRun:
     """Choose the generator of a run's steps: one message at a time, or in episodes."""
     is_fine = dice.chance(SHARE_OF_FINE_RUNS)
-    return Drawer(dice, player, mix, cuts_links=True) if is_fine else EpisodeRun(dice, player, mix)
+    return Drawer(dice, player, mix) if is_fine else EpisodeRun(dice, player, mix)
 
 
 def serve_after(
@@ -355,14 +356,8 @@ def _most_like(
     alike = [sent for sent in related if (sent.sender, sent.to) == (wanted.sender, wanted.to)]
     if not alike and request is not None:
         # Without an earlier roll or split, the request goes to another segment and its brokers.
-        alike = [sent for sent in related if _segment_in(among[sent]) != _segment_in(message)]
+        alike = [sent for sent in related if segment_id_in(among[sent]) != segment_id_in(message)]
     same = [message_id for message_id in alike if among[message_id] == message]
     if same:
         return same[0]
     return alike[-1] if alike else None
-
-
-def _segment_in(message: Message | None) -> object:
-    """Return the id of the segment that a message is about, or None."""
-    segment = getattr(message, "segment", None)
-    return getattr(message, "segment_id", None) if segment is None else segment.id

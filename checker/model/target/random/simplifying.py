@@ -314,17 +314,21 @@ def _renamed(moves: Sequence[Move], names: Mapping[Any, Any]) -> list[Move]:
     return _changed(moves, renamed)
 
 
-def _mentions(moves: Sequence[Move]) -> Counter[str]:
-    """Count how often the moves mention each name, in the order of their first mentions."""
-    counts: Counter[str] = Counter()
+def _values_in(moves: Sequence[Move]) -> list[object]:
+    """Return every value within the steps of some moves."""
+    found = []
 
-    def count(value: object) -> object:
-        if isinstance(value, str):
-            counts[value] += 1
+    def collect(value: object) -> object:
+        found.append(value)
         return value
 
-    _changed(moves, count)
-    return counts
+    _changed(moves, collect)
+    return found
+
+
+def _mentions(moves: Sequence[Move]) -> Counter[str]:
+    """Count how often the moves mention each name, in the order of their first mentions."""
+    return Counter(value for value in _values_in(moves) if isinstance(value, str))
 
 
 def _with_nodes_in_order(variant: Variant) -> Variant:
@@ -339,15 +343,8 @@ def _with_nodes_in_order(variant: Variant) -> Variant:
 
 def _with_requests_in_order(variant: Variant) -> Variant:
     """Call the clients p1, p2 and so on, and number the requests of each from 1."""
-    requests: list[RequestId] = []
-
-    def collect(value: object) -> object:
-        if isinstance(value, RequestId):
-            requests.append(value)
-        return value
-
     # An operation may name a request too, even one that is no longer in the run.
-    _changed(variant.moves, collect)
+    requests = [value for value in _values_in(variant.moves) if isinstance(value, RequestId)]
     clients = dict.fromkeys(request.client for request in requests)
     names = {client: f"p{number}" for number, client in enumerate(clients, 1)}
 

@@ -284,16 +284,9 @@ class ScopeChecker:
 
     def state_invariants(self) -> tuple[Law, ...]:
         """Return the invariants of segments and of changes, as invariants of states."""
-        # Each kind has its invariants, the variables that they read, and what checks all of them.
-        kinds: tuple[tuple[Iterable[Any], tuple[str, ...], Callable[..., Harms]], ...] = (
-            (self.invariants.of_segments, (FACTS, *self.layout.brokers), self._of_segments),
-            (self._after_changes, (FACTS, CALLS), self._of_changes),
-        )
-        return tuple(
-            Law(*title_of(each), reads, partial(_holds, each.__name__, check))
-            for invariants, reads, check in kinds
-            for each in invariants
-        )
+        reads = (FACTS, *self.layout.brokers)
+        of_segments = _of_states(self.invariants.of_segments, reads, self._of_segments)
+        return of_segments + _of_states(self._after_changes, (FACTS, CALLS), self._of_changes)
 
     def step_invariants(self, rule_names: frozenset[str]) -> tuple[StepLaw, ...]:
         """Return the invariants about replies, for the named rules' steps, and `at_changes`."""
@@ -316,11 +309,7 @@ class ScopeChecker:
     def rest_invariants(self, nodes: tuple[str, ...], links: tuple[str, ...]) -> tuple[Law, ...]:
         """Return the user's invariants of the states in which all links are empty."""
         check = partial(self._judge_rest, nodes)
-        reads = (FACTS, CALLS, *nodes, *links)
-        return tuple(
-            Law(*title_of(each), reads, partial(_holds, each.__name__, check))
-            for each in self.of_rest
-        )
+        return _of_states(self.of_rest, (FACTS, CALLS, *nodes, *links), check)
 
     def _judge_rest(
         self, names: tuple[str, ...], facts: Facts, calls: Calls, *values: object
@@ -424,6 +413,15 @@ def _harms(invariants: Iterable[Any], truth: Truth, subjects: Iterable[object]) 
     """Check some invariants on each subject, and return the harms by the invariants' names."""
     return dict(
         violation for each in subjects for violation in violations_of(invariants, truth, each)
+    )
+
+
+def _of_states(
+    invariants: Iterable[Any], reads: tuple[str, ...], check: Callable[..., Harms]
+) -> tuple[Law, ...]:
+    """Return invariants for the search, all of which `check` checks on the variables `reads`."""
+    return tuple(
+        Law(*title_of(it), reads, partial(_holds, it.__name__, check)) for it in invariants
     )
 
 

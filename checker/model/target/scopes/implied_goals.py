@@ -20,7 +20,8 @@ from malachi_model.checker.model.target.invariants.truth import request_name
 from malachi_model.checker.model.target.playing.player import Player
 from malachi_model.checker.model.target.scopes.bounds import Bounds
 from malachi_model.checker.model.target.scopes.client_offers import count_of
-from malachi_model.checker.model.target.scopes.history_variables import CALLS, Calls
+from malachi_model.checker.model.target.scopes.history_variables import CALLS, FAULTS, Calls
+from malachi_model.checker.model.target.scopes.plain_scope import TargetScope
 from malachi_model.checker.model.target.scopes.scope_lines import (
     Reader,
     first_line,
@@ -31,7 +32,6 @@ from malachi_model.checker.model.target.simulator.actions import (
     Ask,
     Deliver,
     Drop,
-    Fire,
     Interruption,
     MessageId,
 )
@@ -40,6 +40,28 @@ from malachi_model.checker.search.model import Goal
 from malachi_model.reference.target.messages import Health, Parts
 from malachi_model.reference.target.values import RequestId
 from malachi_model.spec.replies import Refusal
+
+
+def implied_goals(scope: TargetScope) -> Iterator[Goal]:
+    """Yield the goals that say that each line has its effect in some run."""
+    bounds = scope.bounds
+    yield from goals_of_first(bounds, scope.first)
+    yield from goals_of_requests(bounds, scope.requests)
+    if bounds.client_retries:
+        yield Goal("a client retries", (CALLS,), _has_retried)
+    if bounds.client_timeouts:
+        yield Goal("a client asks after a timeout", (CALLS,), partial(_has_asked_after, "timeout"))
+    if bounds.client_restarts:
+        yield Goal("a client asks after a restart", (CALLS,), partial(_has_asked_after, "restart"))
+    if bounds.most_faults:  # Otherwise the scope has turned its faults off.
+        for index, line in enumerate(bounds.faults):
+            name = f"fault {index + 1} happens ({line})"
+            yield Goal(name, (FAULTS,), partial(_has_happened, index))
+    for number, (line, tick) in enumerate(zip(bounds.ticks, scope.ticks, strict=True), 1):
+        if tick.node in scope.first.network.stopped:  # The broker has already died.
+            yield Goal(f"tick {number} happens ({line})", (CALLS,), _never)
+    if bounds.must_succeed and not scope.asks:
+        yield Goal("a client makes a request, as `must_succeed` needs one", (CALLS,), _never)
 
 
 def goals_of_first(bounds: Bounds, first: Player) -> Iterator[Goal]:
@@ -78,44 +100,12 @@ def goals_of_requests(bounds: Bounds, requests: Sequence[Ask]) -> Iterator[Goal]
             yield _success_of(ask.request, line)
 
 
-def goals_of_clients(bounds: Bounds) -> Iterator[Goal]:
-    """Yield the goals that a client retries, times out and restarts, if the scope allows that."""
-    if bounds.client_retries:
-        yield Goal("a client retries", (CALLS,), _has_retried)
-    if bounds.client_timeouts:
-        yield Goal("a client asks after a timeout", (CALLS,), partial(_has_asked_after, "timeout"))
-    if bounds.client_restarts:
-        yield Goal("a client asks after a restart", (CALLS,), partial(_has_asked_after, "restart"))
-
-
 def _has_retried(calls: Calls) -> bool:
     return any(call.retry_of is not None for call in calls.values())
 
 
 def _has_asked_after(interruption: Interruption, calls: Calls) -> bool:
     return count_of(interruption, calls) > 0
-
-
-def goals_of_faults(bounds: Bounds, variable: str) -> Iterator[Goal]:
-    """Yield the goal that a fault happens, for each. `variable` has the indices of past faults."""
-    if bounds.most_faults == 0:  # The scope has turned its faults off.
-        return
-    for index, line in enumerate(bounds.faults):
-        name = f"fault {index + 1} happens ({line})"
-        yield Goal(name, (variable,), partial(_has_happened, index))
-
-
-def goals_of_ticks(bounds: Bounds, ticks: Sequence[Fire], first: Player) -> Iterator[Goal]:
-    """Yield a goal that is never reached for each tick of a broker that has already died."""
-    for number, (line, tick) in enumerate(zip(bounds.ticks, ticks, strict=True), 1):
-        if tick.node in first.network.stopped:
-            yield Goal(f"tick {number} happens ({line})", (CALLS,), _never)
-
-
-def goals_of_liveness(bounds: Bounds, asks: Sequence[Ask]) -> Iterator[Goal]:
-    """Yield a goal that is never reached if `must_succeed` has no request to be about."""
-    if bounds.must_succeed and not asks:
-        yield Goal("a client makes a request, as `must_succeed` needs one", (CALLS,), _never)
 
 
 def _sent_after_each_line(first: Player) -> list[list[MessageId]]:

@@ -19,7 +19,7 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Seq
 from contextlib import suppress
 from dataclasses import fields
 from functools import cache
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, cast
 
 from malachi_model.checker.model.target.invariants.partial_healing import Write, writes_between
 from malachi_model.checker.model.target.playing import wording
@@ -396,7 +396,19 @@ class NodeRule:
                     links[index] = with_messages(links[index], messages, is_fair=True)
                 else:
                     links[index] |= alone  # the same, without hashing each message again
-            history = self._history_after(node, reaction, rest[count:]) if self.history else ()
+            history: Sequence[Any] = rest[count:]
+            if isinstance(ask := reaction.offer.happening, Ask):
+                # The request counts as made only now, when it arrives. That leaves the shortest
+                # time in which its reply has to be true, and so is the strictest choice. Its source
+                # is the variable `calls`, which says how far each client has come.
+                checker, facts = self.wiring.checker, history[0]
+                begun = checker.after_ask(
+                    facts, cast("Calls", offering), ask, reaction.offer.attempt
+                )
+                facts, links[count] = checker.after_answers(facts, begun, reaction.responses)
+                history = (facts,)
+            elif history:
+                history = self._history_after(node, reaction, history)
             values = (reaction.node, links[count], *links[:count], *history)
             outcomes.append(Outcome(reaction.label, values))
         return outcomes
@@ -417,38 +429,6 @@ class NodeRule:
         return self.wiring.checker.after_answers(facts, calls, reaction.responses)
 
 
-class AskRule(NodeRule):
-    """The rule of the step in which a client's next request arrives at a frontend.
-
-    The request counts as made only now. That leaves the shortest time in which its reply has to be
-    true, and so is the strictest choice. The source is the variable `calls`, which says how far
-    each client has come.
-    """
-
-    def __call__(self, node: Node, offering: Hashable, *rest: Any) -> list[Outcome]:  # noqa: ANN401 - links, then facts
-        """Return the outcome for the values of the step's variables, if there is one."""
-        calls: Calls = offering  # type: ignore[assignment]  # the source is `calls`
-        outcomes, checker = [], self.wiring.checker
-        facts = rest[-1]
-        # These outcomes are right but for the history variables, which still have their old values.
-        inherited = super().__call__(node, offering, *rest)
-        for reaction, (label, values) in zip(self.taken(node, offering), inherited, strict=True):
-            assert isinstance(reaction.offer.happening, Ask)
-            frontend, _old_calls, *links, _old_facts = values
-            begun = checker.after_ask(
-                facts, calls, reaction.offer.happening, reaction.offer.attempt
-            )
-            new_facts, new_calls = checker.after_answers(facts, begun, reaction.responses)
-            outcomes.append(Outcome(label, (frontend, new_calls, *links, new_facts)))
-        return outcomes
-
-    def _history_after(
-        self, _before: Node, _reaction: Reaction, history: Sequence[Any]
-    ) -> Sequence[Hashable]:
-        """Return the history variables unchanged, because `__call__` updates them afterwards."""
-        return history
-
-
 def steps_of(wiring: Wiring, name: Address, node: Node, source: Source) -> Iterator[Step]:
     """Yield the steps in which a node takes the events of a source.
 
@@ -456,7 +436,7 @@ def steps_of(wiring: Wiring, name: Address, node: Node, source: Source) -> Itera
     """
     reactions = Reactions(wiring, name, source)
     if source.variable == CALLS:
-        yield AskRule(reactions, (FACTS,)).step(source.step_name, source.rule_name)
+        yield NodeRule(reactions, (FACTS,)).step(source.step_name, source.rule_name)
         return
     yield NodeRule(reactions, ()).step(source.step_name, source.rule_name)
     if isinstance(node, Frontend):

@@ -27,7 +27,6 @@ from malachi_model.checker.model.target.invariants.liveness_invariants import (
 )
 from malachi_model.checker.model.target.playing import wording
 from malachi_model.checker.model.target.random.random_runs import Run
-from malachi_model.checker.model.target.scopes import implied_goals
 from malachi_model.checker.model.target.scopes.bounds import Bounds, LineError
 from malachi_model.checker.model.target.scopes.client_offers import ScopeClient
 from malachi_model.checker.model.target.scopes.goals import goal_of
@@ -78,7 +77,7 @@ from malachi_model.checker.model.target.simulator.actions import (
 )
 from malachi_model.checker.model.target.simulator.clients import Session, bypass, session_after
 from malachi_model.checker.model.target.simulator.nodes import Layout, Roles
-from malachi_model.checker.search.model import Goal, Law, Limit, Model, ProgressGoal
+from malachi_model.checker.search.model import Law, Limit, Model, ProgressGoal
 from malachi_model.reference.target.messages import Request, Unavailable
 from malachi_model.reference.target.values import Address
 from malachi_model.spec.vocabulary import Broker
@@ -187,7 +186,7 @@ class TargetScope:
         """Return the model to search. If the setup violates an invariant, it has only that run."""
         if self.first.violations:
             labels = [wording.step_text(each) for each in self.first.played]
-            return model_of_run(name, Run(self.first, self.wiring.first), labels)
+            return model_of_run(name, Run.of(self.first), labels)
         initial, nodes = self._initial(), self.first.network.nodes
         steps = tuple(
             step
@@ -216,15 +215,6 @@ class TargetScope:
             progress=self._liveness(),
             fair=fair_rules,
         )
-
-    def implied_goals(self) -> Iterator[Goal]:
-        """Yield the goals that say that each line has its effect in some run."""
-        yield from implied_goals.goals_of_first(self.bounds, self.first)
-        yield from implied_goals.goals_of_requests(self.bounds, self.requests)
-        yield from implied_goals.goals_of_clients(self.bounds)
-        yield from implied_goals.goals_of_faults(self.bounds, FAULTS)
-        yield from implied_goals.goals_of_ticks(self.bounds, self.ticks, self.first)
-        yield from implied_goals.goals_of_liveness(self.bounds, self.asks)
 
     def with_needed_losses(self, model: Model) -> Model:
         """Return the model with a further goal for each pattern of messages in the scope's `lost`.

@@ -114,7 +114,7 @@ def played(wiring: Wiring, happenings: Iterable[Happening]) -> Run:
                 player.do(Deliver(request.id))
             else:
                 player.do(_action_for(happening, player))
-    return Run(player, tuple(each.action for each in player.played))
+    return Run.of(player)
 
 
 def _wiring_of(model: Model) -> Wiring:

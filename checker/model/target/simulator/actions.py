@@ -30,6 +30,13 @@ class Envelope(NamedTuple):
     message: Message
 
 
+def segment_id_in(message: Message | None) -> SegmentId | None:
+    """Return the segment that a message is about. It has either the whole segment, or its id."""
+    subject = getattr(message, "segment_id", None) or getattr(message, "segment", None)
+    subject = getattr(subject, "id", subject)
+    return subject if isinstance(subject, SegmentId) else None
+
+
 Interruption = Literal["timeout", "restart"]
 """What keeps a client from seeing the reply to its request."""
 

@@ -7,6 +7,7 @@ receiver sends in flight. A message stays there until an action delivers or drop
 and any order is possible.
 """
 
+from dataclasses import dataclass
 from typing import NamedTuple, assert_never
 
 from malachi_model.checker.model.target.simulator.actions import (
@@ -41,7 +42,6 @@ from malachi_model.checker.model.target.simulator.nodes import (
     first_nodes,
 )
 from malachi_model.checker.model.target.simulator.revisions import LATEST
-from malachi_model.checker.model.target.simulator.steps import Step
 from malachi_model.reference.target.events import Delivery, Tick
 from malachi_model.reference.target.messages import (
     AddBroker,
@@ -57,6 +57,16 @@ from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Broker
 
 
+@dataclass(slots=True)
+class Step:
+    """What a role was given, and what it returned."""
+
+    before: Node
+    event: Event
+    after: Node
+    sends: Sends
+
+
 class Played(NamedTuple):
     """An action that has happened, with what it led to."""
 
@@ -68,7 +78,7 @@ class Played(NamedTuple):
     before: Node | None = None
     """That node's state before the action."""
     sent: tuple[Envelope, ...] = ()
-    step: Step[Node, Event] | None = None
+    step: Step | None = None
     """The step of its role, if it took one. That begins with what a fault has left of the node."""
 
     @property

@@ -6,9 +6,9 @@ import pytest
 
 from malachi_model.checker.commands import main
 from malachi_model.checker.model.malachi.scopes.naming import scope_entries
+from malachi_model.checker.model.scopes.own_scopes import mistakes_in
 from malachi_model.checker.model.scopes.scopes import TARGET_SCOPES
 from malachi_model.checker.model.scopes.target_scopes import bounds_of
-from malachi_model.checker.model.scopes.validation import mistakes_in
 from malachi_model.checker.model.target.invariants.invariant_checker import SAFETY_INVARIANTS
 from malachi_model.checker.model.target.invariants.operator_invariants import OPERATOR_INVARIANTS
 from malachi_model.checker.model.target.random.random_runs import play_script
