@@ -105,14 +105,12 @@ MARK = ".malachi-model"
 """The file that marks an output folder; it holds the name of the command that wrote there."""
 
 
-def write_file(path: Path, text: str | bytes, *, parents: bool = False) -> None:
-    """Write a file atomically, or raise CommandError; with `parents`, create its missing folder.
+def write_file(path: Path, text: str | bytes) -> None:
+    """Write a file atomically, or raise CommandError.
 
     Characters that UTF-8 cannot encode are escaped, since the text may come from other programs.
     """
     content = text.encode(errors="backslashreplace") if isinstance(text, str) else text
-    if parents:
-        _make_parents(path)
     with _reporting_write_errors(path):
         replace_atomically(path, content)
 

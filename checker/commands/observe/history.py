@@ -9,7 +9,7 @@ from malachi_model.checker.commands.file_verdicts import JudgeOutcome
 from malachi_model.checker.commands.options import Format, complete_option, format_option
 from malachi_model.checker.observe.histories import history_report
 from malachi_model.checker.observe.histories.formats import judge_files
-from malachi_model.checker.observe.histories.history_files import HistoryError, open_sources
+from malachi_model.checker.observe.histories.history_files import open_sources
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.garbage import infrequent_gc
 from malachi_model.checker.support.wording import printable
@@ -44,12 +44,9 @@ def judge_histories(
     `copies` has a file with the content of each pipe that was already read. `tool` names the format
     (`history`, `kafka` or `jepsen`), which is otherwise detected.
     """
-    try:
-        with open_sources(paths, copies) as sources, infrequent_gc():
-            verdict = judge_files(sources, is_complete=is_complete, tool=tool)
-            name = sources[0].name if len(sources) == 1 else "Kafka's logs"
-    except HistoryError as error:
-        raise CommandError(str(error)) from None
+    with open_sources(paths, copies) as sources, infrequent_gc():
+        verdict = judge_files(sources, is_complete=is_complete, tool=tool)
+        name = sources[0].name if len(sources) == 1 else "Kafka's logs"
     lines = map(printable, history_report.report_lines(verdict))
     warnings = [verdict.cut] if verdict.cut else []
     return JudgeOutcome(

@@ -12,7 +12,7 @@ import click
 from malachi_model.checker.commands.file_verdicts import JudgeOutcome
 from malachi_model.checker.observe.histories.anomalies import HistoryVerdict
 from malachi_model.checker.observe.histories.formats import judge_native
-from malachi_model.checker.observe.histories.history_files import HistoryError, open_sources
+from malachi_model.checker.observe.histories.history_files import open_sources
 from malachi_model.checker.observe.inputs.pipes import STANDARD_INPUT
 from malachi_model.checker.observe.logs.anomaly_causes import TracedAnomaly, Tracer
 from malachi_model.checker.observe.logs.log_checker import WAITING, EventLogChecker, judge_events
@@ -128,11 +128,8 @@ def warn_of_damage(sort: str, text: str) -> None:
 
 def judge_client_history(path: Path, report: LogReport) -> HistoryVerdict:
     """Judge a client history, and note in `report` if it is inconclusive."""
-    try:
-        with open_sources([path]) as (source,):
-            found = judge_native(source)
-    except HistoryError as error:
-        raise CommandError(str(error)) from None
+    with open_sources([path]) as (source,):
+        found = judge_native(source)
     if found.cut:
         report.add_flaw("history", Exit.USAGE, found.cut)
     elif found.unread:

@@ -13,6 +13,7 @@ from typing import Any
 from malachi_model.checker.observe.inputs.json_documents import one_object_per_line
 from malachi_model.checker.observe.inputs.pipes import STANDARD_INPUT, open_pipe
 from malachi_model.checker.support import inputs
+from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.inputs import DEPTH, LINE_BYTES, WHOLE, UnreadableError
 
 WHOLE_BYTES = 256 << 20
@@ -23,7 +24,7 @@ ARRAY = re.compile(rb"\s*\[\s*(\{|$)")
 SPACE = re.compile(r"\s*")
 
 
-class HistoryError(Exception):
+class HistoryError(CommandError):
     """The file is not a valid history. The message says where and why."""
 
 
