@@ -10,11 +10,12 @@ stub that may do anything the lemma allows, which includes what the helper reall
 `seal_at_highest` has a summary too, since it takes a path for each order of its answers.
 """
 
-import sys
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager
 from dataclasses import fields
 from functools import partial
+from importlib import import_module
+from pkgutil import iter_modules
 from typing import Any, NamedTuple, cast
 
 from malachi_model import reference
@@ -34,7 +35,18 @@ from malachi_model.spec.commands import Command, SealSegment, SetSegmentReplicas
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Broker, Fencing, Millis, RangeId, Segment, SegmentId
 
-_CACHE_IGNORES = ("sys",)  # the loaded modules
+_CACHE_IGNORES = ("import_module", "iter_modules", "reference")  # see `MODULES`
+
+MODULES = {
+    each.name: import_module(f"{reference.__name__}.{each.name}")
+    for each in iter_modules(reference.__path__)
+    if not each.ispkg  # the one package is the target protocol, which has its own proof
+}
+"""The modules of Malachi's protocol, by names such as `store`.
+
+The cache key of a proof covers these. It must not cover the package `reference` itself, whose
+attributes depend on what happens to be imported.
+"""
 
 FREE = ("offsets", "sequences", "fencing", "closed", "unrecovered", "guessed")
 """The fields of a frontend that the invariant does not constrain: they may have any values."""
@@ -123,7 +135,7 @@ def has_no_other_range(value: Iterable[RangeId]) -> bool:
 def _reference_function(name: str) -> Callable[..., Frontend]:
     """Return the function of the reference that has a name such as `store.cut`."""
     module, _, word = name.partition(".")
-    found: Callable[..., Frontend] = vars(sys.modules[f"{reference.__name__}.{module}"])[word]
+    found: Callable[..., Frontend] = vars(MODULES[module])[word]
     return found
 
 
@@ -261,8 +273,7 @@ def stubbed(stubs: Mapping[str, object]) -> AbstractContextManager[None]:
     patches = [
         Patch(module, word, stub)
         for name, stub in stubs.items()
-        for module_name, module in [*sys.modules.items()]
-        if module_name.startswith(f"{reference.__name__}.")
+        for module in MODULES.values()
         for word, value in vars(module).items()
         if value is _reference_function(name)
     ]

@@ -5,13 +5,10 @@ from collections import defaultdict
 from collections.abc import Collection, Mapping
 from contextlib import AbstractContextManager, closing, nullcontext
 from dataclasses import dataclass, field, replace
-from importlib import import_module
 from inspect import isfunction, isgeneratorfunction, unwrap
-from pkgutil import iter_modules
 from types import FunctionType
 from typing import Any
 
-from malachi_model import reference
 from malachi_model.checker.model.malachi.calls.repairs import add_repairs
 from malachi_model.checker.model.malachi.calls.rules import RAFT, Changes, Rules, with_changes
 from malachi_model.checker.prove.engine.formulas import smt_term
@@ -81,9 +78,7 @@ def rules_with(repairs: Collection[str], defect: Changes | None = None) -> Rules
 def functions_of_reference() -> dict[str, FunctionType]:
     """Return the functions of the reference, by names such as `store.append`."""
     found = {}
-    # The one package among them is the target protocol, which has its own proof.
-    for name in sorted(each.name for each in iter_modules(reference.__path__) if not each.ispkg):
-        module = import_module(f"{reference.__name__}.{name}")
+    for name, module in lemma.MODULES.items():
         for word, value in vars(module).items():
             function = unwrap(value) if callable(value) else value
             if isfunction(function) and function.__module__ == module.__name__:
