@@ -36,9 +36,12 @@ from malachi_model.checker.prove.engine.edited_branches import (
     edited_probes,
     probing_edits,
 )
-from malachi_model.checker.prove.engine.implication import condition_json
+from malachi_model.checker.prove.engine.implication import (
+    condition_json,
+    obligation_json,
+)
 from malachi_model.checker.prove.engine.paths import ReplayedDraw, using_draw
-from malachi_model.checker.prove.engine.solving import QueryWriter
+from malachi_model.checker.prove.engine.solving import Hearer, QueryWriter
 from malachi_model.checker.prove.engine.stand_ins import AnyRun, symbolic_lengths
 from malachi_model.checker.prove.repaired.proof import REPLICAS, prove_step, rules_with
 from malachi_model.checker.search.fingerprints import UnknownValueError
@@ -71,8 +74,6 @@ class ProofSetup:
     segments: int = 3
     timeout: float = 300.0
     """The limit in seconds, both on CPU time per obligation and on each solver query."""
-    invariants: frozenset[str] | None = None
-    """The names of the invariants to prove; None for all."""
     without: frozenset[str] = frozenset()
     """The invariants to leave out: the proof neither assumes nor proves them."""
     scripts: str | None = None
@@ -88,34 +89,26 @@ class ProofSetup:
             return rules_of(defect)
         return rules_with(self.repairs, {} if defect is None else DEFECTS_BY_NAME[defect].changes)
 
-    def is_wanted(self, invariant: str) -> bool:
-        """Return whether the named invariant is to be proved."""
-        return invariant not in self.without and (
-            self.invariants is None or invariant in self.invariants
-        )
+    def hearer(self, obligation: str) -> Hearer | None:
+        """Return what writes each query of an obligation to a file, if `scripts` asks for that."""
+        if self.scripts is None:
+            return None
+        return QueryWriter(Path(self.scripts), obligation).write_query
 
 
 def run_obligation(name: str, asked: ProofSetup, rules: Rules = REFERENCE) -> Plain:
     """Try to prove one obligation, and return its result as a dict."""
-    hear = None if asked.scripts is None else QueryWriter(Path(asked.scripts), name).write_query
+    hear = asked.hearer(name)
     if asked.repairs is not None:
         return prove_step(name, rules, asked.segments, asked.timeout, hear, replicas=asked.replicas)
     stage = obligations(rules, asked.segments, asked.without)[name]
-    return result_json(stage, prove_obligation(name, stage, asked.is_wanted, asked.timeout, hear))
-
-
-def result_json(stage: Obligation, worked: ObligationResult) -> Plain:
-    """Return an obligation's result as JSON, replaying each counterexample to describe it."""
-    # "shapes" counts the combinations of discrete choices, "drawing" is the time spent outside the
-    # invariants, and "laws" has the result of each invariant.
+    worked = prove_obligation(name, stage, lambda it: it not in asked.without, asked.timeout, hear)
+    attempts = worked.invariants.values()
+    judging = sum(attempt.seconds for attempt in attempts)
     return {
-        "step": worked.name,
-        "shapes": worked.shapes,
-        "paths": worked.paths,
-        "seconds": round(worked.seconds, 3),
-        "drawing": round(worked.setup_seconds, 3),
+        **obligation_json(name, worked.shapes, worked.paths, worked.seconds, judging),
         "unknown": worked.unknown,
-        "laws": [_invariant_json(stage, worked, judged) for judged in worked.invariants.values()],
+        "laws": [_invariant_json(stage, worked, attempt) for attempt in attempts],
     }
 
 
@@ -240,8 +233,7 @@ def _serve_proofs(prover: Prover, asked: ProofSetup, defect: str | None, serve: 
 
 def crashed_result(name: str, why: str = "the process that worked on it ended") -> Plain:
     """Return the `unknown` result for an obligation whose process failed to start or answer."""
-    nothing: Plain = {"step": name, "shapes": 0, "paths": 0, "seconds": 0.0, "drawing": 0.0}
-    return {**nothing, "unknown": why, "laws": []}
+    return {**obligation_json(name, 0, 0, 0.0, 0.0), "unknown": why, "laws": []}
 
 
 UNCACHED = "uncached"
@@ -261,7 +253,7 @@ class Proofs:
         self._verdicts: VerdictCache | None = None
         self._reason: str | None = None
         try:
-            about = asked.segments, asked.invariants, asked.without, asked.repairs, asked.replicas
+            about = asked.segments, asked.without, asked.repairs, asked.replicas
             edits = repr(edited_probes())
             root = (run_obligation, rules, *about, edits)
             self._verdicts = VerdictCache(root, runner=__name__, hash_seed=HASH_SEED)

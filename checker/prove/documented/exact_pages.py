@@ -426,8 +426,9 @@ def patched_for_one_iteration(page: Page | None) -> AbstractContextManager[None]
     """Within the block, make `read_consume` resume from `page` and run one loop iteration."""
     own = dict(vars(machine))
 
+    # The `walk` of the reference has a private class, with the same fields as a page.
     def consume_from_partial_page(
-        front: object, sources: object, block: object, walk: _WalkFields, *others: object
+        front: object, sources: object, block: object, walk: Page, *others: object
     ) -> object:
         if page is not None:
             held = {each.name: getattr(page, each.name) for each in fields(page)}
@@ -438,20 +439,11 @@ def patched_for_one_iteration(page: Page | None) -> AbstractContextManager[None]
     return replaced([Patch(machine, "_consume", consume_from_partial_page), *stops])
 
 
-@dataclass(frozen=True)
-class _WalkFields:
-    """The fields of `_WalkFields` in `reference.reading`, which are the same as those of a page."""
-
-    cursor: Cursor
-    records: tuple[Record, ...]
-    skips: tuple[Skip, ...]
-
-
 def _stop_after(function: Callable[..., object]) -> Callable[..., None]:
     """Wrap a function so that it raises IterationDoneError with the page that it has built."""
 
     def call_and_stop(*given: object) -> None:
-        walk = cast("_WalkFields", function(*given))
+        walk = cast("Page", function(*given))
         raise IterationDoneError(Page(walk.records, walk.cursor, walk.skips))
 
     return call_and_stop

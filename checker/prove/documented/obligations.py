@@ -50,7 +50,6 @@ from malachi_model.checker.prove.documented.proving import (
     invariants_in,
     model_for,
     obligation_of,
-    rule_id_of,
     shape_claim,
     steps_to_prove,
     view_subset_claim,
@@ -59,7 +58,7 @@ from malachi_model.checker.prove.engine.paths import Draw
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command, RegisterSegment, SealSegment
 from malachi_model.spec.laws import producing, refreshing, rolling, supporting
-from malachi_model.spec.premises import Judgement
+from malachi_model.spec.premises import Judgement, clause_cited
 from malachi_model.spec.truth import Acknowledged, Listing, Stored
 from malachi_model.spec.vocabulary import ByteSize, Count, Millis, Offset, Segment, State
 
@@ -341,7 +340,7 @@ def invariant_rule_id(name: str) -> str:
     """Return the rule id of an invariant that the prover checks."""
     invariants = {invariant.__name__: invariant for invariant in INVARIANTS}
     if name in invariants:
-        return rule_id_of(invariants[name])
+        return clause_cited(invariants[name])
     steps = model_for(REFERENCE, 1).step_laws
     return next(invariant.clause for invariant in steps if invariant.name == name)
 

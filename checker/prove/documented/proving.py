@@ -29,6 +29,7 @@ A state (`Parts`) maps the names of variables to values: "control" is the contro
 
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import closing
 from dataclasses import dataclass, field, replace
 from functools import partial
 from inspect import isfunction
@@ -56,6 +57,7 @@ from malachi_model.checker.model.malachi.mechanisms.variables import (
 from malachi_model.checker.model.malachi.scopes.building import build_model
 from malachi_model.checker.prove.documented import start_states
 from malachi_model.checker.prove.documented.closure import SHAPE, SHAPE_RULE_ID, has_assumed_form
+from malachi_model.checker.prove.engine.implication import NEVER_TAKEN
 from malachi_model.checker.prove.engine.paths import Draw, Explorer, ReplayedDraw, using_draw
 from malachi_model.checker.prove.engine.solving import Hearer, Solver, UndecidedError
 from malachi_model.checker.prove.engine.stand_ins import symbolic_lengths
@@ -106,14 +108,9 @@ def invariants_in(module: ModuleType) -> tuple[Judgement, ...]:
     return tuple(each for each in own if isfunction(each) and (each.__doc__ or "").startswith("["))
 
 
-def rule_id_of(invariant: Judgement) -> str:
-    """Return the id of the rule that an invariant cites."""
-    return clause_cited(invariant)
-
-
 def claim(invariant: Judgement, *shown: object) -> Claim:
     """Return a `Claim`, to be proved later, that an invariant holds for these arguments."""
-    return Claim(invariant.__name__, rule_id_of(invariant), lambda: invariant(*shown))
+    return Claim(invariant.__name__, clause_cited(invariant), lambda: invariant(*shown))
 
 
 def shape_claim(*changes: tuple[object, object]) -> Claim:
@@ -129,7 +126,7 @@ def call_claims(calls: Recorder, *invariants: Judgement) -> Iterator[Claim]:
     for invariant in invariants:
         binding = bindings_of(invariant)[-1]
         holds = partial(binding.holds_in, calls.events, Queries())
-        yield Claim(invariant.__name__, rule_id_of(invariant), holds)
+        yield Claim(invariant.__name__, clause_cited(invariant), holds)
 
 
 def step_claims(
@@ -138,11 +135,8 @@ def step_claims(
     """Yield a claim for each step invariant that applies to this step."""
     for invariant in invariants:
         if step.rule_name in invariant.rule_names:
-            yield Claim(
-                invariant.name,
-                invariant.clause,
-                _deferred_step_check(invariant, step, before, after),
-            )
+            holds = partial(invariant.holds, step, before, after)
+            yield Claim(invariant.name, invariant.clause, holds)
 
 
 def offset_and_size_claims(
@@ -215,12 +209,6 @@ def violated_invariants(variables: Parts) -> tuple[str, ...]:
     )
 
 
-def _deferred_step_check(
-    invariant: StepLaw, step: Step, before: Parts, after: Parts
-) -> Callable[[], bool]:
-    return lambda: invariant.holds(step, before, after)
-
-
 def _variable_claims(value: object, listed: Listing) -> Iterator[Claim]:
     """Yield the claims about a state variable that holds a frontend, a message or a read view."""
     match value:
@@ -241,25 +229,19 @@ def _variable_claims(value: object, listed: Listing) -> Iterator[Claim]:
 
 def frontend_claims(front: Frontend, listed: Listing) -> Iterator[Claim]:
     """Yield the invariants to prove about a frontend, given the control plane's segments."""
+
+    def holds(invariant: Judgement) -> bool:
+        return invariant(seen_by(front, RANGE), listed)
+
     for invariant in FRONT_INVARIANTS:
-        yield Claim(
-            invariant.__name__,
-            rule_id_of(invariant),
-            _deferred_frontend_check(invariant, front, listed),
-        )
+        yield Claim(invariant.__name__, clause_cited(invariant), partial(holds, invariant))
     yield from view_claims(front.view)
-
-
-def _deferred_frontend_check(
-    invariant: Judgement, front: Frontend, listed: Listing
-) -> Callable[[], bool]:
-    return lambda: invariant(seen_by(front, RANGE), listed)
 
 
 def view_claims(view: View) -> Iterator[Claim]:
     """Yield the claim that the segments in a view form a valid list of segments."""
     invariant = supporting.a_view_is_a_listing_of_its_time
-    yield Claim(invariant.__name__, rule_id_of(invariant), lambda: invariant(topic_listing(view)))
+    yield Claim(invariant.__name__, clause_cited(invariant), lambda: invariant(topic_listing(view)))
 
 
 def view_subset_claim(view: View, listed: Listing) -> Claim:
@@ -267,7 +249,7 @@ def view_subset_claim(view: View, listed: Listing) -> Claim:
     invariant = supporting.a_view_lists_what_the_control_plane_does
     return Claim(
         invariant.__name__,
-        rule_id_of(invariant),
+        clause_cited(invariant),
         lambda: supporting.is_of(topic_listing(view), listed),
     )
 
@@ -290,7 +272,7 @@ def _message_claims(after: Parts) -> Iterator[Claim]:
             yield claim(
                 supporting.an_answered_fence_tells_the_latch_of_its_primary, value.closing, copies
             )
-        if (batch := placed.get(name)) and _has_copies(after, batch):
+        if (batch := placed.get(name)) and f"s{batch.segment_id.seq}" in after:
             copies = _stored_copies(after, batch.segment_id.seq)
             yield claim(supporting.an_answered_batch_lies_in_every_copy_that_counts, batch, copies)
         if (
@@ -316,11 +298,6 @@ def appended_offsets(value: object) -> Acknowledged | None:
             return value
         case _:
             return None
-
-
-def _has_copies(variables: Parts, batch: Acknowledged) -> bool:
-    """Return whether the state has a variable for the stored log of the batch's segment."""
-    return f"s{batch.segment_id.seq}" in variables
 
 
 def _stored_copies(variables: Parts, place: int) -> Stored | None:
@@ -370,13 +347,6 @@ class Attempt:
     refuted: StepCounterexample | None = None
     unknown: str | None = None
 
-    @property
-    def verdict(self) -> str:
-        """The result of the proof attempt: `proved`, `refuted` or `unknown`."""
-        if self.refuted is not None:
-            return "refuted"
-        return "proved" if self.unknown is None else "unknown"
-
 
 @dataclass(slots=True)
 class ObligationResult:
@@ -388,13 +358,6 @@ class ObligationResult:
     seconds: float = 0.0
     unknown: str | None = None
     invariants: dict[str, Attempt] = field(default_factory=dict)
-
-    @property
-    def setup_seconds(self) -> float:
-        """The seconds spent creating start states and taking the step, not checking invariants."""
-        return max(
-            0.0, self.seconds - sum(invariant.seconds for invariant in self.invariants.values())
-        )
 
 
 def proof_settings(segments: int) -> ScopeSettings:
@@ -475,12 +438,9 @@ def prove_obligation(
     worked = ObligationResult(name)
     explorer = Explorer(Solver(timeout, hear))
     started = time.perf_counter()
-    # A shape is one combination of discrete choices: the structure of a state, without its
-    # integers.
     shapes: set[frozenset[tuple[str, int]]] = set()
     is_taken = False
-    with symbolic_lengths():
-        paths = explorer.paths(lambda: tuple(stage(explorer)))
+    with symbolic_lengths(), closing(explorer.paths(lambda: tuple(stage(explorer)))) as paths:
         try:
             for path in paths:
                 worked.paths += 1
@@ -494,10 +454,8 @@ def prove_obligation(
                         _attempt_claim(explorer, claim, judged, path.picks)
         except UndecidedError as error:
             worked.unknown = str(error)
-        finally:
-            paths.close()
     if not is_taken and worked.unknown is None:
-        worked.unknown = "no state takes this step, so nothing is proved of it"
+        worked.unknown = NEVER_TAKEN
     worked.shapes = len(shapes)
     worked.seconds = time.perf_counter() - started
     return worked

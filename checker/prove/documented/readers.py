@@ -15,6 +15,7 @@ names its range and segment.
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 
 from malachi_model.checker.model.malachi.calls.rules import NOW
 from malachi_model.checker.model.malachi.mechanisms.variables import BROKERS, RANGE, TOPIC
@@ -413,7 +414,9 @@ class AnyReader:
 
     def lazy_texts(self, **others: Callable[[], str]) -> dict[str, LazyText]:
         """Return the texts that show this reader in a counterexample, together with `others`."""
-        told = {f"r{each.range_id.seq}": _lazy_range_text(each) for each in self.sources}
+        told: dict[str, Callable[[], str]] = {
+            f"r{each.range_id.seq}": partial(_describe_range, each) for each in self.sources
+        }
         told["counters"] = lambda: ", ".join(
             f"r{each.seq} {counter}" for each, counter in sorted(self.front.offsets.items())
         )
@@ -502,13 +505,9 @@ def _view_with_segments(sources: Sequence[AnyRange], view: View) -> View:
     return replace(view, vnodes=view.vnodes.set(DEFAULT_VNODE, listed))
 
 
-def _lazy_range_text(source: AnyRange) -> Callable[[], str]:
-    """Return a function that describes a range's segments, for a counterexample."""
-
-    def describe_segments() -> str:
-        return "; ".join(map(_describe_segment, source.stored)) or "no segment"
-
-    return describe_segments
+def _describe_range(source: AnyRange) -> str:
+    """Describe a range's segments, for a counterexample."""
+    return "; ".join(map(_describe_segment, source.stored)) or "no segment"
 
 
 def _describe_segment(held: StoredSegment) -> str:

@@ -7,7 +7,7 @@ the state are then named.
 """
 
 import tomllib
-from collections import ChainMap
+from collections import ChainMap, Counter
 from collections.abc import Collection, Hashable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -122,64 +122,38 @@ class Reach:
     """For each invariant whose run was found symbolically, the concrete integers of that run."""
 
 
-class _ViolationSearch:
-    """The state of an ongoing search for runs that break a set of invariants."""
-
-    def __init__(self, rules: Rules, invariants: Collection[str]) -> None:
-        self.rules = rules
-        self.left = set(invariants)
-        self.traces: dict[str, Trace] = {}
-        self.numbers: dict[str, Mapping[str, int]] = {}
-        self.scopes: list[tuple[str, int]] = []
-
-    def search_concrete(self, name: str, bounds: ScopeSettings, most: int) -> None:
-        """Search a scope for runs that break the invariants which have no counterexample yet."""
-        states = 0
-        for group in (self.left - OF_JOURNALS, self.left & OF_JOURNALS):
-            while group:
-                model = model_checking_only(name, bounds, self.rules, group)
-                report = search(model, max_states=most, options=Options(engine="plain"))
-                states = max(states, report.states)
-                if report.trace is None:
-                    break
-                group.remove(self._record_trace(report.trace))
-        if states:
-            self.scopes.append((name, states))
-
-    def search_symbolic(self, name: str, bounds: ScopeSettings, most: int) -> None:
-        """Search like `search_concrete` with batches of any size, if the rules allow that."""
-        states = 0
-        with suppress(NotSymbolicError):
-            while self.left - OF_JOURNALS:
-                model = model_checking_only(name, bounds, self.rules, self.left - OF_JOURNALS)
-                found = search_all_integers(model, Limits(max_states=most))
-                states = max(states, found.report.states)
-                if found.report.trace is None:
-                    break
-                self.numbers[self._record_trace(found.report.trace)] = found.numbers
-        if states:
-            self.scopes.append((f"{name} with unknown integers", states))
-
-    def _record_trace(self, trace: Trace) -> str:
-        """Store a trace and stop searching for its invariant; return the invariant's name."""
-        self.traces[trace.law.name] = trace
-        self.left.remove(trace.law.name)
-        return trace.law.name
-
-
 def search_violating_runs(
     rules: Rules, invariants: Collection[str], segments: int, most: int = MOST_STATES
 ) -> Reach:
-    """Search several scopes for runs that break `invariants`,
-    with a limit of `most` states a search.
-    """
-    reaching = _ViolationSearch(rules, invariants)
-    scopes = tuple(scopes_to_search(segments))
-    for name, bounds in scopes:
-        reaching.search_concrete(name, bounds, most)
-    for name, bounds in scopes:
-        reaching.search_symbolic(name, bounds, min(most, MOST_SYMBOLIC))
-    return Reach(reaching.traces, tuple(reaching.scopes), reaching.numbers)
+    """Search several scopes for runs that break `invariants`, with `most` states in each search."""
+    traces: dict[str, Trace] = {}
+    numbers: dict[str, Mapping[str, int]] = {}
+    states = Counter[str]()
+    of_journals = OF_JOURNALS.intersection(invariants)
+    others = frozenset(invariants) - OF_JOURNALS
+    # A search ends at its first violation, so it is repeated for the invariants that are left.
+    for name, bounds in scopes_to_search(segments):
+        for group in (others, of_journals):
+            while left := group.difference(traces):
+                model = model_checking_only(name, bounds, rules, left)
+                report = search(model, max_states=most, options=Options(engine="plain"))
+                states[name] = max(states[name], report.states)
+                if report.trace is None:
+                    break
+                traces[report.trace.law.name] = report.trace
+    # Then try batches of any size, if the rules allow that.
+    for name, bounds in scopes_to_search(segments):
+        label = f"{name} with unknown integers"
+        with suppress(NotSymbolicError):
+            while left := others.difference(traces):
+                model = model_checking_only(name, bounds, rules, left)
+                found = search_all_integers(model, Limits(max_states=min(most, MOST_SYMBOLIC)))
+                states[label] = max(states[label], found.report.states)
+                if (trace := found.report.trace) is None:
+                    break
+                traces[trace.law.name] = trace
+                numbers[trace.law.name] = found.numbers
+    return Reach(traces, tuple(states.items()), numbers)
 
 
 def scopes_to_search(segments: int) -> Iterator[tuple[str, ScopeSettings]]:

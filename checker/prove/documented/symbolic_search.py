@@ -17,6 +17,7 @@ from array import array
 from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field, replace
+from functools import partial
 from itertools import pairwise
 from typing import Any, NamedTuple
 
@@ -150,10 +151,7 @@ class RegionTables(tables.Tables):
         values = self.values_of(self.step_writes[index], written)
         after = {**before, **dict(zip(step.writes, values, strict=True))}
         for place, invariant in self._step_invariants[index]:
-
-            def holds(invariant: StepLaw = invariant) -> bool:
-                return tables.step_invariant_holds(invariant, step, before, after)
-
+            holds = partial(tables.step_invariant_holds, invariant, step, before, after)
             for broken in self.regions_where(holds, region, answer=False):
                 yield RegionViolation(broken, index, number, place)
 
@@ -210,12 +208,6 @@ Regioned = tuple[int, ...]
 ALL: Regioned = (EVERYWHERE,)
 
 
-class GoalTracker(evaluation.Evaluation):
-    """Tracks which coverage goals a symbolic search has reached, and which bounds it has hit."""
-
-    counts_states = False
-
-
 class RegionSearch(breadth_first.Search):
     """A running breadth-first search over symbolic states.
 
@@ -228,7 +220,8 @@ class RegionSearch(breadth_first.Search):
     def __init__(self, model: Model, regions: Regions, limits: Limits) -> None:
         self.regions = regions
         learned = RegionTables(model, regions)
-        super().__init__(model, limits, GoalTracker(learned))
+        super().__init__(model, limits, evaluation.Evaluation(learned))
+        self.evaluation.counts_states = False
         self.inside = array("q", [EVERYWHERE])
         """For each state, the id of its region: the constraints on its unknown integers."""
         self.known: dict[tables.Row, Regioned] = {learned.initial: ALL}

@@ -29,7 +29,6 @@ from malachi_model.reference import store
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.producing import RECORD_OVERHEAD
 from malachi_model.reference.store import Log
-from malachi_model.spec.truth import Copy
 from malachi_model.spec.vocabulary import ByteSize, Count, Offset, Record
 
 NAME_BYTES = 16
@@ -299,35 +298,23 @@ def symbolic_batches() -> Iterator[None]:
     `len` counts an `AnyRun` as many records, caches are bypassed, and a log's records can be sliced
     at symbolic indexes.
     """
-    with (
-        symbolic_lengths(),
-        replaced([Patch(projection, "copy_of", _sliceable_copy(projection.copy_of))]),
-        replaced([Patch(store, "append_past_latch", _sliceable_append(store.append_past_latch))]),
-        replaced([Patch(IdentityCached, "__call__", _call_uncached)]),
-    ):
+    patches = [
+        Patch(projection, "copy_of", _with_sliceable_records(projection.copy_of)),
+        Patch(store, "append_past_latch", _with_sliceable_records(store.append_past_latch)),
+        Patch(IdentityCached, "__call__", _call_uncached),
+    ]
+    with symbolic_lengths(), replaced(patches):
         yield
 
 
-def _sliceable_append(
-    longer: Callable[[Log, tuple[Record, ...]], Log],
-) -> Callable[[Log, tuple[Record, ...]], Log]:
-    """Wrap the append function `longer`, so that the log's records are `SliceableRecords`."""
+def _with_sliceable_records(function: Callable[..., Any]) -> Callable[..., object]:
+    """Wrap a function that returns a log or a copy, so that its records are `SliceableRecords`."""
 
-    def append_past_latch(log: Log, records: tuple[Record, ...]) -> Log:
-        stored = longer(log, records)
+    def wrapped(*arguments: object, **keywords: object) -> object:
+        stored = function(*arguments, **keywords)
         return replace(stored, records=SliceableRecords(stored.records))
 
-    return append_past_latch
-
-
-def _sliceable_copy(shown: Callable[[Log], Copy]) -> Callable[[Log], Copy]:
-    """Wrap the projection `shown`, so that the copy's records are `SliceableRecords`."""
-
-    def copy_of(log: Log) -> Copy:
-        copy = shown(log)
-        return replace(copy, records=SliceableRecords(copy.records))
-
-    return copy_of
+    return wrapped
 
 
 def _call_uncached(remembering: IdentityCached[..., object], *values: object) -> object:

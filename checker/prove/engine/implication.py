@@ -14,6 +14,8 @@ from malachi_model.checker.support.formulas import Formula, all_of, any_of, nega
 
 _CACHE_IGNORES = ("ClaimSolver",)  # the key has this text and the version of Z3
 
+NEVER_TAKEN = "no state takes this step, so nothing is proved of it"
+
 Valuation = Callable[[str], int]
 """A function that returns the value of an SMT-LIB term in a counterexample.
 
@@ -41,6 +43,23 @@ def path_facts(
     narrowed = (any_of(*(all_of(*map(formula_of, one)) for one in each)) for each in path.assumed)
     decided = map(formula_of, (*path.domain, *path.condition))
     return as_facts((*assumed, *(each for each in narrowed if each not in hints), *decided))
+
+
+def obligation_json(
+    name: str, shapes: int, paths: int, seconds: float, judging: float
+) -> dict[str, object]:
+    """Return the part of an obligation's result that says how much work it was.
+
+    A *shape* is one combination of discrete choices, whatever the integers are. `judging` is the
+    part of the `seconds` that went into checking claims, and "drawing" went into finding the paths.
+    """
+    return {
+        "step": name,
+        "shapes": shapes,
+        "paths": paths,
+        "seconds": round(seconds, 3),
+        "drawing": round(max(0.0, seconds - judging), 3),
+    }
 
 
 def condition_json(
@@ -124,6 +143,10 @@ class ClaimSolver:
         for claim in left:
             self._cores[claim].append(core)
         return None
+
+    def is_satisfiable(self, facts: dict[str, None]) -> bool:
+        """Return whether some values satisfy all `facts`. Any such values refute `False`."""
+        return self.counterexample(facts, [False]) is not None
 
     def _check(self, assumed: Sequence[z3.BoolRef]) -> z3.CheckSatResult:
         """Act like `Solver.check`, but without its slow check of each argument."""

@@ -10,6 +10,7 @@ import time
 from collections import defaultdict
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from functools import cache, partial
 from pathlib import Path
 
 import z3
@@ -17,7 +18,7 @@ import z3
 from malachi_model.checker.prove.engine.integers import Atom
 from malachi_model.checker.support.atomic_files import replace_atomically
 
-_CACHE_IGNORES = ("SolverCache", "QueryWriter", "Solver")  # the key has their text and Z3
+_CACHE_IGNORES = ("QueryWriter", "Solver")  # the key has their text and Z3
 
 Values = dict[str, int]
 """An assignment of integers to unknowns; a missing unknown is 0."""
@@ -39,37 +40,6 @@ class UndecidedError(Exception):
     """Raised when the solver gives up without an answer."""
 
 
-class SolverCache:
-    """A cache of the solver's answers, so that no query is solved twice."""
-
-    def __init__(self) -> None:
-        self.numbers: dict[tuple[Clause, ...], int] = {}
-        """A unique number for each formula that was ever asserted, for use in cache keys."""
-        self.known: dict[tuple[frozenset[int], tuple[Atom, ...]], Values | None] = {}
-        self.formulas: dict[Atom, z3.BoolRef] = {}
-        self.unknowns: dict[str, z3.ArithRef] = {}
-
-    def number(self, alternatives: tuple[Clause, ...]) -> int:
-        """Return the unique number of an asserted formula, assigning one if it is new."""
-        return self.numbers.setdefault(alternatives, len(self.numbers))
-
-    def formula(self, atom: Atom) -> z3.BoolRef:
-        """Convert a constraint to a Z3 formula."""
-        if atom not in self.formulas:
-            total = sum(
-                self._z3_integer(name) if times == 1 else times * self._z3_integer(name)
-                for name, times in atom.parts
-            )
-            found = total <= atom.bound if atom.kind == "<=" else total == atom.bound
-            self.formulas[atom] = found if atom.holds else z3.Not(found)
-        return self.formulas[atom]
-
-    def _z3_integer(self, name: str) -> z3.ArithRef:
-        if name not in self.unknowns:
-            self.unknowns[name] = z3.Int(name)
-        return self.unknowns[name]
-
-
 @dataclass(frozen=True, slots=True)
 class _Frame:
     """One assertion on the solver's stack: at least one of its sets of constraints must hold."""
@@ -88,14 +58,13 @@ class Solver:
     queries are already cached.
     """
 
-    def __init__(
-        self,
-        timeout: float | None = None,
-        hear: Hearer | None = None,
-        answers: SolverCache | None = None,
-    ) -> None:
+    def __init__(self, timeout: float | None = None, hear: Hearer | None = None) -> None:
         self._hear = hear
-        self._answers = SolverCache() if answers is None else answers
+        self._numbers: dict[tuple[Clause, ...], int] = {}
+        """A unique number for each formula that was ever asserted, for use in cache keys."""
+        self._answers: dict[tuple[frozenset[int], Clause], Values | None] = {}
+        """The answer to each query so far, so that none is solved twice."""
+        self._formula = cache(partial(_z3_formula, cache(z3.Int)))
         self._solver = z3.SimpleSolver()
         self._end = None if timeout is None else time.process_time() + timeout
         if timeout is not None:
@@ -112,7 +81,8 @@ class Solver:
         )
         for name in names:
             self._places[name].append(len(self._frames))
-        self._frames.append(_Frame(alternatives, self._answers.number(alternatives), names))
+        number = self._numbers.setdefault(alternatives, len(self._numbers))
+        self._frames.append(_Frame(alternatives, number, names))
 
     def pop(self) -> None:
         """Remove the assertion that was pushed last."""
@@ -153,9 +123,9 @@ class Solver:
 
     def _solve_cached(self, frames: Sequence[_Frame], further: tuple[Atom, ...]) -> Values | None:
         question = (frozenset(frame.number for frame in frames), further)
-        if question not in self._answers.known:
-            self._answers.known[question] = self._solve(frames, further)
-        return self._answers.known[question]
+        if question not in self._answers:
+            self._answers[question] = self._solve(frames, further)
+        return self._answers[question]
 
     def check_time(self) -> None:
         """Raise UndecidedError if the time is used up."""
@@ -173,7 +143,7 @@ class Solver:
             for frame in frames:
                 self._solver.assert_exprs(self._disjunction(frame.alternatives))
             for atom in further:
-                self._solver.assert_exprs(self._answers.formula(atom))
+                self._solver.assert_exprs(self._formula(atom))
             self.calls += 1
             answer = self._solver.check()
             if self._hear is not None:
@@ -189,8 +159,17 @@ class Solver:
         return conjunctions[0] if len(conjunctions) == 1 else z3.Or(conjunctions)
 
     def _conjunction(self, atoms: Clause) -> z3.BoolRef:
-        formulas = [self._answers.formula(atom) for atom in atoms]
+        formulas = [self._formula(atom) for atom in atoms]
         return formulas[0] if len(formulas) == 1 else z3.And(formulas)
+
+
+def _z3_formula(integer: Callable[[str], z3.ArithRef], atom: Atom) -> z3.BoolRef:
+    """Convert a constraint to a Z3 formula. `integer` returns the unknown with a name."""
+    total = sum(
+        integer(name) if times == 1 else times * integer(name) for name, times in atom.parts
+    )
+    found = total <= atom.bound if atom.kind == "<=" else total == atom.bound
+    return found if atom.holds else z3.Not(found)
 
 
 def _model_values(model: z3.ModelRef) -> Values:

@@ -13,9 +13,11 @@ from malachi_model.checker.model.malachi.calls.repairs import add_repairs
 from malachi_model.checker.model.malachi.calls.rules import RAFT, Changes, Rules, with_changes
 from malachi_model.checker.prove.engine.formulas import smt_term
 from malachi_model.checker.prove.engine.implication import (
+    NEVER_TAKEN,
     ClaimSolver,
     Valuation,
     condition_json,
+    obligation_json,
     path_facts,
     unknowns_in,
 )
@@ -111,19 +113,17 @@ class _StepResults:
 
     def check_path(self, name: str, path: CodePath[tuple[Scene, Exception | None]]) -> None:
         """Check the proof goals of one execution path, and add the outcome to these results."""
-        # A counterexample to the claim False exists exactly if the facts can hold. So such a query
-        # asks whether some valid state takes this path.
         scene, error = path.outcome
         facts = path_facts(path, scene.assumed)
         if isinstance(error, NotSymbolicError | TypeError):
-            if self.unknown is None and self.solver.counterexample(facts, [False]):
+            if self.unknown is None and self.solver.is_satisfiable(facts):
                 self.unknown = f"the reference cannot run on unknown values: {error}"
             return
         if error is not None:
             scene.require(False)
         if scene.claims and scene.has_effect and not self.is_taken:
             example = facts if scene.example is None else dict.fromkeys(map(smtlib, scene.example))
-            self.is_taken = self.solver.counterexample(example, [False]) is not None
+            self.is_taken = self.solver.is_satisfiable(example)
         for part in dict(scene.claims):
             self.paths[part] += 1
         if self._next_counterexample(facts, scene) is not None:
@@ -195,19 +195,17 @@ def prove_step(
     explorer = Explorer(Solver(timeout, hear), SAMPLES)
     judged = _StepResults(ClaimSolver(timeout, hear))
     started, judging, count = time.process_time(), 0.0, 0
-    # A shape is one combination of the step's discrete choices, whatever its integers are.
     shapes, ran, unknown = set(), set[str](), None
-
-    def run() -> tuple[Scene, Exception | None]:
-        return _run_step(STEPS[name], Scene(explorer, rules, segments, replicas))
-
+    paths = explorer.paths(
+        lambda: _run_step(STEPS[name], Scene(explorer, rules, segments, replicas))
+    )
     with (
         _recording_calls(ran),
         symbolic_lengths(),
         nullcontext() if name in long_listings.STEPS else symbolic_ids(),
         symbolic_records(),
         lemma.stubbed(_stubs_for(name)),
-        closing(explorer.paths(run)) as paths,
+        closing(paths),
     ):
         try:
             for path in paths:
@@ -222,7 +220,7 @@ def prove_step(
             unknown = str(error)
     unknown = judged.unknown or unknown
     if unknown is None and not judged.is_taken:
-        unknown = "no state takes this step, so nothing is proved of it"
+        unknown = NEVER_TAKEN
     seconds = time.process_time() - started
     # The solver checks all conditions at once, so its time is divided among them.
     each, refuted = judging / max(1, sum(judged.paths.values())), judged.refuted
@@ -231,11 +229,7 @@ def prove_step(
         for it, times in judged.paths.items()
     ]
     return {
-        "step": name,
-        "shapes": len(shapes),
-        "paths": count,
-        "seconds": round(seconds, 3),
-        "drawing": round(max(0.0, seconds - judging), 3),
+        **obligation_json(name, len(shapes), count, seconds, judging),
         "unknown": unknown,
         "laws": conditions,
         "functions": sorted(ran),

@@ -22,10 +22,12 @@ from malachi_model.checker.model.target.simulator.nodes import Roles
 from malachi_model.checker.prove.engine.branches import probing
 from malachi_model.checker.prove.engine.edited_branches import EXERCISED, probing_edits
 from malachi_model.checker.prove.engine.implication import (
+    NEVER_TAKEN,
     ClaimSolver,
     Valuation,
     as_facts,
     condition_json,
+    obligation_json,
     path_facts,
 )
 from malachi_model.checker.prove.engine.integers import NotSymbolicError
@@ -220,7 +222,7 @@ class _Results:
 
         def may_be_possible() -> bool:
             """Whether the facts of the path have a solution, ignoring the rest of the invariant."""
-            return self.solver.counterexample(_facts(path), [False]) is not None
+            return self.solver.is_satisfiable(_facts(path))
 
         claimed = {each.condition for each in path.outcome.scene.claims}
         self.possible |= claimed  # a sample need not show that its paths are possible
@@ -261,11 +263,8 @@ class _Results:
             self.unknown = f"the step cannot run on unknown values: {rule or error}"
 
     def _is_possible(self, facts: dict[str, None], scene: Scene) -> bool:
-        """Whether some state satisfies both the facts of a path and the invariant.
-
-        A counterexample to the claim `False` is any solution of the facts.
-        """
-        return self.solver.counterexample(facts | as_facts(scene.invariant()), [False]) is not None
+        """Whether some state satisfies both the facts of a path and the invariant."""
+        return self.solver.is_satisfiable(facts | as_facts(scene.invariant()))
 
     def as_json(self, condition: Condition, seconds_each: float) -> Plain:
         """Return the result for one condition. `seconds_each` is the average time of a claim."""
@@ -296,7 +295,6 @@ def prove_obligation(
     obligation, explorer = obligations()[name], _Explorer(Solver(timeout, hear), SAMPLES, sampler)
     returns = Returns()
     results = _Results(name, ClaimSolver(timeout, hear, Z3_OPTIONS), returns)
-    # `judging` is the time spent on checking claims. A shape is one combination of choices.
     started, judging, count, shapes = time.process_time(), 0.0, 0, set()
     paths = explorer.paths(lambda: explorer.run(obligation, bounds, roles, returns))
     # While the paths run, the roles are patched. They report the branches that they take (into
@@ -325,15 +323,11 @@ def prove_obligation(
     if results.broken_rule is not None and not results.refuted:
         raise results.broken_rule
     if not (results.unknown or results.refuted or results.possible or sampler):
-        results.unknown = "no state takes this step, so nothing is proved of it"
+        results.unknown = NEVER_TAKEN
     seconds, seconds_each = time.process_time() - started, judging / (results.paths.total() or 1)
     judged = [each for each in results.paths if each in results.possible]
     return {
-        "step": name,
-        "shapes": len(shapes),
-        "paths": count,
-        "seconds": round(seconds, 3),
-        "drawing": round(max(0.0, seconds - judging), 3),  # the time spent on finding the paths
+        **obligation_json(name, len(shapes), count, seconds, judging),
         "unknown": results.unknown,
         "laws": [results.as_json(each, seconds_each) for each in judged],
         "constants": sorted(results.constants),

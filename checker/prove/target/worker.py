@@ -2,11 +2,9 @@
 
 from collections.abc import Callable, Iterable
 from functools import cache
-from pathlib import Path
 
 from malachi_model.checker.model.target.defects.catalogue import target_defect_named
 from malachi_model.checker.model.target.simulator.nodes import Roles
-from malachi_model.checker.prove.engine.solving import QueryWriter
 from malachi_model.checker.prove.proof_run import Plain, ProofSetup
 from malachi_model.checker.prove.target.bounds.large_runs import LARGE_RUNS, refute_by_runs
 from malachi_model.checker.prove.target.bounds.narrowing import Bounds
@@ -26,8 +24,7 @@ def target_prover(
     last_proof = cache(LastProof)  # it is read once, and only if a sample needs it
 
     def prove(name: str) -> Plain:
-        # With `--smtlib`, each query to the solver is also written to a file.
-        hear = None if asked.scripts is None else QueryWriter(Path(asked.scripts), name).write_query
+        hear = asked.hearer(name)
         if name == LARGE_RUNS:
             return refute_by_runs(asked.timeout, roles)
         if (sample := by_name.get(name)) is None:
