@@ -202,24 +202,17 @@ def _format_result(answer: Answer) -> str:
     return str(answer) if isinstance(answer, bool) else contract.quoted_labels(answer)
 
 
-class HeldObject(NamedTuple):
-    """A mutable object that a rule can access, and that could hold hidden state."""
-
-    name: str
-    value: object
-
-
-def mutable_objects(rule: object) -> tuple[HeldObject, ...]:
-    """Return the mutable objects that a rule can access, directly or through its helpers.
+def mutable_objects(rule: object) -> tuple[tuple[str, object], ...]:
+    """Return (name, object) for all that could hold hidden state of a rule or of its helpers.
 
     Only helper functions in the rule's own package are inspected.
     """
-    found: dict[int, HeldObject] = {}
+    found: dict[int, tuple[str, object]] = {}
     for function in _reachable_functions(rule):
         for name, value in _referenced_objects(function):
             is_code = _is_function_or_module(value) or _is_cache(value)
             if not is_code and contract.why_mutable(value) is not None:
-                found.setdefault(id(value), HeldObject(name, value))
+                found.setdefault(id(value), (name, value))
     return tuple(found.values())
 
 
@@ -351,29 +344,21 @@ def audit(model: Model, *, max_states: int = MAX_STATES, seed: int = 0) -> tuple
 
 def _audit_states(model: Model, errors: AuditErrors, max_states: int, seed: int) -> None:
     """Audit the first `max_states` states, and add the errors found to `errors`."""
-    watched = _check_and_snapshot(model, errors)
+    watched = []
+    for who, function in _labelled_functions(model):
+        for name in assigned_outer_names(function):
+            errors.add(
+                "undeclared write", who, f"{who} assigns to {name}, which lies outside of it"
+            )
+        for name, held in mutable_objects(function):
+            watched.append((who, name, held, snapshot_bytes(held)))
     walk = _AuditWalk(model, errors)
     walk.run(max_states)
     walk.questions.repeat_calls(seed, MAX_ASKED_AGAIN)
-    for who, held, before in watched:
-        if snapshot_bytes(held.value) != before:
-            text = f"{who} can reach {held.name}, which changes while rules run"
+    for who, name, held, before in watched:
+        if snapshot_bytes(held) != before:
+            text = f"{who} can reach {name}, which changes while rules run"
             errors.add("undeclared read", who, text)
-
-
-def _check_and_snapshot(model: Model, errors: AuditErrors) -> list[tuple[str, HeldObject, bytes]]:
-    """Report assignments to outer variables, and snapshot the mutable objects that rules reach.
-
-    Returns a triple for each such object: the description of the function that reaches it, the
-    object, and its present content as bytes.
-    """
-    found = []
-    for who, function in _labelled_functions(model):
-        for name in assigned_outer_names(function):
-            text = f"{who} assigns to {name}, which lies outside of it"
-            errors.add("undeclared write", who, text)
-        found += [(who, held, snapshot_bytes(held.value)) for held in mutable_objects(function)]
-    return found
 
 
 def _labelled_functions(model: Model) -> Iterator[tuple[str, object]]:
@@ -419,18 +404,6 @@ class _AuditWalk:
             (who, _checked_predicate(who, function), reads)
             for who, function, reads in _predicates(model)
         ]
-        self._step_invariants = [
-            (
-                step,
-                [
-                    invariant
-                    for invariant in model.step_laws
-                    if tables.applies_to_step(invariant, step)
-                ],
-            )
-            for step in model.steps
-        ]
-        """Each step, paired with the step invariants that apply to it."""
         self._outcomes: dict[tuple[str, Numbers], list[Numbers]] = {}
         """For a step's name and the ids that it reads, the ids that each of its outcomes writes."""
 
@@ -456,29 +429,26 @@ class _AuditWalk:
 
         `id_by_variable` is the state: the id of each variable's value, in the model's order.
         """
-        for step, invariants in self._step_invariants:
+        for step in self._model.steps:
             read_ids = tuple(id_by_variable[name] for name in step.reads)
             outcomes = self._outcomes.get((step.name, read_ids))
             if outcomes is None:
-                outcomes = self._outcomes[step.name, read_ids] = self._check_step(
-                    step, invariants, read_ids
-                )
+                outcomes = self._outcomes[step.name, read_ids] = self._check_step(step, read_ids)
             for written in outcomes:
                 successor = id_by_variable | dict(zip(step.writes, written, strict=True))
                 yield tuple(successor.values())
 
-    def _check_step(
-        self, step: Step, invariants: list[StepLaw], read_ids: Numbers
-    ) -> list[Numbers]:
+    def _check_step(self, step: Step, read_ids: Numbers) -> list[Numbers]:
         """Check a step's outcomes and invariants; return the value ids that each outcome writes."""
         who, values = f"step {step.name}", self._values_of(step.reads, read_ids)
         answer = self.questions.evaluate(
-            who, read_ids, partial(_outcomes_of, step), step.reads, values
+            who, read_ids, lambda *given: tables.run_rule(step, given), step.reads, values
         )
         if answer and step.guard is not None:
             self._check_guard(
                 step, step.guard, dict(zip(step.reads, read_ids, strict=True)), answer
             )
+        invariants = [each for each in self._model.step_laws if tables.applies_to_step(each, step)]
         written = []
         for outcome in cast("Sequence[Outcome]", answer or ()):
             if type(outcome.label) is not str:
@@ -547,7 +517,9 @@ class _AuditWalk:
         why = contract.why_mutable(value)
         if why is not None:
             self._errors.add("not constant", who, f"{who}: the value of {variable}: {why}")
-        if not _is_hashable(value):
+        try:
+            hash(value)
+        except TypeError:
             return None
         values = self._values[variable]
         number = self._numbers.setdefault((variable, value), len(values))
@@ -560,19 +532,6 @@ class _AuditWalk:
             )
             self._errors.add("two kinds of equal", who, text)
         return number
-
-
-def _is_hashable(value: Hashable) -> bool:
-    try:
-        hash(value)
-    except TypeError:
-        return False
-    return True
-
-
-def _outcomes_of(step: Step, *values: Hashable) -> Sequence[Outcome]:
-    """Run a step's rule, with the values that it reads as separate arguments."""
-    return tables.run_rule(step, values)
 
 
 def _checked_predicate(who: str, function: Callable[..., bool]) -> Ask:

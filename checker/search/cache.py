@@ -59,23 +59,21 @@ def write_file(name: str, text: str) -> None:
 
     The user's umask decides whether others may read the file.
     """
-    from tempfile import mkstemp  # noqa: PLC0415 - slow to import, and most commands only read
-
     path = cache_folder() / name
     path.parent.mkdir(parents=True, exist_ok=True)
     # Subfolders are not scanned. The one for verdicts is large, and its old files are deleted
     # separately, whether or not they were written completely.
     if path.parent == cache_folder():
         remove_abandoned_files(path.parent)
-    descriptor, temporary = mkstemp(PART, f"{path.stem}-", path.parent)
+    temporary = path.with_name(f"{path.stem}-{os.urandom(8).hex()}{PART}")
+    descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o644)
     try:
         with os.fdopen(descriptor, "w", encoding="utf-8") as file:
             file.write(text)
-        Path(temporary).chmod(0o644 & ~current_umask())
-        Path(temporary).replace(path)
+        temporary.replace(path)
     except BaseException:
         with suppress(OSError):
-            Path(temporary).unlink()
+            temporary.unlink()
         raise
 
 
@@ -93,11 +91,3 @@ def remove_abandoned_files(folder: Path) -> None:
         with suppress(OSError):
             if part.stat().st_mtime < time.time() - STALE:
                 part.unlink()
-
-
-def current_umask() -> int:
-    """Return the umask of this process."""
-    # The only way to read the umask is to set it.
-    mask = os.umask(0o077)
-    os.umask(mask)
-    return mask

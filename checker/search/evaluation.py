@@ -32,7 +32,6 @@ from malachi_model.checker.search.report import (
     Limits,
     Report,
     Trace,
-    Verdict,
     progress_goals,
 )
 from malachi_model.checker.search.tables import (
@@ -135,13 +134,11 @@ class Evaluation:
             for _, invariant in split_invariants
         ]
         """The predicates of the state invariants. One invariant may have several."""
+        wanted = [(f"the goal {goal.name}", goal.reached, goal.reads) for goal in model.goals]
+        wanted += [(f"the limit of {each.bound}", each.is_hit, each.reads) for each in model.limits]
         self.goals = [
-            Property(tables.positions_of(goal.reads), partial(tables.is_reached, goal))
-            for goal in model.goals
-        ]
-        self.goals += [
-            Property(tables.positions_of(limit.reads), partial(tables.is_limit_hit, limit))
-            for limit in model.limits
+            Property(tables.positions_of(reads), partial(tables.ask, who, predicate, reads))
+            for who, predicate, reads in wanted
         ]
         """The predicates of the goals, followed by those of the limits."""
         self.invariant_places = [place for place, _ in split_invariants]
@@ -156,16 +153,8 @@ class Evaluation:
         """For each goal, the number of states found to reach it."""
         self.is_counted = [True] * len(model.goals)
         """For each goal, whether its count is exact and not just a lower bound."""
-        bounds = [limit.bound for limit in model.limits]
         self._first_limit = len(model.goals)
         """The number of the first limit. All lower numbers are those of goals."""
-        self._limits_of_same_bound = [
-            frozenset(
-                self._first_limit + place for place, each in enumerate(bounds) if each == bound
-            )
-            for bound in bounds
-        ]
-        """For each limit, the numbers of all limits that detect the same bound."""
 
     def mark_reached(self, predicate: int) -> None:
         """Record that some state satisfies the goal or limit predicate with this index.
@@ -177,7 +166,13 @@ class Evaluation:
         if place < self._first_limit:
             self.reached.add(place)
         else:
-            self.reached |= self._limits_of_same_bound[place - self._first_limit]
+            limit = self.tables.model.limits[place - self._first_limit]
+            self.reached |= self._limits_of(limit.bound)
+
+    def _limits_of(self, bound: str) -> set[int]:
+        """Return the numbers of all limits that detect the named bound."""
+        limits = enumerate(self.tables.model.limits, self._first_limit)
+        return {place for place, limit in limits if limit.bound == bound}
 
     def stop_costly_counts(self) -> None:
         """Stop counting the states of each goal that was evaluated over `MOST_ASKED` times."""
@@ -216,11 +211,7 @@ class Evaluation:
 
     def is_bound_hit(self, bound: str) -> bool:
         """Return whether the named bound of the model prevented a step in some state."""
-        limits = self.tables.model.limits
-        return any(
-            limit.bound == bound and self._first_limit + place in self.reached
-            for place, limit in enumerate(limits)
-        )
+        return not self.reached.isdisjoint(self._limits_of(bound))
 
     def check_states(self, rows: Sequence[Row], start: int) -> bool:
         """Check invariants and goals from `start` on; return whether any violation is recorded."""
@@ -305,6 +296,7 @@ def finish_and_report(
         # `REQUEST.is_made` is set when a signal, such as Ctrl-C, asks this process to stop.
         stopped_by = "interrupt" if REQUEST.is_made else "max_seconds"
     whole = stopped_by is None and trace is None
+    dead_rules = tables.rule_names(fired=False) - model.expected_dead
     report = Report(
         model=model.name,
         verdict="holds" if stopped_by is None else "unfinished",
@@ -319,8 +311,8 @@ def finish_and_report(
             *_unfinished_progress_reports(model)[len(goal_results) :],
         ),
         goals=tuple(_goal_reports(model, evaluation)),
-        dead_rules=tables.dead_rules() if whole else (),
-        woken_rules=tables.unexpected_rules(),
+        dead_rules=tuple(sorted(dead_rules)) if whole else (),
+        woken_rules=tuple(sorted(tables.rule_names(fired=True) & model.expected_dead)),
         bounds=_bound_reports(model, evaluation, whole=whole),
         rule_calls=tables.rule_calls,
         engine=engine,
@@ -388,56 +380,28 @@ def _bound_reports(model: Model, evaluation: Evaluation, *, whole: bool) -> tupl
 
 def _invariant_reports(
     tables: Tables, evaluation: Evaluation, *, whole: bool
-) -> tuple[InvariantReport, ...]:
-    """Return a report for each state and step invariant, with its verdict and statistics."""
-    model = tables.model
+) -> Iterator[InvariantReport]:
+    """Yield a report for each state and step invariant. None holds unless the search is `whole`."""
+    # Symmetry reduction and the rebuilding of a trace both evaluate invariants again, which
+    # distorts the counts of how often the preconditions were met.
+    is_counted = evaluation.counts_states and not evaluation.violations and not tables.violations
+
+    def report(invariant: Law | StepLaw, cases: int | None, *, is_broken: bool) -> InvariantReport:
+        met = tables.met.get(invariant.name) if is_counted else None
+        tolerated = (known for name, known in tables.occurred if name == invariant.name)
+        return InvariantReport(
+            invariant.name,
+            invariant.clause,
+            invariant.sentence,
+            verdict="broken" if is_broken else "holds" if whole else "unfinished",
+            cases=cases,
+            met=met,
+            is_all=met is None or met < MOST_MET,  # counting stops there
+            but_for=tuple(sorted(tolerated)),
+        )
+
+    for place, each in enumerate(tables.model.laws):
+        yield report(each, evaluation.case_count(place), is_broken=place in evaluation.violations)
     broken_steps = {violation.invariant for violation in tables.violations}
-    invariants = [
-        _invariant_report(
-            invariant,
-            evaluation.case_count(place),
-            broken=place in evaluation.violations,
-            whole=whole,
-        )
-        for place, invariant in enumerate(model.laws)
-    ]
-    invariants += [
-        _invariant_report(
-            invariant, tables.check_count[place], broken=place in broken_steps, whole=whole
-        )
-        for place, invariant in enumerate(model.step_laws)
-    ]
-    # Add to each report the names of the known violations that the invariant had to tolerate.
-    occurred = sorted(tables.occurred)
-    invariants = [
-        replace(
-            invariant,
-            but_for=tuple(
-                name for invariant_name, name in occurred if invariant_name == invariant.name
-            ),
-        )
-        for invariant in invariants
-    ]
-    if not evaluation.counts_states or evaluation.violations or tables.violations:
-        # Leave out how often the preconditions were met. Symmetry reduction and the rebuilding of a
-        # trace both evaluate invariants again, which distorts those counts.
-        return tuple(invariants)
-    # Add how often each precondition was met. Counting stops at MOST_MET, so a count that has
-    # reached it is only a lower bound.
-    return tuple(
-        invariant
-        if (met := tables.met.get(invariant.name)) is None
-        else replace(invariant, met=met, is_all=met < MOST_MET)
-        for invariant in invariants
-    )
-
-
-def _invariant_report(
-    invariant: Law | StepLaw, cases: int | None, *, broken: bool, whole: bool
-) -> InvariantReport:
-    """Return the report for one invariant. It holds only if the search saw every state.
-
-    `cases` is the number of distinct inputs on which it was evaluated, or None if that is unknown.
-    """
-    verdict: Verdict = "broken" if broken else "holds" if whole else "unfinished"
-    return InvariantReport(invariant.name, invariant.clause, invariant.sentence, verdict, cases)
+    for place, cases in enumerate(tables.check_count):
+        yield report(tables.model.step_laws[place], cases, is_broken=place in broken_steps)

@@ -11,18 +11,19 @@ from array import array
 from collections import deque
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from dataclasses import dataclass, replace
+from functools import cache
 from typing import TYPE_CHECKING, NamedTuple
 
 from malachi_model.checker.search.model import Model, Parts
 from malachi_model.checker.search.report import Trace
-from malachi_model.checker.search.state_graph import StateGraph, build_graph, components
-from malachi_model.checker.search.tables import run_rule
+from malachi_model.checker.search.state_graph import build_graph, components
+from malachi_model.checker.search.tables import Row
 from malachi_model.checker.support.differences import shown
 from malachi_model.checker.support.errors import ModelError
 
 
 class NumberedEdge(NamedTuple):
-    """An edge between numbered nodes."""
+    """A labelled transition between two numbered nodes: one outcome of a step."""
 
     source: int
     target: int
@@ -41,19 +42,20 @@ def equivalence_classes(
     are ignored. Classes are numbered in the order of the nodes.
     """
     silent = [edge for edge in numbered_edges if seen[edge.source] == seen[edge.target]]
-    visible = [edge for edge in numbered_edges if seen[edge.source] != seen[edge.target]]
     # Nodes on a cycle of silent edges are always equivalent, so they are treated as one group.
-    group_of_node = _silent_components(len(seen), silent)
-    refiner = _Refiner(group_of_node, seen, silent, visible)
-    # `blocks` has the number of each group's class.
-    blocks = refiner.blocks
-    while True:
-        finer = refiner.refine(blocks)
-        # Classes are only ever split, so an equal count means that nothing has changed.
-        if max(finer, default=0) == max(blocks, default=0):
-            break
+    group_of = _silent_components(len(seen), silent)
+    looks = dict(zip(group_of, seen, strict=True))
+    # For each group, the label and the target group of each edge. A silent edge has no label.
+    leaving: list[set[tuple[str | None, int]]] = [set() for _ in looks]
+    for source, target, label in numbered_edges:
+        if group_of[source] != group_of[target]:
+            is_silent = seen[source] == seen[target]
+            leaving[group_of[source]].add((None if is_silent else label, group_of[target]))
+    # `blocks` has the number of each group's class. At first, groups that look the same share one.
+    blocks = _number_distinct(looks[group] for group in range(len(looks)))
+    while (finer := _refine(blocks, leaving)) != blocks:
         blocks = finer
-    return _number_distinct(blocks[group] for group in group_of_node)
+    return _number_distinct(blocks[group] for group in group_of)
 
 
 def _silent_components(nodes: int, silent: Sequence[NumberedEdge]) -> Sequence[int]:
@@ -70,60 +72,24 @@ def _silent_components(nodes: int, silent: Sequence[NumberedEdge]) -> Sequence[i
     return components(starts, targets, bytearray(b"\1" * nodes))
 
 
-class _Refiner:
-    """Splits a graph's nodes into classes that an observer cannot distinguish.
+def _refine(blocks: Sequence[int], leaving: Sequence[set[tuple[str | None, int]]]) -> list[int]:
+    """Split each class whose members can take different transitions; return the new classes.
 
-    The result is a branching bisimulation. It works on groups: nodes that reach each other by
-    silent edges, which change nothing visible. A silent edge between groups leads to the group with
-    the lower number.
+    `blocks` and the result have the number of each group's class.
     """
-
-    def __init__(
-        self,
-        group: Sequence[int],
-        seen: Sequence[Hashable],
-        silent: Sequence[NumberedEdge],
-        visible: Sequence[NumberedEdge],
-    ) -> None:
-        """`group` has each node's group, and `seen` has what the observer sees of each node."""
-        count = max(group, default=-1) + 1
-        self._silent: list[set[int]] = [set() for _ in range(count)]
-        """For each group, the other groups to which a silent edge leads."""
-        self._visible: list[set[tuple[str, int]]] = [set() for _ in range(count)]
-        """For each group, the label and the target group of each visible edge."""
-        for source, target, _ in silent:
-            if group[source] != group[target]:
-                self._silent[group[source]].add(group[target])
-        for source, target, label in visible:
-            self._visible[group[source]].add((label, group[target]))
-        looks: dict[int, Hashable] = dict(zip(group, seen, strict=True))
-        self.blocks = _number_distinct(looks[each] for each in range(count))
-        """The class of each group of nodes. At first, groups that look the same share a class."""
-
-    def refine(self, blocks: Sequence[int]) -> list[int]:
-        """Split each class whose members can take different transitions; return the new classes.
-
-        `blocks` and the result have the number of each group's class.
-        """
-        signatures: list[frozenset[tuple[str | None, int]]] = []
-        new_classes: dict[Hashable, int] = {}
-        finer = []
-        for group, block in enumerate(blocks):
-            # A group's signature is the labels and classes that it can go to, after any silent
-            # edges within its own class.
-            signature: set[tuple[str | None, int]] = {
-                (label, blocks[target]) for label, target in self._visible[group]
-            }
-            for target in self._silent[group]:
-                if blocks[target] == block:
-                    # A silent edge leads to a lower number, whose signature is already complete.
-                    signature |= signatures[target]
-                else:
-                    # A silent edge into another class counts as a transition without a label.
-                    signature.add((None, blocks[target]))
-            signatures.append(frozenset(signature))
-            finer.append(new_classes.setdefault((block, signatures[-1]), len(new_classes)))
-        return finer
+    # A group's signature is the labels and classes that it can go to, after any silent edges within
+    # its own class. A silent edge into another class counts as a transition without a label.
+    signatures: list[frozenset[tuple[str | None, int]]] = []
+    for block, edges in zip(blocks, leaving, strict=True):
+        signature: set[tuple[str | None, int]] = set()
+        for label, target in edges:
+            if label is None and blocks[target] == block:
+                # A silent edge leads to a lower number, whose signature is already complete.
+                signature |= signatures[target]
+            else:
+                signature.add((label, blocks[target]))
+        signatures.append(frozenset(signature))
+    return _number_distinct(zip(blocks, signatures, strict=True))
 
 
 UNSEEN = "(unseen)"
@@ -143,21 +109,12 @@ class GraphNode:
 
 
 @dataclass(frozen=True, slots=True)
-class GraphEdge:
-    """A labelled transition between two nodes: one outcome of a step."""
-
-    source: int
-    target: int
-    label: str
-
-
-@dataclass(frozen=True, slots=True)
 class Graph:
     """A state graph with numbered nodes. The initial state, if it is included, comes first."""
 
     name: str
     nodes: tuple[GraphNode, ...]
-    edges: tuple[GraphEdge, ...]
+    edges: tuple[NumberedEdge, ...]
     is_whole: bool
     """Whether the graph is complete: no limit on states or depth cut off a state or an edge."""
 
@@ -171,41 +128,25 @@ def reachable_graph(
 ) -> Graph:
     """Return a model's state graph, or its first layers, with `show` applied to each state."""
     recorded = build_graph(model, max_states=max_states, max_depth=max_depth)
-    labels = _EdgeLabels(recorded)
-    # The states are numbered breadth first, and `layers` has the first number at each depth.
-    ends = [*recorded.layers[1:], len(recorded.rows)]
+    tables = recorded.tables
+
+    @cache
+    def labels_of(step: int, read_ids: Row) -> list[str]:
+        return [outcome.label for outcome in tables.call_rule(step, read_ids)]
+
+    def labelled(number: int) -> NumberedEdge:
+        source, step, outcome, target = recorded.edge(number)
+        labels = labels_of(step, tables.read_ids(step, recorded.rows[source]))
+        return NumberedEdge(source, target, labels[outcome])
+
     nodes = [
         GraphNode(show(recorded.variables_of(state)), depth)
-        for depth, (first, end) in enumerate(zip(recorded.layers, ends, strict=True))
-        for state in range(first, end)
+        for depth in range(len(recorded.layers))
+        for state in recorded.states_at(depth)
     ]
     # The dict removes duplicate edges, and keeps their order.
-    edges = dict.fromkeys(
-        GraphEdge(edge.source, edge.target, labels.label(number))
-        for number, edge in enumerate(map(recorded.edge, range(len(recorded.targets))))
-    )
+    edges = dict.fromkeys(map(labelled, range(len(recorded.targets))))
     return Graph(model.name, tuple(nodes), tuple(edges), recorded.is_whole)
-
-
-class _EdgeLabels:
-    """Computes the labels of a graph's edges, running a rule only once for the same inputs."""
-
-    def __init__(self, recorded: StateGraph) -> None:
-        self._recorded = recorded
-        self._labels: dict[tuple[int, tuple[int, ...]], tuple[str, ...]] = {}
-        """For a step's index and the ids of the values that it reads, its outcomes' labels."""
-
-    def label(self, number: int) -> str:
-        """Return the label of the edge with this number."""
-        tables, edge = self._recorded.tables, self._recorded.edge(number)
-        # A row is a state, with the id of each variable's value. `tables.values` decodes the ids.
-        row, reads = self._recorded.rows[edge.source], tables.step_reads[edge.step]
-        key = edge.step, tuple(row[variable] for variable in reads)
-        if key not in self._labels:
-            arguments = [tables.values[variable][row[variable]] for variable in reads]
-            outcomes = run_rule(tables.model.steps[edge.step], arguments)
-            self._labels[key] = tuple(outcome.label for outcome in outcomes)
-        return self._labels[key][edge.outcome]
 
 
 def subgraph_where(graph: Graph, keep: Callable[[Parts], bool]) -> Graph:
@@ -249,10 +190,7 @@ def project_graph(graph: Graph, variables: Sequence[str], *, is_minimised: bool 
         if any(name not in node.variables for node in graph.nodes):
             raise ModelError(f"{graph.name}: its states have no variable named {name!r}")
     seen = [tuple(node.variables[name] for name in variables) for node in graph.nodes]
-    numbered_edges = [NumberedEdge(edge.source, edge.target, edge.label) for edge in graph.edges]
-    new_number = (
-        equivalence_classes(seen, numbered_edges) if is_minimised else _number_distinct(seen)
-    )
+    new_number = equivalence_classes(seen, graph.edges) if is_minimised else _number_distinct(seen)
     nodes: dict[int, GraphNode] = {}
     for node, number, values in zip(graph.nodes, new_number, seen, strict=True):
         merged_node = nodes.get(
@@ -260,12 +198,12 @@ def project_graph(graph: Graph, variables: Sequence[str], *, is_minimised: bool 
         )
         nodes[number] = replace(merged_node, states=merged_node.states + node.states)
     edges = dict.fromkeys(
-        GraphEdge(
+        NumberedEdge(
             new_number[source],
             new_number[target],
             label if seen[source] != seen[target] else UNSEEN,
         )
-        for source, target, label in numbered_edges
+        for source, target, label in graph.edges
         if new_number[source] != new_number[target]
     )
     return Graph(graph.name, tuple(nodes.values()), tuple(edges), graph.is_whole)
@@ -287,7 +225,7 @@ def _subgraph(graph: Graph, places: Sequence[int]) -> Graph:
     new_number = {index: number for number, index in enumerate(places)}
     kept = (edge for edge in graph.edges if edge.source in new_number and edge.target in new_number)
     edges = tuple(
-        GraphEdge(new_number[edge.source], new_number[edge.target], edge.label) for edge in kept
+        NumberedEdge(new_number[edge.source], new_number[edge.target], edge.label) for edge in kept
     )
     nodes = tuple(graph.nodes[index] for index in places)
     return replace(graph, nodes=nodes, edges=edges)

@@ -129,11 +129,8 @@ class EdgeArrays:
         """
         inside = _bool_array(avoiding)
         start_states = np.flatnonzero(inside & _bool_array(owed))
+        # The states are numbered breadth first, so these distances are sorted.
         start_distances = np.searchsorted(np.asarray(layers), start_states, side="right")
-        start_states, start_distances = (
-            start_states[np.argsort(start_distances, kind="stable")],
-            np.sort(start_distances),
-        )
         paths = PathTree(np.full(self.states, -1), np.full(self.states, NEVER))
         edges, distance = np.zeros(0, np.int64), int(start_distances.min(initial=0))
         # A breadth-first search in which each start state joins when its own distance is reached.
@@ -446,7 +443,8 @@ def _dead_end_trace(
     for state, may_rest in enumerate(accepted):
         targets = graph.targets[graph.starts[state] : graph.starts[state + 1]]
         if not may_rest and all(target == state for target in targets):
-            trace = _trace_of_edges(graph, graph.path_to(state), invariant, remark=STUCK)
+            moves = graph.moves(graph.path_to(state))
+            trace = traces.trace_of_moves(graph.tables.model, moves, invariant, remark=STUCK)
             traces.confirm_dead_end(graph.tables.model, trace, accepting)
             return trace
     return None
@@ -460,7 +458,8 @@ def _unreachable_trace(
     can_reach = edges.reach_flags(_goal_flags(graph, goal))
     for state, is_possible in enumerate(can_reach):
         if not is_possible and (owed is None or owed[state]):
-            trace = _trace_of_edges(graph, graph.path_to(state), invariant, remark=LOST)
+            moves = graph.moves(graph.path_to(state))
+            trace = traces.trace_of_moves(graph.tables.model, moves, invariant, remark=LOST)
             traces.confirm_unreachable(graph.tables.model, trace, goal)
             return trace
     return None
@@ -474,9 +473,9 @@ def _lasso_trace(
     lasso = FairRuns(graph).find_lasso(avoiding, owed)
     if lasso is None:
         return None
-    path = [*lasso.stem, *lasso.cycle]
-    remark = f"... and so on, from {len(lasso.stem) + 1} again." if lasso.cycle else RESTS
-    trace = _trace_of_edges(graph, path, invariant, loop=len(lasso.stem), remark=remark)
+    moves, loop = graph.moves([*lasso.stem, *lasso.cycle]), len(lasso.stem)
+    remark = f"... and so on, from {loop + 1} again." if lasso.cycle else RESTS
+    trace = traces.trace_of_moves(graph.tables.model, moves, invariant, loop=loop, remark=remark)
     traces.confirm_lasso(graph.tables.model, trace, goal)
     return trace
 
@@ -491,20 +490,3 @@ def _goal_required_flags(graph: StateGraph, goal: ProgressGoal) -> bytearray | N
     if goal.owed is None:
         return None
     return graph.flags_where(f"the progress goal {goal.name}", goal.owed, goal.reads)
-
-
-def _trace_of_edges(
-    graph: StateGraph,
-    path: list[int],
-    invariant: InvariantReport,
-    *,
-    loop: int | None = None,
-    remark: str,
-) -> Trace:
-    """Turn a path of edge numbers from the initial state into a counterexample for `invariant`.
-
-    `loop` is the number of edges before the cycle, if the run has one. `remark` tells the reader
-    what happens after the last step.
-    """
-    moves = [(graph.steps[edge], graph.outcomes[edge]) for edge in path]
-    return traces.trace_of_moves(graph.tables.model, moves, invariant, loop=loop, remark=remark)

@@ -326,7 +326,7 @@ class Limits:
             return "interrupt"
         if self.max_states is not None and states > self.max_states:
             return "max_states"
-        if self._is_out_of_time():
+        if self.is_out_of_time():
             return "max_seconds"
         if self.memory is not None and resident_bytes() > self.memory:
             return "memory"
@@ -334,10 +334,11 @@ class Limits:
 
     def require_time(self) -> None:
         """Raise OutOfTimeError if the time limit has passed."""
-        if self._is_out_of_time():
+        if self.is_out_of_time():
             raise OutOfTimeError
 
-    def _is_out_of_time(self) -> bool:
+    def is_out_of_time(self) -> bool:
+        """Return whether the time limit has passed."""
         return self.max_seconds is not None and self.seconds() > self.max_seconds
 
     def report_progress(self, build: Callable[[float], Progress]) -> None:

@@ -15,7 +15,6 @@ is a state that no step changes, and that is not one of the model's `Accepting` 
 """
 
 import random
-import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -27,6 +26,7 @@ from malachi_model.checker.search.report import (
     STUCK,
     GoalReport,
     InvariantReport,
+    Limits,
     Trace,
 )
 from malachi_model.checker.search.tables import (
@@ -55,16 +55,6 @@ def violation_report(broken: Broken) -> InvariantReport:
     """Return an `InvariantReport` with the verdict `broken` for an invariant or a dead end."""
     name = NO_DEAD_END if isinstance(broken, Accepting) else broken.name
     return InvariantReport(name, broken.clause, broken.sentence, "broken")
-
-
-def is_terminal(row: Row, entries: Entries) -> bool:
-    """Return whether no step can change a state. `entries` has each step's outcomes there."""
-    changes = (change for _, outcomes in filter(None, entries) for change in outcomes)
-    return all(
-        row[position] == value
-        for change in changes
-        for position, value in zip(change.positions, change.ids, strict=True)
-    )
 
 
 def state_after(row: Row, entries: Entries, choice: Choice) -> Row:
@@ -139,24 +129,11 @@ class WalkMonitor:
 
     def is_dead_end(self, row: Row, entries: Entries) -> bool:
         """Return whether a state is a dead end: it has no way out, and is not accepting."""
-        return (
-            self._accepting is not None
-            and is_terminal(row, entries)
-            and not self._accepting.holds_in(row)
-        )
-
-    def step_violation(self, row: Row) -> tuple[StepLaw, Choice] | None:
-        """Return the first recorded violation of a step invariant from this state, or None.
-
-        A violation is recorded with the values that its step read, and applies to every state with
-        these values.
-        """
-        for violation in self.tables.violations:
-            reads = self.tables.step_reads[violation.step]
-            if tuple(row[variable] for variable in reads) == violation.read_ids:
-                invariant = self.tables.model.step_laws[violation.invariant]
-                return invariant, (violation.step, violation.outcome)
-        return None
+        if self._accepting is None:
+            return False
+        changes = (change for _, outcomes in filter(None, entries) for change in outcomes)
+        is_stuck = all(apply_update(row, change) == row for change in changes)
+        return is_stuck and not self._accepting.holds_in(row)
 
 
 MOST_MOVES = 1_000_000
@@ -202,7 +179,7 @@ class WalkShrinker:
             step, outcome = choice
             is_possible = outcome < len(step_outcomes(path.entries, step))
             if is_possible:
-                if self._is_broken_by_move(path.row, choice):
+                if (self._broken, choice) in self._monitor.tables.violations_from(path.row):
                     return [*path.choices, choice]
                 self._moves_left -= 1
                 path.take_move(choice)
@@ -213,19 +190,6 @@ class WalkShrinker:
         if isinstance(self._broken, Accepting):
             return self._monitor.is_dead_end(row, entries)
         return self._invariant is not None and not self._invariant.holds_in(row)
-
-    def _is_broken_by_move(self, row: Row, choice: Choice) -> bool:
-        """Return whether the search has recorded that this move breaks the run's step invariant."""
-        if not isinstance(self._broken, StepLaw):
-            return False
-        step, outcome = choice
-        reads = self._monitor.tables.step_reads[step]
-        read_ids = tuple(row[variable] for variable in reads)
-        return any(
-            (violation.step, violation.outcome, violation.read_ids) == (step, outcome, read_ids)
-            and self._monitor.tables.model.step_laws[violation.invariant] is self._broken
-            for violation in self._monitor.tables.violations
-        )
 
 
 class AcyclicRun:
@@ -315,7 +279,7 @@ def simulate(
     walker = _RandomWalker(model, steps, max_seconds)
     found = None
     for number in range(walks):
-        if found is not None or walker.is_out_of_time():
+        if found is not None or walker.limits.is_out_of_time():
             break
         found = walker.walk(_walk_rng(seed, number))
         if progress is not None:
@@ -346,13 +310,8 @@ class _RandomWalker:
         self.walks = self.steps = self.rests = 0
         """The numbers of walks, of their steps, and of walks that ended with no step enabled."""
         self._longest: list[Choice] = []
-        self._model, self._most_steps, self._max_seconds = model, most_steps, max_seconds
-        self._started = time.perf_counter()
-
-    def is_out_of_time(self) -> bool:
-        """Return whether the time is used up."""
-        spent = time.perf_counter() - self._started
-        return self._max_seconds is not None and spent > self._max_seconds
+        self._model, self._most_steps = model, most_steps
+        self.limits = Limits(max_seconds=max_seconds)
 
     def walk(self, rng: random.Random) -> FailingWalk | None:
         """Take one random walk, and return the violation that it found, or None."""
@@ -379,7 +338,7 @@ class _RandomWalker:
         entries = successors.outcomes_in(row, *successors.nothing)
         while True:
             found = self._violation_at(row, entries, step, run)
-            if found is not None or len(run) == self._most_steps or self.is_out_of_time():
+            if found is not None or len(run) == self._most_steps or self.limits.is_out_of_time():
                 return found
             choice = self._draw_move(rng, entries)
             if choice is None:
@@ -409,9 +368,7 @@ class _RandomWalker:
         invariant = self.monitor.state_violation(row, step)
         if invariant is not None:
             return FailingWalk(invariant, run)
-        violation = self.monitor.step_violation(row)
-        if violation is not None:
-            step_invariant, violating_move = violation
+        for step_invariant, violating_move in self.monitor.tables.violations_from(row):
             return FailingWalk(step_invariant, [*run, violating_move])
         if self._model.accepting is not None and self.monitor.is_dead_end(row, entries):
             return FailingWalk(self._model.accepting, run)
@@ -420,11 +377,6 @@ class _RandomWalker:
     def report(self, seed: int, found: FailingWalk | None) -> WalkReport:
         """Return the report of all walks taken."""
         model, tables = self._model, self.monitor.tables
-        fired = {
-            step.rule_name
-            for step, has_fired in zip(model.steps, tables.fired, strict=True)
-            if has_fired
-        }
         return WalkReport(
             model=model.name,
             verdict="unbroken" if found is None else "broken",
@@ -432,12 +384,12 @@ class _RandomWalker:
             walks=self.walks,
             steps=self.steps,
             rests=self.rests,
-            seconds=time.perf_counter() - self._started,
+            seconds=self.limits.seconds(),
             goals=tuple(
                 GoalReport(goal.name, goal.name in self.monitor.reached) for goal in model.goals
             ),
-            unfired_rules=tuple(sorted({step.rule_name for step in model.steps} - fired)),
-            stopped_by="max_seconds" if found is None and self.is_out_of_time() else None,
+            unfired_rules=tuple(sorted(tables.rule_names(fired=False))),
+            stopped_by="max_seconds" if found is None and self.limits.is_out_of_time() else None,
             broken=None if found is None else violation_report(found.broken),
             trace=None if found is None else self._shrunk_trace(found),
             walked=None if found is None else len(found.run),

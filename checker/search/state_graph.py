@@ -13,12 +13,21 @@ outcomes. An outcome lists the positions that it writes in a row, and their new 
 import sys
 from array import array
 from bisect import bisect_right
+from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
 from malachi_model.checker.search.model import Model, Parts
 from malachi_model.checker.search.report import STATES_BETWEEN_LOOKS, Limits, collector_paused
-from malachi_model.checker.search.tables import Entries, Entry, Row, StateTest, Successors, Tables
+from malachi_model.checker.search.tables import (
+    Choice,
+    Entries,
+    Entry,
+    Row,
+    StateTest,
+    Successors,
+    Tables,
+)
 from malachi_model.checker.support.processes import REQUEST, StopFlag
 
 
@@ -41,7 +50,7 @@ class StateGraph:
         self.rows: list[Row] = [tables.initial]
         self.parents = array("q", [-1])
         """For each state, the edge that first led to it; -1 for the initial state."""
-        self.layers = [0]
+        self.layers: list[int] = []
         """For each depth, the number of the first state at that depth."""
         self.starts = array("q", [0])
         """For each state, the number of its first outgoing edge.
@@ -66,6 +75,15 @@ class StateGraph:
     def edges_from(self, state: int) -> range:
         """Return the numbers of the edges that leave a state."""
         return range(self.starts[state], self.starts[state + 1])
+
+    def states_at(self, depth: int) -> range:
+        """Return the numbers of the states whose shortest path has `depth` steps."""
+        starts = [*self.layers, len(self.rows)]
+        return range(starts[depth], starts[depth + 1])
+
+    def moves(self, path: Sequence[int]) -> list[Choice]:
+        """Return the step and the outcome of each edge of a path."""
+        return [(self.steps[edge], self.outcomes[edge]) for edge in path]
 
     def variables_of(self, state: int) -> Parts:
         """Return the values of all variables of a state, by name."""
@@ -104,8 +122,9 @@ def build_graph(
     tables = Tables(model)
     # Nobody sets this new flag, so only the two limits can leave the graph incomplete.
     never_stop = StopFlag()
-    builder = _Builder(StateGraph(tables), tables.new_step_cache(), never_stop)
-    return _expand_all(builder, max_states, max_depth)
+    return _expand_all(
+        StateGraph(tables), tables.new_step_cache(), never_stop, max_states, max_depth
+    )
 
 
 def graph_from_tables(tables: Tables, limits: Limits | None = None) -> StateGraph:
@@ -114,82 +133,67 @@ def graph_from_tables(tables: Tables, limits: Limits | None = None) -> StateGrap
     No rule is run again. Ends early, with `is_whole` false, if the command is interrupted. Raises
     OutOfTimeError if the time of `limits` runs out.
     """
-    builder = _Builder(StateGraph(tables, limits), tables.filled_step_cache(), REQUEST)
-    return _expand_all(builder, None, None)
+    return _expand_all(StateGraph(tables, limits), tables.filled_step_cache(), REQUEST)
 
 
-def _expand_all(builder: "_Builder", max_states: int | None, max_depth: int | None) -> StateGraph:
-    """Expand the graph layer by layer, until it is complete or a limit is reached; return it."""
-    graph = builder.graph
+def _expand_all(
+    graph: StateGraph,
+    successors: Successors[Entry],
+    stop: StopFlag,
+    max_states: int | None = None,
+    max_depth: int | None = None,
+) -> StateGraph:
+    """Expand a graph breadth first, until it is complete, a limit is reached or `stop` is set."""
+    numbers = {graph.tables.initial: 0}
+    # For each state that waits to be expanded: the outcomes in its parent, and the step from there.
+    # The parent's outcomes are reused for those steps whose inputs did not change.
+    origins = deque([successors.nothing])
+    layer_end = 0
     with collector_paused():
-        while builder.frontier:
-            if len(graph.layers) - 1 == max_depth or len(graph.rows) > (max_states or sys.maxsize):
-                graph.is_whole = False
+        for state, row in enumerate(graph.rows):
+            if state == layer_end:
+                graph.layers.append(state)
+                layer_end = len(graph.rows)
+                if len(graph.layers) - 1 == max_depth or layer_end > (max_states or sys.maxsize):
+                    break
+            if stop.is_made:
                 break
-            layer_start = len(graph.rows)
-            builder.expand_layer()
-            if builder.frontier:
-                graph.layers.append(layer_start)
+            if state % STATES_BETWEEN_LOOKS == 0:
+                graph.require_time()
+            _add_edges(
+                graph, row, successors.outcomes_in(row, *origins.popleft()), numbers, origins
+            )
+    graph.is_whole = not origins
     # Give each state that was not expanded an empty range of edges.
-    unexpanded = len(graph.rows) + 1 - len(graph.starts)
-    graph.starts.extend([len(graph.targets)] * unexpanded)
+    graph.starts.extend([len(graph.targets)] * len(origins))
     return graph
 
 
-class _Builder:
-    """Builds a state graph by breadth-first search, one layer at a time."""
-
-    def __init__(self, graph: StateGraph, successors: Successors[Entry], stop: StopFlag) -> None:
-        self._stop = stop
-        """A flag whose `is_made` becomes true when the user interrupts the command."""
-        self.graph = graph
-        self._successors = successors
-        self.frontier: list[tuple[Entries, int]] = [self._successors.nothing]
-        """For each of the deepest states: the outcomes in its parent, and the step from there.
-
-        The parent's outcomes are reused for those steps whose inputs did not change.
-        """
-        self._index = {graph.tables.initial: 0}
-        """The number of each state found so far."""
-
-    def expand_layer(self) -> None:
-        """Record the outgoing edges of each state in the last layer.
-
-        The new states become the frontier. After an interrupt, the frontier is left empty and the
-        graph is marked as incomplete.
-        """
-        layer, self.frontier = self.frontier, []
-        for state, (parent_entries, incoming_step) in enumerate(layer, self.graph.layers[-1]):
-            if self._stop.is_made:
-                self.graph.is_whole, self.frontier = False, []
-                return
-            if state % STATES_BETWEEN_LOOKS == 0:
-                self.graph.require_time()
-            self._expand(
-                state,
-                self._successors.outcomes_in(self.graph.rows[state], parent_entries, incoming_step),
-            )
-
-    def _expand(self, state: int, entries: Entries) -> None:
-        """Add a state's outgoing edges, given its steps' outcomes, and queue the new states."""
-        graph, index, row = self.graph, self._index, self.graph.rows[state]
-        for step, changes in filter(None, entries):
-            for outcome, (positions, ids) in enumerate(changes):
-                successor = list(row)
-                for position, value in zip(positions, ids):  # noqa: B905 - equal lengths, and `strict` is slow
-                    successor[position] = value
-                after = tuple(successor)
-                target = index.get(after)
-                if target is None:
-                    target = index[after] = len(graph.rows)
-                    graph.rows.append(after)
-                    # This is the number of the edge that is appended below.
-                    graph.parents.append(len(graph.targets))
-                    self.frontier.append((entries, step))
-                graph.steps.append(step)
-                graph.outcomes.append(outcome)
-                graph.targets.append(target)
-        graph.starts.append(len(graph.targets))
+def _add_edges(
+    graph: StateGraph,
+    row: Row,
+    entries: Entries,
+    numbers: dict[Row, int],
+    origins: deque[tuple[Entries, int]],
+) -> None:
+    """Add a state's outgoing edges, given its steps' outcomes. Number and queue the new states."""
+    for step, changes in filter(None, entries):
+        for outcome, (positions, ids) in enumerate(changes):
+            successor = list(row)
+            for position, value in zip(positions, ids):  # noqa: B905 - equal lengths, and `strict` is slow
+                successor[position] = value
+            after = tuple(successor)
+            target = numbers.get(after)
+            if target is None:
+                target = numbers[after] = len(graph.rows)
+                graph.rows.append(after)
+                # This is the number of the edge that is appended below.
+                graph.parents.append(len(graph.targets))
+                origins.append((entries, step))
+            graph.steps.append(step)
+            graph.outcomes.append(outcome)
+            graph.targets.append(target)
+    graph.starts.append(len(graph.targets))
 
 
 def components(

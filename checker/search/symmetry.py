@@ -22,7 +22,7 @@ breadth-first search. It keeps the states in `rows`, in the order of discovery.
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
-from functools import partial
+from functools import cache, partial
 from typing import NamedTuple
 
 from malachi_model.checker.search.breadth_first import Search
@@ -31,7 +31,7 @@ from malachi_model.checker.search.evaluation import Evaluation, Property
 from malachi_model.checker.search.model import Guard, Model, Outcome, Symmetry
 from malachi_model.checker.search.report import Limits, Trace
 from malachi_model.checker.search.tables import Entries, Row, Tables, Update, apply_update
-from malachi_model.checker.search.traces import PathLayers, first_counterexample
+from malachi_model.checker.search.traces import first_counterexample
 from malachi_model.checker.support.errors import ModelError
 
 MOST_PERMUTATIONS = 5040
@@ -477,20 +477,14 @@ def _renamed_predicates(
         plans_by_reads.setdefault(variables, []).append(
             permutation.plan_for(variables, predicate.variables)
         )
-    known: dict[Row, bool] = {}
+    evaluate = cache(predicate.ask)  # all permutations share this cache
 
-    def evaluate(ids: Row) -> bool:
-        """Evaluate the original predicate, with a cache that all permutations share."""
-        if ids not in known:
-            known[ids] = predicate.ask(ids)
-        return known[ids]
-
-    def predicate_over_permutations(plans: Sequence[RenamingPlan]) -> Callable[[Row], bool]:
-        """Return a predicate that combines the results for the values renamed by each plan."""
-        return lambda ids: combined(evaluate(permute_ids(each, ids)) for each in plans)
+    def over_permutations(plans: Sequence[RenamingPlan], ids: Row) -> bool:
+        """Combine the results for the values as each plan renames them."""
+        return combined(evaluate(permute_ids(each, ids)) for each in plans)
 
     for variables, plans in plans_by_reads.items():
-        yield Property(variables, predicate_over_permutations(plans))
+        yield Property(variables, partial(over_permutations, plans))
 
 
 class SymmetricSearch(Search):
@@ -575,9 +569,8 @@ class SymmetricSearch(Search):
             marked.append(leading)
             # Only the last step of the run can be the one that violates a step invariant.
             step_inputs = frozenset()
-        # `PathLayers` takes a function for each depth, which returns the marked states there.
         layers = [partial(frozenset[Row], rows) for rows in reversed(marked)]
-        return first_counterexample(self.tables, PathLayers(layers, self.tables.violations))
+        return first_counterexample(self.tables, layers)
 
     def _layer_starts(self) -> Iterator[int]:
         """Yield the index of the first state at each depth, including an unfinished last layer."""
@@ -592,8 +585,8 @@ class SymmetricSearch(Search):
     def _leads_to(self, row: Row, targets: frozenset[Row]) -> bool:
         """Return whether one step leads from `row` to a state that one of `targets` represents."""
         # The search has expanded this state, so each step's outcomes are in that step's cache.
-        for cache in self.successors.looks:
-            entry = cache.table.get(cache.getter(row))
+        for look in self.successors.looks:
+            entry = look.table.get(look.getter(row))
             if entry is None:
                 continue
             _, outcomes = entry
@@ -605,9 +598,5 @@ class SymmetricSearch(Search):
 
     def _has_step_inputs(self, row: Row, step_inputs: frozenset[StepInput]) -> bool:
         """Return whether some step reads, in the state `row`, just the values listed for it."""
-        reads = self.tables.step_reads
         steps = {step for step, _ in step_inputs}
-        return any(
-            (step, tuple(row[variable] for variable in reads[step])) in step_inputs
-            for step in steps
-        )
+        return any((step, self.tables.read_ids(step, row)) in step_inputs for step in steps)

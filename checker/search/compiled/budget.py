@@ -185,7 +185,3 @@ def _is_writable(folder: Path) -> bool:
     with suppress(OSError), TemporaryFile(dir=folder):
         return True
     return False
-
-
-NO_BUDGET = RamBudget(1 << 62, None)
-"""A budget with no memory limit."""

@@ -40,7 +40,7 @@ from typing import NamedTuple
 from malachi_model.checker.search.breadth_first import Search
 from malachi_model.checker.search.compiled import kernels as k
 from malachi_model.checker.search.compiled.arrivals import skip_masks
-from malachi_model.checker.search.compiled.budget import NO_BUDGET, RamBudget, disk_full_text
+from malachi_model.checker.search.compiled.budget import RamBudget, disk_full_text
 from malachi_model.checker.search.compiled.checkpoints import Frontier, Keeper
 from malachi_model.checker.search.compiled.layout import BitLayout, ids_in_fields, layout_for
 from malachi_model.checker.search.compiled.lookups import (
@@ -63,7 +63,7 @@ from malachi_model.checker.search.compiled.repacking import (
 )
 from malachi_model.checker.search.report import Progress, Trace
 from malachi_model.checker.search.tables import Row
-from malachi_model.checker.search.traces import PathLayers, first_counterexample
+from malachi_model.checker.search.traces import first_counterexample
 from malachi_model.checker.support.errors import ModelError
 
 CHUNK = 1 << 16
@@ -102,11 +102,7 @@ class Compiled:
     engine = "compiled"
 
     def __init__(
-        self,
-        begun: Search,
-        workers: int,
-        warn: Callable[[str], None] | None,
-        budget: RamBudget = NO_BUDGET,
+        self, begun: Search, workers: int, warn: Callable[[str], None] | None, budget: RamBudget
     ) -> None:
         self.tables, self.evaluation, self.limits = begun.tables, begun.evaluation, begun.limits
         self.stopped_by: str | None = None
@@ -657,9 +653,9 @@ def counterexample_of(search: Compiled) -> Trace | None:
                 ):
                     hits = _merge_hits(hits, _states_with_inputs(search, layer, step, read_ids))
         marked.append(hits)
-    # `PathLayers` takes a function for each depth, so the states are unpacked only when needed.
+    # With a function for each depth, the states are unpacked only when needed.
     rows = [partial(_unpack_hits, search, hits) for hits in reversed(marked)]
-    return first_counterexample(search.tables, PathLayers(rows, violations))
+    return first_counterexample(search.tables, rows)
 
 
 def _cache_layer(search: Compiled, layer: tuple[Bounds, Bounds]) -> None:
@@ -723,16 +719,12 @@ def _states_with_inputs(
     return _matching_states(search, search.steps, search.machine.find_matches, layer, set_masks)
 
 
-def _no_arguments(_number: int, _view: memoryview) -> None:
-    """Do nothing. This is the default for the hook that sets extra arguments of a compiled loop."""
-
-
 def _matching_states(
     search: Compiled,
     lookups: ResultCache,
     kernel: Callable[[int], None],
     layer: tuple[Bounds, Bounds],
-    prepare: Callable[[int, memoryview], None] = _no_arguments,
+    prepare: Callable[[int, memoryview], None] | None = None,
 ) -> Hits:
     """Run `kernel` over all states of a layer, and return the states that it lists as hits."""
     firsts, ends = layer

@@ -19,7 +19,7 @@ from collections.abc import Callable, Sequence
 
 from malachi_model.checker.search.compiled import kernels as k
 from malachi_model.checker.search.compiled import partitions
-from malachi_model.checker.search.compiled.budget import NO_BUDGET, RamBudget
+from malachi_model.checker.search.compiled.budget import RamBudget
 from malachi_model.checker.search.compiled.layout import PRESENT, BitLayout
 from malachi_model.checker.search.compiled.memory import WORD, Block
 from malachi_model.checker.search.compiled.search import Compiled
@@ -39,7 +39,7 @@ class CompiledSymmetricSearch(Compiled):
         begun: SymmetricSearch,
         workers: int,
         warn: Callable[[str], None] | None,
-        budget: RamBudget = NO_BUDGET,
+        budget: RamBudget,
     ) -> None:
         self._closed = begun.closed
         """The tables of values and their renamings. The base class needs them for `_allocate`."""

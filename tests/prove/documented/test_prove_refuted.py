@@ -249,7 +249,7 @@ def test_a_reachable_refuted_step_is_reported_with_a_run(
     invariant = "a_recorded_seal_sets_the_counter_to_the_edge"
     rules = rules_of("D09")
     result: Any = run_task("f1/s0 is recorded", ProofSetup(1), rules)
-    result["laws"] = [law for law in result["laws"] if law["law"] == invariant]
+    result["laws"] = [each for each in result["laws"] if each["law"] == invariant]
 
     outcome = ProofOutcome([result])
     outcome.reach = search_violating_runs(rules, {invariant}, 1)
