@@ -188,7 +188,7 @@ def model_checking_only(
         ),
         step_laws=(
             *(invariant for invariant in model.step_laws if invariant.name in invariants),
-            *(_step_invariant(each) for each in every if each in STEPS_ONLY),
+            *(_step_invariant(each, model) for each in every if each in STEPS_ONLY),
         ),
         goals=(),
         limits=(),
@@ -208,9 +208,11 @@ def _state_invariant(name: str, variables: tuple[str, ...]) -> Law:
     return Law(name, invariant_rule_id(name), in_words(name), variables, holds)
 
 
-def _step_invariant(name: str) -> StepLaw:
+def _step_invariant(name: str, model: Model) -> StepLaw:
     """Wrap the prover's named step invariant as a `StepLaw` of plans, seals and failovers."""
     rules = {"plan", "open", "record", "record unheard", "fail over"}
+    # Not every scope has all of these, and a search refuses the name of a rule that is not there.
+    rules &= {step.rule_name for step in model.steps}
     holds = partial(_holds_in_step, name)
     return StepLaw(name, invariant_rule_id(name), in_words(name), frozenset(rules), holds)
 

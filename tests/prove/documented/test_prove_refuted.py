@@ -411,3 +411,12 @@ def test_an_smtlib_folder_that_cannot_be_created_is_a_usage_error(
 
     assert code == Exit.USAGE
     golden("prove", capsys.readouterr().err)
+
+
+@pytest.mark.slow
+def test_a_step_invariant_of_the_proof_is_searched_in_scopes_that_lack_some_of_its_rules() -> None:
+    """The invariant also checks the rule `record unheard`, which only some scopes have."""
+    reach = search_violating_runs(rules_of(None), {"a_full_head_owes_a_roll"}, 1, most=20)
+
+    assert reach.traces == {}
+    assert dict(reach.scopes).keys() >= {"faults", "roll", "race", "age", "prove"}
