@@ -8,11 +8,11 @@ import os
 import signal
 import sys
 import time
-from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import asdict, dataclass
 from functools import partial
-from itertools import chain
+from itertools import chain, zip_longest
 from pathlib import Path
 from types import FrameType
 from typing import Any, Literal
@@ -21,6 +21,7 @@ import pytest
 from _pytest import runner
 from _pytest.runner import runtestprotocol
 
+from malachi_model.checker.model.common.scope_levels import Size
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search.explore import Options, search
@@ -48,11 +49,6 @@ class Catch:
     by: str
     """The name of the test, or the name of the scope followed by what failed in it."""
     how: How
-
-    @property
-    def is_wrong_result(self) -> bool:
-        """Whether the mutant gave a wrong result, rather than only an exception or a timeout."""
-        return self.how in JUDGEMENTS
 
 
 class Overtime(BaseException):
@@ -92,15 +88,15 @@ class FailureRecorder:
 
 
 def run_tests(
-    items: Sequence[pytest.Item], limits: Sequence[float], failures: FailureRecorder
+    tests: Sequence[tuple[pytest.Item, float]], failures: FailureRecorder
 ) -> Iterator[Catch]:
     """Run each test within its CPU limit, and yield failures; stop after `PATIENCE` timeouts."""
     late = 0
-    for place, item in enumerate(items):
-        following = items[place + 1] if place + 1 < len(items) else None
+    later = [item for item, _ in tests[1:]]
+    for (item, limit), following in zip_longest(tests, later):
         failures.raised.clear()
         try:
-            with cpu_time_limit(limits[place]):
+            with cpu_time_limit(limit):
                 runtestprotocol(item, log=False, nextitem=following)
         except Overtime:
             # The timeout may have caused the test's other failures, so they do not count.
@@ -127,31 +123,12 @@ def scope_failure(scope: Scope, limit: float) -> Catch | None:
         return Catch(f"{scope.name}: {type(error).__name__}", "exception")
     if report.trace is not None:
         return Catch(f"{scope.name}: {report.trace.law.name}", "law")
-    found = report.states, report.transitions, report.depth
-    if report.stopped_by is not None or found != _recorded_size(scope):
+    found = Size(report.states, report.transitions, report.depth)
+    if report.stopped_by is not None or found != scope.size:
         return Catch(f"{scope.name}: its size", "size")
     if report.verdict != "holds":
         return Catch(f"{scope.name}: its goals and rules", "goal")
     return None
-
-
-def _recorded_size(scope: Scope) -> tuple[int, int, int]:
-    """Return a scope's recorded numbers of states and transitions, and its depth."""
-    assert scope.size is not None
-    return scope.size.states, scope.size.transitions, scope.size.depth
-
-
-def first_wrong_result(notices: Iterator[Catch]) -> Catch | None:
-    """Return the first test or scope failure that shows a mutant's result to be wrong.
-
-    If there are only exceptions and timeouts, return the first of those; if nothing failed, None.
-    """
-    first: Catch | None = None
-    for notice in notices:
-        if notice.is_wrong_result:
-            return notice
-        first = first or notice
-    return first
 
 
 @contextmanager
@@ -217,60 +194,37 @@ class MutantServer:
         """Report the collected tests, or carry out another request in a fork."""
         if "collect" in request:
             return {"tests": list(self.items), "failed": session.testsfailed}
-        answer = run_in_fork(self.handle_request, request)
-        if "probe" in request:
-            self.repeat_failed_tests(answer.get("probed", ()))
+        if "source" in request:
+            return run_in_fork(self.try_mutant, request)
+        if "search" in request:
+            return run_in_fork(partial(self.measure, _scope_fails), [request["search"]])
+        answer = run_in_fork(partial(self.measure, self.test_fails), request["probe"])
+        # The probes change the code of the reference. That can disturb a test which looks at the
+        # code itself, for example at the lines that have run. Such a test passes without them.
+        for test in answer.get("probed", ()):
+            if test["failed"]:
+                plain = run_in_fork(lambda name: {"ok": not self.test_fails(name)}, test["name"])
+                test["is_disturbed"] = plain.get("ok", False)
         return answer
 
-    def repeat_failed_tests(self, measured: Sequence[Answer]) -> None:
-        """Mark each measured test that has failed, but passes alone and without the probes.
+    def test_fails(self, name: str) -> bool:
+        """Run one test, and return whether it has failed."""
+        self.failures.raised.clear()
+        runtestprotocol(self.items[name], log=False, nextitem=None)
+        return bool(self.failures.raised)
 
-        The probes change the code of the reference. That can disturb a test which looks at the code
-        itself, for example at the lines that have run.
-        """
-        for test in measured:
-            if test["failed"]:
-                test["is_disturbed"] = run_in_fork(self.run_plain_test, test).get("passed", False)
-
-    def run_plain_test(self, test: Request) -> Answer:
-        """Run one test on the unchanged reference. Runs in a forked process."""
-        runtestprotocol(self.items[test["name"]], log=False, nextitem=None)
-        return {"passed": not self.failures.raised}
-
-    def handle_request(self, request: Request) -> Answer:
-        """Carry out a request to measure coverage or to try a mutant. Runs in a forked process."""
-        match request:
-            case {"probe": list(names)}:
-                return self.measure_tests(names)
-            case {"search": str(name)}:
-                return self.measure_scope(name)
-            case _:
-                return self.try_mutant(request)
-
-    def measure_tests(self, names: Sequence[str]) -> Answer:
-        """Run the named tests; return each one's time, whether it failed, and its coverage."""
+    def measure(self, fails: Callable[[str], bool], names: Sequence[str]) -> Answer:
+        """Run some tests or scopes; return each one's time, whether it failed, and its coverage."""
         probing = CoverageProbes(modules_in(self.root / "reference"))
         found: list[Answer] = []
         for name in names:
-            self.failures.raised.clear()
             with probing.measuring():
                 begun = time.process_time()
-                runtestprotocol(self.items[name], log=False, nextitem=None)
+                failed = fails(name)
                 seconds = time.process_time() - begun
-            failed = bool(self.failures.raised)
             reached = probing.executed_statements()
             found.append({"name": name, "seconds": seconds, "failed": failed, "reached": reached})
         return {"probed": found}
-
-    def measure_scope(self, name: str) -> Answer:
-        """Search a scope; return the time, whether the search failed, and the statements it ran."""
-        probing = CoverageProbes(modules_in(self.root / "reference"))
-        with probing.measuring():
-            begun = time.process_time()
-            notice = scope_failure(_scope_named(name), 3600.0)
-            seconds = time.process_time() - begun
-        entry = {"name": name, "seconds": seconds, "failed": notice is not None}
-        return {"probed": [entry | {"reached": probing.executed_statements()}]}
 
     def try_mutant(self, request: Request) -> Answer:
         """Install a mutant, run the requested tests and scopes, and return its verdict."""
@@ -283,41 +237,45 @@ class MutantServer:
                 why = f"{type(error).__name__}: {error}"
                 return {"verdict": "unimportable", "by": why, "how": None}
             tests = [(self.items[name], limit) for name, limit in request["tests"]]
-            told = run_tests(
-                [item for item, _ in tests], [limit for _, limit in tests], self.failures
-            )
-            searched = (
-                scope_failure(_scope_named(name), limit) for name, limit in request["scopes"]
-            )
-            notice = first_wrong_result(
-                chain(told, (each for each in searched if each is not None))
-            )
-        return verdict_of(notice)
+            scopes = (scope_failure(_scope_named(name), limit) for name, limit in request["scopes"])
+            return verdict_of(chain(run_tests(tests, self.failures), filter(None, scopes)))
 
 
-def verdict_of(notice: Catch | None) -> Answer:
-    """Return a mutant's verdict (`survived`, `killed` or `raised`), and what caught it."""
-    if notice is None:
+def verdict_of(catches: Iterable[Catch]) -> Answer:
+    """Return a mutant's verdict, and the first failure that justifies it.
+
+    It is `killed` by a wrong result, and `raised` if there are only exceptions and timeouts.
+    """
+    first: Catch | None = None
+    for catch in catches:
+        if catch.how in JUDGEMENTS:
+            return {"verdict": "killed", **asdict(catch)}
+        first = first or catch
+    if first is None:
         return {"verdict": "survived", "by": None, "how": None}
-    return {"verdict": "killed" if notice.is_wrong_result else "raised", **asdict(notice)}
+    return {"verdict": "raised", **asdict(first)}
 
 
-def run_in_fork(action: Callable[[Request], Answer], request: Request) -> Answer:
+def run_in_fork(action: Callable[[Any], Answer], request: object) -> Answer:
     """Run `action(request)` in a fork. Return its answer, or the verdict `raised` if it dies."""
     child = Fork(partial(_answer_or_error, action), [request], [0])
     text = child.receive()
     child.stop()
     if child.has_failed:
-        return verdict_of(Catch("the end of the process", "exception"))
+        return verdict_of([Catch("the end of the process", "exception")])
     return dict(json.loads(text))
 
 
-def _answer_or_error(action: Callable[[Request], Answer], request: Request) -> str:
+def _answer_or_error(action: Callable[[Any], Answer], request: object) -> str:
     """Return `action(request)` as JSON for the journal, or an `error` field if it raises."""
     try:
         return json.dumps(action(request))
     except Exception as error:  # noqa: BLE001 - whatever it is, somebody has to hear of it
         return json.dumps({"error": f"{type(error).__name__}: {error}"})
+
+
+def _scope_fails(name: str) -> bool:
+    return scope_failure(_scope_named(name), 3600.0) is not None
 
 
 def _scope_named(name: str) -> Scope:

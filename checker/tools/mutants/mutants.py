@@ -11,7 +11,7 @@ import re
 import shutil
 import subprocess
 import sys
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from importlib.util import find_spec
@@ -27,13 +27,10 @@ from malachi_model.checker.tools.mutants.operators import (
     Edit,
     Function,
     Module,
-    Operator,
     executed_nodes,
     modules_in,
 )
-
-OUTSIDE = "constants"
-"""The function name that is used for a mutant outside any function."""
+from malachi_model.checker.versions.definitions import definitions
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,32 +87,38 @@ def mutants_in(page: Module) -> tuple[Mutant, ...]:
 def sample_mutants(mutants: Iterable[Mutant], count: int | None, seed: int) -> tuple[Mutant, ...]:
     """Choose `count` mutants at random, or all for None, so that edits barely change the choice."""
     ranked = sorted(mutants, key=lambda it: hashlib.sha256(f"{seed} {it.name}".encode()).digest())
-    chosen = ranked if count is None else ranked[:count]
+    chosen = ranked[:count]
     return tuple(sorted(chosen, key=lambda mutant: (mutant.page.name, mutant.line, mutant.name)))
 
 
 def _module_mutants(page: Module) -> Iterator[Mutant]:
-    """Yield the named mutants of one module, without those that duplicate another."""
-    for place, function, nodes, operators in _parts_to_mutate(page):
-        # The empty edit stands for the original, so a mutant that changes nothing is dropped.
-        seen = {_dedup_key(page, place, function, Edit(0, 0, ""))}
-        counts: Counter[str] = Counter()
-        for operator in operators:
-            edits = [edit for node in nodes for edit in operator(page, node)]
-            for edit in sorted(edits, key=lambda each: each.start):
-                meaning = _dedup_key(page, place, function, edit)
-                if meaning in seen:
-                    continue
+    """Yield the mutants of a module's constants and defaults, and then those of its functions."""
+    constants = [node for each in _constants_and_defaults(page) for node in ast.walk(each)]
+    yield from _mutants_of_part(page, "constants", None, constants)
+    for name, function in page.functions:
+        yield from _mutants_of_part(page, name, function, list(executed_nodes(function)))
+
+
+def _mutants_of_part(
+    page: Module, part: str, function: Function | None, nodes: Sequence[ast.AST]
+) -> Iterator[Mutant]:
+    """Yield the named mutants of some nodes, without those that duplicate another."""
+    # The empty edit stands for the original, so a mutant that changes nothing is dropped.
+    seen = {_dedup_key(page, function, Edit(0, 0, ""))}
+    for operator in OPERATORS if function else CONSTANTS:
+        edits = [edit for node in nodes for edit in operator(page, node)]
+        number = 0
+        for edit in sorted(edits, key=lambda each: each.start):
+            if (meaning := _dedup_key(page, function, edit)) not in seen:
                 seen.add(meaning)
-                counts[operator.__name__] += 1
-                number = counts[operator.__name__]
-                name = f"{page.name}:{place}:{operator.__name__}:{number}"
-                yield Mutant(name, page, None if place == OUTSIDE else function, edit)
+                number += 1
+                name = f"{page.name}:{part}:{operator.__name__}:{number}"
+                yield Mutant(name, page, function, edit)
 
 
-def _dedup_key(page: Module, place: str, function: Function, edit: Edit) -> str:
+def _dedup_key(page: Module, function: Function | None, edit: Edit) -> str:
     """Return a key for a mutated function that ignores layout, to detect duplicate mutants."""
-    if place == OUTSIDE:
+    if function is None:
         return f"{edit}"
     return ast.dump(ast.parse(dedent(changed_function(page, function, edit))))
 
@@ -129,25 +132,10 @@ def changed_function(page: Module, function: Function, edit: Edit) -> str:
     return inner.apply_to(page.source[margin:end]) if edit.end else page.source[margin:end]
 
 
-def _parts_to_mutate(
-    page: Module,
-) -> Iterator[tuple[str, Function, list[ast.AST], tuple[Operator, ...]]]:
-    """Yield the parts of a module to mutate, with their operators: constants, then functions."""
-    # Constants belong to no function, so an empty one stands in.
-    nobody = ast.FunctionDef("", ast.arguments([], [], None, [], [], None, []), [], [])
-    constants = [node for each in _constants_and_defaults(page) for node in ast.walk(each)]
-    yield OUTSIDE, nobody, list(constants), CONSTANTS
-    for place, function in page.functions:
-        yield place, function, list(executed_nodes(function)), OPERATORS
-
-
 def _constants_and_defaults(page: Module) -> Iterator[ast.expr]:
-    class_bodies = (n.body for n in page.tree.body if isinstance(n, ast.ClassDef))
-    statements_of = [page.tree.body, *class_bodies]
-    for body in statements_of:
-        for node in body:
-            if isinstance(node, ast.Assign | ast.AnnAssign) and node.value is not None:
-                yield node.value
+    for _, each in definitions(page.tree.body):
+        if isinstance(each.node, ast.Assign | ast.AnnAssign) and each.node.value is not None:
+            yield each.node.value
     for _, function in page.functions:
         given = [*function.args.defaults, *function.args.kw_defaults]
         yield from (each for each in given if each is not None)
@@ -181,17 +169,13 @@ def outdated_survivors(listed: Iterable[Survivor], mutants: Iterable[Mutant]) ->
 COMPLAINT = re.compile(r"(.+?):(\d+): error: ")
 
 
-class NoTypesError(CommandError):
-    """Raised if mypy, which filters out ill-typed mutants, is missing or does not work."""
-
-
 def well_typed_names(mutants: Sequence[Mutant], root: Path) -> frozenset[str]:
     """Return the names of the mutants that pass mypy.
 
-    Raises NoTypesError if mypy is missing, or reports an error in the reference itself.
+    Raises CommandError if mypy is missing, or reports an error in the reference itself.
     """
     if find_spec("mypy") is None:
-        raise NoTypesError("mypy is not installed: it is needed to discard ill-typed mutants")
+        raise CommandError("mypy is not installed: it is needed to discard ill-typed mutants")
     by_page: Mapping[Module, list[Mutant]] = defaultdict(list)
     for mutant in mutants:
         by_page[mutant.page].append(mutant)
@@ -244,7 +228,7 @@ def renamed_definition(mutant: Mutant, number: int) -> str:
 def _ill_typed_names(
     copied: Path, config: Path, owners: Mapping[str, Mapping[int, str]]
 ) -> set[str]:
-    """Return the mutants in which mypy finds errors; raise NoTypesError on any other error."""
+    """Return the mutants in which mypy finds errors; raise CommandError on any other error."""
     command = [sys.executable, "-m", "mypy", "--config-file", str(config), "--no-error-summary"]
     command += ["--no-color-output", "--show-absolute-path", "--cache-dir", str(copied / "cache")]
     command += ["--no-pretty", "malachi_model"]
@@ -259,8 +243,8 @@ def _ill_typed_names(
         path = str(Path(found[1]).relative_to(copied.resolve()))
         owner = owners.get(path, {}).get(int(found[2]))
         if owner is None:
-            raise NoTypesError(f"mypy reports an error in code that is not mutated: {line}")
+            raise CommandError(f"mypy reports an error in code that is not mutated: {line}")
         wrong.add(owner)
     if run.returncode not in {0, 1}:
-        raise NoTypesError(f"mypy does not run: {(run.stderr or run.stdout).strip()}")
+        raise CommandError(f"mypy does not run: {(run.stderr or run.stdout).strip()}")
     return wrong

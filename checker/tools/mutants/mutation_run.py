@@ -15,6 +15,7 @@ from contextlib import ExitStack
 from dataclasses import dataclass
 from functools import partial
 from importlib.util import find_spec
+from math import inf
 from pathlib import Path
 from typing import Any, Literal, Self
 
@@ -25,14 +26,13 @@ from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.pool import NewPython, Serve
 from malachi_model.checker.support.pool import Pool as WorkerPool
 from malachi_model.checker.tools.mutants.mutants import (
-    OUTSIDE,
     Mutant,
     Survivor,
     outdated_survivors,
     sample_mutants,
     well_typed_names,
 )
-from malachi_model.checker.tools.mutants.patches import Probe, loads_cleanly, probe_of
+from malachi_model.checker.tools.mutants.patches import Probe, is_importable, probe_of
 
 Kind = Literal["sources", "refused", "probed", "tried"]
 """The kinds of lines in the journal, the file from which a mutation run can resume.
@@ -40,10 +40,6 @@ Kind = Literal["sources", "refused", "probed", "tried"]
 A line holds the hash of the sources, the mutants rejected as invalid, measured coverage, or one
 mutant's result.
 """
-
-
-class JournalError(CommandError):
-    """Raised if a mutation run cannot be resumed from its journal, the file of results so far."""
 
 
 class Journal:
@@ -55,10 +51,11 @@ class Journal:
         if path is not None and resume and path.exists():
             self.lines = _read_journal(path)
             if self.lines[:1] != [("sources", sources)]:
-                raise JournalError(
+                raise CommandError(
                     f"{path} is from other source code: remove it, or leave out --resume"
                 )
-            _rewrite_journal(path, self.lines)
+            # The file is written again, so that new lines do not follow a truncated one.
+            replace_atomically(path, "".join(json.dumps(it) + "\n" for it in self.lines).encode())
         else:
             if path is not None:
                 path.parent.mkdir(parents=True, exist_ok=True)
@@ -92,17 +89,8 @@ def _read_journal(path: Path) -> list[tuple[Kind, Any]]:
     return lines
 
 
-def _rewrite_journal(path: Path, lines: list[tuple[Kind, Any]]) -> None:
-    """Rewrite the journal file atomically, so that new lines do not follow a truncated one."""
-    replace_atomically(path, "".join(json.dumps(line) + "\n" for line in lines).encode())
-
-
 Request = Mapping[str, Any]
 Answer = dict[str, Any]
-
-
-class PoolError(CommandError):
-    """Raised if the workers cannot run the tests, or if a test fails without any mutant."""
 
 
 class Pool(WorkerPool):
@@ -120,7 +108,7 @@ class Pool(WorkerPool):
             on_error.callback(self.close)
             for _, answer in self.run_requests([{"collect": True}] * self._size):
                 if answer["failed"] or not answer["tests"]:
-                    raise PoolError("the tests cannot be collected: see what `make test` says")
+                    raise CommandError("the tests cannot be collected: see what `make test` says")
                 self.tests = tuple(answer["tests"])
             on_error.pop_all()
         return self
@@ -129,11 +117,24 @@ class Pool(WorkerPool):
         """Distribute requests to idle workers, and yield each request with its answer."""
         for _, outcome in self.map(requests):
             if isinstance(outcome, Exception):
-                raise PoolError(f"the tests cannot be served ({outcome}): try `make test`")
+                raise CommandError(f"the tests cannot be served ({outcome}): try `make test`")
             request, answer = outcome
             if "error" in answer:
-                raise PoolError(f"a test server fails: {answer['error']}")
+                raise CommandError(f"a test server fails: {answer['error']}")
             yield request, answer
+
+
+def mutant_request(
+    mutant: Mutant, tests: Sequence[tuple[str, float]], scopes: Sequence[tuple[str, float]] = ()
+) -> Request:
+    """Return the request to try a mutant on some tests and scopes, each with its time limit."""
+    return {
+        "name": mutant.name,
+        "module": mutant.page.name,
+        "source": mutant.source,
+        "tests": tests,
+        "scopes": scopes,
+    }
 
 
 def _serve_tests(root: Path, files: Sequence[str], serve: Serve) -> None:
@@ -185,10 +186,6 @@ By = Literal["both", "tests", "check"]
 Show = Callable[[str], None]
 
 
-class NoTestsError(CommandError):
-    """Raised if the tests or pytest are missing, so that mutants cannot be tried."""
-
-
 @dataclass(frozen=True, slots=True)
 class Catcher:
     """A test or a scope that can catch mutants, with its running time and its coverage."""
@@ -202,6 +199,9 @@ class Catcher:
     def limit(self) -> float:
         """The time limit, in seconds, for this test or scope when a mutant is installed."""
         return SLOWER * self.seconds + PATIENCE_S
+
+
+Catchers = Mapping[Probe, Sequence[Catcher]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -257,10 +257,8 @@ class MutationRun:
         self.show("collecting the tests")
         with Pool(ROOT, relevant_test_files(ROOT), self.plan.workers) as pool:
             tests, scopes = self._measure_coverage(pool)
-            names = {mutant.name: mutant for mutant in self.untried()}
-            untried = self._untried_until_deadline()
-            requests = (self._mutant_request(mutant, tests, scopes) for mutant in untried)
-            for request, answer in pool.run_requests(requests):
+            names = {mutant.name for mutant in self.untried()}
+            for request, answer in pool.run_requests(self._requests(tests, scopes)):
                 entry = {"name": request["name"], **answer}
                 self.journal.append_line("tried", entry)
                 self.found[entry["name"]] = entry
@@ -268,23 +266,19 @@ class MutationRun:
 
     def _select_mutants(self, mutants: tuple[Mutant, ...]) -> MutantSets:
         """Choose the mutants to try, leaving out those that fail to import or to type-check."""
-        kept = self.journal.entries("refused")
-        if not kept:
+        if not self.journal.entries("refused"):
             self.show("checking the types of mutants")
             importable = [mutant for mutant in mutants if is_importable(mutant)]
             typed = well_typed_names(importable, ROOT)
             self.journal.append_line("refused", [m.name for m in mutants if m.name not in typed])
-            kept = self.journal.entries("refused")
-        refused = frozenset(kept[0])
+        refused = frozenset(self.journal.entries("refused")[0])
         named = [m for m in mutants if m.name not in refused and is_selected(m, self.plan.names)]
         return MutantSets(mutants, refused, sample_mutants(named, self.plan.sample, self.plan.seed))
 
-    def _measure_coverage(
-        self, pool: Pool
-    ) -> tuple[dict[Probe, list[Catcher]], dict[Probe, list[Catcher]]]:
+    def _measure_coverage(self, pool: Pool) -> tuple[Catchers, Catchers]:
         """Return two maps: the tests that run each statement, and the scopes that do.
 
-        Raises PoolError if one of them fails without any mutant.
+        Raises CommandError if one of them fails without any mutant.
         """
         known = {each["name"] for each in self.journal.entries("probed")}
         scopes = [s.name for s in scopes_for_mutants() if s.name not in known]
@@ -298,10 +292,10 @@ class MutationRun:
         for done, (_, answer) in enumerate(pool.run_requests(requests)):
             self.show(f"asking what tests and searches reach: {done + 1} of {len(requests)}")
             if "probed" not in answer:
-                raise PoolError("a test or a search ends its process without any mutant: fix it")
+                raise CommandError("a test or a search ends its process without any mutant: fix it")
             for each in answer["probed"]:
                 if each["failed"] and not each.get("is_disturbed"):
-                    raise PoolError(f"{each['name']} fails without any mutant: fix it first")
+                    raise CommandError(f"{each['name']} fails without any mutant: fix it first")
                 self.journal.append_line("probed", each)
         # A test that the probes disturb might fail with any changed code, and so kill every mutant.
         probed = [each for each in self.journal.entries("probed") if not each["failed"]]
@@ -309,32 +303,21 @@ class MutationRun:
         of_others = catchers_by_probe([each for each in probed if each["name"] not in names])
         return of_others, catchers_by_probe([each for each in probed if each["name"] in names])
 
-    def _untried_until_deadline(self) -> Iterator[Mutant]:
+    def _requests(self, tests: Catchers, scopes: Catchers) -> Iterator[Request]:
+        """Until the time is up, yield a request to try each mutant on what reaches it."""
+        by, limit = self.plan.by, self.plan.max_seconds
         for mutant in self.untried():
-            limit = self.plan.max_seconds
             if limit is not None and time.monotonic() - self.begun > limit:
                 return
-            yield mutant
+            told = catchers_of(mutant, tests) if by != "check" else []
+            searched = catchers_of(mutant, scopes) if by != "tests" else []
+            yield mutant_request(
+                mutant,
+                [(each.name, each.limit) for each in within_budget(told)],
+                [(each.name, each.limit) for each in within_budget(searched)],
+            )
 
-    def _mutant_request(
-        self,
-        mutant: Mutant,
-        tests: Mapping[Probe, Sequence[Catcher]],
-        scopes: Mapping[Probe, Sequence[Catcher]],
-    ) -> dict[str, Any]:
-        """Build the request to try a mutant on tests and scopes that reach it, within budget."""
-        by = self.plan.by
-        told = catchers_of(mutant, tests) if by != "check" else []
-        searched = catchers_of(mutant, scopes) if by != "tests" else []
-        return {
-            "name": mutant.name,
-            "module": mutant.page.name,
-            "source": mutant.source,
-            "tests": [(each.name, each.limit) for each in within_budget(told)],
-            "scopes": [(each.name, each.limit) for each in within_budget(searched)],
-        }
-
-    def _progress_line(self, names: Mapping[str, Mutant]) -> str:
+    def _progress_line(self, names: set[str]) -> str:
         done = [each for name, each in self.found.items() if name in names]
         survived = sum(each["verdict"] == "survived" for each in done)
         seconds = time.monotonic() - self.begun
@@ -344,16 +327,12 @@ class MutationRun:
 
 def scopes_for_mutants() -> list[Scope]:
     """Return the counted scopes that are small enough to run on each mutant, smallest first."""
-    counted = [scope for scope in SCOPES if scope.is_counted]
-    return sorted((s for s in counted if _state_count(s) <= MOST_STATES), key=_state_count)
+    states = {scope.name: scope.size.states for scope in SCOPES if scope.is_counted and scope.size}
+    small = (scope for scope in SCOPES if states.get(scope.name, inf) <= MOST_STATES)
+    return sorted(small, key=lambda scope: states[scope.name])
 
 
-def _state_count(scope: Scope) -> int:
-    """Return a scope's recorded number of states; if it has none, more than `MOST_STATES`."""
-    return scope.size.states if scope.size is not None else MOST_STATES + 1
-
-
-def catchers_by_probe(probed: Sequence[Mapping[str, Any]]) -> dict[Probe, list[Catcher]]:
+def catchers_by_probe(probed: Sequence[Mapping[str, Any]]) -> Catchers:
     """Map each statement to the tests or scopes that execute it, from the coverage records."""
     reaches: dict[Probe, list[Catcher]] = defaultdict(list)
     for each in probed:
@@ -363,7 +342,7 @@ def catchers_by_probe(probed: Sequence[Mapping[str, Any]]) -> dict[Probe, list[C
     return dict(reaches)
 
 
-def catchers_of(mutant: Mutant, reaches: Mapping[Probe, Sequence[Catcher]]) -> Sequence[Catcher]:
+def catchers_of(mutant: Mutant, reaches: Catchers) -> Sequence[Catcher]:
     """Return the tests or scopes that could catch a mutant, the most specific and fastest first.
 
     These are the ones that execute its statement or, for a constant, anything in its module.
@@ -391,14 +370,6 @@ def within_budget(catchers: Sequence[Catcher]) -> list[Catcher]:
     return kept
 
 
-def is_importable(mutant: Mutant) -> bool:
-    """Return whether a mutant's module still imports; only changes outside functions are tried."""
-    # A mutant is named `module:function:operator:number`.
-    if mutant.name.split(":")[1] != OUTSIDE:
-        return True
-    return loads_cleanly(mutant.page.name, compile(mutant.source, str(mutant.page.path), "exec"))
-
-
 def is_selected(mutant: Mutant, names: Sequence[str]) -> bool:
     """Return whether the mutant has one of the names or prefixes, as `target`. None select all."""
     starts = tuple(f"{name}{mark}" for name in names for mark in ":.")
@@ -406,12 +377,12 @@ def is_selected(mutant: Mutant, names: Sequence[str]) -> bool:
 
 
 def relevant_test_files(root: Path) -> list[str]:
-    """Return the test files to run on mutants. Raises NoTestsError without tests or pytest."""
+    """Return the test files to run on mutants. Raises CommandError without tests or pytest."""
     folder = root / "tests"
     if not folder.is_dir():
-        raise NoTestsError(f"mutants need the tests of a checkout, and there are none in {root}")
+        raise CommandError(f"mutants need the tests of a checkout, and there are none in {root}")
     if find_spec("pytest") is None:
-        raise NoTestsError("mutants need pytest: install malachi-model[dev], or run make setup")
+        raise CommandError("mutants need pytest: install malachi-model[dev], or run make setup")
     found = sorted(folder.rglob("test_*.py"))
     own = (path for path in found if not path.relative_to(folder).as_posix().startswith(OTHERS))
     return [
@@ -474,10 +445,8 @@ class MutantScore:
 
     def kill_rate(self, module: str | None = None) -> float | None:
         """Return killed / (killed + survived), or None. Mutants that only raise are not counted."""
-        killed, survived = (
-            len(self.with_verdict("killed", module)),
-            len(self.with_verdict("survived", module)),
-        )
+        killed = len(self.with_verdict("killed", module))
+        survived = len(self.with_verdict("survived", module))
         return killed / (killed + survived) if killed + survived else None
 
     def modules(self) -> list[str]:
@@ -490,11 +459,8 @@ class MutantScore:
 
     def new_survivors(self) -> list[Mutant]:
         """Return the surviving mutants that `survivors.toml` does not list."""
-        return [
-            mutant
-            for mutant in self.with_verdict("survived")
-            if mutant.name not in self.survivor_reasons()
-        ]
+        listed = self.survivor_reasons()
+        return [mutant for mutant in self.with_verdict("survived") if mutant.name not in listed]
 
     def problems(self) -> list[str]:
         """Return why the run fails, such as an unlisted survivor or too low a kill rate.
@@ -540,9 +506,7 @@ def as_json(result: MutantScore, seed: int, problems: Sequence[str]) -> dict[str
                 "name": mutant.name,
                 "line": mutant.line,
                 "change": mutant.change,
-                "verdict": result.found[mutant.name]["verdict"],
-                "by": result.found[mutant.name]["by"],
-                "how": result.found[mutant.name]["how"],
+                **result.found[mutant.name],
                 "reason": reasons.get(mutant.name),
             }
             for mutant in result.sites.chosen

@@ -12,6 +12,7 @@ from functools import cache, cached_property
 from itertools import pairwise, permutations
 from pathlib import Path
 
+from malachi_model.checker.versions.definitions import definitions, is_docstring
 from malachi_model.spec import replies
 
 Function = ast.FunctionDef
@@ -88,7 +89,8 @@ class Module:
     @cached_property
     def functions(self) -> list[tuple[str, Function]]:
         """The module's functions and methods with their names; a method is named `Class.name`."""
-        return list(named_functions(self.tree))
+        named = definitions(self.tree.body)
+        return [(name, each.node) for name, each in named if isinstance(each.node, Function)]
 
     def function_around(self, node: ast.expr | ast.stmt) -> Function:
         """Return the function or method that contains a node."""
@@ -100,17 +102,6 @@ class Module:
 def last_line(function: Function) -> int:
     """Return the number of a function's last line."""
     return function.end_lineno or function.lineno
-
-
-def named_functions(tree: ast.Module) -> Iterator[tuple[str, Function]]:
-    """Yield each function with its name, and each method with `Class.name`, in source order."""
-    for node in tree.body:
-        if isinstance(node, ast.FunctionDef):
-            yield node.name, node
-        elif isinstance(node, ast.ClassDef):
-            for inner in node.body:
-                if isinstance(inner, ast.FunctionDef):
-                    yield f"{node.name}.{inner.name}", inner
 
 
 def modules_in(folder: Path) -> tuple[Module, ...]:
@@ -129,7 +120,7 @@ def executed_nodes(function: Function) -> Iterator[ast.AST]:
     waiting: list[ast.AST] = list(reversed(function.body))
     while waiting:
         node = waiting.pop()
-        if isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant):
+        if is_docstring(node):
             continue
         yield node
         inner = list(ast.iter_child_nodes(node))

@@ -17,8 +17,8 @@ from typing import Any
 
 from malachi_model.checker.support.checkouts import module_name
 from malachi_model.checker.support.rule_loader import plain_function
-from malachi_model.checker.tools.mutants.mutants import OUTSIDE, Mutant
-from malachi_model.checker.tools.mutants.operators import Module, named_functions
+from malachi_model.checker.tools.mutants.mutants import Mutant
+from malachi_model.checker.tools.mutants.operators import Module
 from malachi_model.checker.versions import probes
 from malachi_model.checker.versions.branches import Kind, branches_in
 from malachi_model.checker.versions.loading import Source
@@ -91,12 +91,13 @@ def _replace_constant(key: str, old: object, new: object) -> Iterator[Patch]:
             yield Patch(module, key, new)
 
 
-def loads_cleanly(name: str, code: CodeType) -> bool:
-    """Return whether a mutated module of the reference can be loaded without an exception."""
-    try:
-        Source(f"{REFERENCE}.{name}", code.co_filename, code).load()
-    except Exception:  # noqa: BLE001 - whatever the change raises
-        return False
+def is_importable(mutant: Mutant) -> bool:
+    """Return whether a mutant's module still imports; only changes outside functions are tried."""
+    if mutant.function is None:
+        try:
+            Source(f"{REFERENCE}.{mutant.page.name}", mutant.page.path, mutant.source).load()
+        except Exception:  # noqa: BLE001 - whatever the change raises
+            return False
     return True
 
 
@@ -109,8 +110,7 @@ def probe_of(mutant: Mutant) -> Probe | None:
 
     Return None for a change outside any function.
     """
-    # The second part of a mutant's name is its function.
-    if mutant.name.split(":")[1] == OUTSIDE:
+    if mutant.function is None:
         return None
     page, edit = mutant.page, mutant.edit
 
@@ -119,8 +119,7 @@ def probe_of(mutant: Mutant) -> Probe | None:
 
     around = [
         node
-        for _, function in named_functions(page.tree)
-        for outer in filter(surrounds, function.body)
+        for outer in filter(surrounds, mutant.function.body)
         for node in ast.walk(outer)
         if isinstance(node, ast.stmt) and surrounds(node)
     ]

@@ -7,19 +7,17 @@ from dataclasses import dataclass
 from functools import cache
 from html import escape
 from pathlib import Path
-from typing import Any, Literal, get_args
+from typing import Literal, get_args
 
+from malachi_model.checker.model.cases.case_files import toml_string
 from malachi_model.checker.model.malachi.calls.calls import CALLS
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS
 from malachi_model.checker.model.target.defects.catalogue import TARGET_DEFECTS
-from malachi_model.checker.report.common.endings import (
-    exit_code_for_gaps,
-)
+from malachi_model.checker.report.common.endings import exit_code_for_gaps
 from malachi_model.checker.report.lookup.citations import (
     ID,
     ROOT,
     SourcePlace,
-    citations_in_file,
     cited_anywhere,
     citing_tests_by_spec_rule,
     code_by_spec_rule,
@@ -28,7 +26,6 @@ from malachi_model.checker.report.lookup.citations import (
 )
 from malachi_model.checker.report.lookup.spec_lookup import find, properties
 from malachi_model.checker.report.malachi.bugs.explanations import (
-    replacement_places,
     searched_invariants,
 )
 from malachi_model.checker.support.atomic_files import locked
@@ -39,7 +36,7 @@ from malachi_model.checker.support.output import say, write_file, write_json
 from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.tools.mutants.mutants import Mutant, mutants_of
-from malachi_model.checker.tools.mutants.mutation_run import Pool
+from malachi_model.checker.tools.mutants.mutation_run import Pool, mutant_request
 from malachi_model.spec.clauses import Clause, clauses
 from malachi_model.spec.commands import Command, OtherCommand
 from malachi_model.spec.replies import Refusal
@@ -190,11 +187,6 @@ def format_mutants(found: Iterable[Breaker]) -> str:
     return "\n".join(lines) + "\n"
 
 
-def toml_string(text: str) -> str:
-    """Quote a string for TOML."""
-    return '"' + text.replace("\\", "\\\\").replace('"', '\\"') + '"'
-
-
 @cache
 def defects_by_spec_rule() -> Mapping[str, tuple[str, ...]]:
     """Return the names of the defects that break each rule, by rule id.
@@ -205,24 +197,14 @@ def defects_by_spec_rule() -> Mapping[str, tuple[str, ...]]:
     found: defaultdict[str, list[str]] = defaultdict(list)
     for defect in DEFECTS:
         cited = [searched_invariants()[defect.caught_by].rule_id]
-        cited += [each for place in replacement_places(defect) for each in cited_rule_ids(place)]
+        for function in defect.changes.values():
+            cited += ID.findall(function.__doc__ or "")
         for each in dict.fromkeys(cited):
             found[each].append(defect.name)
     for seeded in TARGET_DEFECTS:
         for each in ID.findall(seeded.mistake.__doc__ or ""):
             found[each].append(seeded.name)
     return {each: tuple(names) for each, names in found.items()}
-
-
-def cited_rule_ids(changed: SourcePlace) -> list[str]:
-    """Return the rule ids that the docstring of one of a defect's functions cites."""
-    found = ID.findall(changed.said)
-    page = ROOT / changed.file
-    known = citations_in_file(page, changed.file) if page.is_file() else ()
-    for place, ids in known:
-        if (place.function, place.line) == (changed.function, changed.line):
-            found += ids
-    return found
 
 
 def stale_entries(root: Path = ROOT) -> Iterator[str]:
@@ -260,17 +242,6 @@ def mutates_any(mutant: Mutant, places: Iterable[SourcePlace]) -> bool:
     )
 
 
-def mutant_request(mutant: Mutant, tests: Iterable[str], name: str) -> dict[str, Any]:
-    """Return a worker request, labelled `name`, to run some tests against a mutant."""
-    return {
-        "name": name,
-        "module": mutant.page.name,
-        "source": mutant.source,
-        "tests": [(test, LIMIT_S) for test in tests],
-        "scopes": [],
-    }
-
-
 def find_breaking_mutants(wanted: Iterable[str]) -> Iterator[tuple[str, Breaker | None]]:
     """For each rule, try sample mutants of its code until a test citing the rule fails.
 
@@ -305,7 +276,9 @@ def _first_killed(
     """Try the mutants in turn; return a `breaking.toml` entry for the first killed one, or None."""
     for mutant in mutants:
         # One at a time: an answer that nobody waits for would be taken for the next one's.
-        ((_, answer),) = pool.run_requests([mutant_request(mutant, tests, mutant.name)])
+        ((_, answer),) = pool.run_requests(
+            [mutant_request(mutant, [(it, LIMIT_S) for it in tests])]
+        )
         if answer["verdict"] == "killed":
             return Breaker(rule_id, mutant.name, mutant.change, answer["by"])
     return None
@@ -340,10 +313,9 @@ def as_text(table: Sequence[SpecRuleRow], gaps: Sequence[str]) -> str:
 def summary_line(table: Sequence[SpecRuleRow], gaps: Sequence[str]) -> str:
     """Return the table's last line, which counts rules, those shown to break, and gaps."""
     defects = sum(bool(row.defects) for row in table)
-    word = "gap" if len(gaps) == 1 else "gaps"
     return (
         f"{counted(len(table), 'rule')}, {defects} violated by seeded defects,"
-        f" {sum(row.mutant is not None for row in table)} by mutants; {len(gaps)} {word}"
+        f" {sum(row.mutant is not None for row in table)} by mutants; {counted(len(gaps), 'gap')}"
     )
 
 

@@ -14,14 +14,13 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.tools.mutants import mutants_checklist, print_score
-from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.verdicts import (
     conclude,
 )
 from malachi_model.checker.tools.mutants import mutation_run as running
 from malachi_model.checker.tools.mutants.mutants import (
     Mutant,
-    NoTypesError,
     Survivor,
     mutants_in,
     mutants_of,
@@ -33,14 +32,13 @@ from malachi_model.checker.tools.mutants.mutants import (
 from malachi_model.checker.tools.mutants.mutation_run import (
     ROOT,
     Journal,
-    JournalError,
     MutantScore,
     MutantSets,
     as_json,
-    is_importable,
     is_selected,
 )
 from malachi_model.checker.tools.mutants.operators import Module
+from malachi_model.checker.tools.mutants.patches import is_importable
 from malachi_model.reference import rolling
 from tests.support.outputs.schemas import validator
 
@@ -218,7 +216,7 @@ def test_a_complaint_about_the_unchanged_reference_is_no_verdict(tmp_path: Path,
     (tmp_path / "spec" / "nothing.py").touch()
     (tmp_path / "pyproject.toml").write_text("", "utf-8")
 
-    with golden.raises("mutants", NoTypesError):
+    with golden.raises("mutants", CommandError):
         well_typed_names(made, tmp_path)
 
 
@@ -256,7 +254,7 @@ def test_a_journal_of_other_sources_is_refused(tmp_path: Path, golden) -> None:
     """The second argument identifies the source code for which the journal was written."""
     Journal(tmp_path / "journal", "these", resume=False)
 
-    with golden.raises("mutants", JournalError):
+    with golden.raises("mutants", CommandError):
         Journal(tmp_path / "journal", "those", resume=True)
 
 

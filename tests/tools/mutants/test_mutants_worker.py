@@ -18,6 +18,7 @@ import pytest
 from malachi_model.checker.commands.tools.mutants import run_to_end
 from malachi_model.checker.model.common.scope_levels import Size
 from malachi_model.checker.model.scopes.scopes import fencecore_scope
+from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.tools.mutants import mutation_run as running
 from malachi_model.checker.tools.mutants.mutant_worker import (
     FailureRecorder,
@@ -34,7 +35,6 @@ from malachi_model.checker.tools.mutants.mutation_run import (
     MutationRun,
     Plan,
     Pool,
-    PoolError,
     scopes_for_mutants,
 )
 from malachi_model.checker.tools.mutants.operators import modules_in
@@ -214,13 +214,13 @@ def test_a_server_that_cannot_collect_says_so(tmp_path: Path) -> None:
     broken = tmp_path / "test_broken.py"
     broken.write_text("import nothing_of_this_name\n", "utf-8")
 
-    with pytest.raises(PoolError, match="cannot be"), Pool(ROOT, [str(broken)], 1):
+    with pytest.raises(CommandError, match="cannot be"), Pool(ROOT, [str(broken)], 1):
         pass
 
 
 @pytest.mark.slow
 def test_an_invalid_request_to_a_worker_raises_a_pool_error(pool: Pool, golden) -> None:
-    with golden.raises("mutants", PoolError):
+    with golden.raises("mutants", CommandError):
         list(pool.run_requests([{"probe": ["no such test"]}]))
 
 
@@ -253,7 +253,7 @@ def test_same_code(): assert rolling._is_open.__code__ is CODE
 
 @pytest.mark.slow
 def test_a_test_that_always_fails_stops_the_run(monkeypatch, tmp_path):
-    with pytest.raises(PoolError, match="test_wrong fails without any mutant"):
+    with pytest.raises(CommandError, match="test_wrong fails without any mutant"):
         run_with_tests(monkeypatch, tmp_path, "def test_wrong(): assert not rolling")
 
 

@@ -20,7 +20,7 @@ from malachi_model.checker.report.lookup.citations import (
 )
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.tools.mutants.mutants import mutants_of
-from malachi_model.checker.tools.mutants.mutation_run import Pool
+from malachi_model.checker.tools.mutants.mutation_run import Pool, mutant_request
 from malachi_model.checker.tools.traceability import rule_links as breaking
 from malachi_model.checker.tools.traceability.rule_links import (
     SpecRuleRow,
@@ -163,7 +163,10 @@ def recheck_mutants(chosen):
     pages = sorted({each.test.partition("::")[0] for each in kept.values()})
     with Pool(ROOT, pages, 1) as pool:
         requests = (
-            breaking.mutant_request(mutants[each.mutant], [each.test], each.rule_id)
+            {
+                **mutant_request(mutants[each.mutant], [(each.test, breaking.LIMIT_S)]),
+                "name": each.rule_id,
+            }
             for each in kept.values()
             if each.mutant in mutants and each.test in pool.tests
         )
