@@ -36,7 +36,16 @@ def explanation_of(name: str) -> explanations.Explanation | None:
     if name in searched_invariants():
         return explain_invariant(searched_invariants()[name])
     if name in proved_only_invariants():
-        return explain_proved_invariant(proved_only_invariants()[name])
+        invariant = proved_only_invariants()[name]
+        facts = ("searched in", "no scope: only `malachi-model prove` checks it"), proof_fact(name)
+        return explanations.Explanation(
+            kind="law",
+            name=name,
+            title="",
+            words=invariant.sentence,
+            invariant=invariant,
+            facts=facts,
+        )
     return None
 
 
@@ -61,20 +70,14 @@ def invariants_of_spec_rule(name: str) -> tuple[str, ...]:
     ids = {each.id for each in clauses() if wanted == each.id or wanted in each.properties}
     if not ids:
         return ()
-    judged = tuple(
-        invariant.name for invariant in searched_invariants().values() if invariant.rule_id in ids
-    )
+
+    def of_the_rules(invariants: Mapping[str, KnownInvariant]) -> tuple[str, ...]:
+        return tuple(each.name for each in invariants.values() if each.rule_id in ids)
+
+    judged = of_the_rules(searched_invariants())
     # `HARMS` are the guarantees to clients. They are the last resort.
     own = tuple(each for each in judged if each not in HARMS)  # a harm is about many rules
-    return (
-        own
-        or tuple(
-            invariant.name
-            for invariant in proved_only_invariants().values()
-            if invariant.rule_id in ids
-        )
-        or judged
-    )
+    return own or of_the_rules(proved_only_invariants()) or judged
 
 
 def explain_invariant(invariant: KnownInvariant) -> explanations.Explanation:
@@ -99,20 +102,6 @@ def explain_invariant(invariant: KnownInvariant) -> explanations.Explanation:
         facts=tuple(facts),
         changed=tuple(explanations.replacement_places(defects[0])) if defects else (),
         shown_by=next(iter(breakers), None),
-    )
-
-
-def explain_proved_invariant(invariant: KnownInvariant) -> explanations.Explanation:
-    """Return the explanation of an invariant that is only proved, and checked in no scope."""
-    facts = (("searched in", "no scope: only `malachi-model prove` checks it"),)
-    with_proof = (*facts, proof_fact(invariant.name))
-    return explanations.Explanation(
-        kind="law",
-        name=invariant.name,
-        title="",
-        words=invariant.sentence,
-        invariant=invariant,
-        facts=with_proof,
     )
 
 

@@ -8,7 +8,7 @@ that the invariant is really evaluated.
 """
 
 import json
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
@@ -33,7 +33,7 @@ from malachi_model.checker.report.malachi.bugs.explanations import (
     searched_invariants,
 )
 from malachi_model.checker.search.explore import search
-from malachi_model.checker.search.model import Law, Parts, ProgressGoal, Step, StepLaw
+from malachi_model.checker.search.model import Law, ProgressGoal, StepLaw
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.inputs import shipped_toml
 
@@ -78,16 +78,11 @@ def read_entries() -> Mapping[str, Necessity]:
     found = [Necessity(**each) for each in content.get("invariant", [])]
     assert len({each.invariant for each in found}) == len(found), "an invariant is listed once"
     listed = {each.invariant: each for each in found}
-    seeded = {each.caught_by: each for each in reversed(tuple(DEFECTS_BY_NAME.values()))}
-    new = (
-        invariant.name
-        for invariant in required_invariants()
-        if invariant.name in seeded.keys() - listed.keys()
-    )
-    return listed | {
-        invariant: Necessity(invariant, seeded[invariant].name, seeded[invariant].scope, UNCOUNTED)
-        for invariant in new
-    }
+    required = {invariant.name for invariant in required_invariants()}
+    for defect in DEFECTS_BY_NAME.values():
+        if (name := defect.caught_by) in required:
+            listed.setdefault(name, Necessity(name, defect.name, defect.scope, UNCOUNTED))
+    return listed
 
 
 def required_invariants() -> tuple[KnownInvariant, ...]:
@@ -105,14 +100,9 @@ def required_invariants() -> tuple[KnownInvariant, ...]:
     ours = (
         invariant
         for invariant in searched_invariants().values()
-        if any(map(is_protocol_scope, invariant.scopes))
+        if any(map(is_protocol_scope, invariant.scopes)) and invariant.name not in OF_REPAIRS
     )
-    return tuple(
-        sorted(
-            (invariant for invariant in ours if invariant.name not in OF_REPAIRS),
-            key=spec_rule_sort_key,
-        )
-    )
+    return tuple(sorted(ours, key=spec_rule_sort_key))
 
 
 def is_protocol_scope(scope: str) -> bool:
@@ -251,9 +241,11 @@ class NegatedInvariant:
         (invariant,) = (each for each in all_checks(model) if each.name == self.invariant)
         match invariant:
             case Law():
-                return search(replace(bare, laws=(negate_state_invariant(invariant),)))
+                of_states = replace(invariant, holds=negation_of(invariant), is_of_each=False)
+                return search(replace(bare, laws=(of_states,)))
             case StepLaw():
-                return search(replace(bare, step_laws=(negate_step_invariant(invariant),)))
+                of_steps = replace(invariant, holds=negation_of(invariant), together=None)
+                return search(replace(bare, step_laws=(of_steps,)))
             case ProgressGoal():
                 never = replace(invariant, reached=lambda *_: False)
                 return search(replace(bare, progress=(never,)))
@@ -303,27 +295,11 @@ def invariants_to_negate() -> Iterator[NegatedInvariant]:
     return (NegatedInvariant(invariant, scope) for invariant, scope in sorted(found.items()))
 
 
-def negate_state_invariant(invariant: Law) -> Law:
-    """Return the negation of a state invariant: under its precondition, it must not hold."""
+def negation_of(invariant: Law | StepLaw) -> Callable[..., bool]:
+    """Return the negation of an invariant: under its precondition, it must not hold."""
     precondition = invariant.speaks
     assert precondition is not None, f"the invariant {invariant.name} has no precondition"
-
-    def holds(*variables: object) -> bool:
-        return not (precondition(*variables) and invariant.holds(*variables))
-
-    return replace(invariant, holds=holds, is_of_each=False)
-
-
-def negate_step_invariant(invariant: StepLaw) -> StepLaw:
-    """Return the negation of a step invariant: under its precondition, it must not hold."""
-    precondition = invariant.speaks
-    assert precondition is not None, f"the invariant {invariant.name} has no precondition"
-
-    def holds(step: Step, before: Parts, after: Parts) -> bool:
-        """Return False if the original invariant applies to the step and holds; else True."""
-        return not (precondition(step, before, after) and invariant.holds(step, before, after))
-
-    return replace(invariant, holds=holds, together=None)
+    return lambda *given: not (precondition(*given) and invariant.holds(*given))
 
 
 def recorded_states(scope: Scope) -> int:

@@ -2,6 +2,7 @@
 
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
+from typing import TypedDict
 
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
@@ -138,24 +139,15 @@ def report_necessity(names: Sequence[str], form: str) -> Exit:
 
     The defects are those of `necessity.toml`. With no names, all invariants are checked.
     """
-    known, standing = (
-        {invariant.name: invariant for invariant in required_invariants()},
-        tuple(exemptions(names)),
-    )
+    known = {invariant.name: invariant for invariant in required_invariants()}
+    standing = tuple(exemptions(names))
     refuse_unknown(names, {*known, *(each.invariant for each in standing)}, "--only")
-    chosen = [known[name] for name in dict.fromkeys(names or known) if name in known]
+    chosen = [name for name in dict.fromkeys(names or known) if name in known]
     listed = necessity.read_entries()
-    to_try = [
-        each
-        for invariant in chosen
-        if (each := listed.get(invariant.name)) is not None and each.change
-    ]
+    to_try = [listed[name] for name in chosen if name in listed and listed[name].change]
     came, unsearched = run_in_parallel(necessity.check_entry, to_try, lambda entry: entry.invariant)
     by_invariant = {one.entry.invariant: one for one in came.values()}
-    rows = [
-        NecessityRow(invariant, listed.get(invariant.name), by_invariant.get(invariant.name))
-        for invariant in chosen
-    ]
+    rows = [NecessityRow(known[name], listed.get(name), by_invariant.get(name)) for name in chosen]
     of_file = [] if names else list(necessity.entry_problems())
     items = [*necessity_items(rows, standing), *interrupted_items(unsearched)]
     items += [Failed(PAGE.name, problem) for problem in of_file]
@@ -222,22 +214,14 @@ def rewrite_necessity() -> Exit:
         complain("interrupted: nothing is written")
         return end_with_verdict(Checklist(DOCUMENTED, claim, interrupted_items(left)))
     chosen = necessity.best_entries([each for (each,) in came.values() if each is not None])
-    listed = required_invariants()
+    names = [invariant.name for invariant in required_invariants()]
     with locked(PAGE):
         necessity.read_entries.cache_clear()  # somebody may have added a reason during the search
-        kept = [
-            chosen.get(invariant.name) or necessity.read_entries().get(invariant.name)
-            for invariant in listed
-        ]
-        write_file(PAGE, necessity.format_entries([each for each in kept if each is not None]))
-    missing = sum(each is None for each in kept)
-    say(f"{counted(len(kept), 'invariant')}, {missing} without a defect or a reason")
-    items = [
-        recorded_item(
-            invariant.name, None if entry else "it has no defect and no reason", "invariant"
-        )
-        for invariant, entry in zip(listed, kept, strict=True)
-    ]
+        entries = {**necessity.read_entries(), **chosen}
+        write_file(PAGE, necessity.format_entries(entries[it] for it in names if it in entries))
+    missing = {name: "it has no defect and no reason" for name in names if name not in entries}
+    say(f"{counted(len(names), 'invariant')}, {len(missing)} without a defect or a reason")
+    items = [recorded_item(name, missing.get(name), "invariant") for name in names]
     return end_with_verdict(Checklist(DOCUMENTED, claim, items))
 
 
@@ -246,37 +230,14 @@ def _entry_task(task: tuple[Defect, str]) -> tuple[necessity.Necessity | None]:
     return (necessity.find_entry(*task),)
 
 
-@dataclass(frozen=True, slots=True)
-class NegationResult:
-    """The result of searching for a violation of one negated invariant."""
+class NegationResult(TypedDict):
+    """The result of searching for a violation of one negated invariant, as JSON has it."""
 
-    invariant: str
+    law: str
     scope: str
     steps: int | None
     """The length of the counterexample to the negation; None if there is none."""
     states: int
-
-    @property
-    def description(self) -> str:
-        """The result as a phrase for the text report."""
-        if self.steps is None:
-            return f"NOT CAUGHT in {self.scope}"
-        return f"{counted(self.steps, 'step')}, {counted(self.states, 'state')} in {self.scope}"
-
-    def as_item(self) -> Item:
-        """Return the result as an item of a checklist."""
-        if self.steps is None:
-            return Failed(self.invariant, f"its negation is never violated in {self.scope}")
-        return Passed(self.invariant, 1, "invariant")
-
-    def as_json(self) -> dict[str, object]:
-        """Return this as an object of the JSON report."""
-        return {
-            "law": self.invariant,
-            "scope": self.scope,
-            "steps": self.steps,
-            "states": self.states,
-        }
 
 
 def report_negations(names: Sequence[str], form: str) -> Exit:
@@ -289,16 +250,26 @@ def report_negations(names: Sequence[str], form: str) -> Exit:
     refuse_unknown(names, known, "--negated")
     chosen = [known[name] for name in dict.fromkeys(names or known)]
     came, unsearched = run_in_parallel(_search_negation, chosen, lambda each: each.invariant)
-    fallen = sorted(came.values(), key=lambda each: each.invariant)
-    standing = [each.invariant for each in fallen if each.steps is None]
-    items = [*(each.as_item() for each in fallen), *interrupted_items(unsearched)]
+    results = sorted(came.values(), key=lambda each: each["law"])
+    items: list[Item] = []
+    lines, survivors = [], []
+    for result in results:
+        name, scope, steps = result["law"], result["scope"], result["steps"]
+        if steps is None:
+            survivors.append(name)
+            items.append(Failed(name, f"its negation is never violated in {scope}"))
+            lines.append(f"{name}: NOT CAUGHT in {scope}")
+        else:
+            items.append(Passed(name, 1, "invariant"))
+            states = counted(result["states"], "state")
+            lines.append(f"{name}: {counted(steps, 'step')}, {states} in {scope}")
+    items += interrupted_items(unsearched)
     checklist = Checklist(DOCUMENTED, "each invariant fails when it is negated", items)
     if form == "json":
-        content = {"defects": [], "survivors": standing, "unsearched": sorted(unsearched)}
-        negated = [each.as_json() for each in fallen]
-        return end_with_json(checklist, "defects", content | {"negated": negated})
-    for each in fallen:
-        say(f"{each.invariant}: {each.description}")
+        content = {"defects": [], "survivors": survivors, "unsearched": sorted(unsearched)}
+        return end_with_json(checklist, "defects", {**content, "negated": results})
+    for line in lines:
+        say(line)
     return end_with_verdict(checklist)
 
 
@@ -306,7 +277,9 @@ def _search_negation(negated: necessity.NegatedInvariant) -> NegationResult:
     """Search for a counterexample to a negated invariant; return its length and the state count."""
     report = negated.search()
     steps = None if report.trace is None else len(report.trace.moves)
-    return NegationResult(negated.invariant, negated.scope.name, steps, report.states)
+    return NegationResult(
+        law=negated.invariant, scope=negated.scope.name, steps=steps, states=report.states
+    )
 
 
 def refuse_unknown(names: Sequence[str], known: Collection[str], option: str) -> None:

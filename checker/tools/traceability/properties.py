@@ -73,12 +73,11 @@ def properties_with_checks(root: Path = ROOT) -> tuple[Guarantee, ...]:
 @cache
 def checks_by_property() -> Mapping[str, Mapping[Kind, tuple[str, ...]]]:
     """Return, for each property of the specification, the invariants and goals that check it."""
-    found: defaultdict[str, defaultdict[Kind, list[str]]] = defaultdict(lambda: defaultdict(list))
+    found: defaultdict[str, defaultdict[Kind, set[str]]] = defaultdict(lambda: defaultdict(set))
     for scope in SCOPES:
         for invariant in all_checks(scope.build()):
             for name in properties_checked_by(invariant.name, invariant.clause, invariant.sentence):
-                known = found[name][kind_of(invariant)]
-                known += [] if invariant.name in known else [invariant.name]
+                found[name][kind_of(invariant)].add(invariant.name)
     return {
         name: {kind: tuple(sorted(invariants)) for kind, invariants in kinds.items()}
         for name, kinds in found.items()
@@ -122,21 +121,12 @@ def as_text(kept: Iterable[Guarantee]) -> str:
             verdict, *details = text.splitlines()
             lines.append(f"  {protocol:<11}{verdict}")
             lines += [f"  {'':<11}{detail}" for detail in details]
-        lines += [
-            f"  {kind:<11}{name}" for kind in each.kinds for name in displayed_checks(each, kind)
-        ]
+        for kind in each.kinds:
+            checks = each.by[kind]
+            if kind == "pinned" and len(checks) > 1:
+                checks = (f"{checks[0]} and {len(checks) - 1} more",)
+            lines += [f"  {kind:<11}{name}" for name in checks]
     return "\n".join(lines)
-
-
-def displayed_checks(kept: Guarantee, kind: Kind) -> tuple[str, ...]:
-    """Return a property's checks of one kind, for display.
-
-    Of several tests, only the first is named, and the others are counted.
-    """
-    checks = kept.by[kind]
-    if kind != "pinned" or len(checks) == 1:
-        return checks
-    return (f"{checks[0]} and {len(checks) - 1} more",)
 
 
 def report_properties(wanted: Sequence[str], form: str) -> Exit:
