@@ -2,11 +2,12 @@
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import replace
+from itertools import groupby
 
 from docutils import nodes
 
 from malachi_model.checker.conform.frontend.reports.event_stream import RunEvents
+from malachi_model.checker.model.cases.deviations import known_deviations
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS, FIRST
 from malachi_model.checker.model.malachi.bugs.plan import FIX_ORDER
@@ -32,7 +33,7 @@ from malachi_model.checker.tools.site.elements import (
     table,
 )
 from malachi_model.checker.tools.site.table_rows import TableRow
-from malachi_model.checker.tools.traceability.rule_links import SpecRuleRow
+from malachi_model.checker.tools.traceability.rule_links import SpecRuleRow, row_cells
 from malachi_model.spec.clauses import CHAPTERS, clause_of
 
 EXPLORER = "explorer/index.html"
@@ -208,12 +209,14 @@ def traceability_page(rows: Sequence[SpecRuleRow], *, has_tests: bool) -> nodes.
     if not has_tests:
         words += " Tests are left out: this site was built from an installed package."
     page = section("Traceability", paragraph(words))
-    for chapter, listed in _group_rows(table_rows.traceability_rows(rows), _chapter_title).items():
-        part = section(chapter)
+    for chapter, listed in groupby(rows, lambda each: each.spec_rule.chapter):
+        part = section(chapter.capitalize())
         for each in listed:
-            part += nodes.rubric("", "", link(each.title, each.link), ids=[each.id])
+            title, *cells = row_cells(each)
+            rule = each.spec_rule
+            part += nodes.rubric("", "", link(title, f"{rule.page}.html#{rule.id}"), ids=[rule.id])
             labels = ("code", "tests", "invariants", "broken by")
-            part += definition_list(zip(labels, each.cells, strict=True), "facts no-search")
+            part += definition_list(zip(labels, cells, strict=True), "facts no-search")
         page += part
     return page
 
@@ -221,15 +224,7 @@ def traceability_page(rows: Sequence[SpecRuleRow], *, has_tests: bool) -> nodes.
 def scopes_page() -> nodes.section:
     """Return the page of all scopes, by level."""
     levels = {each.name: each.level for each in ALL_SCOPES}
-    rows = []
-    for each in sorted(
-        table_rows.scope_rows(), key=lambda each: list(LEVELS).index(levels[each.id])
-    ):
-        purpose, (states,), (transitions,), (depth,), (verdict,) = each.cells
-        lines = (f"{states} states", f"{transitions} transitions", f"depth {depth}")
-        size = tuple(line.replace(" ", "\N{NO-BREAK SPACE}") for line in lines)
-        cells = ((*purpose, f"Verdict: {verdict}."), () if states == "-" else size)
-        rows.append(replace(each, cells=cells))
+    rows = [table_rows.scope_row(it) for level in LEVELS for it in ALL_SCOPES if it.level is level]
     head = ("scope", "what it is for", "size")
     intro = "Every scope, with the number of states that a complete search has to find."
     tables = _table_sections(head, rows, lambda each: LEVELS[levels[each.id]])
@@ -238,15 +233,14 @@ def scopes_page() -> nodes.section:
 
 def deviations_page() -> nodes.section:
     """Return the page of the known differences between Malachi's frontend and the specification."""
-    labels = ("rule", "why", "call")
     intro = (
         "Where a copy of Malachi's modules, run without a server, differs from the specification."
     )
-    parts = (
-        section(each.title, definition_list(zip(labels, each.cells, strict=True)))
-        for each in table_rows.deviation_rows()
-    )
-    return section("Deviations", paragraph(intro), *parts)
+    page = section("Deviations", paragraph(intro))
+    for each in known_deviations().kinds:
+        facts = {"rule": [each.clause], "why": [each.reason], "call": [each.call]}
+        page += section(each.name, definition_list(facts.items()))
+    return page
 
 
 def names_page() -> nodes.section:
@@ -262,31 +256,18 @@ def names_page() -> nodes.section:
 def results_page(runs: Mapping[str, RunEvents]) -> nodes.section:
     """Return the page of what conformance runs found, with a column for each implementation."""
     rows = table_rows.result_rows(list(runs.values()))
-    tables = _table_sections(("rule", *runs), rows, _chapter_title)
+    tables = _table_sections(
+        ("rule", *runs), rows, lambda it: clause_of(it.id).chapter.capitalize()
+    )
     return section("Results", paragraph("What the conformance tests found for each rule."), *tables)
-
-
-def _chapter_title(of_spec_rule: TableRow) -> str:
-    return clause_of(of_spec_rule.id).chapter.capitalize()
-
-
-def _group_rows(
-    rows: Iterable[TableRow], key: Callable[[TableRow], str]
-) -> dict[str, list[TableRow]]:
-    """Group table rows by a key, in order of first appearance."""
-    found: dict[str, list[TableRow]] = {}
-    for each in rows:
-        found.setdefault(key(each), []).append(each)
-    return found
 
 
 def _table_sections(
     head: Sequence[str], rows: Iterable[TableRow], heading: Callable[[TableRow], str]
 ) -> Iterator[nodes.section]:
     """Group the rows by `heading`, and yield a section with a table for each group."""
-    for title, group in _group_rows(rows, heading).items():
-        made = (
-            row([[link(each.title, each.link) if each.link else each.title], *each.cells], each.id)
-            for each in group
-        )
-        yield section(title, table(head, made))
+    groups: defaultdict[str, list[nodes.row]] = defaultdict(list)
+    for each in rows:
+        title = link(each.title, each.link) if each.link else each.title
+        groups[heading(each)].append(row([[title], *each.cells], each.id))
+    return (section(name, table(head, group)) for name, group in groups.items())

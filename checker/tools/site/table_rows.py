@@ -1,16 +1,13 @@
-"""The rows of the site's tables: traceability, scopes, deviations, names and results."""
+"""The rows of the site's tables: scopes, names and results."""
 
-import json
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from importlib.resources import files
 from pathlib import Path
 
 from malachi_model.checker.conform.frontend.reports import event_stream
 from malachi_model.checker.conform.frontend.scenarios.scenarios import shipped_scenarios
-from malachi_model.checker.model.scopes.scopes import ALL_SCOPES
+from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.lookup.spec_lookup import find, names
-from malachi_model.checker.tools.traceability.rule_links import SpecRuleRow, row_cells
 from malachi_model.spec.clauses import clauses
 
 
@@ -24,40 +21,28 @@ class TableRow:
     link: str = ""
 
 
-def traceability_rows(table: Sequence[SpecRuleRow]) -> Iterator[TableRow]:
-    """Yield a table row for each rule, with its code, tests, invariants and defects."""
-    for row in table:
-        title, *columns = row_cells(row)
-        link = f"{row.spec_rule.page}.html#{row.spec_rule.id}"
-        yield TableRow(title, tuple(columns), row.spec_rule.id, link)
-
-
-def scope_rows() -> Iterator[TableRow]:
-    """Yield a table row for each scope, with its size and verdict.
+def scope_row(scope: Scope) -> TableRow:
+    """Return the table row of a scope, with its size and verdict.
 
     A size is recorded only if a complete search found that every invariant holds.
     """
-    for scope in ALL_SCOPES:
-        size = scope.size
-        numbers = ("-",) * 3 if size is None else (size.states, size.transitions, size.depth)
-        shown = tuple((f"{each:,}" if isinstance(each, int) else each,) for each in numbers)
-        verdict = "not searched completely" if size is None else "every invariant holds"
+    verdict, lines = "not searched completely", list[str]()
+    if size := scope.size:
+        verdict = "every invariant holds"
+        lines = [
+            f"{size.states:,} states",
+            f"{size.transitions:,} transitions",
+            f"depth {size.depth:,}",
+        ]
+    if scope.is_uncut:
         verdict = (
-            ("not recorded, because the scope has arbitrary message loss, delay and duplication")
-            if scope.is_uncut
-            else verdict
+            "not recorded, because the scope has arbitrary message loss, delay and duplication"
         )
-        verdict += f" except for {', '.join(scope.findings)}" if scope.findings else ""
-        verdict += f", in the mode {scope.mode}" if scope.mode else ""
-        link = f"explorer/index.html#{scope.name}"
-        yield TableRow(scope.name, ((scope.sentence,), *shown, (verdict,)), scope.name, link)
-
-
-def deviation_rows() -> Iterator[TableRow]:
-    """Yield a table row for each known difference between Malachi and the specification."""
-    text = files("malachi_model.checker.model.cases").joinpath("deviations.json").read_text("utf-8")
-    for each in json.loads(text)["deviations"]:
-        yield TableRow(each["name"], ((each["clause"],), (each["reason"],), (each["call"],)))
+    verdict += f" except for {', '.join(scope.findings)}" if scope.findings else ""
+    verdict += f", in the mode {scope.mode}" if scope.mode else ""
+    numbers = tuple(line.replace(" ", "\N{NO-BREAK SPACE}") for line in lines)
+    cells = (scope.sentence, f"Verdict: {verdict}."), numbers
+    return TableRow(scope.name, cells, scope.name, f"explorer/index.html#{scope.name}")
 
 
 def name_rows() -> Iterator[TableRow]:
@@ -91,15 +76,10 @@ def read_runs(files: Sequence[Path]) -> dict[str, event_stream.RunEvents]:
 
 def result_rows(runs: Sequence[event_stream.RunEvents]) -> Iterator[TableRow]:
     """Yield a table row for each tested rule, with a cell for each implementation in `runs`."""
-    about: dict[str, set[str]] = {}
-    for scenario in shipped_scenarios():
-        for name in scenario.rule_ids:
-            about.setdefault(name, set()).add(scenario.id)
+    scenarios = list(shipped_scenarios())
     for spec_rule in clauses():
-        told = [
-            tuple(_result_cell_lines(run, spec_rule.id, about.get(spec_rule.id, set())))
-            for run in runs
-        ]
+        about = {scenario.id for scenario in scenarios if spec_rule.id in scenario.rule_ids}
+        told = [tuple(_result_cell_lines(run, spec_rule.id, about)) for run in runs]
         if any(cell != ("not tested",) for cell in told):
             link = f"{spec_rule.page}.html#{spec_rule.id}"
             yield TableRow(f"{spec_rule.id} {spec_rule.title}", tuple(told), spec_rule.id, link)
