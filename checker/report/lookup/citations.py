@@ -193,6 +193,12 @@ def _unique_rule_ids(text: str) -> tuple[str, ...]:
     return tuple(dict.fromkeys(ID.findall(text)))
 
 
+def tagged_rule_ids(doc: str) -> tuple[str, ...]:
+    """Return the rule ids with which a docstring begins, as in `[ROL-3, ROL-6]`."""
+    found = CITED.match(doc)
+    return tuple(found[1].split(", ")) if found else ()
+
+
 def first_paragraph(doc: str) -> str:
     """Return a docstring's first paragraph on one line, without its first rule tag."""
     said = " ".join(doc.split("\n\n", maxsplit=1)[0].split())

@@ -40,15 +40,7 @@ NEEDED = (
 )
 SECONDS = 120
 WEB = Path(__file__).parent / "web"
-PAGE = (
-    "index.html",
-    "explorer.css",
-    "explorer.js",
-    "film.css",
-    "film.js",
-    "preview.js",
-    "stage.js",
-)
+ASSETS = ("explorer.css", "explorer.js", "film.css", "film.js", "preview.js", "stage.js")
 STAND_INS = {
     "malachi_model/__init__.py": "",
     # A browser cannot start the process that plays the recorded rules.
@@ -151,7 +143,7 @@ def write_explorer(
     Without the files of Pyodide, the page only explains how to run the explorer locally.
     """
     folder.mkdir(parents=True, exist_ok=True)
-    for name in PAGE:
+    for name in ("index.html", *ASSETS):
         copyfile(WEB / name, folder / name)
     copyfile(WEB / "engine-pyodide.js", folder / "engine.js")
     packed = None

@@ -8,7 +8,6 @@ from dataclasses import replace
 from typing import Any
 
 from malachi_model.checker.model.cases.case_types import Violated
-from malachi_model.checker.model.cases.scope_cases import NO_INVARIANT
 from malachi_model.checker.model.common.terms import MalformedError
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import protocol_bug_of
 from malachi_model.checker.model.malachi.counterexamples.assumptions import Assumption
@@ -24,7 +23,6 @@ from malachi_model.checker.report.malachi.runs.sequence_diagrams import (
 )
 from malachi_model.checker.report.malachi.runs.shown_steps import ShownStep
 from malachi_model.checker.report.malachi.runs.state_texts import state_text
-from malachi_model.checker.search.report import Move, Trace
 from malachi_model.checker.support.differences import shown
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.support.exits import CommandError
@@ -33,7 +31,7 @@ from malachi_model.checker.support.rule_errors import as_rule_error
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.tools.explorer.event_logs.excerpts import unpack_excerpt
 from malachi_model.checker.tools.explorer.stepping import open_run, subjects
-from malachi_model.checker.tools.explorer.stepping.case_stepping import CASE, NEXT
+from malachi_model.checker.tools.explorer.stepping.case_stepping import CASE, NEXT, Stepper
 from malachi_model.checker.tools.explorer.stepping.causes import cause_of
 from malachi_model.checker.tools.explorer.stepping.harms import Harm, harm_of
 from malachi_model.checker.tools.explorer.stepping.lessons import all_lessons, lessons
@@ -52,8 +50,8 @@ from malachi_model.checker.tools.explorer.stepping.stages import (
     Choice,
     ModelStepper,
     Path,
-    Stepper,
     readable,
+    trace_of,
 )
 from malachi_model.checker.tools.explorer.stepping.subjects import (
     REMEDY,
@@ -127,12 +125,8 @@ def shown_steps(walk: Walk) -> tuple[ShownStep, ...]:
         return kept
     correct = walk.subject.stepper_for(subjects.SPECIFIED)
     assert isinstance(correct, ModelStepper), "all rules of a scope have a model"
-    moves = tuple(Move(each.step, each.label, each.variables) for each in walk.path[1:])
-    trace, change = (
-        Trace(stage.first.variables, moves, NO_INVARIANT),
-        Change(DEFECT, lambda: correct.model),
-    )
-    return tuple(marked_run(stage.model, trace, kept, stage.show, change).steps)
+    change = Change(DEFECT, lambda: correct.model)
+    return tuple(marked_run(stage.model, trace_of(walk.path), kept, stage.show, change).steps)
 
 
 def diagram_of(walk: Walk) -> str:

@@ -4,26 +4,18 @@ import json
 from contextlib import suppress
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler
-from importlib.resources import files
 from secrets import token_urlsafe
 from socketserver import ThreadingTCPServer
 from threading import Lock
 
 from malachi_model.checker.support.exits import error_line
 from malachi_model.checker.support.inputs import FILE_BYTES
+from malachi_model.checker.tools.explorer.bundle import ASSETS, WEB
 from malachi_model.checker.tools.explorer.screens import answer
 
 LOOPBACK = "127.0.0.1"
-FILES = {
-    "/": ("index.html", "text/html"),
-    "/explorer.css": ("explorer.css", "text/css"),
-    "/explorer.js": ("explorer.js", "text/javascript"),
-    "/film.css": ("film.css", "text/css"),
-    "/film.js": ("film.js", "text/javascript"),
-    "/preview.js": ("preview.js", "text/javascript"),
-    "/stage.js": ("stage.js", "text/javascript"),
-    "/engine.js": ("engine-server.js", "text/javascript"),
-}
+TYPES = {"html": "text/html", "css": "text/css", "js": "text/javascript"}
+FILES = {"/": "index.html", "/engine.js": "engine-server.js"} | {f"/{it}": it for it in ASSETS}
 LONGEST = 200
 """The longest link that is printed in full; a longer one gets a short address that redirects."""
 FORWARD = '<!doctype html><link rel="icon" href="data:,"><script>location.replace({})</script>'
@@ -81,8 +73,7 @@ class Handler(BaseHTTPRequestHandler):
         elif found is None:
             self.send_error(HTTPStatus.NOT_FOUND)
         else:
-            page = files("malachi_model.checker.tools.explorer") / "web" / found[0]
-            self.send(page.read_bytes(), found[1])
+            self.send((WEB / found).read_bytes(), TYPES[found.rpartition(".")[2]])
 
     def do_POST(self) -> None:
         """Reply to a JSON request with a screen or an error; refuse one that is too large.

@@ -38,19 +38,10 @@ REMEMBERED = 1024
 """The maximum number of segments whose copies are remembered."""
 
 
-class LogNames(Detail):
-    """Formats the ids of ranges and segments as `judge` prints them."""
-
-    def range_name(self, range_id: RangeId) -> str:
-        """Return the name of a range, such as `t.0`."""
-        return key_text(range_id)
-
-    def segment_name(self, segment_id: SegmentId) -> str:
-        """Return the name of a segment, such as `t.0.1`."""
-        return key_text(segment_id)
-
-
-NAMES = LogNames(has_topics=False, has_ranges=True, has_replicas=True)
+NAMES = Detail(
+    has_topics=False, has_ranges=True, has_replicas=True, range_name=key_text, segment_name=key_text
+)
+"""Names ranges and segments as `judge` prints them, such as `t.0` and `t.0.1`."""
 
 
 @dataclass(slots=True)

@@ -21,6 +21,7 @@ from malachi_model.checker.tools.explorer.stepping.stages import (
     BROKERS,
     FAULTS,
     Choice,
+    ModelStepper,
     Path,
     Visit,
     slug,
@@ -193,10 +194,8 @@ class CallStepper:
         """Return the cluster and state after `step`, with the choices for messages in flight."""
         run = self._run
         machine, caller = run.caller.machine, "" if step is None else run.caller_of(step)
-        now, topics = (
-            take_snapshot(machine, caller),
-            run.checker.checker_for(caller).history.topics.values(),
-        )
+        now = take_snapshot(machine, caller)
+        topics = run.checker.checker_for(caller).history.topics.values()
         cluster, offers = DrawnCluster(now.plane, frontends=dict(machine.frontends)), list[Offer]()
         for each, log in now.logs.items():
             cluster.copies[each] = {PRIMARY: log}
@@ -205,7 +204,7 @@ class CallStepper:
         for topic in topics:
             for batches in (*topic.expired.values(), *topic.batches.values()):
                 for batch in batches:
-                    cluster.acknowledge(batch.said)
+                    cluster.acknowledged |= snapshots.records_of(batch.said)
             for range_id, cursors in sorted(topic.cursors.items()):
                 cluster.cursors += [("consumer", range_id, cursor) for cursor in sorted(cursors)]
         if given := [it.record for one in topics for some in one.delivered.values() for it in some]:
@@ -219,6 +218,10 @@ class CallStepper:
                 token = slug(f"{verb} {title}")
                 offers.append((Choice(token, describe_next(fate), groups[verb]), fate))
         return CaseSnapshot(step, cluster, run.encoded_state(), offers, heard)
+
+
+Stepper = ModelStepper | CallStepper
+"""Executes the explorer's steps, of a model or of a case file."""
 
 
 def follows_case(path: Path) -> bool:

@@ -5,8 +5,6 @@ cause lies elsewhere: in the rule that a seeded defect changes, in an assumption
 off, or, for a known bug, in a rule that the documented protocol lacks.
 """
 
-import re
-
 from malachi_model.checker.model.cases.case_types import Violated
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
     ASSUMED,
@@ -23,6 +21,7 @@ from malachi_model.checker.model.malachi.counterexamples.catalogue import (
     counterexample_named,
 )
 from malachi_model.checker.model.malachi.defects.seeding import Defect
+from malachi_model.checker.report.lookup.citations import tagged_rule_ids
 from malachi_model.checker.tools.explorer.stepping.screen_types import (
     Cause,
     cause_citing,
@@ -34,14 +33,10 @@ from malachi_model.checker.tools.explorer.stepping.subjects import evidence_name
 
 def cause_of(violation: Violated, rule: str, path: Path) -> Cause | None:
     """Return why a run under the rules named `rule` has a violation, or None if that is unknown."""
-    known = (
-        counterexample_named(violation.counterexample.partition(" ")[0])
-        if violation.counterexample
-        else None
-    )
+    known = counterexample_named((violation.counterexample or "").partition(" ")[0])
     match known or evidence_named(rule):
         case Defect() as defect:
-            broken = _rules_changed_by(defect) or [violation.rule_id]
+            broken = tagged_rule_ids(defect.function.__doc__ or "") or [violation.rule_id]
             return defect_cause(defect.name, defect.change, broken)
         case Assumption() as assumption:
             return _assumption_cause(assumption)
@@ -51,12 +46,6 @@ def cause_of(violation: Violated, rule: str, path: Path) -> Cause | None:
             return _assumption_cause(assumed)
     triggered = (bug for step in path[violation.step].shown for bug in step.bugs)
     return next((_bug_cause(bug) for bug in triggered if violation.invariant in bug.breaks), None)
-
-
-def _rules_changed_by(defect: Defect) -> list[str]:
-    """Return the rule ids with which the defect's docstring begins, as in `[ROL-3, ROL-6]`."""
-    cited = re.match(r"\[([^]]+)\]", defect.function.__doc__ or "")
-    return re.findall(r"[A-Z]+-\d+", cited[1]) if cited else []
 
 
 def _assumption_cause(assumption: Assumption) -> Cause:

@@ -21,7 +21,8 @@ from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS, brok
 from malachi_model.checker.report.malachi.runs.answer_harm import describe_answer
 from malachi_model.checker.report.malachi.runs.notation import record_text, segment_text
 from malachi_model.checker.report.malachi.runs.symptoms import SYMPTOMS
-from malachi_model.checker.tools.explorer.stepping.stages import ModelStepper, Path, Stepper
+from malachi_model.checker.tools.explorer.stepping.case_stepping import Stepper
+from malachi_model.checker.tools.explorer.stepping.stages import ModelStepper, Path
 from malachi_model.checker.tools.explorer.views.marks import (
     Mark,
     as_sentence,
@@ -88,25 +89,14 @@ def harm_in_answer(answer: answers.Answer, invariant: str) -> Harm:
         why = "None of the replicas that the control plane lists has it."
         return Harm(f"{lost} {why}", (HarmedRecord(Mark.LOST, answer.value),))
     if isinstance(answer, answers.Consumed):
-        return Harm(text, tuple(sorted(set(_misread_records(answer, invariant)))))
+        return Harm(text, tuple(sorted(_misread_records(answer, invariant))))
     if isinstance(answer, answers.Lookup):
         return Harm(f"A client gets an outdated or false reply. {text}")
     return Harm(text)
 
 
-def _misread_records(read: answers.Consumed, invariant: str) -> Iterator[HarmedRecord]:
-    """Yield the records that make a read violate `invariant`,
-    by checking each of them on its own.
-    """
-    for mark, value, alone in _single_records(read, INVARIANTS[invariant]):
-        if not INVARIANTS[invariant](alone):
-            yield HarmedRecord(mark, value)
-
-
-def _single_records(
-    read: answers.Consumed, invariant: object
-) -> list[tuple[Mark, bytes, answers.Consumed]]:
-    """Return each record that an invariant is about, with its mark and a read reduced to it."""
+def _misread_records(read: answers.Consumed, invariant: str) -> set[HarmedRecord]:
+    """Return the records that make a read violate `invariant`, by reducing the read to each."""
 
     def only(value: bytes) -> answers.Consumed:
         streams = (
@@ -117,7 +107,8 @@ def _single_records(
 
     due = [(each.value, replace(read, due=frozenset({each}))) for each in read.due]
     delivered = {record.value for stream in read.streams for record in stream.records}
-    match invariant:
+    holds = INVARIANTS[invariant]
+    match holds:
         case guarantees.no_consumer_is_caught_up_while_records_are_stored:
             mark, reduced = Mark.UNREAD, due
         case guarantees.no_acknowledged_record_is_hidden:
@@ -134,8 +125,8 @@ def _single_records(
         case guarantees.a_consumer_gets_only_what_was_produced_for_its_keys:
             mark, reduced = Mark.MISPLACED, [(value, only(value)) for value in delivered]
         case _:
-            return []
-    return [(mark, value, alone) for value, alone in reduced]
+            return set()
+    return {HarmedRecord(mark, value) for value, alone in reduced if not holds(alone)}
 
 
 # The records of the drawn cluster

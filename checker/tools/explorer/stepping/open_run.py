@@ -13,7 +13,7 @@ from malachi_model.checker.model.common.terms import MalformedError
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.defects.seeding import judged_by
 from malachi_model.checker.search.explore import Options, search
-from malachi_model.checker.search.report import Move, Trace
+from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.tools.explorer.stepping import stages
 from malachi_model.checker.tools.explorer.stepping.case_stepping import CallStepper
@@ -276,12 +276,10 @@ class Walk:
             return case_to_toml(
                 replace(self.stage.case, heading=heading, steps=steps, breaks=breaks)
             )
-        assert isinstance(self.stage, stages.ModelStepper), "there are two kinds"
         if breaks is not None and breaks.invariant not in self.stage.invariants:
             # What never comes about is said of a whole run.
             breaks = own.breaks if own is not None and breaks.step == self.at else None
-        moves = tuple(Move(each.step, each.label, each.variables) for each in self.past[1:])
-        trace = Trace(self.stage.first.variables, moves, scope_cases.NO_INVARIANT)
+        trace = stages.trace_of(self.past)
         setup = setup_for(self.subject.scope, self.rule)
         case = scope_cases.case_of(trace, setup, self.stage.show, heading.name, heading.about)
         # A twin is a later outcome with the same label. A case names outcomes by their labels.

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import NamedTuple, Protocol
+from typing import NamedTuple
 
 from malachi_model.checker.model.cases import scope_cases
 from malachi_model.checker.model.cases.case_types import Heading, ScopeCase, Setup, Violated
@@ -14,7 +14,7 @@ from malachi_model.checker.report.malachi.runs.messages import replay_step, show
 from malachi_model.checker.report.malachi.runs.shown_steps import ShownStep
 from malachi_model.checker.report.malachi.runs.state_texts import state_text
 from malachi_model.checker.search.model import Model, Parts, Step
-from malachi_model.checker.search.report import Move
+from malachi_model.checker.search.report import Move, Trace
 from malachi_model.checker.search.tables import run_rule
 from malachi_model.checker.support.differences import differences, shown
 from malachi_model.checker.support.wording import counted
@@ -71,26 +71,10 @@ Path = Sequence[Visit]
 """The states of a run, from the first one on."""
 
 
-class Stepper(Protocol):
-    """The interface through which the explorer executes steps, of a model or of a case file."""
-
-    first: Visit
-    invariants: Mapping[str, str]
-    """The invariants that are checked at each step, each mapped to its rule."""
-    has_ranges: bool
-    """Whether the picture shows the range even while there is only one range."""
-
-    def choices(self, path: Path) -> list[Choice]:
-        """Return the steps that are possible at the end of a path."""
-
-    def take(self, path: Path, token: str) -> Visit | None:
-        """Take step `token` after the run `path`; return the new state, or None if not offered."""
-
-    def cluster(self, visit: Visit) -> snapshots.DrawnCluster:
-        """Return a visited state as a `DrawnCluster`, for drawing."""
-
-    def values(self, visit: Visit) -> dict[str, str]:
-        """Return all components of a state as strings, as the command line prints them."""
+def trace_of(path: Path) -> Trace:
+    """Return a run of a model as a trace, which names no violated invariant."""
+    moves = tuple(Move(each.step, each.label, each.variables) for each in path[1:])
+    return Trace(path[0].variables, moves, scope_cases.NO_INVARIANT)
 
 
 def slug(words: str) -> str:
@@ -136,7 +120,9 @@ class ModelStepper:
         self.invariants: Mapping[str, str] = {each.name: each.clause for each in model.laws} | {
             each.name: each.clause for each in model.step_laws
         }
+        """The invariants that are checked at each step, each mapped to its rule."""
         self.has_ranges = "logs" in model.initial or "disks" in model.initial
+        """Whether the picture shows the range even while there is only one range."""
         case = ScopeCase(Heading(""), Setup(model.name), ())
         self._checker = scope_cases.ScopeRun(case, scope_cases.CaseModel(model, show))
         self._known: dict[Visit, dict[str, tuple[Choice, Step, Parts, str]]] = {}

@@ -48,11 +48,10 @@ from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.exits import PROGRAM
 from malachi_model.checker.support.wording import unknown
-from malachi_model.checker.tools.explorer.stepping.case_stepping import NEXT, CallStepper
+from malachi_model.checker.tools.explorer.stepping.case_stepping import NEXT, CallStepper, Stepper
 from malachi_model.checker.tools.explorer.stepping.lessons import Lesson, lessons, target_lessons
 from malachi_model.checker.tools.explorer.stepping.stages import (
     ModelStepper,
-    Stepper,
     outcome_id,
     readable,
     slug,

@@ -240,10 +240,8 @@ def _calls(player: Player, requests: Collection[RequestId]) -> Iterator[Box]:
     lost, wrong = lost_requests(player), wrongly_answered(player)
     for call in (each for each in player.truth.calls.values() if each.request in requests):
         result = "no answer yet" if call.result is None else wording.result_text(call.result)
-        name, text = (
-            request_name(call.request),
-            f"{wording.operation_text(call.operation)} => {result}",
-        )
+        name = request_name(call.request)
+        text = f"{wording.operation_text(call.operation)} => {result}"
         if call.request in lost:
             yield Box("fact", name, f"{text}, ✗ lost", style="harmed")
         elif call.request in wrong:

@@ -78,14 +78,11 @@ def is_polling(network: Network, message_id: MessageId) -> bool:
 def is_routine(network: Network, played: Played) -> bool:
     """Whether an action only moves the polling on."""
     match played.action:
-        case Deliver(message_id, is_repeated=False, is_old=False) if is_polling(
-            network, message_id
-        ):
-            return all(is_polling(network, sent.id) for sent in played.sent)
-        case Fire() | Elapse():
-            return all(is_polling(network, sent.id) for sent in played.sent)
-        case _:
-            return False
+        case Deliver(message_id, is_repeated=False, is_old=False):
+            is_usual = is_polling(network, message_id)
+        case action:
+            is_usual = isinstance(action, Fire | Elapse)
+    return is_usual and all(is_polling(network, sent.id) for sent in played.sent)
 
 
 def _traffic(network: Network, message_id: MessageId) -> Traffic:

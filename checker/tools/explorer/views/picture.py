@@ -6,7 +6,7 @@ compared.
 """
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 
 from malachi_model.checker.report.malachi.runs.notation import range_text, segment_text
@@ -107,14 +107,8 @@ class Detail:
     has_topics: bool
     has_ranges: bool
     has_replicas: bool
-
-    def range_name(self, range_id: RangeId) -> str:
-        """Return the name of a range, such as `t/r0`."""
-        return range_text(range_id)
-
-    def segment_name(self, segment_id: SegmentId) -> str:
-        """Return the name of a segment, such as `t/r0/s1`."""
-        return segment_text(segment_id)
+    range_name: Callable[[RangeId], str] = range_text
+    segment_name: Callable[[SegmentId], str] = segment_text
 
     def describe_segment(self, segment: Segment) -> str:
         """Describe a segment as the control plane or a view lists it."""
@@ -352,10 +346,8 @@ class ClusterDrawing:
         self, segment_id: SegmentId, offset: int, record: Record, edge: int | None
     ) -> Box:
         """Return the box for one stored record."""
-        stored, name = (
-            StoredRecord(segment_id, offset, record.value),
-            self.cluster.record_name(record.value),
-        )
+        stored = StoredRecord(segment_id, offset, record.value)
+        name = self.cluster.record_name(record.value)
         is_acknowledged = stored in self.cluster.acknowledged
         if mark := self.mark_of(stored):
             return Box("record", str(offset), f"{name} ✗", style="harmed", note=mark)

@@ -117,10 +117,6 @@ class DrawnCluster:
         """Return the name under which a record is drawn."""
         return record_text(value) if self.is_scripted else record_name(value)
 
-    def acknowledge(self, batch: Acknowledged) -> None:
-        """Record that the records of a batch were acknowledged to a client at their offsets."""
-        self.acknowledged |= records_of(batch)
-
     def stored_records(self) -> Iterator[tuple[StoredRecord, vocabulary.Record]]:
         """Yield each record of each copy, after its place."""
         for segment_id, held in self.copies.items():
@@ -272,7 +268,7 @@ def _add_batch_or_fence(cluster: DrawnCluster, owner: str, name: str, value: Has
         case state_types.Failed():
             told = "failed"
         case Acknowledged():
-            cluster.acknowledge(value)
+            cluster.acknowledged |= records_of(value)
             cluster.receipts[f"batch {name}"] = records_of(value)
             told = f"✓ acknowledged at {format_span(value.first, value.last)}"
         case Expired(first, last):
@@ -350,10 +346,8 @@ def _add_other_state(
     cluster: DrawnCluster, owner: str, name: str, value: Hashable, said: Parts
 ) -> None:
     """Add a state variable of any remaining kind to the reads, cursors or facts of `cluster`."""
-    facts, words = (
-        cluster.facts,
-        {small_model_text(key): small_model_text(shown(each)) for key, each in said.items()},
-    )
+    facts = cluster.facts
+    words = {small_model_text(key): small_model_text(shown(each)) for key, each in said.items()}
     match value:
         case state_types.Reading(left, view, is_recovering):
             cluster.reads += [] if view is None else [(owner, view)]
@@ -463,21 +457,12 @@ def _fencecore_cluster(variables: Mapping[str, Any]) -> DrawnCluster:
 
 def _fencecore_view(listed: fencecore.Segments) -> View:
     """Convert the segments of the `fencecore` model to a view that lists them."""
-    segments = Map(
-        (
-            state_types.segment_of(seq),
-            Segment(
-                state_types.RANGE,
-                state_types.PRIMARY,
-                Offset(each.start),
-                State.SEALED,
-                Count(each.length),
-            )
-            if each.is_sealed
-            else Segment(state_types.RANGE, state_types.PRIMARY, Offset(each.start)),
-        )
-        for seq, each in enumerate(listed)
-    )
+    segments: Map[SegmentId, Segment] = Map()
+    for seq, each in enumerate(listed):
+        segment = Segment(state_types.RANGE, state_types.PRIMARY, Offset(each.start))
+        if each.is_sealed:
+            segment = replace(segment, state=State.SEALED, length=Count(each.length))
+        segments = segments.set(state_types.segment_of(seq), segment)
     view = initial_view()
     filled = ((vnode, replace(each, segments=segments)) for vnode, each in view.vnodes.items())
     return replace(view, vnodes=Map(filled))
