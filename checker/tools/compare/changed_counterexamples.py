@@ -9,7 +9,6 @@ from typing import Any
 from malachi_model.checker.model.cases import case_types
 from malachi_model.checker.model.cases.scope_cases import (
     CaseModel,
-    all_invariants_as_broken,
     run_scope_case,
 )
 from malachi_model.checker.model.common.terms import MalformedError
@@ -17,7 +16,7 @@ from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.exits import CommandError
-from malachi_model.checker.tools.compare.changed_scopes import ONE_CORE, why_stopped
+from malachi_model.checker.tools.compare.changed_scopes import ONE_CORE, checked_names, why_stopped
 from malachi_model.checker.tools.compare.results import SIDES, Comparison, Gap, ValueDiff
 from malachi_model.checker.tools.compare.versions import Pair, SpecVersion, invariant_of
 
@@ -78,14 +77,10 @@ def unlisted_model(version: SpecVersion, counterexample: Any) -> Iterator[Model]
     """
     if version.overlay is None and version["scope_named"](counterexample.scope) is not None:
         with suppress(CommandError):  # the first release cannot add an invariant to a scope
-            model = version["model_with"](
-                counterexample.scope, {}, tempting=invariant_of(counterexample)
-            )
-            if any(
-                each.name == invariant_of(counterexample)
-                for each in all_invariants_as_broken(model)
-            ):
-                yield version["judged_by"](model, {invariant_of(counterexample)})
+            invariant = invariant_of(counterexample)
+            model = version["model_with"](counterexample.scope, {}, tempting=invariant)
+            if invariant in checked_names(model):
+                yield version["judged_by"](model, {invariant})
 
 
 def compare_counterexample(pair: Pair, name: str, max_states: int) -> Comparison:

@@ -255,7 +255,7 @@ class Suites:
         cases = case_texts(self.pair, suite.version, scenario, steps)
         return difference_entry(kind, cause, scenario.id, (old, new), cases)
 
-    def shrink(self, found: VersionDifference) -> VersionDifference:
+    def shrink(self, found: VersionDifference) -> Comparison:
         """Shrink a difference between the versions by removing the steps that it does not need."""
         name = found.scenarios[0]
         # Take the old version's scenario (side 0), unless only the new version has it.
@@ -272,7 +272,7 @@ class Suites:
 
         steps = scenario.steps
         if not still_differs(steps):
-            return found
+            return Comparison([found])
         # Find the shortest prefix that differs. Then remove steps before its last one.
         steps = next(steps[:end] for end in range(1, len(steps) + 1) if still_differs(steps[:end]))
         last, openings = steps[-1], _count_openings(steps[:-1])
@@ -283,9 +283,8 @@ class Suites:
             return fewer if is_kept else None
 
         steps = (*Shrinker(steps[:-1], attempt).remove_stretches(1), last)
-        return replace(
-            self._replay_difference(side, scenario, steps, found.kind), scenarios=found.scenarios
-        )
+        shrunk = self._replay_difference(side, scenario, steps, found.kind)
+        return Comparison([replace(shrunk, scenarios=found.scenarios)])
 
 
 def _count_openings(steps: Steps) -> int:

@@ -45,9 +45,7 @@ def compare_scope(pair: Pair, name: str, max_states: int) -> Comparison:
     pair.sources.ran.clear()
     old, new = (each.model(name) for each in pair)
     result = Comparison(probes=[*pair.sources.ran], gaps=[*definition_gaps(pair, name, old, new)])
-    shapes = {*map(structural.shape_of, pair.old.classes())} & {
-        *map(structural.shape_of, pair.new.classes())
-    }
+    shapes = pair.old.shapes() & pair.new.shapes()
     values = structural.ValueComparer(shapes, BOOKKEEPING if pair.differs_in_repairs else ())
     invariants = {
         *pair.sources.invariants,
@@ -93,6 +91,11 @@ def why_stopped(report: Report) -> str:
     return f"the search was stopped by {limit}"
 
 
+def checked_names(model: Model) -> set[str]:
+    """Return the names of all that a run of a model can violate."""
+    return {invariant.name for invariant in scope_cases.all_invariants_as_broken(model)}
+
+
 def definition_gaps(pair: Pair, name: str, old: Model, new: Model) -> Iterator[Gap]:
     """Yield a "not compared" note for each change in a scope's definition, such as its bounds."""
     if bounds := [key for key, said in new.bounds.items() if old.bounds.get(key) != said]:
@@ -106,13 +109,8 @@ def definition_gaps(pair: Pair, name: str, old: Model, new: Model) -> Iterator[G
             yield Gap("scope", name, f"{only} has the state variables {', '.join(variables)}")
         if not pair.sources.paths:
             continue
-        invariants = {invariant.name for invariant in scope_cases.all_invariants_as_broken(own)} - {
-            invariant.name for invariant in scope_cases.all_invariants_as_broken(other)
-        }
-        yield from (
-            Gap("law", invariant, f"checked in some scopes by {only}")
-            for invariant in sorted(invariants)
-        )
+        for invariant in sorted(checked_names(own) - checked_names(other)):
+            yield Gap("law", invariant, f"checked in some scopes by {only}")
         if fair := sorted(own.fair - other.fair):
             yield Gap("scope", name, f"{only} is fair to {', '.join(fair)}")
 
@@ -150,7 +148,7 @@ class ScopeComparison:
             groups[signature] = [*alike, True].index(True)
             if groups[signature] == len(known):
                 known.append((parting.kind, cause))
-        for _, run, parting in product.shortest_runs(groups):
+        for run, parting in product.shortest_runs(groups):
             yield self.build_difference(run, parting, self.locate_cause(parting))
 
     def locate_cause(self, parting: Divergence) -> Origin:

@@ -24,13 +24,14 @@ from malachi_model.checker.search.report import (
     collector_paused,
 )
 from malachi_model.checker.search.traces import first_move, trace_of_moves
-from malachi_model.checker.support.checkouts import ignored_edited_file
+from malachi_model.checker.support.checkouts import ignored_edited_file, working_copy
 from malachi_model.checker.support.differences import diff_lines, shown
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.tools.compare.structural import ValueComparer
-from malachi_model.checker.tools.compare.versions import git, open_versions
+from malachi_model.checker.tools.compare.versions import open_versions
+from malachi_model.checker.versions.bases import git
 
 MOST_STATES = 200_000
 """New and lost states are shown only for scopes with at most this many states.
@@ -127,8 +128,7 @@ def state_change_lines(scope: Scope, report: Report) -> tuple[str, ...]:
 
 def _baseline_commits() -> list[str]:
     """Return the latest commit and the last to change the recorded sizes; [] outside a checkout."""
-    with suppress(CommandError):
-        if ignored_edited_file() is None:
-            logs = (git("log", "-1", "--format=%h", "--", *paths) for paths in ((), RECORD))
-            return list(dict.fromkeys(b"".join(each.stdout for each in logs).decode().split()))
-    return []
+    if ignored_edited_file() is not None:
+        return []
+    logs = (git(working_copy(), "log", "-1", "--format=%h", "--", *paths) for paths in ((), RECORD))
+    return list(dict.fromkeys("".join(logs).split()))

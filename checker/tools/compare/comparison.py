@@ -110,8 +110,7 @@ def compare(pair: Pair, selection: CompareSelection) -> Comparison:
     result.differences = merge_by_cause(result.differences)
     for at, each in enumerate(result.differences):
         if suites is not None and not each.scopes:
-            shrink = partial(shrink_difference, suites, each)
-            task = CompareTask("scenario", each.scenarios[0], shrink)
+            task = CompareTask("scenario", each.scenarios[0], partial(suites.shrink, each))
             shorter = run_task(pair, selection.max_seconds, task).differences
             result.differences[at] = next(iter(shorter), each)
     if result.verdict == "same":
@@ -168,11 +167,6 @@ def check_applicable(pair: Pair, scopes: Sequence[str]) -> None:
                     f"{overlay.name} does not fit the scope {name!r}, which does not run the"
                     f" reference: try --scope {overlay.scope}"
                 )
-
-
-def shrink_difference(suites: Suites, difference: VersionDifference) -> Comparison:
-    """Remove needless steps from a difference that a scenario showed; return it as a result."""
-    return Comparison([suites.shrink(difference)])
 
 
 def shared_scopes(pair: Pair, named: Sequence[str], result: Comparison) -> Iterator[str]:

@@ -118,9 +118,7 @@ class ComparisonReport:
         for cited, members in groupby(numbered, lambda each: each[1].cause.clauses):
             group = list(members)
             invariants = (invariant for _, each in group for invariant in each.broken)
-            broken = (
-                self.invariant_rule_ids[x] for x in invariants if x in self.invariant_rule_ids
-            )
+            broken = filter(None, map(self.invariant_rule_ids.get, invariants))
             rule_ids = dict.fromkeys((*cited, *broken))
             yield "heading", [", ".join(rule_ids) or "Without a rule"]
             known = [each for each in rule_ids if each in self.sentences]
@@ -202,11 +200,8 @@ class ComparisonReport:
 
     def _with_spec_rule(self, invariant: str) -> str:
         """Return the name of an invariant, followed by its rule if that is known."""
-        return (
-            f"{invariant} [{self.invariant_rule_ids[invariant]}]"
-            if invariant in self.invariant_rule_ids
-            else invariant
-        )
+        rule_id = self.invariant_rule_ids.get(invariant)
+        return f"{invariant} [{rule_id}]" if rule_id else invariant
 
 
 def cut_at_word(line: str) -> str:

@@ -4,13 +4,13 @@ Both versions take the step again while their calls are recorded. The cause is t
 whose result differs from the other version's for the same arguments.
 """
 
-import re
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from inspect import CO_GENERATOR, unwrap
 from types import CodeType, FrameType
 
+from malachi_model.checker.report.lookup.citations import tagged_rule_ids
 from malachi_model.checker.support.checkouts import MODELLED
 from malachi_model.checker.tools.compare.changed_code import current_path
 from malachi_model.checker.tools.compare.results import Origin
@@ -18,7 +18,6 @@ from malachi_model.checker.tools.compare.structural import ValueComparer, field_
 from malachi_model.checker.tools.compare.versions import Pair, SpecVersion
 from malachi_model.checker.versions.tracing import tracing_calls
 
-CITED = re.compile(r"\[([A-Z]+-\d+(?:, [A-Z]+-\d+)*)\]")
 RECORDED = (*MODELLED, "checker/world")
 COUNTEREXAMPLES = "checker/model/malachi/counterexamples/catalogue.toml"
 REPAIRS = "reference/repairs.py"
@@ -64,8 +63,7 @@ class CallValues(ValueComparer):
 
 def rule_ids_of(code: CodeType) -> tuple[str, ...]:
     """Return the rule ids, such as `ROL-6`, with which a function's docstring begins."""
-    found = CITED.match(str(next(iter(code.co_consts), "")))
-    return tuple(found[1].split(", ")) if found else ()
+    return tagged_rule_ids(str(next(iter(code.co_consts), "")))
 
 
 @contextmanager

@@ -151,7 +151,7 @@ class Product:
 
     def shortest_runs(
         self, groups: dict[Hashable, int]
-    ) -> Iterator[tuple[int, list[SharedOutcome], Divergence]]:
+    ) -> Iterator[tuple[list[SharedOutcome], Divergence]]:
         """Search breadth first, and yield the shortest run to each group of divergences.
 
         A divergence is a point where the two versions differ. `groups` maps the key of each one to
@@ -173,7 +173,7 @@ class Product:
                 for signature, parting in answer.partings.items():
                     if groups.get(signature) in wanted:
                         wanted.remove(groups[signature])
-                        yield groups[signature], run_to(row, parents), parting
+                        yield run_to(row, parents), parting
                 for both in answer.agreed:
                     written = list(row)
                     for position, number in zip(writes[step], both.numbers, strict=True):
@@ -261,11 +261,8 @@ class JointInvariant(Joint):
 
     def __init__(self, product: Product, *invariants: Law) -> None:
         super().__init__(product)
-        self.invariants, self.name, self.reads = (
-            invariants,
-            invariants[0].name,
-            union(invariant.reads for invariant in invariants),
-        )
+        self.invariants, self.name = invariants, invariants[0].name
+        self.reads = union(invariant.reads for invariant in invariants)
 
     def compare(self, states: list[Parts]) -> Iterator[SharedOutcome | Divergence]:
         """Yield a divergence if the invariant holds in only one version."""

@@ -34,6 +34,7 @@ from malachi_model.checker.support.checkouts import (
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.tools.compare.changed_code import PACKAGE, Sources, source_of
 from malachi_model.checker.tools.compare.results import error_line
+from malachi_model.checker.tools.compare.structural import shape_of
 from malachi_model.checker.versions.loading import Importer, Source
 from malachi_model.old_names import MOVED
 
@@ -149,10 +150,10 @@ class SpecVersion:
         """Return whether this version has imported the file so far."""
         return module_name(path, self.package) in sys.modules
 
-    def classes(self) -> set[type]:
-        """Return the classes in all modules that this version has imported."""
+    def shapes(self) -> set[tuple[str, ...]]:
+        """Return the shape of each class in the modules that this version has imported."""
         own = [each for name, each in sys.modules.items() if name.startswith(f"{self.package}.")]
-        return {each for module in own for each in vars(module).values() if isinstance(each, type)}
+        return {shape_of(it) for each in own for it in vars(each).values() if isinstance(it, type)}
 
     @property
     def overlay(self) -> Any:  # noqa: ANN401 - of that version

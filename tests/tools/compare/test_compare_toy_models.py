@@ -36,7 +36,7 @@ def depths_of_differences(old, new, invariants=()):
     search(product.model)
     kinds = [each.kind for each in product.partings.values()]
     groups = {key: kinds.index(each.kind) for key, each in product.partings.items()}
-    return {parting.kind: len(run) for _, run, parting in product.shortest_runs(groups)}
+    return {parting.kind: len(run) for run, parting in product.shortest_runs(groups)}
 
 
 def graph(edges):
