@@ -17,6 +17,7 @@ from collections.abc import Callable, Iterator, Mapping
 from functools import cached_property
 from typing import NamedTuple
 
+from malachi_model.checker.support.checkouts import module_name
 from malachi_model.checker.versions.branches import edited_branches
 from malachi_model.checker.versions.declarations import (
     Copies,
@@ -59,36 +60,32 @@ class _Version:
     def __init__(self, sources: Mapping[str, bytes]) -> None:
         self.texts = {file: source.decode("utf-8-sig") for file, source in sources.items()}
         self.definitions: dict[str, Definition] = {}
-        self.by_file: dict[str, Mapping[str, Definition]] = {}
-        """The same definitions by their file, and then by their name within that file."""
-        for file, text in self.texts.items():
-            module = module_of(file)
-            own = self.by_file[file] = stripped_definitions(text)
-            self.definitions |= {f"{module}.{name}": each for name, each in own.items()}
-        self.methods = {
-            f"{module_of(file)}.{name}": name.rpartition(".")[2]
-            for file, own in self.by_file.items()
-            for name, each in own.items()
-            if "." in name and isinstance(each.node, ast.FunctionDef)
-        }
+        self.places: dict[str, Edit] = {}
+        """The file and the line of each definition, and its name within that file."""
+        self.methods: dict[str, str] = {}
         """The bare name of each method, such as `end`, by its full name."""
+        for file, text in self.texts.items():
+            for name, definition in stripped_definitions(text).items():
+                full = f"{module_of(file)}.{name}"
+                self.definitions[full] = definition
+                self.places[full] = Edit(name, f"reference/{file}", definition.node.lineno)
+                if "." in name and isinstance(definition.node, ast.FunctionDef):
+                    self.methods[full] = name.rpartition(".")[2]
 
     def dependencies(self) -> Iterator[tuple[str, str]]:
         """Yield the edges of the dependency graph: a definition, and one that it may use.
 
         The graph comes from names alone, so it may have more edges than the real uses.
         """
-        for file, own in self.by_file.items():
-            module = module_of(file)
-            for name, definition in own.items():
-                user = f"{module}.{name}"
-                if isinstance(definition.node, ast.ImportFrom):
-                    yield user, definition.declared  # the full name of what is imported
-                elif not isinstance(definition.node, ast.ClassDef):
-                    yield from ((user, used) for used in self._used_in(definition.node, module))
-                # Whoever uses a class also uses its fields and special methods.
-                if "." in name and is_shared(name, definition):
-                    yield user.rpartition(".")[0], user
+        for user, definition in self.definitions.items():
+            name, module = self.places[user].name, module_name(self.places[user].path)
+            if isinstance(definition.node, ast.ImportFrom):
+                yield user, definition.declared  # the full name of what is imported
+            elif not isinstance(definition.node, ast.ClassDef):
+                yield from ((user, used) for used in self._used_in(definition.node, module))
+            # Whoever uses a class also uses its fields and special methods.
+            if "." in name and is_shared(name, definition):
+                yield user.rpartition(".")[0], user
 
     def _used_in(self, definition: ast.stmt, module: str) -> Iterator[str]:
         """Yield the full name of everything that a definition in this module may refer to."""
@@ -118,11 +115,6 @@ def used_by_modules(sources: Mapping[str, bytes], prefix: str) -> set[str]:
     return found
 
 
-def _full_name(edit: Edit) -> str:
-    """Return the name of an edited definition with its module's, as in `package.store.step`."""
-    return f"{module_of(edit.path.removeprefix('reference/'))}.{edit.name}"
-
-
 class RuleEdit:
     """The difference between two versions of the rules, with a probed copy of each."""
 
@@ -130,11 +122,13 @@ class RuleEdit:
         self.sources = recorded, current
         self._old, self._new = _Version(recorded), _Version(current)
         self.edits = list(self._edits())
+        self._edited = {f"{module_name(edit.path)}.{edit.name}": edit for edit in self.edits}
+        """The same edits by their full names."""
         self._users: dict[str, set[str]] = {}
         """For each definition, those that may use it directly in either version, by full names."""
         for user, used in (*self._old.dependencies(), *self._new.dependencies()):
             self._users.setdefault(used, set()).add(user)
-        self.affected = self._with_users({_full_name(each) for each in self.edits})
+        self.affected = self._with_users(set(self._edited))
         """The edited definitions, and all that may use them, directly or not."""
         self.taken: set[str] = set()
         """Both copies add the name of each probe that they pass."""
@@ -151,23 +145,20 @@ class RuleEdit:
 
     def edited_functions(self) -> dict[str, Edit]:
         """Return the functions that were changed, added or removed, by their full names."""
-        return {
-            name: edit
-            for edit in self.edits
-            for version in (self._old, self._new)
-            if (found := version.definitions.get(name := _full_name(edit)))
-            and isinstance(found.node, ast.FunctionDef)
-        }
+        nodes = self._edited_nodes()
+        return {name: self._edited[name] for name, it in nodes if isinstance(it, ast.FunctionDef)}
 
     def words(self) -> set[str]:
         """Return the names of variables, fields and so on in both versions of the edited code."""
-        return {
-            word
-            for edit in self.edits
-            for version in (self._old, self._new)
-            if (found := version.definitions.get(_full_name(edit)))
-            for word in re.findall(r"\w+", ast.unparse(found.node))
-        }
+        texts = (ast.unparse(node) for _, node in self._edited_nodes())
+        return {word for text in texts for word in re.findall(r"\w+", text)}
+
+    def _edited_nodes(self) -> Iterator[tuple[str, ast.stmt]]:
+        """Yield each version of each edited definition, after its full name."""
+        for name in self._edited:
+            for version in (self._old, self._new):
+                if name in version.definitions:
+                    yield name, version.definitions[name].node
 
     def users_of(self, name: str) -> set[str]:
         """Return the full names of the definitions that may directly use the one of this name."""
@@ -179,12 +170,7 @@ class RuleEdit:
 
     def place_of(self, name: str) -> Edit:
         """Return the file and the line of one of today's definitions, given its full name."""
-        return next(
-            Edit(short, f"reference/{file}", definition.node.lineno)
-            for file, own in self._new.by_file.items()
-            for short, definition in own.items()
-            if f"{module_of(file)}.{short}" == name
-        )
+        return self._new.places[name]
 
     @cached_property
     def is_all_probed(self) -> bool:
@@ -195,7 +181,8 @@ class RuleEdit:
         """
         return all(
             isinstance(new.node, ast.FunctionDef) or is_shared(edit.name, new)
-            for edit, _, new in self._replaced()
+            for name, edit in self._edited.items()
+            if name in self._old.definitions and (new := self._new.definitions.get(name))
         )
 
     def declarations(self) -> list[Declaration]:
@@ -209,8 +196,7 @@ class RuleEdit:
         If there is none, these are the unedited constants whose computed value has changed.
         """
         found = []
-        for edit in self.edits:
-            name = _full_name(edit)
+        for name, edit in self._edited.items():
             old, new = self._old.definitions.get(name), self._new.definitions.get(name)
             owner = name.rpartition(".")[0]  # its class, if it is a member of one
             is_in_both = owner in self._old.definitions and owner in self._new.definitions
@@ -221,18 +207,16 @@ class RuleEdit:
 
     def _computed_constants(self) -> Iterator[Declaration]:
         """Yield each constant such as `LIMIT = limit()` that an edited function has changed."""
-        unedited = self.affected - {_full_name(each) for each in self.edits}
-        for file, own in self._new.by_file.items():
-            for name, definition in own.items():
-                is_constant = isinstance(definition.node, ast.Assign | ast.AnnAssign)
-                if is_constant and name.isidentifier() and f"{module_of(file)}.{name}" in unedited:
-                    edit = Edit(name, f"reference/{file}", definition.node.lineno)
-                    if values := computed_change(name, self._copies(edit.path)):
-                        yield Declaration(edit, *values)
+        unedited = self.affected - self._edited.keys()
+        for name, place in self._new.places.items():
+            is_constant = isinstance(self._new.definitions[name].node, ast.Assign | ast.AnnAssign)
+            may_differ = is_constant and place.name.isidentifier() and name in unedited
+            if may_differ and (values := computed_change(place.name, self._copies(place.path))):
+                yield Declaration(place, *values)
 
     def _copies(self, path: str) -> Copies:
         """Return both loaded versions, for questions about the module at this path."""
-        return Copies(module_of(path.removeprefix("reference/")), self.recorded, self.current)
+        return Copies(module_name(path), self.recorded, self.current)
 
     def numbers(self) -> list[int]:
         """Return the numbers that the edited definitions use in only one of the two versions.
@@ -241,8 +225,8 @@ class RuleEdit:
         values near these numbers.
         """
         found: set[int] = set()
-        for edit in self.edits:
-            name, module = _full_name(edit), self._copies(edit.path).module
+        for name, edit in self._edited.items():
+            module = module_name(edit.path)
             before = numbers_in(self._old.definitions.get(name), module, self.recorded)
             after = numbers_in(self._new.definitions.get(name), module, self.current)
             found |= before ^ after
@@ -260,7 +244,7 @@ class RuleEdit:
             for name, each in definitions(ast.parse(text).body)
             if isinstance(each.node, ast.FunctionDef)
         }
-        edited = {_full_name(each) for each in self.edits}
+        edited = set(self._edited)
         citing = frozenset(name for name, rule_ids in cited.items() if rule_ids)
         # Begin at the edited functions. Only if there is none, begin at the constants and classes.
         edited_functions = edited & cited.keys()
@@ -273,17 +257,8 @@ class RuleEdit:
         """Yield the definitions that were changed, added or removed, file by file."""
         for file in sorted({*self._old.texts, *self._new.texts}):
             old, new = self._old.texts.get(file, ""), self._new.texts.get(file, "")
-            if old == new:
-                continue
-            path = f"reference/{file}"
-            yield from edits_between(path, old, new)
-
-    def _replaced(self) -> Iterator[tuple[Edit, Definition, Definition]]:
-        """Yield each edit of a definition that both versions have, with the old and new one."""
-        for edit in self.edits:
-            name = _full_name(edit)
-            if name in self._old.definitions and name in self._new.definitions:
-                yield edit, self._old.definitions[name], self._new.definitions[name]
+            if old != new:
+                yield from edits_between(f"reference/{file}", old, new)
 
     def _with_users(self, names: set[str], ends: frozenset[str] = frozenset()) -> set[str]:
         """Return some definitions together with all that use them, directly or not.
@@ -299,7 +274,6 @@ class RuleEdit:
 
     def _probed_copy(self, version: _Version, other: _Version) -> RuleCopy:
         """Load one version, with probes on the branches in which it differs from `other`."""
-        edited = {_full_name(each): each for each in self.edits}
         trees = {file: ast.parse(text) for file, text in version.texts.items()}
         for file, tree in trees.items():
             for name, definition in definitions_by_name(tree).items():
@@ -308,17 +282,17 @@ class RuleEdit:
                     continue
                 # Remove any cache, because a call that it answers would pass no probe.
                 node.decorator_list = [it for it in node.decorator_list if not _is_cache(it)]
-                if full in edited and not is_shared(name, definition):
-                    self._add_probes(node, edited[full], version, other)
+                if full in self._edited and not is_shared(name, definition):
+                    self._add_probes(node, full, version, other)
         # The copy has to run its own version of each method that the edit may affect.
         methods = {short for full, short in version.methods.items() if full in self.affected}
         return RuleCopy(trees, methods, self.taken)
 
     def _add_probes(
-        self, node: ast.FunctionDef, edit: Edit, version: _Version, other: _Version
+        self, node: ast.FunctionDef, full: str, version: _Version, other: _Version
     ) -> None:
         """Insert probes for the edited branches into a function of `version`, and list them."""
-        full, is_recorded = _full_name(edit), version is self._old
+        edit, is_recorded = self._edited[full], version is self._old
         name = f"{'recorded' if is_recorded else 'current'} {full}"
         call = Probe(name, None, edit.path, node.lineno, edit.name, "never called", is_recorded)
         # The versions are compared without docstrings and annotations. `node` still has those, but
