@@ -12,7 +12,6 @@ import json
 import re
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import asdict
 from pathlib import Path
 
 from malachi_model.checker.model.cases import case_types
@@ -354,7 +353,7 @@ def case_to_toml(case: Case) -> str:
 def _setup_tables(case: Case) -> dict[str, Mapping[str, terms.Term]]:
     """Return a case's `[world]`, its `[plane]`, or its `[target]` with the settings apart."""
     if isinstance(case, ScopeCase):
-        return {"world": _given(**asdict(case.setup))}
+        return {"world": _given(**{key: getattr(case.setup, key) for key in SETUP_KEYS})}
     if isinstance(case, case_types.CallCase):
         return {"plane": trace.encode_plane(case.plane)}
     target = _given(defect=case.defect or None) | dict(case.layout)
