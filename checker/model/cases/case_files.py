@@ -340,11 +340,15 @@ BARE = re.compile(r"[A-Za-z0-9_-]+")
 def case_to_toml(case: Case) -> str:
     """Serialize a case as the TOML text of a case file."""
     heading, breaks = case.heading, case.breaks
-    optional = _given(about=heading.about or None, clauses=[*heading.rule_ids] or None)
-    blocks = [_toml_lines({"format": case_types.FORMAT, "name": heading.name, **optional})]
+    top: dict[str, terms.Term] = {"format": case_types.FORMAT, "name": heading.name}
+    if heading.about:
+        top["about"] = heading.about
+    if heading.rule_ids:
+        top["clauses"] = list(heading.rule_ids)
+    blocks = [_toml_lines(top)]
     tables = _setup_tables(case)
     if breaks is not None:
-        tables["breaks"] = _given(law=breaks.invariant, step=breaks.step, loop=breaks.loop)
+        tables["breaks"] = {"law": breaks.invariant, **_given(step=breaks.step, loop=breaks.loop)}
     blocks += (f"[{name}]\n{_toml_lines(table)}" for name, table in tables.items())
     blocks += map(_step_block, case.steps) if case.steps else ["steps = []\n"]
     return "\n".join(blocks)
