@@ -87,7 +87,9 @@ class RunStory:
         symptom = SYMPTOMS.get(invariant.name, "")
         if symptom and not harm:
             yield symptom
-        rule = f"the rule {invariant.clause}" if is_of_malachi(trace.initial) else invariant.name
+        # A user's own invariant need not cite a rule.
+        has_rule = is_of_malachi(trace.initial) and invariant.clause != "own"
+        rule = f"the rule {invariant.clause}" if has_rule else invariant.name
         ending = f"This run ends where it breaks {rule}"
         if not (harm or symptom) and (stake := STAKES.get(severity_of(invariant.clause))):
             ending += f", which guards against {stake}"
