@@ -12,6 +12,7 @@ from malachi_model.checker.commands.options import ALL_COMMANDS, LazyGroup
 from malachi_model.checker.support.checkouts import INSTALLED, ignored_edited_file
 from malachi_model.checker.support.exits import PROGRAM, CommandError, Exit, worst
 from malachi_model.checker.support.output import complain, flush_streams
+from malachi_model.checker.support.processes import REQUEST
 from malachi_model.checker.support.report_files import ReportFiles
 
 STRIPS_DOCSTRINGS = 2
@@ -200,6 +201,7 @@ def run_command(arguments: Sequence[str]) -> Exit:
     if sys.flags.optimize >= STRIPS_DOCSTRINGS:
         complain("PYTHONOPTIMIZE=2 strips the sentences of the invariants: unset it")
         return Exit.USAGE
+    REQUEST.has_cut_shrinking = False  # a program may run several commands
     reports = ReportFiles(arguments)
     try:
         reports.outdate()

@@ -237,6 +237,8 @@ class StopFlag:
 
     is_made: bool = False
     listeners: int = 0
+    has_cut_shrinking: bool = False
+    """Whether the request has kept this command from trying a shorter failing run."""
 
     def __enter__(self) -> Self:
         """Register the caller as watching for a stop request."""

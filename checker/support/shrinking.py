@@ -44,7 +44,15 @@ def best_effort() -> Iterator[None]:
 
 def may_go_on(budget: int) -> bool:
     """Return whether shrinking may try another run, given the steps that it may still play."""
+    if budget > 0 and REQUEST.is_made:
+        REQUEST.has_cut_shrinking = True
     return budget > 0 and not REQUEST.is_made
+
+
+def limits_of_shrinking() -> list[str]:
+    """Return what a verdict has to add if an interrupt has ended the shrinking."""
+    said = "An interrupt cut the shrinking short, so the run may have needless steps."
+    return [said] if REQUEST.has_cut_shrinking else []
 
 
 @dataclass

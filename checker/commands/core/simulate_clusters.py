@@ -31,6 +31,7 @@ from malachi_model.checker.support.output import say
 from malachi_model.checker.support.processes import REQUEST, cores, map_in_workers
 from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.shards import Shard
+from malachi_model.checker.support.shrinking import limits_of_shrinking
 from malachi_model.checker.support.verdicts import (
     Checklist,
     Failed,
@@ -172,6 +173,7 @@ class Simulating:
         if failure is not None:
             reason = f"the run with seed {tally.failing} violates {failure.trace.law.name}"
             item = Failed(name, reason, "broken")
+            limits += limits_of_shrinking()
             next_step = f"To replay it: {sampled.again}"
         elif sampled.is_complete:
             item = Passed(name, tally.runs, "random run")

@@ -177,7 +177,9 @@ def test_an_interrupt_of_the_shrinking_keeps_the_counterexample(capsys, monkeypa
     monkeypatch.setattr(FixTrial, "shortened", lambda *_: signal.raise_signal(signal.SIGINT))
 
     assert check() == Exit.BROKEN
-    assert "Replay it:" in capsys.readouterr().out
+    report = capsys.readouterr().out
+    assert "Replay it:" in report
+    assert "An interrupt cut the shrinking short" in report
 
 
 @pytest.mark.slow

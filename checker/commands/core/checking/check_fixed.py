@@ -5,7 +5,6 @@
 
 import shlex
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -40,6 +39,7 @@ from malachi_model.checker.support.job_logs import is_on_github
 from malachi_model.checker.support.output import say, write_file, write_json
 from malachi_model.checker.support.processes import REQUEST, map_in_workers
 from malachi_model.checker.support.progress import METER
+from malachi_model.checker.support.shrinking import limits_of_shrinking
 from malachi_model.checker.support.verdicts import (
     Checklist,
     Conclusion,
@@ -182,8 +182,10 @@ class FixedCheck:
         trial = FixTrial(self.fixed)
         if self.is_whole and not found.case:
             METER.show("shrinking the counterexample")
-            with suppress(KeyboardInterrupt):  # the long run is a counterexample too
+            try:
                 found = self.counterexample = trial.shortened(found)
+            except KeyboardInterrupt:  # the long run is a counterexample too
+                REQUEST.has_cut_shrinking = True
         if found.objection.reason == ADDED:
             self.missing_fix = trial.missing_fix(found.run)
         if found.run.steps:
@@ -237,7 +239,7 @@ class FixedCheck:
                 f"present-day protocol; {self.fixed.title}",
                 "nothing is broken apart from the remaining known bugs",
                 self.items,
-                "" if self.counterexample else " ".join(limits),
+                " ".join(limits_of_shrinking() if self.counterexample else limits),
                 self._next_step(),
             )
         )

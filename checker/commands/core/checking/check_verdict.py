@@ -15,6 +15,7 @@ from malachi_model.checker.commands.core.shared.protocols import (
 from malachi_model.checker.model.scopes.counts import count_problem
 from malachi_model.checker.model.target.own_design import limits_of_own_design, with_overruled
 from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.support.shrinking import limits_of_shrinking
 from malachi_model.checker.support.verdicts import (
     Checklist,
     Conclusion,
@@ -38,7 +39,7 @@ def conclusion_of(run: CheckState) -> Conclusion:
         limits = list(_limits_of_a_pass(run, protocols))
         next_step = _further_reading(run, has_known_bugs=has_known_bugs)
     else:
-        limits, next_step = [], _remedy(run, items)
+        limits, next_step = limits_of_shrinking(), _remedy(run, items)
     if left_out := sorted({part for _, report in run.reports for part in report.left_out}):
         limits.insert(0, f"The covering search cannot run {listed(left_out)}.")
     if TARGET in protocols:
