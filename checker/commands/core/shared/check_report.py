@@ -433,10 +433,13 @@ def _sort_key(broken: BrokenInvariant) -> tuple[bool, int, int]:
 
 
 def names_line(heading: str, names: Sequence[str]) -> str:
-    """Return one line with a heading, as many names as fit, and the number of the other names."""
+    """Return one line with a heading, as many names as fit, and their total if some do not.
+
+    The verdict shows fewer names of the same list, so two counts of the rest would disagree.
+    """
     line = heading
     for shown in range(len(names), 0, -1):
-        rest = f" and {len(names) - shown} more" if shown < len(names) else ""
+        rest = f", ... ({len(names):,} in all)" if shown < len(names) else ""
         if len(line := f"{heading}{', '.join(names[:shown])}{rest}") <= WIDTH:
             break
     return line
@@ -461,8 +464,8 @@ def recorded_change_lines(
         yield wrap_sentence(
             said if is_whole else shorten(said, LONGEST, placeholder=" ... (add -v)")
         )
-    if rest := [*dict.fromkeys(name for name, _ in changed[len(shown) :])]:
-        yield names_line(f"{counted(len(names), 'scope')} changed; -v says how in: ", rest)
+    if len(shown) < len(changed):
+        yield names_line(f"{counted(len(names), 'scope')} changed; -v says how in: ", names)
     for kind, found in expected.items():
         problems = [each.problem for each in found.caught if each.problem is not None]
         if problems and is_broken:
