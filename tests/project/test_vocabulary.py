@@ -35,6 +35,7 @@ KEPT_IN_FILE = {
     "freedoms.py": {"clauses"},
     "known_failures.py": {"clause"},
     "model.py": {"clause", "laws", "step_laws"},
+    "necessity_report.py": {"law"},
     "paths.py": {"clauses"},  # of a formula
     "premises.py": {"law"},
     "replaying.py": {"clause"},

@@ -226,7 +226,7 @@ def _read_rule_ids(context: MismatchContext) -> RuleIds:
     sources = (*(listed_range.parents if listed_range else ()), context.args["range"])
     segments = [segment for each in sources for _, segment in segments_of(context.metadata, each)]
     is_extra = isinstance(context.actual, Record) and context.expected is ABSENT
-    if is_extra and (context.actual.offset or 0) in map(edge_of, segments):
+    if is_extra and (context.actual.offset or 0) in {edge_of(each) for each in segments}:
         yield "RDG-6"  # It read on past the end of a sealed segment.
     if isinstance(context.expected, Skip) and context.expected.offsets is None:
         # The page should have reported a loss of unknown size.

@@ -37,6 +37,7 @@ from malachi_model.spec.replies import Appended, Refusal, Sealed
 from malachi_model.spec.truth import Acknowledged, Expired
 from malachi_model.spec.vocabulary import Count, Head, Offset, RangeId, Segment, SegmentId, State
 
+ONE_REPLICA = state_types.BROKERS[:1]
 PRIMARY, FOLLOWERS = "primary", "followers"
 """The labels of a segment's copies in models that do not name individual brokers."""
 PRODUCERS, CONSUMERS, COORDINATOR, OTHERS = "Producers", "Consumers", "Coordinator", "Others"
@@ -428,7 +429,7 @@ def _fencecore_cluster(variables: Mapping[str, Any]) -> DrawnCluster:
         view = _fencecore_view(variables[f"view {name}"])
         offsets: Map[RangeId, Offset] = Map({state_types.RANGE: variables[f"next {name}"]})
         opened = Map((state_types.RANGE, each) for each in heads)
-        cluster.frontends[name] = Frontend(Options(state_types.PRIMARY), view, offsets, opened)
+        cluster.frontends[name] = Frontend(Options(ONE_REPLICA), view, offsets, opened)
         cluster.facts[name] |= {} if owed is None else {"owes": f"a fence of s{owed}"}
     for seq, listed in enumerate(variables["cp"]):
         each, store = state_types.segment_of(seq), variables[f"store s{seq}"]
@@ -459,7 +460,7 @@ def _fencecore_view(listed: fencecore.Segments) -> View:
     """Convert the segments of the `fencecore` model to a view that lists them."""
     segments: Map[SegmentId, Segment] = Map()
     for seq, each in enumerate(listed):
-        segment = Segment(state_types.RANGE, state_types.PRIMARY, Offset(each.start))
+        segment = Segment(state_types.RANGE, ONE_REPLICA, Offset(each.start))
         if each.is_sealed:
             segment = replace(segment, state=State.SEALED, length=Count(each.length))
         segments = segments.set(state_types.segment_of(seq), segment)
