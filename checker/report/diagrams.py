@@ -21,7 +21,6 @@ from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
 from malachi_model.checker.model.malachi.mechanisms.variables import Copies
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report.lookup.citations import ROOT, python_files
-from malachi_model.checker.report.malachi.runs.marked_steps import moves_of
 from malachi_model.checker.search.graph import as_dot, reachable_graph
 from malachi_model.checker.search.model import Model, Parts
 from malachi_model.checker.support.exits import CommandError
@@ -98,11 +97,12 @@ def transitions(model: Model) -> Iterator[tuple[str, Parts, Parts]]:
     while waiting:
         before = waiting.popleft()
         for step in model.steps:
-            for move in moves_of(step, before):
-                yield step.rule_name, before, move.parts
-                if len(seen) < MOST and (key := tuple(move.parts.values())) not in seen:
+            for outcome in step.rule(*(before[name] for name in step.reads)):
+                after = {**before, **dict(zip(step.writes, outcome.values, strict=True))}
+                yield step.rule_name, before, after
+                if len(seen) < MOST and (key := tuple(after.values())) not in seen:
                     seen.add(key)
-                    waiting.append(move.parts)
+                    waiting.append(after)
 
 
 def view_label(view: View) -> str:
