@@ -67,12 +67,13 @@ class Versions:
         self._recorded, self._current = _roles_in(edit.recorded), _roles_in(edit.current)
         affected = {name: getattr(self._current, name) for name in affected_roles(edit)}
         self.is_client_edited = "client" in affected
+        self.taken, self._is_all_probed = edit.taken, edit.is_all_probed
         self.probed = replace(roles, **affected)
         """The edited roles, which report the probes that they pass."""
 
     def compare(self, node: Node, event: Event) -> Compared | None:
         """Take a step on both versions of its role. Return None if the edit has no part in it."""
-        self.edit.taken.clear()
+        self.taken.clear()
         current = result_of(self._current.step, node, event)
         return self.compare_with_recorded(node, event, current) if self.may_differ() else None
 
@@ -82,7 +83,7 @@ class Versions:
         That is so if it passed a probe, or if the edit has a part without probes, such as a
         constant.
         """
-        return bool(self.edit.taken) or not self.edit.is_all_probed
+        return bool(self.taken) or not self._is_all_probed
 
     def client_difference(self, before: Session | None, after: Session) -> Difference | None:
         """Return how a client's request differs from what the recorded client would send."""
@@ -113,7 +114,7 @@ class Versions:
 
         Return None if that result, `current`, is the same and no probe was passed.
         """
-        taken = self.edit.taken
+        taken = self.taken
         recorded = result_of(self._recorded.step, node, event)
         differs = recorded != current
         return Compared(recorded, current, frozenset(taken), differs) if taken or differs else None
@@ -121,6 +122,8 @@ class Versions:
 
 class ComparingPlayer(Player):
     """Plays a run on the edited roles, and compares its steps from the one at `start` on."""
+
+    counts_races = False
 
     def __init__(self, layout: Layout, versions: Versions, roles: Roles, start: int = 0) -> None:
         super().__init__(layout, roles)
@@ -145,8 +148,8 @@ class ComparingPlayer(Player):
 
     def do(self, action: Action) -> Played:
         """Play an action, and compare its step. Raises ViolationError if it breaks an invariant."""
-        self.versions.edit.taken.clear()
-        if isinstance(action, Ask) and self.versions.is_client_edited:
+        self.versions.taken.clear()
+        if self.versions.is_client_edited and isinstance(action, Ask):
             return self._ask_and_compare(action)
         try:
             played = super().do(action)
@@ -164,7 +167,7 @@ class ComparingPlayer(Player):
         difference = self.versions.client_difference(before, sessions[name])
         at_the_end = None if before is None else self.versions.ending_difference(before)
         self.client_difference = self.client_difference or difference or at_the_end
-        self.taken_by_clients |= self.versions.edit.taken
+        self.taken_by_clients |= self.versions.taken
         return played
 
     def stop_comparing(self) -> None:
@@ -175,8 +178,9 @@ class ComparingPlayer(Player):
         """Compare the step that was just played with the recorded roles, and note the result."""
         if played.node is None:
             return
-        self._follow_history(played)
         index, step, versions = len(self.played) - 1, played.step, self.versions
+        if played.message is None or self.network.nodes[played.node] is not played.before:
+            self._follow_history(played)
         if step is None:
             return
         # This step replays the beginning of an earlier run, in which it was compared already.
@@ -192,9 +196,7 @@ class ComparingPlayer(Player):
                 self._take_aim(played.node, step.before, step.event)
         if self.checks_every_message and self.has_differed and self.false_guarantee is None:
             # An edit may also leave a wrong state, from which unedited code sends a false message.
-            for sent in played.sent:
-                if self._is_false(sent):
-                    break
+            any(map(self._is_false, played.sent))
 
     def _take_aim(self, name: str, node: Node, event: Event) -> None:
         """Aim the faults at what an edited step reads, if it is the first after a turn."""

@@ -37,7 +37,7 @@ from malachi_model.checker.model.target.random.random_runs import (
 )
 from malachi_model.checker.model.target.random.swarm_runs import SwarmRun
 from malachi_model.checker.model.target.random.swarm_table import begins_aged, draw_swarm
-from malachi_model.checker.model.target.simulator.actions import Action, Ask, Deliver
+from malachi_model.checker.model.target.simulator.actions import Action, Ask, Deliver, MessageId
 from malachi_model.checker.model.target.simulator.nodes import Layout, Roles
 
 # Each value has beside it what it balances, but the exact numbers are guesses.
@@ -77,8 +77,8 @@ class GuidedRuns:
                 return [self._play_seed(trial.seed, roles)]
             return [self._play_swarm(trial, roles)]
         turn = trial.turns[-1]
-        layout, history = _unpacked(trial.history)
-        actions = [*history[: turn.at], *turn.lead]
+        layout, history = _unpacked(trial.history, turn.at)
+        actions = [*history, *turn.lead]
         dice = Dice(turn.seed)
         # So many actions are replayed. A rewind leaves the last ones to the follow-ups.
         shared = _rewound(dice, actions) if trial.is_rewound else len(actions)
@@ -213,11 +213,18 @@ def arrangements() -> Sequence[Arrangement]:
 
 def packed(player: Player, steps: int) -> bytes:
     """Return the first steps of a run as a trial's `history`, in a fraction of their memory."""
-    actions = [played.action for played in player.played[:steps]]
+    actions = [_flattened(played.action) for played in player.played[:steps]]
     return zlib.compress(pickle.dumps((player.network.layout, actions)), level=1)
 
 
-def _unpacked(history: bytes) -> tuple[Layout, list[Action]]:
-    """Return the cluster and the actions that `packed` has stored."""
-    found: tuple[Layout, list[Action]] = pickle.loads(zlib.decompress(history))  # noqa: S301 - `packed` has written it
-    return found
+def _flattened(action: Action) -> object:
+    """Turn a plain delivery into a tuple, which is pickled many times faster."""
+    if isinstance(action, Deliver) and not (action.is_old or action.is_repeated):
+        return action.id[:]
+    return action
+
+
+def _unpacked(history: bytes, steps: int) -> tuple[Layout, list[Action]]:
+    """Return the cluster and the first of the actions that `packed` has stored."""
+    layout, flat = pickle.loads(zlib.decompress(history))  # noqa: S301 - `packed` has written it
+    return layout, [Deliver(MessageId(*it)) if type(it) is tuple else it for it in flat[:steps]]

@@ -303,8 +303,9 @@ class NearEdit:
         The round ends early at a violation or an interrupt.
         """
         trials: list[Trial] = []
+        preferences = self._affinities.preferences()
         while most > 0 and len(trials) < ROUND:
-            trial = self.next_trial()
+            trial = self.next_trial(preferences)
             affordable = min(trial.follow_ups, most * FOLLOW_UPS_IN_A_RUN)
             trials.append(trial._replace(follow_ups=affordable))
             most -= trials[-1].cost
@@ -325,21 +326,23 @@ class NearEdit:
         with gathering() as evidence:
             return self.watcher.watch(trial), evidence
 
-    def next_trial(self) -> Trial:
+    def next_trial(self, preferences: Preferences | None = None) -> Trial:
         """Draw a run: an arranged one, one that goes back to a place, or that of the next seed."""
         dice = self._dice
+        if preferences is None:
+            preferences = self._affinities.preferences()
         if self._unplayed and dice.random() < ARRANGED:
             return Trial(next(self._seeds), arranged=self._unplayed.pop())
         if dice.random() >= self.watcher.fresh_share and (places := self._choose_places()).kinds:
             # The trial that found the place may have been a series, but this one is drawn anew.
-            trial = places.draw(self._affinities.preferences())
+            trial = places.draw(preferences)
             trial = trial._replace(follow_ups=0, is_rewound=False)
             if self.watcher.follow_ups and dice.random() < FOLLOWED_UP:
                 share = REWOUND_WITHOUT_DIFFERENCE if places is self._others else REWOUND
                 is_rewound = dice.random() < share
                 return trial._replace(follow_ups=self.watcher.follow_ups, is_rewound=is_rewound)
             return trial
-        return Trial(next(self._seeds), preferences=self._affinities.preferences())
+        return Trial(next(self._seeds), preferences=preferences)
 
     def _choose_places(self) -> _Places:
         """Draw the corpus for the next trial, favouring the places that are closest to harm.

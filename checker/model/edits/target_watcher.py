@@ -31,6 +31,7 @@ from malachi_model.checker.model.edits.guided_runs import (
     packed,
 )
 from malachi_model.checker.model.edits.near_edit import (
+    MOST_TURNS,
     Difference,
     Observation,
     Place,
@@ -153,8 +154,8 @@ class TargetWatcher:
             features=runs[-1].features,
             involved=frozenset(kind for player in players for kind in _involved_messages(player)),
         )
-        # A violation ends the edit-guided runs, so no places are needed.
-        if seen.is_broken:
+        # No trial goes on from a violation or from the last turn, so no places are needed.
+        if seen.is_broken or len(trial.turns) >= MOST_TURNS:
             return seen
         places: dict[Hashable, Place] = {}
         for run in runs:
@@ -247,10 +248,10 @@ class TargetWatcher:
             if index >= start and (compared := player.compared.get(index)):
                 context = surroundings.of(played.node, event, compared)
                 yield _place(compared, event, context, index + 1)
-            for _ in range(retried[index]):
+            for _ in range(retried.get(index, 0)):
                 yield from self._place_after_stale_news(player, index, surroundings, dice)
             surroundings.note(played)
-            if index >= start:
+            if index >= start and self._durability[type(played.step.after)]:
                 yield from self._crashes_after(played, index + 1)
             for earlier in others.get(index, ()):
                 yield from self._place_of_other_event(

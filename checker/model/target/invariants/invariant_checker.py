@@ -149,7 +149,7 @@ class InvariantChecker:
         self.history = RunHistory(network, self.truth) if judges_messages else None
         """What the guarantees of messages are about. None if they are not checked."""
 
-    def observe(self, played: Played) -> list[Violation]:
+    def observe(self, played: Played) -> list[Violation]:  # noqa: C901 - it runs at every step, so it avoids calls
         """Take note of the step that the network has just taken, and return its violations."""
         if self.network.layout is not self._layout:
             self._stores_installed(played)
@@ -162,8 +162,10 @@ class InvariantChecker:
         # truth also follows the coordinators' clocks.
         if self.network.nodes[played.node] is not played.before or played.message is None:
             violations += self._node_changed(played, played.node)
+        elif not played.sent:
+            return []
         # A reply is checked when it is sent, because a client could get it at once.
-        replies = [message for _, message in played.sent if isinstance(message, Response)]
+        replies = [sent.message for sent in played.sent if isinstance(sent.message, Response)]
         if len(replies) > 1 and OWN.all:
             # A user's invariant may compare replies. A search shows it all those of the step, and
             # checks them in the order of their ids.
@@ -185,7 +187,8 @@ class InvariantChecker:
     def foresee_clients(self, played: Played) -> list[Violation]:
         """Check each way in which a request can end that an observed step has sent or answered."""
         violations: list[Violation] = []
-        for _, message in played.sent:
+        for sent in played.sent:
+            message = sent.message
             if type(message) is Response or type(message) is Request:
                 session = self.network.sessions.get(message.request.client)
                 if session is not None and session.ask.request == message.request:
@@ -296,6 +299,8 @@ class InvariantChecker:
 
     def _follow_healing(self, before: Store, after: Store, segment: Segment) -> None:
         """Update `Truth.partly_healed` after a store's step has changed its copy of a segment."""
+        if segment.seal is None and not self.truth.partly_healed:
+            return
         if writes := [*writes_between(before, after, [segment.id])]:
             # A damaged copy is partly healed from its first write until it has the sealed length.
             truth, lengths = self.truth, sealed_lengths([segment])

@@ -25,6 +25,7 @@ from malachi_model.checker.model.target.invariants.batches import (
 )
 from malachi_model.checker.model.target.invariants.harms import Harm, cursor_text
 from malachi_model.checker.model.target.invariants.truth import (
+    EMPTY_LOG,
     Listing,
     Truth,
     range_name,
@@ -59,9 +60,9 @@ def latest_change(truth: Truth, name: TopicName) -> Change | None:
     for _, old, new in _changed_logs(before.topic, after.topic):
         known = {segment.id: segment for segment in old.segments}
         segments += [
-            (known.get(segment.id), segment)
+            (was, segment)
             for segment in new.segments
-            if known.get(segment.id) != segment
+            if (was := known.get(segment.id)) is not segment and was != segment
         ]
     return Change(before, after, tuple(segments))
 
@@ -69,7 +70,7 @@ def latest_change(truth: Truth, name: TopicName) -> Change | None:
 def _changed_logs(before: Topic, after: Topic) -> Iterator[tuple[RangeId, Log, Log]]:
     """Yield each range whose segments may have changed, with its log before and after."""
     for range_id in sorted({*before.logs, *after.logs}):
-        old, new = before.logs.get(range_id, Log()), after.logs.get(range_id, Log())
+        old, new = before.logs.get(range_id, EMPTY_LOG), after.logs.get(range_id, EMPTY_LOG)
         if old is not new:  # A vnode keeps the same object for a log that it has not changed.
             yield range_id, old, new
 

@@ -45,6 +45,7 @@ from malachi_model.reference.target.values import (
     Topic,
 )
 from malachi_model.reference.target.vnode import Vnode
+from malachi_model.spec.maps import Map
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Cursor, RangeId, Record, SegmentId, Sequence
 
@@ -81,12 +82,17 @@ class RunHistory(History):
         """Record a step. Call this after the `Truth` has been updated with the same step."""
         before = played.before
         after = None if played.node is None else self.network.nodes[played.node]
-        if isinstance(after, Store) and after is not before:
+        if isinstance(after, Store) and isinstance(before, Store):
+            known = before.copies if after.disk is before.disk else Map()
             for segment_id, copy in after.copies.items():
+                if copy is known.get(segment_id):
+                    continue
                 self.copies[segment_id, after.disk] = copy
                 if copy.status is Status.OPEN:
                     self.confirmed[segment_id, after.disk] = copy.span.end
-        elif isinstance(after, Vnode) and after is not before:
+        elif isinstance(after, Vnode) and isinstance(before, Vnode):
+            if after.entries is before.entries:
+                return
             for segment in self.truth.listed():
                 self.opened.setdefault(segment.id, segment)
                 self.latest[segment.id] = segment

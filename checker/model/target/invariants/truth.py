@@ -195,7 +195,7 @@ def _fields_except(kind: type, *names: str) -> Callable[[object], object]:
     return attrgetter(*(field.name for field in fields(kind) if field.name not in names))
 
 
-_EMPTY_LOG = Log()
+EMPTY_LOG = Log()
 _REST_OF_LISTING = _fields_except(Listing, "topic", "positions")
 _REST_OF_CALL = _fields_except(Call, "request")
 
@@ -243,7 +243,7 @@ class Truth:
 
     def log(self, range_id: RangeId) -> Log:
         """Return the segments that a range has now."""
-        return self.topic(range_id.topic).logs.get(range_id, _EMPTY_LOG)
+        return self.topic(range_id.topic).logs.get(range_id, EMPTY_LOG)
 
     def block(self, range_id: RangeId) -> Range | None:
         """Return a range, also one of a deleted topic, or None if there has never been one."""
@@ -495,7 +495,7 @@ def next_listing(last: Listing, entry: Entry, cause: Message | None, now: int) -
         return None
     gone = []
     for range_id in sorted(last.topic.logs):
-        before, after = last.topic.logs[range_id], entry.topic.logs.get(range_id, Log())
+        before, after = last.topic.logs[range_id], entry.topic.logs.get(range_id, EMPTY_LOG)
         if after is not before:
             # A vnode keeps the same object for a log that it has not changed.
             kept = {segment.id for segment in after.segments}

@@ -14,6 +14,7 @@ from functools import cache
 from typing import Any, TypeVar
 
 from malachi_model.checker.model.target.playing.player import Player
+from malachi_model.checker.model.target.simulator.transport import Played
 
 AnyPlayer = TypeVar("AnyPlayer", bound=Player)
 _PACKAGE = "malachi_model.checker.model.target."
@@ -34,10 +35,10 @@ class _Copier:
 
     def copy_of(self, value: Any) -> Any:  # noqa: ANN401 - any part of a run
         """Return a copy of a mutable value, and any other value itself."""
+        if not _may_need_copy(value.__class__):
+            return value
         if isinstance(value, tuple):
             return self._tuple(value)
-        if not _is_mutable(value.__class__):
-            return value
         if id(value) not in self._copies:
             # The copy is noted before it is filled, in case one of its parts refers back to it.
             self._copies[id(value)] = made = copy(value)
@@ -46,7 +47,7 @@ class _Copier:
 
     def _tuple(self, value: tuple[Any, ...]) -> tuple[Any, ...]:
         """Return a tuple of the same class with copied items, or itself if no item is mutable."""
-        # Most tuples are played steps. To look deeper than their own items would take too long.
+        # To look deeper than its own items would take too long.
         if not any(map(_is_mutable, map(type, value))):
             return value
         return tuple.__new__(type(value), map(self.copy_of, value))
@@ -55,13 +56,21 @@ class _Copier:
         """Turn a shallow copy into a deep one. The members of a set are immutable, and stay."""
         if isinstance(made, dict):
             for key, item in made.items():
-                made[key] = self.copy_of(item)
+                if _may_need_copy(item.__class__):
+                    made[key] = self.copy_of(item)
         elif isinstance(made, list):
-            made[:] = map(self.copy_of, made)
+            if any(map(_may_need_copy, set(map(type, made)))):
+                made[:] = map(self.copy_of, made)
         elif not isinstance(made, set):
             names = [field.name for field in fields(made)] if is_dataclass(made) else [*vars(made)]
             for name in names:
                 setattr(made, name, self.copy_of(getattr(made, name)))
+
+
+@cache
+def _may_need_copy(kind: type) -> bool:
+    """Whether an object of this class may have a part that changes. A played step has none."""
+    return kind is not Played and (issubclass(kind, tuple) or _is_mutable(kind))
 
 
 @cache

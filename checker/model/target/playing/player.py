@@ -23,6 +23,9 @@ class ViolationError(Exception):
 class Player:
     """Runs actions on a network, and checks the invariants after each step."""
 
+    counts_races = True
+    """If not, `races` follows only the faults, on which later draws depend."""
+
     def __init__(
         self, layout: Layout, roles: Roles = Roles(), *, judges_messages: bool = False
     ) -> None:
@@ -46,7 +49,7 @@ class Player:
 
     def do(self, action: Action) -> Played:
         """Run an action that is possible. Raises ViolationError if it violates an invariant."""
-        if isinstance(action, Ask):
+        if type(action) is Ask:
             client, number = action.request
             self._numbers[client] = max(self._numbers[client], number)
         self.current = action
@@ -54,7 +57,8 @@ class Player:
         played = self.network.do(action)
         self.played.append(played)
         violations = self.checker.observe(played) or self.checker.foresee_clients(played)
-        self.races.observe(played)
+        if self.counts_races or played.message is None:
+            self.races.observe(played)
         if violations:
             self.fail(*violations)
         return played

@@ -102,8 +102,9 @@ class Traffic:
         played, nodes = self.player.do(action), self.network.nodes
         if isinstance(action, Fire):
             self._carried.clear()
-        if isinstance(action, Deliver) and self._has_written(played):
-            self._potent.add(action.id.kind)
+        potent = self._potent
+        if type(action) is Deliver and action.id.kind not in potent and self._has_written(played):
+            potent.add(action.id.kind)
         for message_id, _ in played.sent:
             # To hold a client's request or its reply would only waste the request.
             is_between_nodes = message_id.to in nodes and message_id.sender in nodes

@@ -10,6 +10,7 @@ shrunk or reordered, each request in its run is one that the client really sends
 """
 
 from collections.abc import Callable
+from functools import cache
 from typing import NamedTuple
 
 from malachi_model.checker.model.target.simulator.actions import Ask, Interruption
@@ -22,7 +23,6 @@ from malachi_model.reference.target.values import RequestId
 ClientStep = Callable[[Client, Event], Stepped]
 LONGEST_VALUE = 160
 """How much of a wrong value an error quotes."""
-_OUTPUT = Operation | Result | None
 
 
 class Session(NamedTuple):
@@ -84,14 +84,19 @@ def bypass(client: Client, event: Event) -> Stepped:
     return client, event.result if isinstance(event, Response) else None
 
 
+@cache
+def _is_output(kind: type) -> bool:
+    return issubclass(kind, Operation | Result | None)
+
+
 def _checked(step: ClientStep, client: Client, event: Event) -> Stepped:
     """Take a step of the client. Raises RuleError if its result has the wrong type."""
     stepped = step(client, event)
     returned: object = stepped
     match returned:
-        case (Client(), output) if isinstance(output, _OUTPUT):
+        case (state, output) if isinstance(state, Client) and _is_output(output.__class__):
             return stepped
-        case (state, output) if isinstance(output, _OUTPUT):
+        case (state, output) if _is_output(output.__class__):
             raise RuleError(
                 f"on {type(event).__name__}, the client returns a state of the class"
                 f" {type(state).__name__}: use a frozen dataclass that inherits from"

@@ -54,15 +54,13 @@ class Roles:
 
     def step(self, node: Node, event: Event) -> tuple[Node, Sends]:
         """Let a node take one step."""
-        match node:
-            case Store():
-                return self.store(node, event)
-            case Frontend():
-                return self.frontend(node, event)
-            case Vnode():
-                return self.vnode(node, event)
-            case Coordinator():
-                return self.coordinator(node, event)
+        if isinstance(node, Store):  # `match` would be several times slower.
+            return self.store(node, event)
+        if isinstance(node, Frontend):
+            return self.frontend(node, event)
+        if isinstance(node, Vnode):
+            return self.vnode(node, event)
+        return self.coordinator(node, event)
 
     def step_at(self, _name: Address, node: Node, event: Event) -> tuple[Node, Sends]:
         """Let the node of this name take one step. Only a role in another process needs a name."""

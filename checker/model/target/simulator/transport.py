@@ -139,10 +139,10 @@ class Network:
 
     def is_possible(self, action: Action) -> bool:  # noqa: C901, PLR0911 - one case for each action
         """Whether an action can happen now."""
+        if isinstance(action, Deliver):
+            return action.id in (self.sent if action.is_old else self.in_flight)
         match action:
-            case Deliver(is_old=True):
-                return action.id in self.sent
-            case Deliver() | Drop():
+            case Drop():
                 return action.id in self.in_flight
             case Fire(node) | Stop(node):
                 return node in self.nodes and node not in self.stopped
@@ -172,6 +172,9 @@ class Network:
         match action:
             case Fire(node, suspects):
                 return self._step(action, node, Tick(self.clock_of(node), suspects))
+            case Elapse(ms):
+                self.now += ms
+                return Played(action)
             case Ask():
                 return self._ask(action)
             case Drop():
@@ -189,9 +192,6 @@ class Network:
                 before = self.nodes[node]
                 left, event = after_fault(action, before, self._last_disk_id, self.layout.revision)
                 return self._step(action, node, event, left)
-            case Elapse(ms):
-                self.now += ms
-                return Played(action)
             case SetClock(node, skew_ms):
                 self.skews[node] = skew_ms
                 return Played(action)
@@ -213,7 +213,7 @@ class Network:
 
     def _deliver(self, action: Deliver) -> Played:
         """Hand a message to its receiver. A client or a stopped node takes no step on it."""
-        sender, to, _, _ = action.id
+        sender, to = action.id.sender, action.id.to
         if action.is_old:  # a duplicate of any earlier message, whether or not that is in flight
             message = self.sent[action.id]
         elif action.is_repeated:  # The message arrives, and a duplicate stays in flight.
@@ -234,21 +234,23 @@ class Network:
         self.nodes[node] = after
         sent = () if sends == () else self._send(node, sends)
         arrived = event.message if type(event) is Delivery else None
-        return Played(action, arrived, node, before, sent, Step(given, event, after, sends))
+        step = Step(given, event, after, sends)
+        return tuple.__new__(Played, (action, arrived, node, before, sent, step))  # see `_send`
 
     def _send(self, sender: Address, sends: Sends) -> tuple[Envelope, ...]:
         """Put a node's messages in flight. Each gets the next number of its kind on its link."""
         envelopes, counts = [], self._counts
         for to, message in sends:
-            link = (sender, to, type(message).__name__)
+            kind = type(message).__name__
+            link = (sender, to, kind)
             counts[link] = number = counts.get(link, 0) + 1
             # This is the hottest loop of a run. `tuple.__new__` builds the same named tuples as
             # their constructors do, in half the time.
-            message_id = tuple.__new__(MessageId, (*link, number))
+            message_id = tuple.__new__(MessageId, (sender, to, kind, number))
             self.in_flight[message_id] = message
+            if self.remembers:
+                self.sent[message_id] = message
             if type(message) is Response:
                 self._note_reply(message)
             envelopes.append(tuple.__new__(Envelope, (message_id, message)))
-        if self.remembers:
-            self.sent.update(envelopes)
         return tuple(envelopes)
