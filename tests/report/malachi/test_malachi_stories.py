@@ -172,10 +172,10 @@ def test_the_explorer_shows_the_step_of_a_defect_with_and_without_it():
     assert any("without it" in line and "length 0" in line for line in screen.messages)
 
 
-@pytest.mark.parametrize(("clause", "words"), [("own", "mine."), ("ROL-3", "the rule ROL-3")])
-def test_an_invariant_that_cites_no_rule_is_called_by_its_name(clause, words):
+@pytest.mark.parametrize(("rule_id", "words"), [("own", "mine."), ("ROL-3", "the rule ROL-3")])
+def test_an_invariant_that_cites_no_rule_is_called_by_its_name(rule_id, words):
     scope = scope_with("run-repaired:steps=1: f1 refreshes at once", "a test")
     model = scope.build()
-    trace = trace_of_moves(model, [(1, 0)], replace(NO_INVARIANT, name="mine", clause=clause))
+    trace = trace_of_moves(model, [(1, 0)], replace(NO_INVARIANT, name="mine", clause=rule_id))
 
     assert f"ends where it breaks {words}" in story_of(scope, model, trace).opening()[0]
