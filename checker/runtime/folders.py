@@ -111,9 +111,9 @@ def is_running(root: Path) -> bool:
     return False
 
 
-def damaged_files(root: Path, node: Address = "*") -> list[Path]:
-    """Return the files that a store, or any store, has set aside."""
-    return sorted(root.glob(f"{node}/{DATA}/{SET_ASIDE}*"))
+def damaged_files(root: Path) -> list[Path]:
+    """Return the files that the stores have set aside."""
+    return sorted(root.glob(f"*/{DATA}/{SET_ASIDE}*"))
 
 
 def read_formation(root: Path) -> Formation | None:

@@ -20,23 +20,23 @@ RESULTS = {
 }
 
 
-def report_lines(verdict: anomalies.HistoryVerdict, shown: int = SHOWN) -> Iterator[str]:
-    """Yield the text report on a history, with at most `shown` readers and anomalies per kind."""
+def report_lines(verdict: anomalies.HistoryVerdict) -> Iterator[str]:
+    """Yield the text report on a history, with at most `SHOWN` readers and anomalies per kind."""
     counts: Counter[Kind] = Counter()
     readers: defaultdict[anomalies.HistoryClient, Counter[Kind]] = defaultdict(Counter)
     for anomaly in verdict.anomalies:
         counts[anomaly.kind] += 1
         for reader in anomaly.sightings:
             readers[reader][anomaly.kind] += 1
-        if counts[anomaly.kind] <= shown:
+        if counts[anomaly.kind] <= SHOWN:
             yield f"{anomaly.first.spot}: {anomaly.kind}: {anomaly.text}"
     for kind, count in sorted(counts.items()):
-        if count > shown:
-            yield f"and {count - shown:,} more {kind}"
-    for reader, reader_counts in list(readers.items())[:shown]:
+        if count > SHOWN:
+            yield f"and {count - SHOWN:,} more {kind}"
+    for reader, reader_counts in list(readers.items())[:SHOWN]:
         yield f"seen by {reader}: {format_counts(reader_counts)}"
-    if len(readers) > shown:
-        yield f"and by {len(readers) - shown:,} more readers"
+    if len(readers) > SHOWN:
+        yield f"and by {len(readers) - SHOWN:,} more readers"
     yield from verdict.undecided_reasons()
     yield from verdict.notes
     yield from summary_lines(verdict)

@@ -3,7 +3,7 @@
 `sequence_mermaid` and `sequence_svg` of `sequence_diagrams` write the result.
 """
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 from malachi_model.checker.model.target.playing import wording
 from malachi_model.checker.model.target.simulator.actions import Ask, Deliver, Drop, Elapse
@@ -33,22 +33,14 @@ TERMS = {
 }
 
 
-def diagram_of_run(
-    layout: Layout,
-    played: Sequence[Played],
-    is_shown: Callable[[Played], bool] = lambda _: True,
-) -> SequenceDiagram:
-    """Return the sequence diagram of some steps, or of those that `is_shown` selects.
+def diagram_of_run(layout: Layout, played: Sequence[Played]) -> SequenceDiagram:
+    """Return the sequence diagram of some steps.
 
     A message is drawn when it arrives. The answers that the last step sends to clients are drawn
     too, since a run that fails ends at a wrong one.
     """
     lanes = _lanes(layout, played)
-    steps = [
-        _shown_step(each, lanes)
-        for each in played
-        if is_shown(each) and not isinstance(each.action, Ask)
-    ]
+    steps = [_shown_step(each, lanes) for each in played if not isinstance(each.action, Ask)]
     if played and (last := tuple(_last_answers(played[-1], lanes))):
         steps.append(ShownStep("", last))
     used = {name for step in steps for each in step.messages for name in each.participants}

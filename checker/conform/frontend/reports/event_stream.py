@@ -57,7 +57,6 @@ class Writer:
     """
 
     def __init__(self, path: Path | None, implementation: str, level: str) -> None:
-        self._path = path
         self._held: dict[int, CheckedResult] = {}
         """Results that arrived out of order and wait for earlier ones, by index."""
         self._next = 0

@@ -256,12 +256,12 @@ class UnwritableError(Exception):
     """Raised for a run that the case format cannot express; the message says why."""
 
 
-def case_of(scenario: Scenario, steps: tuple[Step, ...], about: str = "") -> CallCase:
+def case_of(scenario: Scenario, steps: tuple[Step, ...]) -> CallCase:
     """Convert the steps of a scenario to the content of a case file. Raises UnwritableError."""
     ring = scenario.backend.authority.ring
     vnodes = None if len(ring) == 1 else tuple((vnode, token) for token, vnode in ring)
     plane = Plane(scenario.backend.mode, vnodes, dict(scenario.backend.policies))
-    heading = Heading(scenario.id, about or scenario.about, scenario.rule_ids)
+    heading = Heading(scenario.id, scenario.about, scenario.rule_ids)
     return CallCase(heading, plane, tuple(map(to_case_step, steps)))
 
 

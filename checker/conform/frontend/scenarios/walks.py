@@ -68,7 +68,7 @@ VNODES = ((VnodeId("vnode_0"), 0), (VnodeId("vnode_1"), 2**31))
 
 
 @lru_cache(64)
-def walk(kind: WalkKind, seed: int, length: int = LENGTH) -> Scenario:
+def walk(kind: WalkKind, seed: int) -> Scenario:
     """Generate the random scenario for a seed.
 
     It mixes the calls of one profile (group of calls) with the core calls, or uses all calls.
@@ -76,14 +76,12 @@ def walk(kind: WalkKind, seed: int, length: int = LENGTH) -> Scenario:
     chance = Random(f"{kind} {seed}")  # noqa: S311 # the same for the same seed
     mode = chance.choice(MODES)
     backend = new_backend(mode, chance.choice((VNODES, *[VNODES[:1]] * 4)), POLICIES)
-    steps = random_steps(Walker(chance, backend), kind, length)
+    steps = random_steps(Walker(chance, backend), kind, LENGTH)
     profiles: tuple[Profile, ...] = () if kind == "mixed" else (kind,)
     return Scenario(f"walk-{kind}-{seed}", backend, steps, (), f"{mode}, at random", profiles)
 
 
-def walks(
-    profiles: Collection[Profile], count: int, seed: int, length: int = LENGTH
-) -> Iterator[Scenario]:
+def walks(profiles: Collection[Profile], count: int, seed: int) -> Iterator[Scenario]:
     """Yield `count` random scenarios per profile, with consecutive seeds starting at `seed`.
 
     A profile is a group of calls. If all profiles are selected, also yield scenarios that mix all
@@ -94,7 +92,7 @@ def walks(
         kinds.append("mixed")
     for kind in kinds:
         for number in range(seed, seed + count):
-            yield walk(kind, number, length)
+            yield walk(kind, number)
 
 
 def random_steps(walker: Walker, kind: WalkKind, length: int) -> tuple[Step, ...]:

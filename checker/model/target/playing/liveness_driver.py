@@ -305,9 +305,7 @@ class Driver:
     ) -> Produce:
         """Return a client's next batch. All these have one key, so that they meet in one range."""
         request = self.player.next_request(client)
-        return self.workload.one_record(
-            request, name or self.plan.names[0], key=None, length=length
-        )
+        return self.workload.one_record(request, name or self.plan.names[0], length)
 
     def write(self, frontend: Address, name: TopicName | None = None) -> Segment | None:
         """Produce a record, by default to the first topic, and return its range's last segment.

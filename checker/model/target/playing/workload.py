@@ -245,12 +245,10 @@ class Workload:
         """Draw a batch with one record for each key, which therefore spans the ranges."""
         return self._batch(request, name, KEYS)
 
-    def one_record(
-        self, request: RequestId, name: TopicName, key: bytes | None, length: int = 0
-    ) -> Produce:
-        """Return a batch of one record, whose value has at least `length` bytes."""
+    def one_record(self, request: RequestId, name: TopicName, length: int) -> Produce:
+        """Return a batch of one record without a key, whose value has at least `length` bytes."""
         value = f"{request.client}.{request.number}.0".encode().ljust(length, b"-")
-        return Produce(name, (Record(key, value),))
+        return Produce(name, (Record(None, value),))
 
     def _batch_length(self) -> int:
         return self.contents.batch_length(self.dice, self.batches)

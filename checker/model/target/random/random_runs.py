@@ -146,12 +146,10 @@ def drawer_of(dice: Dice, player: Player, mix: Mix) -> Drawer | EpisodeRun:
     return Drawer(dice, player, mix) if is_fine else EpisodeRun(dice, player, mix)
 
 
-def serve_after(
-    layout: Layout, actions: Sequence[Action], roles: Roles = Roles(), seed: int = 0
-) -> Run:
+def serve_after(layout: Layout, actions: Sequence[Action], roles: Roles = Roles()) -> Run:
     """Play some actions, end the faults, and check liveness if enough of the cluster is left."""
     names = tuple(topic.name for topic in layout.topics) or NAMES[:1]
-    return play_script(layout, [*actions, Serve(seed, names, demands_causes=False)], roles)
+    return play_script(layout, [*actions, Serve(0, names, demands_causes=False)], roles)
 
 
 def with_messages_judged(run: Run) -> Run:
