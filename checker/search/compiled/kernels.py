@@ -36,7 +36,7 @@ set has two halves (*partitions*), one for each thread.
 Several loops keep a set of up to 64 states in the bits of one word. They take its first member with
 `lowest_bit(bits)`, and remove that member with `bits &= bits - 1`. `product` multiplies modulo
 2**64, and `load_half` and `store_half` access an array of 32-bit integers. The kernels that Python
-calls leave their results in the argument array, and always return 0.
+calls leave their results in the argument array.
 """
 
 from malachi_model.checker.search.compiled.memory import (
@@ -116,8 +116,8 @@ KEYS, KEY_COUNT, KEY_ROOM = 30, 31, 32
 These cells hold the list's address, length and capacity. An item has the number of a step or
 predicate, its slot in the cache, and a state with that key. Python then computes the results.
 """
-TABLE_COUNT, TABLE_LIMIT = 33, 34
-"""Indices in a kernel's argument array. TABLE_LIMIT is how many more keys the cache may take."""
+TABLE_LIMIT = 34
+"""Index in a kernel's argument array: how many more keys the cache may take."""
 HITS, HIT_COUNT = 35, 36
 """Indices in a kernel's argument array: address and length of the list of states found.
 
@@ -295,15 +295,14 @@ def key_difference(slot: int, row: int, masks: int) -> int:
     return different
 
 
-def find(table: int, shift: int, last: int, row: int, masks: int, function: int) -> int:
+def find(context: int, row: int, function: int) -> int:
     """Return the address of the cache slot for the step or predicate `function` in the state `row`.
 
-    If no result is cached, return the empty slot where it would go. `table`, `shift` and `last` are
-    the arguments TABLE, TABLE_SHIFT and TABLE_LAST. `masks` points to the mask of the bits that
-    `function` reads.
+    If no result is cached, return the empty slot where it would go.
     """
-    position = shifted(key_hash(row, masks, function), shift)
-    return find_slot_from(position, table, last, row, masks, function)
+    table, mask = load(context, TABLE), load(context, MASKS) + function * (WORDS * 8)
+    position = shifted(key_hash(row, mask, function), load(context, TABLE_SHIFT))
+    return find_slot_from(position, table, load(context, TABLE_LAST), row, mask, function)
 
 
 def find_slot_from(
@@ -401,7 +400,7 @@ def append_pair(context: int, pairs: int, count: int, index: int, function: int)
     store(context, count, number + 1)
 
 
-def expand(context: int) -> int:
+def expand(context: int) -> None:
     """Generate successors from cached outcomes until a buffer fills, and list the cache misses.
 
     Each group of steps is looked up for a whole block of states before the next group is:
@@ -420,7 +419,6 @@ def expand(context: int) -> int:
         route_states(context, successors, target)
         index += size
     store(context, NEXT, index)
-    return 0
 
 
 def look_up(context: int, first: int, size: int, function: int) -> int:
@@ -477,13 +475,12 @@ def has_outcomes(entry: int) -> bool:
     return entry & (COUNT_MASK << COUNT_SHIFT) != 0
 
 
-def expand_misses(context: int) -> int:
+def expand_misses(context: int) -> None:
     """Generate the successors that `expand` skipped at cache misses, until a buffer fills.
 
     Call this once Python has cached them. It begins at the cache miss with index FIRST.
     """
-    rows, masks, table = load(context, ROWS), load(context, MASKS), load(context, TABLE)
-    shift, table_last = load(context, TABLE_SHIFT), load(context, TABLE_LAST)
+    rows = load(context, ROWS)
     index, last = load(context, FIRST), load(context, MISS_COUNT)
     successors = target = load(context, SUCCESSORS)
     # Stop while the output buffers still have room for the successors of one more state.
@@ -491,48 +488,42 @@ def expand_misses(context: int) -> int:
     while index < last and target <= limit:
         pair = load(context, MISSES) + index * 16
         row, function = rows + load(pair, 0) * (WORDS * 8), load(pair, 1)
-        slot = find(table, shift, table_last, row, masks + function * (WORDS * 8), function)
+        slot = find(context, row, function)
         target = emit_successors(context, row, load(slot, WORDS), target)
         index += 1
     store(context, NEXT, index)
     route_states(context, successors, target)
-    return 0
 
 
-def reserve_misses(context: int) -> int:
+def reserve_misses(context: int) -> None:
     """Reserve a cache slot for each distinct miss while there is room, and list the new keys.
 
     Begins at the miss with index FIRST.
     """
-    rows, masks, table = load(context, ROWS), load(context, MASKS), load(context, TABLE)
-    shift, table_last = load(context, TABLE_SHIFT), load(context, TABLE_LAST)
+    rows = load(context, ROWS)
     index, last = load(context, FIRST), load(context, MISS_COUNT)
-    count, keys = load(context, KEY_COUNT), load(context, KEYS)
+    count = load(context, KEY_COUNT)
     limit = min(load(context, KEY_ROOM), load(context, TABLE_LIMIT))
     while index < last and count < limit:
         pair = load(context, MISSES) + index * 16
         row, function = rows + load(pair, 0) * (WORDS * 8), load(pair, 1)
-        count += reserve_slot(table, shift, table_last, row, masks, function, keys, count)
+        count += reserve_slot(context, row, function, count)
         index += 1
     store(context, NEXT, index)
     store(context, KEY_COUNT, count)
-    return 0
 
 
-def reserve_slot(
-    table: int, shift: int, last: int, row: int, masks: int, function: int, keys: int, count: int
-) -> int:
+def reserve_slot(context: int, row: int, function: int, count: int) -> int:
     """Reserve a cache slot for the step or predicate `function` in the state `row`.
 
-    The new key is listed at index `count` of `keys`, as the function's number, the slot's address
-    and the state. Returns 1, or 0 if the key already had a slot. `table`, `shift`, `last` and
-    `masks` are the arguments TABLE, TABLE_SHIFT, TABLE_LAST and MASKS.
+    The new key is listed at index `count` of KEYS, as the function's number, the slot's address
+    and the state. Returns 1, or 0 if the key already had a slot.
     """
-    mask = masks + function * (WORDS * 8)
-    slot = find(table, shift, last, row, mask, function)
+    mask = load(context, MASKS) + function * (WORDS * 8)
+    slot = find(context, row, function)
     if load(slot, WORDS) != 0:
         return 0
-    key = keys + count * ((WORDS + 2) * 8)
+    key = load(context, KEYS) + count * ((WORDS + 2) * 8)
     store(key, 0, function)
     store(key, 1, slot)
     for j in range(WORDS):
@@ -542,7 +533,7 @@ def reserve_slot(
     return 1
 
 
-def insert_states(context: int) -> int:
+def insert_states(context: int) -> None:
     """Add unseen input states to the visited set, from number FIRST on, until the set is full.
 
     To hide memory latency, the loop works on three states at once. It prefetches the index entry
@@ -588,7 +579,6 @@ def insert_states(context: int) -> int:
         index += 1
     store(context, NEXT, max(first, index))
     store(context, LOG_COUNT, logged)
-    return 0
 
 
 def is_in_portion(hashed: int, portion: int, portion_shift: int) -> bool:
@@ -664,7 +654,7 @@ def copy_state(target: int, row: int) -> None:
         store(target, j, load(row, j))
 
 
-def check_states(context: int) -> int:
+def check_states(context: int) -> None:
     """Check a range of states against the cached results of the invariants and goals.
 
     Lists the cache misses, and the states that break an invariant or reach a goal. These states are
@@ -681,7 +671,6 @@ def check_states(context: int) -> int:
                 append_pair(context, HITS, HIT_COUNT, index + lowest_bit(hit), 0)
                 hit &= hit - 1
         index += size
-    return 0
 
 
 def count_state(context: int, entry: int) -> None:
@@ -690,31 +679,28 @@ def count_state(context: int, entry: int) -> None:
     store(tallies, function, load(tallies, function) + 1)
 
 
-def tally_misses(context: int) -> int:
+def tally_misses(context: int) -> None:
     """Add the cache misses that break an invariant or reach a goal to the counts of states.
 
     Call this once Python has filled in their results.
     """
-    rows, masks, table = load(context, ROWS), load(context, MASKS), load(context, TABLE)
-    shift, table_last = load(context, TABLE_SHIFT), load(context, TABLE_LAST)
+    rows = load(context, ROWS)
     for index in range(load(context, MISS_COUNT)):
         pair = load(context, MISSES) + index * 16
         row, function = rows + load(pair, 0) * (WORDS * 8), load(pair, 1)
-        slot = find(table, shift, table_last, row, masks + function * (WORDS * 8), function)
+        slot = find(context, row, function)
         entry = load(slot, WORDS)
         if has_outcomes(entry):
             count_state(context, entry)
-    return 0
 
 
-def distribute(context: int) -> int:
+def distribute(context: int) -> None:
     """Copy each state from index FIRST to LAST to the buffer for its half of the visited set."""
     rows, first, last = load(context, ROWS), load(context, FIRST), load(context, LAST)
     route_states(context, rows + first * (WORDS * 8), rows + last * (WORDS * 8))
-    return 0
 
 
-def reindex_states(context: int) -> int:
+def reindex_states(context: int) -> None:
     """Insert the visited states from index FIRST to LAST into a new hash index.
 
     States whose top hash bits differ from PORTION are left to another pass.
@@ -735,30 +721,26 @@ def reindex_states(context: int) -> int:
                 # An entry counts positions in the log from 1, because 0 means an empty entry.
                 store_half(seen, position, tag_of(hashed, seen_last) | (index + number + 1))
         index += size
-    return 0
 
 
-def rehash_cache(context: int) -> int:
+def rehash_cache(context: int) -> None:
     """Rehash the entries of an old result cache into a new one, dropping those with no result.
 
     ROWS holds the old cache's address, and LAST its number of slots.
     """
-    old, table = load(context, ROWS), load(context, TABLE)
-    shift, table_last = load(context, TABLE_SHIFT), load(context, TABLE_LAST)
-    masks = load(context, MASKS)
+    old = load(context, ROWS)
     for index in range(load(context, LAST)):
         slot = old + index * (SLOT * 8)
         entry = load(slot, WORDS)
         if entry != 0 and (entry & START_MASK) != PENDING:
             function = shifted(entry, FUNCTION_SHIFT) - 1
             # A slot begins with its key, so the old slot can stand in for a state with that key.
-            target = find(table, shift, table_last, slot, masks + function * (WORDS * 8), function)
+            target = find(context, slot, function)
             for j in range(WORDS + 1):
                 store(target, j, load(slot, j))
-    return 0
 
 
-def find_matches(context: int) -> int:
+def find_matches(context: int) -> None:
     """List in HITS the states from index FIRST to LAST that match a bit pattern.
 
     The arguments KEY and MASKS point to the pattern, and to the mask of the bits to compare.
@@ -769,29 +751,25 @@ def find_matches(context: int) -> int:
         if key_difference(key, row, mask) == 0:
             # In the list of hits only the state's index matters, so the function is given as 0.
             append_pair(context, HITS, HIT_COUNT, index, 0)
-    return 0
 
 
-def find_parents(context: int) -> int:
+def find_parents(context: int) -> None:
     """List each state that has a successor in a set of target states, to rebuild a trace.
 
     The targets are passed in place of the visited set. Successors are read only from the cache of
     outcomes, so the steps of these states must already be in it.
     """
-    rows, masks = load(context, ROWS), load(context, MASKS)
-    table, shift = load(context, TABLE), load(context, TABLE_SHIFT)
-    table_last, active = load(context, TABLE_LAST), load(context, ACTIVE)
+    rows, active = load(context, ROWS), load(context, ACTIVE)
     for index in range(load(context, FIRST), load(context, LAST)):
         row = rows + index * (WORDS * 8)
         leads = False
         for turn in range(load(context, ACTIVE_COUNT)):
             function = load(active, turn)
-            slot = find(table, shift, table_last, row, masks + function * (WORDS * 8), function)
+            slot = find(context, row, function)
             leads = leads or leads_to_target(context, row, load(slot, WORDS))
         if leads:
             # In the list of hits only the state's index matters, so the function is given as 0.
             append_pair(context, HITS, HIT_COUNT, index, 0)
-    return 0
 
 
 def leads_to_target(context: int, row: int, entry: int) -> bool:
@@ -815,7 +793,7 @@ def leads_to_target(context: int, row: int, entry: int) -> bool:
     return False
 
 
-def repack_states(context: int) -> int:
+def repack_states(context: int) -> None:
     """Repack states in a new bit layout, by copying each of their bit fields."""
     rows, last = load(context, ROWS), load(context, LAST)
     fields, count = load(context, FIELDS), load(context, FIELD_COUNT)
@@ -830,10 +808,9 @@ def repack_states(context: int) -> int:
             value = shifted(load(row, load(field, 0)), load(field, 1)) & load(field, 2)
             word = load(field, 3)
             store(target, word, load(target, word) | (value << load(field, 4)))
-    return 0
 
 
-def list_step_keys(context: int) -> int:
+def list_step_keys(context: int) -> None:
     """List the keys of single steps that must be evaluated before their groups can be cached.
 
     A group of steps shares one cache entry, which is built from the entries of its steps. The
@@ -841,13 +818,7 @@ def list_step_keys(context: int) -> int:
     then for the steps whose guards hold. It stops at a group whose keys might not fit into the
     list.
     """
-    table, masks = load(context, TABLE), load(context, MASKS)
-    shift, table_last = load(context, TABLE_SHIFT), load(context, TABLE_LAST)
-    members, keys, offset = (
-        load(context, MEMBERS),
-        load(context, KEYS),
-        load(context, FUNCTION_OFFSET),
-    )
+    members, offset = load(context, MEMBERS), load(context, FUNCTION_OFFSET)
     index, last, count = load(context, FIRST), load(context, IN_COUNT), load(context, KEY_COUNT)
     limit = min(load(context, KEY_ROOM), load(context, TABLE_LIMIT))
     while index < last:
@@ -860,27 +831,22 @@ def list_step_keys(context: int) -> int:
         for turn in range(size):
             function = load(members, first + turn)
             guard = function + load(context, GUARDS)
-            slot = find(table, shift, table_last, row, masks + guard * (WORDS * 8), guard)
+            slot = find(context, row, guard)
             # The first pass, with an offset, lists every guard. The second pass, with the offset 0,
             # lists each step whose guard holds.
             if offset != 0 or has_outcomes(load(slot, WORDS)):
-                count += reserve_slot(
-                    table, shift, table_last, row, masks, function + offset, keys, count
-                )
+                count += reserve_slot(context, row, function + offset, count)
         index += 1
     store(context, NEXT, index)
     store(context, KEY_COUNT, count)
-    return 0
 
 
-def compose_groups(context: int) -> int:
+def compose_groups(context: int) -> None:
     """Build the new cache entries of groups of steps, by joining the outcomes of their steps.
 
     The argument IN points to the keys of these entries. The loop stops at an entry whose outcomes
     do not fit into the reserved space.
     """
-    table, masks = load(context, TABLE), load(context, MASKS)
-    shift, table_last = load(context, TABLE_SHIFT), load(context, TABLE_LAST)
     members, outcomes = load(context, MEMBERS), load(context, OUTCOMES)
     index, last = load(context, FIRST), load(context, IN_COUNT)
     joined, most = load(context, JOINED_COUNT), load(context, MOST)
@@ -892,7 +858,7 @@ def compose_groups(context: int) -> int:
         count = 0
         for turn in range(size):
             function = load(members, first + turn)
-            slot = find(table, shift, table_last, row, masks + function * (WORDS * 8), function)
+            slot = find(context, row, function)
             entry = load(slot, WORDS)
             step_count = shifted(entry, COUNT_SHIFT) & COUNT_MASK
             if joined + count + step_count > load(context, JOINED_ROOM):
@@ -919,10 +885,9 @@ def compose_groups(context: int) -> int:
         index += 1
     store(context, NEXT, index)
     store(context, JOINED_COUNT, joined)
-    return 0
 
 
-def canonicalise(context: int) -> int:
+def canonicalise(context: int) -> None:
     """Replace each buffered successor by the canonical state of its symmetry class.
 
     That state goes to the output buffer that its own hash selects.
@@ -944,7 +909,6 @@ def canonicalise(context: int) -> int:
         store(context, CANONICAL + partition, load(context, OUT + partition))
         store(context, OUT + partition, filled)
         store(context, OUT_COUNT + partition, load(context, CANONICAL_COUNT + partition))
-    return 0
 
 
 def least_symmetric_state(context: int, row: int) -> int:
