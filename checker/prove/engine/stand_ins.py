@@ -366,6 +366,12 @@ class SymbolicLength:
 
     size: int
 
+    def _from_start(self, index: int | None, default: int) -> int:
+        """Resolve a missing or negative index as Python does for a tuple."""
+        if index is None:
+            return default
+        return index if index >= 0 else index + self.size
+
 
 class Blob(SymbolicLength, bytes):
     """A placeholder for bytes of which only the length matters."""

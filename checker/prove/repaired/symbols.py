@@ -265,19 +265,13 @@ class RunList(SymbolicLength):
     def __getitem__(self, part: slice | int) -> "RunList":
         if not isinstance(part, slice) or part.step is not None:
             raise NotSymbolicError("a log is indexed by something other than a plain slice")
-        low, high = self._absolute_index(part.start, 0), self._absolute_index(part.stop, self.size)
+        low, high = self._from_start(part.start, 0), self._from_start(part.stop, self.size)
         runs = []
         for run in self.runs:
             first, last = max(low, 0), min(high, run.count)
             runs += [_slice_run(run, first, last)] if first < last else []
             low, high = low - run.count, high - run.count
         return RunList(*runs)
-
-    def _absolute_index(self, index: int | None, default: int) -> int:
-        """Return a slice bound counted from the start; `default` if it is None."""
-        if index is None:
-            return default
-        return index if index >= 0 else index + self.size
 
 
 def runs_of(records: object) -> tuple[RecordRun, ...]:

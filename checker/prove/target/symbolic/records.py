@@ -125,12 +125,6 @@ class Run(SymbolicLength):
             low, high = low - piece.length, high - piece.length
         return type(self)(self.contents, *pieces)
 
-    def _from_start(self, index: int | None, default: int) -> int:
-        """Resolve a missing or negative index as Python does for a tuple."""
-        if index is None:
-            return default
-        return index if index >= 0 else index + self.size
-
     def __eq__(self, other: object) -> bool:
         """Allow only the comparison with itself, because the contents of records are unknown."""
         if other is not self:
