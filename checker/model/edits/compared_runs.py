@@ -174,7 +174,7 @@ class ComparingPlayer(Player):
         """Play the rest of the run at the speed of an ordinary one."""
         self.start, self._history = float("inf"), None
 
-    def _watch(self, played: Played) -> None:
+    def _watch(self, played: Played) -> None:  # noqa: C901 - it runs at every step, so it avoids calls
         """Compare the step that was just played with the recorded roles, and note the result."""
         if played.node is None:
             return
@@ -196,7 +196,9 @@ class ComparingPlayer(Player):
                 self._take_aim(played.node, step.before, step.event)
         if self.checks_every_message and self.has_differed and self.false_guarantee is None:
             # An edit may also leave a wrong state, from which unedited code sends a false message.
-            any(map(self._is_false, played.sent))
+            for sent in played.sent:
+                if self._is_false(sent):
+                    break
 
     def _take_aim(self, name: str, node: Node, event: Event) -> None:
         """Aim the faults at what an edited step reads, if it is the first after a turn."""
