@@ -69,7 +69,7 @@ def _changes_a_default() -> bool:
     from malachi_model.checker.versions.rule_edits import rule_edit  # noqa: PLC0415 - slow to import
 
     edit = rule_edit()
-    return edit is not None and bool(edit.declarations())
+    return edit is not None and bool(edit.declarations)
 
 
 def _replay_of(scope: Scope, trace: Trace) -> Replay:

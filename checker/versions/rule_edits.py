@@ -185,13 +185,9 @@ class RuleEdit:
             if name in self._old.definitions and (new := self._new.definitions.get(name))
         )
 
-    def declarations(self) -> list[Declaration]:
-        """Return the edits that count as a change even if no result of a run differs."""
-        return self._declarations
-
     @cached_property
-    def _declarations(self) -> list[Declaration]:
-        """The edits that runs might not show, such as those of a constant or a default value.
+    def declarations(self) -> list[Declaration]:
+        """The edits that count as a change even if no run differs, as of a constant or a default.
 
         If there is none, these are the unedited constants whose computed value has changed.
         """

@@ -190,10 +190,10 @@ def test_an_edited_constant_or_import_shows_in_its_users(before, after):
 def test_a_changed_default_is_a_difference_and_a_new_field_is_none_yet():
     before = "class Toy:\n    size: int = 1\n"
 
-    assert [it[1:] for it in toy_edit(before, before.replace("1", "2")).declarations()] == [
+    assert [it[1:] for it in toy_edit(before, before.replace("1", "2")).declarations] == [
         ("1", "2")
     ]
-    assert toy_edit(before, before + "    more: int = 0\n").declarations() == []
+    assert toy_edit(before, before + "    more: int = 0\n").declarations == []
 
 
 @pytest.mark.parametrize(
@@ -212,7 +212,7 @@ def test_a_changed_default_is_a_difference_and_a_new_field_is_none_yet():
     ],
 )
 def test_another_value_of_a_constant_or_a_default_is_a_difference(source, old, new):
-    assert toy_edit(source, source.replace(old, new)).declarations()
+    assert toy_edit(source, source.replace(old, new)).declarations
 
 
 @pytest.mark.parametrize(
@@ -228,7 +228,7 @@ def test_the_same_value_in_other_words_is_no_difference(before, after):
     edit = toy_edit(before, after)
 
     assert edit.edits
-    assert edit.declarations() == []
+    assert edit.declarations == []
 
 
 @pytest.mark.slow

@@ -20,7 +20,7 @@ from typing import NamedTuple
 
 from malachi_model.checker.model.edits.edit_reads import read_by
 from malachi_model.checker.model.edits.near_edit import Difference
-from malachi_model.checker.model.edits.step_differences import Result, Stepped, result_of
+from malachi_model.checker.model.edits.step_differences import Result, Stepped, result_of, roles_of
 from malachi_model.checker.model.target.invariants.message_checker import (
     RunHistory,
     each_message_keeps_its_guarantee,
@@ -36,7 +36,6 @@ from malachi_model.checker.model.target.simulator.actions import Action, Ask, En
 from malachi_model.checker.model.target.simulator.clients import Session, can_ask, session_after
 from malachi_model.checker.model.target.simulator.nodes import Event, Layout, Node, Roles
 from malachi_model.checker.model.target.simulator.transport import Played
-from malachi_model.checker.versions.rule_copies import RuleCopy
 from malachi_model.checker.versions.rule_edits import RuleEdit
 
 MOST_OF_A_KIND = 40
@@ -63,8 +62,8 @@ class Versions:
     """The recorded and the edited roles."""
 
     def __init__(self, edit: RuleEdit, roles: Roles) -> None:
-        self.edit, self.imported = edit, roles
-        self._recorded, self._current = _roles_in(edit.recorded), _roles_in(edit.current)
+        self.edit = edit
+        self._recorded, self._current = roles_of(edit.recorded), roles_of(edit.current)
         affected = {name: getattr(self._current, name) for name in affected_roles(edit)}
         self.is_client_edited = "client" in affected
         self.taken, self._is_all_probed = edit.taken, edit.is_all_probed
@@ -248,9 +247,3 @@ class ComparingPlayer(Player):
 def affected_roles(edit: RuleEdit) -> set[str]:
     """Return the names of the roles that may run edited code."""
     return {role.name for role in fields(Roles) if edit.affects(getattr(Roles(), role.name))}
-
-
-def _roles_in(rules: RuleCopy) -> Roles:
-    """Return the step functions of the four roles in one version of the rules."""
-    imported = {role.name: getattr(Roles(), role.name) for role in fields(Roles)}
-    return Roles(**{name: rules.counterpart(step) for name, step in imported.items()})

@@ -12,8 +12,9 @@ from typing import NamedTuple
 
 from malachi_model.checker.model.edits.near_edit import Difference
 from malachi_model.checker.model.target.playing.wording import NAMES, envelope_text, value_text
-from malachi_model.checker.model.target.simulator.nodes import Node
+from malachi_model.checker.model.target.simulator.nodes import Node, Roles
 from malachi_model.checker.support.differences import differences
+from malachi_model.checker.versions.rule_copies import RuleCopy
 from malachi_model.reference.target.messages import Message, Sends
 from malachi_model.reference.target.values import Address
 
@@ -30,6 +31,12 @@ class Stepped(NamedTuple):
 
 Result = Stepped | None
 """None if the role cannot take the step, as the recorded one cannot at a new kind of message."""
+
+
+def roles_of(rules: RuleCopy) -> Roles:
+    """Return the step functions of the four roles in one version of the rules."""
+    imported = {role.name: getattr(Roles(), role.name) for role in fields(Roles)}
+    return Roles(**{name: rules.counterpart(step) for name, step in imported.items()})
 
 
 def result_of(step: Callable[..., tuple[Node, Sends]], *arguments: object) -> Result:

@@ -56,6 +56,7 @@ from malachi_model.checker.model.target.simulator.actions import (
     Fire,
     LoseDisk,
     Restart,
+    segment_id_in,
 )
 from malachi_model.checker.model.target.simulator.nodes import Event, Node, Roles
 from malachi_model.checker.model.target.simulator.transport import Played
@@ -79,8 +80,6 @@ AFTER_STALE_NEWS = 12
 """How many edited steps of a run are tried again, after their node has got `stale_messages`."""
 RARE_FACTOR = 3
 """If no step of a run differs, so many times more of both are tried."""
-FIRST_STATES: tuple[Callable[..., Node], ...] = (vnode.first_state, store.blank)
-"""The rules that the network calls outside any step."""
 MOST_SUSPECTS = 2
 """How many brokers a repeated tick suspects at most: two can be the majority of a segment."""
 
@@ -164,23 +163,6 @@ class TargetWatcher:
         history = packed(last, max((place.at for place in places.values()), default=0))
         return seen._replace(places=list(places.values()), history=history)
 
-    def _places_in(self, trial: Trial, run: GuidedRun, *, is_rare: bool) -> Iterator[Place]:
-        """Yield the places of one run of a trial, from the point at which it left an earlier run.
-
-        `is_rare` says that no step has differed, in which case more events are tried.
-        """
-        player = run.player
-        if trial.follow_ups:
-            return _places_of_follow_up(player, run.shared)
-        turn = trial.turns[-1] if trial.turns else Turn(at=0, seed=trial.seed)
-        start = turn.at
-        dice = Random(turn.seed)  # noqa: S311 - it has to repeat
-        edited = {*player.compared, *player.edited_before}
-        factor = RARE_FACTOR if is_rare else 1
-        others = _other_events(player.played, edited, start, OTHER_EVENTS * factor, dice)
-        retried = _steps_to_retry(player, AFTER_STALE_NEWS * factor, dice)
-        return self._places(player, others, retried, start, dice)
-
     def _place_after_stale_news(
         self, player: ComparingPlayer, index: int, surroundings: "_Surroundings", dice: Random
     ) -> Iterator[Place]:
@@ -213,12 +195,13 @@ class TargetWatcher:
         """Return how the edit changes the initial state of a vnode or a store, if it does."""
         edit = self._edit
         edit.taken.clear()
-        names: tuple[Sequence[str], ...] = (
-            sorted(settings.tokens),
-            [disk.broker for disk in settings.first_disks],
-        )
-        for rule, names_of_role in zip(FIRST_STATES, names, strict=True):
-            for name in names_of_role:
+        # The network calls these rules outside any step.
+        formed: dict[Callable[..., Node], Sequence[str]] = {
+            vnode.first_state: sorted(settings.tokens),
+            store.blank: [disk.broker for disk in settings.first_disks],
+        }
+        for rule, names in formed.items():
+            for name in names:
                 before, after = (
                     result_of(_formed, rules.counterpart(rule), settings, name)
                     for rules in (edit.recorded, edit.current)
@@ -227,19 +210,22 @@ class TargetWatcher:
                     return difference_of(f"{name} is formed", name, before, after)
         return None
 
-    def _places(
-        self,
-        player: ComparingPlayer,
-        others: dict[int, list[Played]],
-        retried: Counter[int],
-        start: int,
-        dice: Random,
-    ) -> Iterator[Place]:
-        """Yield the places of a run from step `start` on, and those that are one event away.
+    def _places_in(self, trial: Trial, run: GuidedRun, *, is_rare: bool) -> Iterator[Place]:
+        """Yield the places of a run after its last turn, and those that are one event away.
 
-        Both tables are keyed by the index of a step. `others` has the earlier events to try after
-        that step, and `retried` says how often to repeat the step after stale news.
+        `is_rare` says that no step has differed, in which case more events are tried.
         """
+        player = run.player
+        if trial.follow_ups:
+            yield from _places_of_follow_up(player, run.shared)
+            return
+        turn = trial.turns[-1] if trial.turns else Turn(at=0, seed=trial.seed)
+        start = turn.at
+        dice = Random(turn.seed)  # noqa: S311 - it has to repeat
+        edited = {*player.compared, *player.edited_before}
+        factor = RARE_FACTOR if is_rare else 1
+        others = _other_events(player.played, edited, start, OTHER_EVENTS * factor, dice)
+        retried = _steps_to_retry(player, AFTER_STALE_NEWS * factor, dice)
         surroundings = _Surroundings()
         for index, played in enumerate(player.played):
             if played.step is None or played.node is None:
@@ -450,8 +436,8 @@ def _once_more(earlier: Played, latest: Event, dice: Random) -> tuple[Action, Ev
     action, event = earlier.action, earlier.step.event
     assert isinstance(event, Delivery | Tick)
     now = getattr(latest, "now", event.now)
-    if isinstance(action, Deliver) and isinstance(event, Delivery):
-        return Deliver(action.id, is_old=True), Delivery(event.sender, event.message, now)
+    if isinstance(event, Delivery):
+        return once_more(earlier), Delivery(event.sender, event.message, now)
     assert isinstance(action, Fire)
     disks = dice.choices(
         earlier.step.before.settings.first_disks, k=dice.randrange(MOST_SUSPECTS + 1)
@@ -481,8 +467,4 @@ def _cause_of(event: Event) -> str:
 
 def _segment_in(subject: Event | Message) -> SegmentId | None:
     """Return the segment that an event or a message is about, if it names one."""
-    cause = getattr(subject, "message", subject)
-    # A message carries either a segment's whole metadata, or only its id.
-    segment = getattr(cause, "segment", None)
-    found = getattr(segment, "id", None) or getattr(cause, "segment_id", None)
-    return found if isinstance(found, SegmentId) else None
+    return segment_id_in(getattr(subject, "message", subject))

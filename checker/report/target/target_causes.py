@@ -7,7 +7,7 @@ state and the same event, and the step has mattered if the two results differ.
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass, fields
+from dataclasses import dataclass
 
 from malachi_model.checker.model.edits.step_differences import (
     Result,
@@ -15,6 +15,7 @@ from malachi_model.checker.model.edits.step_differences import (
     difference_of,
     kind_of_difference,
     result_of,
+    roles_of,
 )
 from malachi_model.checker.model.target.random.random_runs import Run
 from malachi_model.checker.model.target.random.simplifying import variant_of
@@ -25,7 +26,6 @@ from malachi_model.checker.model.target.simulator.transport import Network, Play
 from malachi_model.checker.report.common.edited_code import Ran, edited_code_lines, noting_lines
 from malachi_model.checker.report.common.story_parts import DEFECT, EDIT, Mark, Words
 from malachi_model.checker.support.errors import ModelError
-from malachi_model.checker.versions.rule_copies import RuleCopy
 from malachi_model.checker.versions.rule_edits import RuleEdit, rule_edit
 
 
@@ -45,20 +45,14 @@ class Cause:
         """Return how a step differs, or None if the correct role does the same."""
         if played.node is None or played.before is None:
             return None
+        step = played.step
         # A node that has taken no step has stopped, and keeps only its durable fields.
-        if played.step is None:
-            actual = Stepped(crashed(played.before), ())
-        else:
-            actual = Stepped(played.step.after, tuple(played.step.sends))
-        return _mark_between(played, self._correct_result(played, played.before), actual)
-
-    def _correct_result(self, played: Played, before: Node) -> Result:
-        """Return what the correct role does with the same state and the same event."""
-        if played.step is None:
-            return Stepped(self._crashed(before), ())
-        is_crash = isinstance(played.action, Restart)
-        given = self._crashed(before) if is_crash else played.step.before
-        return result_of(self.correct.step, given, played.step.event)
+        if step is None:
+            kept = Stepped(self._crashed(played.before), ())
+            return _mark_between(played, kept, Stepped(crashed(played.before), ()))
+        given = self._crashed(played.before) if isinstance(played.action, Restart) else step.before
+        correct = result_of(self.correct.step, given, step.event)
+        return _mark_between(played, correct, Stepped(step.after, tuple(step.sends)))
 
     def _crashed(self, node: Node) -> Node:
         """Return what a crash left of a node before the edit, which may have changed `DURABLE`."""
@@ -74,7 +68,7 @@ class Cause:
         if self.edit is None:
             return []
         ran = Ran(set(), set())
-        for roles, places in ((self.correct, ran.old), (_roles_in(self.edit.current), ran.new)):
+        for roles, places in ((self.correct, ran.old), (roles_of(self.edit.current), ran.new)):
             with noting_lines(places):
                 for step in (each.step for each in steps if each.step is not None):
                     result_of(roles.step, step.before, step.event)
@@ -135,9 +129,4 @@ def cause_of(run: Run) -> Cause | None:
     edit = rule_edit()
     if edit is None:
         return None
-    return Cause(EDIT, _roles_in(edit.recorded), edit)
-
-
-def _roles_in(rules: RuleCopy) -> Roles:
-    """Return the roles' step functions as one version of the rules has them."""
-    return Roles(**{it.name: rules.counterpart(getattr(Roles(), it.name)) for it in fields(Roles)})
+    return Cause(EDIT, roles_of(edit.recorded), edit)

@@ -30,7 +30,7 @@ class Envelope(NamedTuple):
     message: Message
 
 
-def segment_id_in(message: Message | None) -> SegmentId | None:
+def segment_id_in(message: object) -> SegmentId | None:
     """Return the segment that a message is about. It has either the whole segment, or its id."""
     subject = getattr(message, "segment_id", None) or getattr(message, "segment", None)
     subject = getattr(subject, "id", subject)
