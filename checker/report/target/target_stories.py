@@ -145,16 +145,12 @@ def story_lines(run: Run, harm: str, cause: Cause | None, origin: str = "") -> l
     if len(steps) > LONG_RUN:
         lines += ["At the end:", *(f"  {line}" for line in _final_state(run, harm))]
     # A feature that fails to act does what the old code did, so that no step is marked.
-    marked = [told.played for told in _shown(steps)]
+    marked = [told.played for told in steps if told.is_mark_in_full]
     if cause is not None and (code := cause.code_lines(marked or run.player.played)):
         where = "the marked steps" if marked else "any step"
         lines += ["", f"The edited lines that ran in {where} (- before, + after the edit):"]
         lines += (f"  {line}" for line in code)
     return [printable(line) for line in lines]
-
-
-def _shown(steps: Sequence[StoryStep]) -> list[StoryStep]:
-    return [told for told in steps if told.is_mark_in_full]
 
 
 def _call_at_stake(run: Run, harm: str) -> Call | None:
@@ -201,13 +197,11 @@ def _client_sentences(
 
 
 def _call_text(call: Call) -> str:
-    asked = f"asked to {wording.operation_text(call.operation)}"
+    asked = f"asked to {wording.operation_text(call.operation)} ({request_name(call.request)})"
     if call.result is None:
         # Most runs end before the reply is due. Where its absence is the harm, the harm says so.
-        return f"{asked} ({request_name(call.request)})"
-    return (
-        f'{asked} ({request_name(call.request)}), and was told "{wording.result_text(call.result)}"'
-    )
+        return asked
+    return f'{asked}, and was told "{wording.result_text(call.result)}"'
 
 
 def _last_call_about(run: Run, harm: str) -> Call | None:
@@ -241,12 +235,10 @@ def _cause_sentences(
     drops = (it.played.action for it in steps if it.in_round)
     if links := sorted({f"{it.id.sender} -> {it.id.to}" for it in drops if isinstance(it, Drop)}):
         yield f"After the other faults have ended, messages are still lost on {listed(links)}."
-    if cause is None:
+    marked = [told for told in steps if told.is_mark_in_full]
+    if cause is None or not marked:
         return
     name, verb = cause.words.name, cause.words.verb
-    marked = _shown(steps)
-    if not marked:
-        return
     # A node's own state is invisible to the others, until it changes what the node sends.
     told = next((it for it in marked if it.mark and it.mark.changes_messages), marked[0])
     event = told.played.message
@@ -259,10 +251,9 @@ def _cause_sentences(
         yield f"of {told.place}, where {does}."
     if call is not None and (other := cause.run_without(run)) is not None and not other.broken:
         right = other.player.truth.calls.get(call.request)
-        is_same_request = right is not None and right.operation == call.operation
-        if right is not None and is_same_request and right.result not in (None, call.result):
-            assert right.result is not None
-            told_instead = f'the client is told "{wording.result_text(right.result)}"'
+        result = right.result if right and right.operation == call.operation else None
+        if result is not None and result != call.result:
+            told_instead = f'the client is told "{wording.result_text(result)}"'
             yield f"With {cause.words.correct}, {told_instead}."
 
 

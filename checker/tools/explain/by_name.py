@@ -2,8 +2,9 @@
 with what the prover says of it.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from functools import cache
+from typing import Any
 
 from malachi_model.checker.model.malachi.counterexamples.catalogue import (
     COUNTEREXAMPLES,
@@ -49,13 +50,16 @@ def explanation_of(name: str) -> explanations.Explanation | None:
     return None
 
 
+def ids_and_titles(catalogue: Iterable[Any]) -> Iterator[str]:
+    """Yield both names of each entry, such as `D09` and `SEAL-KEEPS-MAX`."""
+    return (name for each in catalogue for name in (each.name, each.title))
+
+
 def known_names() -> Iterator[str]:
     """Yield the names and titles of all defects and known counterexamples,
     then the names of invariants.
     """
-    for each in DEFECTS + COUNTEREXAMPLES:
-        yield each.name
-        yield each.title
+    yield from ids_and_titles(DEFECTS + COUNTEREXAMPLES)
     yield from searched_invariants()
     yield from proved_only_invariants()
 

@@ -57,7 +57,7 @@ from malachi_model.checker.report.target.target_defects import TargetResult, pla
 from malachi_model.checker.report.target.target_runs import script_lines
 from malachi_model.checker.report.target.target_stories import counterexample_lines
 from malachi_model.checker.support.wording import counted
-from malachi_model.checker.tools.explain.by_name import invariants_of_spec_rule
+from malachi_model.checker.tools.explain.by_name import ids_and_titles, invariants_of_spec_rule
 from malachi_model.checker.tools.explorer.stepping.lessons import all_lessons
 from malachi_model.checker.tools.traceability import broker_map
 from malachi_model.checker.tools.traceability.properties import checks_by_property
@@ -142,12 +142,6 @@ def describe_spec_rule(name: str) -> Facts:
 
 
 TARGET_DEFECT = "defect of the target"
-
-
-def target_defect_names() -> Iterator[str]:
-    """Yield the ids and titles of the defects of the target protocol."""
-    for each in TARGET_DEFECTS:
-        yield from (each.name, each.title)
 
 
 def describe_target_defect(name: str) -> Facts:
@@ -316,8 +310,7 @@ def describe_level(name: str) -> Facts:
 
 def faulty_broker_names() -> Iterator[str]:
     """Yield the ids and titles of the defective frontends, except those that also name a defect."""
-    names = (name for each in FAULTY_BROKERS for name in (each.name, each.title))
-    return (name for name in names if defect_named(name) is None)
+    return (name for name in ids_and_titles(FAULTY_BROKERS) if defect_named(name) is None)
 
 
 def describe_broker(name: str) -> Facts:
@@ -356,12 +349,8 @@ def describe_log_check(name: str) -> Facts:
 def describe_event(name: str) -> Facts:
     """Describe an event of a store or of the control plane in an event log."""
     yield "logged by", "the control plane" if KIND_OF[name] == "command" else "a store"
-    yield (
-        "checks",
-        ", ".join(
-            invariant for invariant, each in INVARIANTS.items() if KIND_OF[name] in each.kinds
-        ),
-    )
+    checks = (check for check, each in INVARIANTS.items() if KIND_OF[name] in each.kinds)
+    yield "checks", ", ".join(checks)
     yield "its fields", "malachi-model schema events"
 
 
@@ -493,12 +482,8 @@ OTHERS = (
     Catalogue(
         "remedy", lambda: (it.name + REMEDY for it in COUNTEREXAMPLES if it.remedy), describe_remedy
     ),
-    Catalogue(
-        "assumption",
-        lambda: (n for it in ASSUMPTIONS for n in (it.name, it.title)),
-        describe_assumption,
-    ),
-    Catalogue(TARGET_DEFECT, target_defect_names, describe_target_defect),
+    Catalogue("assumption", lambda: ids_and_titles(ASSUMPTIONS), describe_assumption),
+    Catalogue(TARGET_DEFECT, lambda: ids_and_titles(TARGET_DEFECTS), describe_target_defect),
     Catalogue("scope", lambda: (each.name for each in ALL_SCOPES), describe_scope, scope_named),
     Catalogue("chapter", lambda: PAGES, describe_chapter),
     Catalogue("lesson", all_lessons, describe_lesson),

@@ -286,7 +286,7 @@ def message_text(message: m.Message) -> str:
     content = _content(message)
     # The fields that `content` does not put in words are printed with their raw values.
     raw_fields = [it.name for it in fields(message)] if content is None else _added_fields(message)
-    parts = [content, *(f"{name} {value_text(getattr(message, name))}" for name in raw_fields)]
+    parts = [content, *_field_texts(message, raw_fields)]
     return printable(f"{type(message).__name__} {', '.join(filter(None, parts))}".rstrip())
 
 

@@ -210,13 +210,9 @@ def _invariant_of(breaker: Defect | KnownCounterexample, name: str) -> KnownInva
 
 def _known_invariant(invariant: Law | StepLaw | ProgressGoal) -> KnownInvariant:
     """Convert an invariant or a progress goal of a model to a `KnownInvariant`."""
-    at = None if citations.place_of_invariant(invariant.name) else place_of(predicate_of(invariant))
+    predicate = invariant.reached if isinstance(invariant, ProgressGoal) else invariant.holds
+    at = None if citations.place_of_invariant(invariant.name) else place_of(predicate)
     return KnownInvariant(invariant.name, invariant.clause, invariant.sentence, at)
-
-
-def predicate_of(invariant: Law | StepLaw | ProgressGoal) -> Callable[..., object]:
-    """Return the predicate of an invariant or of a progress goal."""
-    return invariant.reached if isinstance(invariant, ProgressGoal) else invariant.holds
 
 
 def replacement_places(defect: Defect) -> Iterator[SourcePlace]:

@@ -80,8 +80,7 @@ class RunStory:
                 yield f"{_capitalised(phrase)} (step {number})."
             return
         if harm.startswith(NO_HARM):  # which would read as good news at the start
-            yield from self._harm_sentences("")
-            return
+            harm = ""
         if harm:
             yield _capitalised(harm)
         symptom = SYMPTOMS.get(invariant.name, "")

@@ -6,7 +6,7 @@ mattered if the results differ. In an audit, each of its acts is compared by its
 
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, nullcontext, suppress
+from contextlib import nullcontext, suppress
 from dataclasses import dataclass, replace
 from difflib import SequenceMatcher
 from functools import partial
@@ -56,10 +56,6 @@ class Change:
     """Builds the correct model, while the edits are undone."""
     edits: Sequence[Edit] = ()
     is_target: bool = False
-
-    def undone(self) -> AbstractContextManager[object]:
-        """Return a context in which the edited functions have their old code."""
-        return old_functions(self.edits) if self.edits else nullcontext()
 
 
 def defect_in(scope: Scope) -> Change:
@@ -143,7 +139,7 @@ def _correct_results(actions: Sequence[Action], change: Change) -> list[Result]:
     """Take the actions with the correct rules, up to the first that they cannot take."""
     results: list[Result] = []
     # The old code may not run with the other edits, such as a renamed field.
-    with suppress(Exception), change.undone():
+    with suppress(Exception), old_functions(change.edits) if change.edits else nullcontext():
         model = change.build()
         results.extend(action.take(model) for action in actions)
     return results

@@ -68,11 +68,9 @@ def lost_requests(player: Player) -> list[RequestId]:
 def wrongly_answered(player: Player) -> list[RequestId]:
     """Return the request whose reply has violated an invariant, if that is how the run ended."""
     invariants = {invariant_named(violation.invariant) for violation in player.violations}
-    if invariants.isdisjoint(answer_invariants.ANSWER_INVARIANTS):
-        return []
-    calls = _answered_calls(player)
-    # Of several replies in one step, the invariants tell the wrong ones.
     checks = invariants.intersection(answer_invariants.ANSWER_INVARIANTS)
+    calls = _answered_calls(player) if checks else []
+    # Of several replies in one step, the invariants tell the wrong ones.
     return [it.request for it in calls if any(check(player.truth, it) for check in checks)]
 
 

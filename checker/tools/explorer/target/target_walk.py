@@ -8,7 +8,6 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import lru_cache
 from itertools import combinations, count
-from typing import NamedTuple
 
 from malachi_model.checker.model.cases import target_cases
 from malachi_model.checker.model.cases.case_files import StepError, case_to_toml, parse
@@ -163,13 +162,6 @@ def roles_named(rule: str, revision: int = LATEST) -> tuple[Roles, str]:
     return roles, f"{defect.name}: {defect.change}"
 
 
-class Offer(NamedTuple):
-    """A step that the user can take, under its heading."""
-
-    group: str
-    step: Step
-
-
 class TargetWalk:
     """Takes the steps of one run, under one set of roles."""
 
@@ -265,7 +257,7 @@ class TargetWalk:
 
     def _linkable_steps(self) -> Iterator[Step]:
         """Yield the steps that a user can choose, and the one that the workload may take."""
-        yield from (offer.step for offer in self.offers())
+        yield from (step for _, step in self.offers())
         is_working = self.subject.has_workload and not self.player.violations
         if is_working and (request := target_sandbox.next_request(self.player)) is not None:
             yield request
@@ -312,20 +304,20 @@ class TargetWalk:
         left = self.subject.recorded[len(self.tokens) : len(self.tokens) + 1]
         return left[0] if is_followed and left else None
 
-    def offers(self) -> Iterator[Offer]:
-        """Yield the steps that a user can choose."""
+    def offers(self) -> Iterator[tuple[str, Step]]:
+        """Yield the steps that a user can choose, each after its heading."""
         player = self.player
         if player.violations or self.is_midway:
             return
-        yield from (Offer(MESSAGES, actions.Deliver(each)) for each in player.network.in_flight)
+        yield from ((MESSAGES, actions.Deliver(each)) for each in player.network.in_flight)
         reserved = target_sandbox.WORKING_CLIENTS if self.subject.has_workload else ()
         request = _next_request(player, reserved)
         for frontend in player.network.layout.frontends:
             for operation in _operations(player, request):
-                yield Offer(f"Requests at {frontend}", actions.Ask(request, frontend, operation))
-        yield from (Offer(TIMERS, step) for step in _timers(player))
-        yield from (Offer(FAULTS, step) for step in _faults(player))
-        yield from (Offer(FAULTS, step) for step in _old_messages(player))
+                yield f"Requests at {frontend}", actions.Ask(request, frontend, operation)
+        yield from ((TIMERS, step) for step in _timers(player))
+        yield from ((FAULTS, step) for step in _faults(player))
+        yield from ((FAULTS, step) for step in _old_messages(player))
 
 
 def token_of(step: Step) -> str:
