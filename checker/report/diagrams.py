@@ -329,10 +329,6 @@ text { fill: currentColor; font-family: sans-serif; }
 </style>"""
 
 
-class NoRendererError(CommandError):
-    """Raised when no graph layout program is available; the message says what is missing."""
-
-
 def render_svg(drawing: GraphDrawing, programs: tuple[str, ...] = PROGRAMS) -> str:
     """Render a drawing as SVG with its title and description; raise if no renderer is installed."""
     for program in programs:
@@ -344,7 +340,7 @@ def render_svg(drawing: GraphDrawing, programs: tuple[str, ...] = PROGRAMS) -> s
             continue
         assert found.returncode == 0, f"{drawing.name} is DOT: {found.stderr}"
         return style_svg(found.stdout, drawing)
-    raise NoRendererError(
+    raise CommandError(
         "pictures cannot be laid out: neither graphviz-pure nor dot is found; install the wheel "
         "graphviz-pure, or Graphviz"
     )

@@ -28,6 +28,7 @@ from typing import Literal
 
 from malachi_model.checker.support.exits import Exit, worst
 from malachi_model.checker.support.output import is_terminal, say
+from malachi_model.checker.support.values import grouped
 from malachi_model.checker.support.wording import counted, cut_middle, listed, printable, wrapped
 
 Verdict = Literal["PASS", "FAIL", "UNDECIDED"]
@@ -227,10 +228,7 @@ def _untested_reasons(items: Sequence[Item]) -> dict[str, str]:
 
 
 def _names_by_reason(untested: Mapping[str, str]) -> list[tuple[str, list[str]]]:
-    groups: dict[str, list[str]] = {}
-    for name, reason in untested.items():
-        groups.setdefault(reason, []).append(name)
-    return list(groups.items())
+    return list(grouped((reason, name) for name, reason in untested.items()).items())
 
 
 def _some_names_with_reasons(untested: Mapping[str, str]) -> str:

@@ -14,7 +14,6 @@ from malachi_model.checker.model.malachi.bugs.bugs import RANKED_PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.bugs.today import status_of
 from malachi_model.checker.report.diagrams import (
     GraphDrawing,
-    NoRendererError,
     draw_arrows,
     draw_split_and_merge,
     drawings,
@@ -26,6 +25,7 @@ from malachi_model.checker.report.malachi.runs.sequence_diagrams import (
     sequence_svg,
 )
 from malachi_model.checker.report.malachi.runs.shown_steps import Message, ShownStep
+from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.tools.explain.by_name import explanation_of
 from testbed import screenshots
 
@@ -188,7 +188,7 @@ def test_a_picture_follows_the_light_or_dark_colour_scheme() -> None:
 
 
 def test_without_a_renderer_it_is_said_what_is_missing(golden) -> None:
-    with golden.raises("draw", NoRendererError):
+    with golden.raises("draw", CommandError):
         render_svg(draw_arrows("few", "Few", {("a", "b"): "go"}), ("no-such-program",))
 
 

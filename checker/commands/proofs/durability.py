@@ -11,7 +11,7 @@ from malachi_model.checker.prove.repaired.needed_repairs import NEEDED, missing_
 from malachi_model.checker.prove.repaired.proof import functions_of_reference
 from malachi_model.checker.support.output import say
 from malachi_model.checker.support.verdicts import Conclusion
-from malachi_model.checker.support.wording import counted
+from malachi_model.checker.support.wording import counted, listed
 from malachi_model.spec.premises import in_words
 
 Refuted = Sequence[tuple[str, Mapping[str, Any]]]
@@ -116,7 +116,7 @@ def print_failures(refuted: Refuted, repairs: Sequence[str], *, shows_all: bool)
         print_wrapped(
             f"KNOWN BUG {each['hole']} ({counterexample}), repaired by {closed};"
             " the proof fails where"
-            f" {_join_with_or(each['steps'])}"
+            f" {listed(each['steps'], 'or')}"
         )
     if bugs:
         say("`malachi-model findings NAME` shows a counterexample")
@@ -130,11 +130,6 @@ def print_failures(refuted: Refuted, repairs: Sequence[str], *, shows_all: bool)
             for line in (*shown["before"], "; ".join(shown["changes"])):
                 if line:
                     print_wrapped(f"  {line}", "    ")
-
-
-def _join_with_or(steps: Sequence[str]) -> str:
-    """Join names as `a, b or c`."""
-    return " or ".join(filter(None, (", ".join(steps[:-1]), steps[-1])))
 
 
 def _group_by_module(names: Iterable[str]) -> dict[str, list[str]]:

@@ -21,6 +21,7 @@ from malachi_model.checker.model.malachi.calls.environment import MODES
 from malachi_model.checker.model.malachi.calls.recording_codecs import HELD, LISTED
 from malachi_model.checker.model.malachi.calls.repairs import repairs_in_header
 from malachi_model.checker.support.inputs import UnreadableError, files_below, read_json_lines
+from malachi_model.checker.support.values import json_scalars
 from malachi_model.checker.support.wording import printable
 from malachi_model.reference.vnodes import RING_BITS
 from malachi_model.spec.vocabulary import PolicyName, TopicPolicy, VnodeId
@@ -224,21 +225,8 @@ def parse_call(term: dict[str, Term], due: int, line: int, flags: int) -> CallLi
         if "authority" in term
         else None,
         store=items(term["store"], "store") if "store" in term else None,
-        has_flags=flags > 0 and flags > count_booleans(args),
+        has_flags=flags > 0 and flags > sum(isinstance(it, bool) for it in json_scalars(args)),
     )
-
-
-def count_booleans(term: Term) -> int:
-    """Count the booleans in a JSON value, at any depth."""
-    match term:
-        case bool():
-            return 1
-        case list():
-            return sum(count_booleans(one) for one in term)
-        case dict():
-            return sum(count_booleans(one) for one in term.values())
-        case _:
-            return 0
 
 
 def parse_effect(term: Term, at: int) -> dict[str, Term]:

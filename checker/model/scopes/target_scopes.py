@@ -9,6 +9,7 @@ from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.target.scopes.bounds import Bounds, LineError
 from malachi_model.checker.model.target.scopes.target_settings import network_table
 from malachi_model.checker.search.model import Model, Parts
+from malachi_model.checker.support.values import with_tuples
 
 
 def target_scope(name: str, entries: Mapping[str, Mapping[str, Any]]) -> Scope:
@@ -29,12 +30,7 @@ def target_scope(name: str, entries: Mapping[str, Mapping[str, Any]]) -> Scope:
 
 def bounds_of(name: str, entries: Mapping[str, Mapping[str, Any]]) -> Bounds:
     """Return the bounds in an entry's table `network`, with those of the entry that it is like."""
-    table = network_table(name, entries)
-    settings: dict[str, Any] = {
-        key: tuple(value) if isinstance(value, list) else value for key, value in table.items()
-    }
-    settings["goals"] = {goal: tuple(lines) for goal, lines in table.get("goals", {}).items()}
-    return Bounds(**settings)
+    return Bounds(**with_tuples(network_table(name, entries)))
 
 
 def target_model(name: str, bounds: Bounds, *, is_own: bool = False) -> Model:

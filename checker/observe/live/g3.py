@@ -23,6 +23,7 @@ from malachi_model.checker.observe.live.frames import ApiKey, Fields, Start
 from malachi_model.checker.observe.live.history_recorder import HistoryRecorder, history_records
 from malachi_model.checker.observe.live.positions import BEGINNING, decode_token
 from malachi_model.checker.observe.live.waiting_calls import STUCK_SECONDS
+from malachi_model.checker.support.values import grouped
 from malachi_model.reference.hashing import position_of
 
 ALIVE = ACTIVE = 0
@@ -171,9 +172,7 @@ class G3(clients.TopicClient):
     async def produce(self, name: str, records: Sequence[Fields]) -> None:
         """Group the records by range, and send one append to each of these ranges."""
         routes = await self.get_routes()
-        batches: dict[Route, list[Fields]] = {}
-        for each in records:
-            batches.setdefault(routes.route_for(each["key"]), []).append(each)
+        batches = grouped((routes.route_for(each["key"]), each) for each in records)
         for route, batch in batches.items():
             node = route.primary or self.nodes.next_node()
             if self.is_skipped(route) and not node.calls.claim_probe():

@@ -6,13 +6,11 @@ symbolic integers. If it finds none, the state may be unreachable. The known inv
 the state are then named.
 """
 
-import tomllib
 from collections import ChainMap, Counter
 from collections.abc import Collection, Hashable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
-from importlib.resources import files
 from typing import NamedTuple
 
 from malachi_model.checker.model.malachi.calls.rules import REFERENCE, Rules, with_changes
@@ -29,6 +27,7 @@ from malachi_model.checker.prove.engine.integers import NotSymbolicError
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.search.model import Law, Model, Parts, Step, StepLaw
 from malachi_model.checker.search.report import Limits, Trace
+from malachi_model.checker.support.inputs import shipped_toml
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.producing import encoded_size
 from malachi_model.spec.premises import in_words
@@ -68,9 +67,7 @@ class Refutation(NamedTuple):
     """The number of segments that is enough to catch the defect."""
 
 
-_DATA = tomllib.loads(
-    files("malachi_model.checker.prove.documented").joinpath("refuted.toml").read_text("utf-8")
-)
+_DATA = shipped_toml("malachi_model.checker.prove.documented", "refuted.toml")
 REFUTED = {name: Refutation(*where) for name, where in _DATA["steps"].items()}
 REFUTED_OF_PAGES = {name: Refutation(*where) for name, where in _DATA["pages"].items()}
 KNOWN: Mapping[str, Refutation] = ChainMap(REFUTED, REFUTED_OF_PAGES)

@@ -51,19 +51,15 @@ Cited = Mapping[str, tuple[SourcePlace, ...]]
 """Maps each rule id to the source locations that cite it, ordered by module."""
 
 
-class NoCheckoutError(CommandError):
-    """Raised when the tests are needed but this is an installed package, not a checkout."""
-
-
 def is_checkout(root: Path = ROOT) -> bool:
     """Return whether `root` is a source checkout, which also contains the tests."""
     return (root / "tests" / "conftest.py").is_file()
 
 
 def require_checkout(what: str, root: Path = ROOT) -> None:
-    """Raise NoCheckoutError, naming `what`, unless `root` is a source checkout."""
+    """Raise CommandError, naming `what`, unless `root` is a source checkout."""
     if not is_checkout(root):
-        raise NoCheckoutError(f"{what} needs a checkout: there are no tests in {root}")
+        raise CommandError(f"{what} needs a checkout: there are no tests in {root}")
 
 
 @cache

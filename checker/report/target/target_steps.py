@@ -36,6 +36,7 @@ from malachi_model.checker.model.target.simulator.nodes import Node, crashed
 from malachi_model.checker.model.target.simulator.transport import Played
 from malachi_model.checker.report.common.story_parts import Mark, mark_lines
 from malachi_model.checker.report.target.target_causes import Cause
+from malachi_model.checker.support.values import grouped
 from malachi_model.checker.support.wording import counted, listed
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target.store import Store
@@ -222,10 +223,7 @@ def _note_unfinished(run: Run, steps: Sequence[StoryStep]) -> None:
 
 def _choose_marks(steps: Sequence[StoryStep]) -> None:
     """Choose the marks to print in full: a few of each kind, and `MOST_MARKS` at most."""
-    kinds: dict[Hashable, list[StoryStep]] = {}
-    for told in steps:
-        if told.mark is not None:
-            kinds.setdefault(told.mark.kind, []).append(told)
+    kinds = grouped((told.mark.kind, told) for told in steps if told.mark is not None)
     for alike in kinds.values():
         alike[0].alike = len(alike) - 1
         # In a phase without faults, the later ones mostly repeat the first.

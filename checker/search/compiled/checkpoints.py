@@ -29,6 +29,7 @@ from malachi_model.checker.search.compiled.layout import BitLayout
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.support.differences import as_compound, shown
 from malachi_model.checker.support.errors import CheckpointError
+from malachi_model.checker.support.values import with_tuples
 
 DEEPEST = 6
 """When a model is hashed, values captured by closures are followed at most this deep."""
@@ -308,12 +309,8 @@ def read_checkpoint(folder: Path, model: Model, *, is_reduced: bool) -> Checkpoi
             f"{folder} was written {'without' if is_reduced else 'with'} symmetry reduction,"
             " so this search cannot resume from it; remove it to start again"
         )
-    layout = BitLayout(
-        **{name: _as_tuples(value) for name, value in content_fields.pop("layout").items()}
-    )
-    return Checkpoint(
-        layout=layout, **{name: _as_tuples(value) for name, value in content_fields.items()}
-    )
+    layout = BitLayout(**with_tuples(content_fields.pop("layout")))
+    return Checkpoint(layout=layout, **with_tuples(content_fields))
 
 
 def read_rows(folder: Path, state: Checkpoint, partition: int) -> bytes:
@@ -345,8 +342,3 @@ def _read_verified(path: Path, size: int, checksum: int) -> bytes:
 def _damage_error(path: Path) -> CheckpointError:
     """Return the error for a checkpoint file that does not match its checksum."""
     return CheckpointError(f"{path} is damaged; remove the folder to start again")
-
-
-def _as_tuples(value: Any) -> Any:  # noqa: ANN401 - what JSON holds
-    """Turn the lists in a value that was read from JSON back into tuples, at every depth."""
-    return tuple(map(_as_tuples, value)) if isinstance(value, list) else value

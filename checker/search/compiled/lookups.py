@@ -35,6 +35,7 @@ from malachi_model.checker.search.compiled.repacking import Repacking, fields_be
 from malachi_model.checker.search.evaluation import Evaluation
 from malachi_model.checker.search.tables import Row, Tables, Update, ids_of, key_of
 from malachi_model.checker.support.errors import ModelError
+from malachi_model.checker.support.values import grouped
 
 Words = Sequence[int]
 """A packed state or a cache key, as a sequence of 64-bit integers."""
@@ -172,9 +173,7 @@ class PredicateEvaluator:
 
     def __init__(self, evaluation: Evaluation, layout: BitLayout) -> None:
         self.evaluation = evaluation
-        by_variables: dict[Row, list[int]] = {}
-        for index, invariant in enumerate(evaluation.invariants):
-            by_variables.setdefault(invariant.variables, []).append(index)
+        by_variables = grouped((it.variables, at) for at, it in enumerate(evaluation.invariants))
         self.invariants = list(by_variables.values())
         """The invariants, grouped by the state variables that they read.
 

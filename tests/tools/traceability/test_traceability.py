@@ -14,11 +14,10 @@ from malachi_model.checker.commands.core.spec import schema_text
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.report.lookup.citations import (
     ROOT,
-    NoCheckoutError,
     citing_tests_by_spec_rule,
     code_by_spec_rule,
 )
-from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.tools.mutants.mutants import mutants_of
 from malachi_model.checker.tools.mutants.mutation_run import Pool, mutant_request
 from malachi_model.checker.tools.traceability import rule_links as breaking
@@ -185,7 +184,7 @@ def test_a_listed_mutant_makes_the_test_of_its_rule_fail() -> None:
 
 
 def test_without_a_checkout_the_table_says_what_it_needs(tmp_path: Path, golden) -> None:
-    with golden.raises("spec", NoCheckoutError):
+    with golden.raises("spec", CommandError):
         spec_rule_rows(tmp_path)
 
 

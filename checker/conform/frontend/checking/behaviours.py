@@ -48,6 +48,7 @@ from malachi_model.checker.model.malachi.counterexamples.catalogue import (
     KnownCounterexample,
 )
 from malachi_model.checker.model.malachi.mechanisms.freedoms import alternative_sets, compose_rules
+from malachi_model.checker.support.values import grouped
 from malachi_model.reference import refreshing
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View, metadata_of
@@ -242,9 +243,7 @@ def remedied_calls() -> Mapping[str, tuple[RemediedCall, ...]]:
             key = call.operation.name, rule
             names = found[key].counterexamples if key in found else ()
             found[key] = replace(call, counterexamples=(*names, counterexample.name))
-    calls: dict[str, list[RemediedCall]] = {}
-    for each in found.values():
-        calls.setdefault(each.operation.name, []).append(each)
+    calls = grouped((each.operation.name, each) for each in found.values())
     return {op: tuple(versions) for op, versions in calls.items()}
 
 

@@ -16,7 +16,7 @@ from typing import NamedTuple
 from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch
 from malachi_model.checker.model.malachi.calls.calls import Arguments
 from malachi_model.checker.model.malachi.calls.repairs import READS
-from malachi_model.checker.model.malachi.defects.reading import sources_of
+from malachi_model.checker.model.malachi.invariants.projection import sources_of
 from malachi_model.checker.model.malachi.mechanisms.freedoms import entry_of
 from malachi_model.reference.controlplane import segments_of
 from malachi_model.reference.frontend import Frontend

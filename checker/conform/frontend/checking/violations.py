@@ -16,6 +16,7 @@ from typing import Any, NamedTuple
 from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch, first_diff_path
 from malachi_model.checker.model.malachi.calls.calls import Arguments
 from malachi_model.checker.model.malachi.calls.environment import CommandEffect
+from malachi_model.checker.model.malachi.invariants.queries import as_cursor
 from malachi_model.checker.support.differences import ABSENT
 from malachi_model.reference import rolling, vnodes
 from malachi_model.reference.controlplane import Metadata, active_segment, segments_of
@@ -23,7 +24,7 @@ from malachi_model.reference.frontend import Frontend
 from malachi_model.spec.commands import SealSegment
 from malachi_model.spec.replies import Produced, Refusal
 from malachi_model.spec.truth import edge_of
-from malachi_model.spec.vocabulary import DONE, Cursor, Head, Record, Segment, Skip, State
+from malachi_model.spec.vocabulary import DONE, Head, Record, Segment, Skip, State
 
 
 class MismatchContext(NamedTuple):
@@ -233,11 +234,11 @@ def _read_rule_ids(context: MismatchContext) -> RuleIds:
         yield "RDG-23"
     cursor = getattr(page, "cursor", None)
     if context.mismatch.op == "stream_history" and not records and cursor not in {None, DONE}:
-        is_stuck = _cursor_or_start(cursor) <= _cursor_or_start(context.args["cursor"])
+        is_stuck = as_cursor(cursor) <= as_cursor(context.args["cursor"])
         if is_stuck:
             yield "RDG-27"  # An empty page of a history still advances the cursor.
-    if context.mismatch.op == "read_consume" and _cursor_or_start(cursor).source >= len(sources):
-        began_in_a_source = _cursor_or_start(context.args["cursor"]).source < len(sources)
+    if context.mismatch.op == "read_consume" and as_cursor(cursor).source >= len(sources):
+        began_in_a_source = as_cursor(context.args["cursor"]).source < len(sources)
         if began_in_a_source:
             yield "RDG-18"  # A consumer that has caught up stays in the last source.
     # The first record that it should have returned, if the difference is about records.
@@ -250,11 +251,6 @@ def _read_rule_ids(context: MismatchContext) -> RuleIds:
         yield from _missed_record_rule_ids(context, segments, records, missed.offset or 0)
 
 
-def _cursor_or_start(cursor: object) -> Cursor:
-    """Return the value if it is a `Cursor`, or else a cursor at the very start."""
-    return cursor if isinstance(cursor, Cursor) else Cursor(0, 0)  # type: ignore[arg-type] # an `Offset` is an int
-
-
 def _missed_record_rule_ids(
     context: MismatchContext, segments: list[Segment], got: tuple[Record, ...], missed: int
 ) -> RuleIds:
@@ -262,7 +258,7 @@ def _missed_record_rule_ids(
 
     That is RDG-5 if it stopped at an empty segment, and RDG-4 if it stopped in a gap.
     """
-    start = context.args.get("offset", _cursor_or_start(context.args.get("cursor")).offset)
+    start = context.args.get("offset", as_cursor(context.args.get("cursor")).offset)
     stopped_at = max(
         [start, *((each.offset or 0) + 1 for each in got if (each.offset or 0) < missed)]
     )

@@ -31,6 +31,7 @@ from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
 from malachi_model.checker.model.cases.case_files import toml_string
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.inputs import UnreadableError, read_toml
+from malachi_model.checker.support.values import grouped
 from malachi_model.checker.support.wording import counted, printable
 
 FIELDS = ("id", "signature", "reason", "issue", "until")
@@ -354,9 +355,7 @@ def group_by_defect(
 
     In each group, non-random scenarios come first, and shorter runs before longer ones.
     """
-    by_mistake: dict[object, list[FoundCause]] = {}
-    for each in distinct_causes(results):
-        by_mistake.setdefault(defects.get(each.key, each.key), []).append(each)
+    by_mistake = grouped((defects.get(it.key, it.key), it) for it in distinct_causes(results))
     for group in by_mistake.values():
         group.sort(key=lambda one: (one.name.startswith(WALK), len(one.failure.steps)))
     return by_mistake.values()

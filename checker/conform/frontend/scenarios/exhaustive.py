@@ -52,6 +52,7 @@ from malachi_model.checker.model.malachi.calls.unread_fields import UNREAD
 from malachi_model.checker.model.malachi.scopes import naming
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.support.differences import shown
+from malachi_model.checker.support.values import grouped
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View
@@ -274,9 +275,7 @@ Ways = Mapping[Frontend, tuple[Transition, ...]]
 
 def paths_from_open(scope_calls: ScopeCalls) -> Ways:
     """Map each reachable frontend state to the fewest calls that lead to it after `open`."""
-    leaving: dict[Frontend, list[Transition]] = {}
-    for transition in scope_calls.transitions:
-        leaving.setdefault(transition.before, []).append(transition)
+    leaving = grouped((transition.before, transition) for transition in scope_calls.transitions)
     paths: dict[Frontend, tuple[Transition, ...]] = {
         frontend: () for frontend in leaving if frontend == freshly_opened(frontend)
     }

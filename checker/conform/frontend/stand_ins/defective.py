@@ -38,6 +38,8 @@ from malachi_model.checker.model.malachi.calls.repairs import PRODUCES, READS
 from malachi_model.checker.model.malachi.calls.rules import Function, Profile
 from malachi_model.checker.model.malachi.defects import reading
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
+from malachi_model.checker.model.malachi.invariants.projection import sources_of
+from malachi_model.checker.model.malachi.invariants.queries import as_cursor
 from malachi_model.reference import producing, rolling
 from malachi_model.reference.controlplane import segments_of
 from malachi_model.reference.frontend import Frontend
@@ -241,7 +243,7 @@ def stall_before_empty(call: Run) -> Run:
             return call(frontend, args, effects)
         if "cursor" not in args:
             return frontend, Eof()
-        return frontend, Page((), reading.start_position(args["cursor"]), ())
+        return frontend, Page((), as_cursor(args["cursor"]), ())
 
     return run
 
@@ -250,10 +252,7 @@ def read_start_position(frontend: Frontend, args: Arguments) -> tuple[RangeId, O
     """Return the range (maybe an ancestor) and offset where a read starts; None past the last."""
     if "offset" in args:
         return args["range"], args["offset"]
-    sources, start = (
-        reading.sources_of(frontend, args["range"]),
-        reading.start_position(args["cursor"]),
-    )
+    sources, start = sources_of(frontend, args["range"]), as_cursor(args["cursor"])
     return (sources[start.source], start.offset) if start.source < len(sources) else None
 
 

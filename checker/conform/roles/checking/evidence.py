@@ -17,13 +17,13 @@ from malachi_model.checker.conform.roles.checking.monitors import ProgramNode, R
 from malachi_model.checker.conform.roles.checking.shadows import LATER_SPEC_RULES
 from malachi_model.checker.conform.roles.under_test.programs import event_text
 from malachi_model.checker.model.target.playing.wording import envelope_text
+from malachi_model.checker.model.target.simulator.costs import batch_of
 from malachi_model.checker.model.target.simulator.nodes import Event, Node, roles_in
 from malachi_model.checker.model.target.simulator.revisions import FIRST
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target.events import Delivery
 from malachi_model.reference.target.frontend import Frontend
 from malachi_model.reference.target.values import (
-    PART_MARK,
     Address,
     RequestId,
     Segment,
@@ -50,13 +50,6 @@ class Flaw(NamedTuple):
 
     rule_ids: str
     reason: str
-
-
-def whole_request(request: RequestId) -> RequestId:
-    """Return the request of a client, given its id or that of a part of its batch."""
-    if PART_MARK not in request.client:
-        return request
-    return RequestId(request.client.partition(PART_MARK)[0], request.number)
 
 
 class Evidence:
@@ -162,7 +155,7 @@ class Evidence:
 
     def _operation_of(self, request: RequestId) -> m.Operation | None:
         """Return the operation of a request, or the whole batch of a part."""
-        whole = self.operations.get(whole_request(request))
+        whole = self.operations.get(batch_of(request))
         return self.operations.get(request, whole if isinstance(whole, m.Produce) else None)
 
     def _flaws_in_closing(self, settings: Settings, message: m.Message) -> Iterator[Flaw]:

@@ -20,12 +20,13 @@ from dataclasses import dataclass, field
 from itertools import product
 from typing import TYPE_CHECKING, NamedTuple
 
-from malachi_model.checker.conform.roles.checking.evidence import Evidence, Flaw, whole_request
+from malachi_model.checker.conform.roles.checking.evidence import Evidence, Flaw
 from malachi_model.checker.conform.roles.checking.monitors import ProgramNode, RuleViolationError
 from malachi_model.checker.conform.roles.checking.positions import key_position, name_positions
 from malachi_model.checker.conform.roles.checking.shadows import cause_of, comparison
 from malachi_model.checker.conform.roles.under_test.programs import event_text
 from malachi_model.checker.model.target.playing.liveness_driver import RECOVERY_ROUNDS
+from malachi_model.checker.model.target.simulator.costs import batch_of
 from malachi_model.checker.model.target.simulator.nodes import Event, Node
 from malachi_model.reference.target import frontend
 from malachi_model.reference.target import messages as m
@@ -190,7 +191,7 @@ class JobShadows(Evidence):
         """Note a reply, and return the request that it is for, unless that has ended."""
         if isinstance(reply, m.Moved):
             self.heard_of |= reply.ring
-        if reply.request is None or (request := whole_request(reply.request)) not in self.requests:
+        if reply.request is None or (request := batch_of(reply.request)) not in self.requests:
             return []
         progress = self.requests[request]
         # A redirect must be remembered only if its job is certain to be running still.
@@ -384,7 +385,7 @@ class JobShadows(Evidence):
         sealed = {
             it.segment_id
             for _, it in sent
-            if isinstance(it, m.RecordSeal) and it.request and whole_request(it.request) == request
+            if isinstance(it, m.RecordSeal) and it.request and batch_of(it.request) == request
         }
         missing = []
         for due in outcome.due:
@@ -462,7 +463,7 @@ def _job_of(message: m.Message) -> RequestId | None:
 def _request_of(send: m.Send) -> RequestId | None:
     """Return the client's request that a message is for, also if it names only a part of it."""
     job = _job_of(send.message)
-    return None if job is None else whole_request(job)
+    return None if job is None else batch_of(job)
 
 
 def _normalized(message: m.Message) -> m.Message:

@@ -6,12 +6,12 @@ shows what the coordinator last knew of that segment, and what it last ordered.
 
 from collections.abc import Collection, Iterator
 
-from malachi_model.checker.conform.roles.checking.evidence import whole_request
 from malachi_model.checker.model.target.invariants.harms import Subject
 from malachi_model.checker.model.target.invariants.truth import request_name, segment_name
 from malachi_model.checker.model.target.playing.player import Player
 from malachi_model.checker.model.target.playing.wording import message_text, segment_text
 from malachi_model.checker.model.target.simulator.actions import Deliver, Envelope
+from malachi_model.checker.model.target.simulator.costs import batch_of
 from malachi_model.reference.target import messages as m
 from malachi_model.reference.target.values import Address, RequestId
 from malachi_model.spec.vocabulary import SegmentId
@@ -52,7 +52,7 @@ def _about(message: m.Message, subject: SegmentId | RequestId) -> str | None:
     """Say what a message tells of a segment or a request, or return None if it tells nothing."""
     if isinstance(subject, RequestId):
         request = getattr(message, "request", None)
-        return message_text(message) if request and whole_request(request) == subject else None
+        return message_text(message) if request and batch_of(request) == subject else None
     if isinstance(message, m.View) and message.topic.name == subject.range_id.topic:
         listed = message.topic.segment(subject)
         absence = "in which it has expired" if message.topic.has_expired(subject) else "without it"

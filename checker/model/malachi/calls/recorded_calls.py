@@ -38,7 +38,8 @@ from malachi_model.checker.model.malachi.calls.recording_codecs import (
     codec_for,
     field_codecs,
 )
-from malachi_model.checker.model.malachi.calls.wire_values import field_names, is_refusal_type
+from malachi_model.checker.model.malachi.calls.wire_values import is_refusal_type
+from malachi_model.checker.support.values import field_names
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.store import Log

@@ -47,7 +47,7 @@ from malachi_model.checker.model.common.wire_codecs import (
     string_map_of,
     word_codec,
 )
-from malachi_model.checker.model.malachi.calls.wire_values import field_names
+from malachi_model.checker.support.values import field_names
 from malachi_model.reference import vnodes
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.coordinating import FenceAnswer, RetentionPolicy

@@ -5,7 +5,7 @@ exceptions are listed here.
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, fields, is_dataclass
+from dataclasses import dataclass, is_dataclass
 from enum import Enum
 from functools import cache, reduce
 from operator import or_
@@ -37,6 +37,7 @@ from malachi_model.checker.model.common.wire_codecs import (
     tuple_of,
     union_of,
 )
+from malachi_model.checker.support.values import field_names
 from malachi_model.reference import vnodes
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.repairs import MovedSegment, RememberingMetadata
@@ -135,13 +136,6 @@ def codecs_of(kind: type, *names: str) -> dict[str, Codec[Any]]:
     """Return the codec of each field of a class, or only of the named fields."""
     types = get_type_hints(kind)
     return {name: codec_of(types[name]) for name in names or field_names(kind)}
-
-
-def field_names(kind: type) -> tuple[str, ...]:
-    """Return the field names of a dataclass or named tuple, in order."""
-    if is_dataclass(kind):
-        return tuple(each.name for each in fields(kind))
-    return getattr(kind, "_fields", ())
 
 
 def is_record_class(kind: object) -> TypeGuard[type]:

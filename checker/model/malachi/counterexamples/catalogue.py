@@ -25,6 +25,7 @@ from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.inputs import shipped_toml
+from malachi_model.checker.support.values import with_tuples
 
 Mode = Literal["authoritative", "raft"]
 """How a frontend's view changes when it sends a command to the control plane.
@@ -207,13 +208,6 @@ def parse_counterexample(entry: dict[str, Any]) -> KnownCounterexample:
         without=without,
     )
     return replace(counterexample, remedy=made)
-
-
-def with_tuples(entry: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a copy of a TOML entry with its lists converted to tuples."""
-    return {
-        name: tuple(value) if isinstance(value, list) else value for name, value in entry.items()
-    }
 
 
 COUNTEREXAMPLES: tuple[KnownCounterexample, ...] = tuple(

@@ -12,6 +12,8 @@ from typing import NamedTuple
 from malachi_model.checker.model.malachi.defects.controlplane import with_metadata
 from malachi_model.checker.model.malachi.defects.rolling import with_counter
 from malachi_model.checker.model.malachi.defects.seeding import change, defect
+from malachi_model.checker.model.malachi.invariants.projection import sources_of
+from malachi_model.checker.model.malachi.invariants.queries import as_cursor
 from malachi_model.reference.controlplane import Metadata, segments_of
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import metadata_of
@@ -42,17 +44,6 @@ Paging = Callable[..., Answer]
 History = HistoryPage | Refusal
 READ_TO_THE_END = "a_page_with_room_has_read_to_the_known_end"
 BETWEEN = "a_page_delivers_what_is_stored_between_its_cursors"
-
-
-def start_position(cursor: ConsumeCursor) -> Cursor:
-    """Return the `Cursor` at which a page begins: the given one, or (0, 0) for `START`."""
-    return Cursor(0, Offset(0)) if cursor == START else cursor
-
-
-def sources_of(front: Frontend, range_id: RangeId) -> tuple[RangeId, ...]:
-    """Return the ranges that a consumer of a range reads: its ancestors, then the range itself."""
-    block = metadata_of(front.view, range_id.topic).ranges.get(range_id)
-    return () if block is None else (*block.parents, range_id)
 
 
 def with_changed_view(
@@ -104,7 +95,7 @@ def hole_wedges(
     original: Paging, front: Frontend, range_id: RangeId, cursor: ConsumeCursor, *given: object
 ) -> Answer:
     """[RDG-4] A page finds no records after a gap between two segments."""
-    at, narrow = start_position(cursor), front
+    at, narrow = as_cursor(cursor), front
     for place, source in enumerate(sources_of(front, range_id)):
         narrow = with_view_cut_at_gap(
             narrow, source, at.offset if place == at.source else Offset(0)
@@ -162,7 +153,7 @@ def count_from_request(
     original: Paging, front: Frontend, range_id: RangeId, cursor: ConsumeCursor, *given: object
 ) -> Answer:
     """[RDG-11] The next cursor is the requested offset plus the record count, ignoring gaps."""
-    page, at = original(front, range_id, cursor, *given), start_position(cursor)
+    page, at = original(front, range_id, cursor, *given), as_cursor(cursor)
     if isinstance(page, Refusal) or not isinstance(page.cursor, Cursor) or not page.records:
         return page
     if page.cursor.source != at.source:

@@ -22,6 +22,7 @@ from malachi_model.checker.model.malachi.invariants.table import (
     Overrides,
     Trigger,
 )
+from malachi_model.checker.support.values import grouped
 from malachi_model.spec.premises import Judgement, events_of, laws_read
 
 SubjectKind = Literal["state", "change", "event", "question"]
@@ -166,10 +167,7 @@ def _event_selector(each: Callable[..., Any], triggers: tuple[Trigger, ...]) -> 
     The function takes the step's events that match one of `triggers`, and calls `each` to get their
     items, such as ranges. It keeps the items that meet the trigger's condition.
     """
-    conditions: dict[str, list[Any]] = {}
-    for trigger in triggers:
-        for call in trigger.calls:
-            conditions.setdefault(call, []).append(trigger.when)
+    conditions = grouped((call, trigger.when) for trigger in triggers for call in trigger.calls)
 
     def select(step: StepEvents) -> Sequence[Subject]:
         found: list[Subject] = []

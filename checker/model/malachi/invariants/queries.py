@@ -37,10 +37,8 @@ from malachi_model.spec.truth import (
 )
 from malachi_model.spec.vocabulary import (
     Broker,
-    ConsumeCursor,
     Cursor,
     Group,
-    HistoryCursor,
     Offset,
     PolicyName,
     Position,
@@ -317,7 +315,7 @@ class Queries:
         return block.key_start <= self.position(record.key, block.keyspace_size) < block.key_end
 
 
-def as_cursor(cursor: HistoryCursor | ConsumeCursor) -> Cursor:
+def as_cursor(cursor: object) -> Cursor:
     """Return a cursor as a (source, offset) pair; the start cursor becomes (0, 0).
 
     `source` is an index into the list of the range's ancestors followed by the range itself.

@@ -35,6 +35,7 @@ from malachi_model.checker.model.malachi.random.dice import Dice
 from malachi_model.checker.model.malachi.random.mixes import Mix, Theme
 from malachi_model.checker.model.malachi.random.player import Player
 from malachi_model.checker.model.malachi.random.swarm_table import Swarm
+from malachi_model.checker.support.values import grouped
 
 # Each value has beside it what it balances, but the exact numbers are guesses.
 RUN_LENGTHS = (8, 12, 18)  # in series; each of a run's few kinds has to come several times
@@ -154,9 +155,7 @@ class SwarmRunner(ActRunner):
             return
         now = self._player.situation()
         for query in queries():
-            by_topic: dict[bool, list[str]] = {}
-            for line in query.offers(now):
-                by_topic.setdefault(OTHER in line.split(), []).append(line)
+            by_topic = grouped((OTHER in line.split(), line) for line in query.offers(now))
             for lines in by_topic.values():
                 line = with_drawn_arguments(self._dice.pick(lines), self._dice, now)
                 self.begin(line if line.endswith(" in vain") else f"{line} at once", frontend)

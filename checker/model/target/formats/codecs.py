@@ -36,6 +36,7 @@ from malachi_model.checker.model.target.simulator.revisions import (
     has_field,
     too_new,
 )
+from malachi_model.checker.support.values import field_names
 from malachi_model.checker.support.wording import unknown
 from malachi_model.reference.target import messages
 from malachi_model.reference.target.events import Delivery
@@ -85,8 +86,7 @@ def field_types(kind: type, revision: int = LATEST) -> dict[str, Any]:
     """Return the type of each field of a dataclass or a named tuple, in order."""
     # `Delivery` is generic, so the annotation of its message is only a type variable.
     hints = get_type_hints(kind) | ({"message": Message} if kind is Delivery else {})
-    names = [it.name for it in fields(kind)] if is_dataclass(kind) else vars(kind)["_fields"]
-    return {name: hints[name] for name in names if has_field(revision, kind, name)}
+    return {name: hints[name] for name in field_names(kind) if has_field(revision, kind, name)}
 
 
 def _defaults(kind: type) -> dict[str, object]:

@@ -8,10 +8,8 @@ A topic that moves to another vnode has no owner for a while, and an edit may ch
 So any copy of its metadata counts, wherever it is in a vnode's state or in a message to a vnode.
 """
 
-from collections.abc import Mapping
-from dataclasses import fields, is_dataclass
-
 from malachi_model.checker.model.target.playing.player import Player
+from malachi_model.checker.support.values import values_in
 from malachi_model.reference.target.values import Topic
 from malachi_model.spec.vocabulary import TopicName
 
@@ -30,10 +28,4 @@ def _contains(value: object, name: TopicName) -> bool:
     """Whether the metadata of a topic is anywhere within a value."""
     if isinstance(value, Topic):
         return name in value.metadata.topics
-    if is_dataclass(value):
-        return any(_contains(getattr(value, field.name), name) for field in fields(value))
-    if isinstance(value, Mapping):
-        return any(_contains(item, name) for item in value.values())
-    if isinstance(value, list | tuple | frozenset):
-        return any(_contains(item, name) for item in value)
-    return False
+    return any(_contains(item, name) for item in values_in(value))

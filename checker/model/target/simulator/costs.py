@@ -68,4 +68,5 @@ def batch_of(part: RequestId) -> RequestId:
 
     A frontend divides a batch by range, and gives the part for range 2 the client name `p1#2`.
     """
-    return RequestId(part.client.partition(PART_MARK)[0], part.number)
+    client, mark, _ = part.client.partition(PART_MARK)
+    return RequestId(client, part.number) if mark else part

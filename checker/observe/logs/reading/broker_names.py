@@ -9,12 +9,12 @@ JSON text of its name.
 """
 
 import json
-from collections.abc import Iterator
 from typing import Any
 
 from malachi_model.checker.observe.logs.formats.log_format import KIND_OF, STORE_KINDS, Line
 from malachi_model.checker.observe.logs.results.log_report import LogReport
 from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.support.values import json_scalars
 from malachi_model.spec.commands import RegisterSegment, SetSegmentReplicas
 
 KEPT = 4096
@@ -153,12 +153,3 @@ def node_of(name: object) -> str | None:
     parts = list(json_scalars(name))
     nodes = [each for each in parts if type(each) is str and "@" in each] or parts[-1:]
     return nodes[-1] if nodes and type(nodes[-1]) is str else None
-
-
-def json_scalars(term: object) -> Iterator[object]:
-    """Yield the strings, numbers and other scalars inside a JSON value, in order."""
-    if isinstance(term, list | dict):
-        for each in term.values() if isinstance(term, dict) else term:
-            yield from json_scalars(each)
-    else:
-        yield term

@@ -6,6 +6,7 @@ from malachi_model.checker.model.target.formats.codecs import Step, message_id_t
 from malachi_model.checker.model.target.playing import wording
 from malachi_model.checker.model.target.simulator import actions
 from malachi_model.checker.model.target.simulator.transport import Network, Played
+from malachi_model.checker.support.values import grouped
 from malachi_model.checker.tools.explorer.stepping.screen_types import Film, Flight, Frame, Reason
 from malachi_model.checker.tools.explorer.stepping.stages import Choice
 from malachi_model.checker.tools.explorer.target.target_picture import CLIENTS
@@ -133,9 +134,7 @@ def _effect(network: Network, played: Played) -> str:
         return f"{node} never starts again, and what it had is lost."
     if node in network.stopped:
         return f"{node} keeps only what is durable."
-    receivers: dict[str, list[str]] = {}
-    for sent in played.sent:
-        receivers.setdefault(sent.id.kind, []).append(sent.id.to)
+    receivers = grouped((sent.id.kind, sent.id.to) for sent in played.sent)
     if receivers:
         sends = (f"`{kind}` to {', '.join(names)}" for kind, names in receivers.items())
         return f"{node} sends {'; '.join(sends)}."
