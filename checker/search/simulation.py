@@ -179,7 +179,7 @@ class WalkShrinker:
             step, outcome = choice
             is_possible = outcome < len(step_outcomes(path.entries, step))
             if is_possible:
-                if (self._broken, choice) in self._monitor.tables.violations_from(path.row):
+                if (self._broken, choice) in list(self._monitor.tables.violations_from(path.row)):
                     return [*path.choices, choice]
                 self._moves_left -= 1
                 path.take_move(choice)

@@ -167,7 +167,9 @@ def _event_selector(each: Callable[..., Any], triggers: tuple[Trigger, ...]) -> 
     The function takes the step's events that match one of `triggers`, and calls `each` to get their
     items, such as ranges. It keeps the items that meet the trigger's condition.
     """
-    conditions = grouped((call, trigger.when) for trigger in triggers for call in trigger.calls)
+    conditions: dict[str, list[Any]] = grouped(
+        (call, trigger.when) for trigger in triggers for call in trigger.calls
+    )
 
     def select(step: StepEvents) -> Sequence[Subject]:
         found: list[Subject] = []

@@ -70,7 +70,7 @@ class _Copier:
 @cache
 def _may_need_copy(kind: type) -> bool:
     """Whether an object of this class may have a part that changes. A played step has none."""
-    return kind is not Played and (issubclass(kind, tuple) or _is_mutable(kind))
+    return kind is not Played and (_is_mutable(kind) or issubclass(kind, tuple))
 
 
 @cache

@@ -11,7 +11,7 @@ shrunk or reordered, each request in its run is one that the client really sends
 
 from collections.abc import Callable
 from functools import cache
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from malachi_model.checker.model.target.simulator.actions import Ask, Interruption
 from malachi_model.checker.support.errors import RuleError
@@ -92,7 +92,7 @@ def _is_output(kind: type) -> bool:
 def _checked(step: ClientStep, client: Client, event: Event) -> Stepped:
     """Take a step of the client. Raises RuleError if its result has the wrong type."""
     stepped = step(client, event)
-    returned: object = stepped
+    returned: Any = stepped
     match returned:
         case (state, output) if isinstance(state, Client) and _is_output(output.__class__):
             return stepped
