@@ -23,8 +23,8 @@ from malachi_model.reference.target.messages import (
     Send,
     View,
 )
-from malachi_model.reference.target.values import Disk, Policy, Segment
-from malachi_model.spec.commands import BindTopicPolicy, DeleteTopic, SplitRange
+from malachi_model.reference.target.values import Disk, Policy, RequestId, Segment
+from malachi_model.spec.commands import BindTopicPolicy, CreateTopic, DeleteTopic, SplitRange
 from malachi_model.spec.maps import Map
 from tests.support.target.target_nodes import answer, listing, open_segment, opened
 from tests.support.target.target_values import B1, B2, B3, B4, NOW, ROOT, S0, P, Q, topic
@@ -140,6 +140,19 @@ def test_a_proposal_with_a_lost_disk_is_dropped_without_a_tick():
 
     assert node.gets(Formatted(other, Disk(other.broker, 1))) == []
     assert node.gets(Formatted(disks[0], Disk(disks[0].broker, 1))) == [AGAIN]
+
+
+def test_proposals_are_dropped_in_the_order_of_their_ranges():
+    """[TGT-56] A saved run names messages by their numbers, so their order must not vary."""
+    node = listing(patience=1)
+    requests = [RequestId(name, 1) for name in "abcdefgh"]
+    for request in reversed(requests):
+        node.gets(Operate(Q, CreateTopic(request.client, 1), 0))
+        node.gets(OpenSegment(request, request.client, None, frozenset()))
+
+    sent = [send.message for send in node.on(Tick(NOW))]
+
+    assert [message.request for message in sent if isinstance(message, Moved)] == requests
 
 
 def test_a_proposal_with_a_retired_broker_is_dropped_without_a_tick():
