@@ -18,7 +18,6 @@ from malachi_model.spec.vocabulary import Placement
 from testbed.defects.target_edits import edited
 from tests.support.target.target_stage import Stage, batch, either, kind
 
-
 # This edit keeps resetting the count of a primary's silent ticks, so it is never given up.
 WAITS_FOR_EVER = "jobs", "silence=job.silence if is_same else 0", "silence=0"
 
