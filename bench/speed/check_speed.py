@@ -17,7 +17,9 @@ import re
 import shutil
 import time
 from collections.abc import Iterator, Sequence
+from concurrent.futures import ProcessPoolExecutor
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from random import Random
 from statistics import median, median_high
@@ -57,15 +59,20 @@ def cpu_seconds(copy: Checkout, verdict: str) -> float:
     return seconds
 
 
+def side_by_side(verdict: str, *copies: Checkout) -> list[float]:
+    """Measure some checks at the same time, since a shared machine's speed drifts by a fifth."""
+    with ProcessPoolExecutor(len(copies)) as pool:
+        return list(pool.map(partial(cpu_seconds, verdict=verdict), copies))
+
+
 def whole_checks(new: Checkout, old: Checkout, *, with_edit: bool) -> Iterator[bool]:
     """Measure the checks that run to their end, and yield whether each meets its goal."""
     for title in ("cold", "unchanged"):
-        yield meets_goal(title, cpu_seconds(new, "PASS"), cpu_seconds(old, "PASS"))
+        yield meets_goal(title, *side_by_side("PASS", new, old))
     if with_edit:
         for copy in (new, old):
             change_rules(copy.root, PATCH)
-        times = (cpu_seconds(copy, "FAIL (changed)") for copy in (new, old))
-        yield meets_goal("after a correct edit", *times)
+        yield meets_goal("after a correct edit", *side_by_side("FAIL (changed)", new, old))
 
 
 def first_news(copy: Checkout, edit: Edit, most_seconds: float) -> float:
