@@ -255,7 +255,7 @@ def known_command(path: Path) -> int:
     if not found:
         raise CommandError(f"{path} lists no failure", Exit.NOTHING)
     expired = sum(day > each.until for each in found)
-    say(f"{len(found)} known failures, {expired} of them expired")
+    say(f"{counted(len(found), 'known failure')}, {expired} of them expired")
     return Exit.BROKEN if expired else Exit.OK
 
 

@@ -42,7 +42,7 @@ WIDEST = 100
     "is_break",
     is_flag=True,
     help="For each rule that no seeded defect violates, look for a mutant (a small automatic code"
-    " change) that violates it.",
+    " change) that violates it. This needs a checkout.",
 )
 @click.option(
     "--missing",

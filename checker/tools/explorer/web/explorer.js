@@ -168,7 +168,7 @@ function show(screen, milliseconds = 0) {
   fill($("guide"), screen.guide && guide(screen.guide));
   fill($("done"));
   $("sent").hidden = !screen.scope || !screen.at;
-  fill($("messages"), (screen.messages.length ? screen.messages : ["None between servers."]).map((each) => make("li", each)));
+  fill($("messages"), (screen.messages.length ? screen.messages : ["No message reaches a server."]).map((each) => make("li", each)));
   fill($("diagram"), screen.diagram && Object.assign(make("img"),
     { src: `data:image/svg+xml,${encodeURIComponent(screen.diagram)}`, alt: "The run as a sequence diagram" }));
   showChoices(screen.film ? { ...screen, choices: [] } : screen);
