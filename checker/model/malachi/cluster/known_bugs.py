@@ -299,12 +299,13 @@ def replay_yields_false_state(it: Installed, cluster: Cluster) -> bool:
 
 
 @detects("stale-replay", "no-replay")
-def binding_is_not_journaled(it: Replied, cluster: Cluster) -> bool:
-    """Return whether a `bind_topic_policy` succeeded during a refresh without changing the view.
+def topic_command_is_not_journaled(it: Replied, cluster: Cluster) -> bool:
+    """Return whether a topic was bound or sealed during a refresh without changing the view.
 
     A refresh replays only the commands that changed the frontend's view, so it loses this one.
     """
-    is_silent = isinstance(it.command, commands.BindTopicPolicy) and it.came == it.held
+    kinds = commands.BindTopicPolicy | commands.SealTopic
+    is_silent = isinstance(it.command, kinds) and it.came == it.held
     return is_silent and it.reply == Ok() and cluster.name in cluster.callers.refreshes
 
 

@@ -153,6 +153,16 @@ def test_every_script_passes_with_the_repairs_that_do_not_refuse_it(capsys, gold
     golden("check", capsys.readouterr().err, *refused)
 
 
+@pytest.mark.parametrize("command", ["seals u", "binds u to zones"])
+def test_a_refresh_forgets_a_command_on_a_topic_that_the_view_lacked(command):
+    """The command leaves f2's view unchanged, so it is not journaled, as in F77."""
+    steps = f"1: f1 creates u at once; 2: f2 refreshes; 3: f2 {command}; 2: goes on; 4: f2 is asked"
+    report = search(scope_named(f"run:messages=apart,steps={steps}").build())
+
+    assert report.trace is None
+    assert "stale-replay" in {bug for invariant in report.laws for bug in invariant.but_for}
+
+
 def test_the_chapter_the_bugs_and_the_code_name_the_same_repairs():
     rows = re.findall(r"(?m)^\| `(.+?)` \| (\S+) \|.+?\|.+?\|(.*?)\|", page("repairs"))
 
