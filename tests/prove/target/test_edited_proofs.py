@@ -37,7 +37,7 @@ def news_after_edit(copy):
     """Repeat the proof for the edits in the copied project, and return the result as JSON."""
     program = (
         "import json; from malachi_model.checker.commands.proofs import after_edit;"
-        "print(json.dumps(after_edit.proof_after_edit(1).as_json()))"
+        "print(json.dumps(after_edit.proof_after_edit(1)._asdict()))"
     )
     variables = os.environ | copy.variables
     return json.loads(subprocess.check_output([sys.executable, "-c", program], env=variables))
