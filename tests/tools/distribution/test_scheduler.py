@@ -158,6 +158,14 @@ def reported(copy, command, *arguments):
     return done.returncode, timeless
 
 
+def without_probes(code, report):
+    """Word a local result as with workers, which cannot tell whether the edited lines have run."""
+    edit = "the edit of rolling.record_seal"
+    text = json.dumps(report).replace(edit, f"whether {edit} has an effect")
+    text = text.replace("no run called it", "only a whole `malachi-model check` shows that")
+    return code, json.loads(text)
+
+
 @pytest.mark.long
 def test_workers_play_the_seeds_that_the_caller_would(dask, copy):
     arguments = ("--runs", "4", "--parts", "2", "--actions", "10", "--faults", "none")
@@ -175,7 +183,7 @@ def test_workers_play_the_targets_random_runs_as_the_caller_would(dask, copy):
 
     code, report = reported(copy, "simulate", *arguments, *dask.with_two_workers())
 
-    assert (code, report) == reported(copy, "simulate", *arguments)
+    assert (code, report) == without_probes(*reported(copy, "simulate", *arguments))
     assert report["sampled"]["runs"] == 3
 
 
@@ -183,7 +191,7 @@ def test_workers_play_the_targets_random_runs_as_the_caller_would(dask, copy):
 def test_a_worker_searches_a_generated_scope_as_the_caller_would(dask, copy):
     code, report = reported(copy, "check", "target-cached-stale-crash", *dask.with_two_workers())
 
-    assert (code, report) == reported(copy, "check", "target-cached-stale-crash")
+    assert (code, report) == without_probes(*reported(copy, "check", "target-cached-stale-crash"))
     assert (code, report["scopes"][0]["engine"]) == (Exit.OK, "covering, wide")
 
 
