@@ -38,6 +38,11 @@ class PlannedRepair:
         """The repair with its step, such as `3. keep-edge`."""
         return f"{STEPS[self.name]}. {self.name}"
 
+    @property
+    def changes_metadata(self) -> bool:
+        """Whether it changes the Raft state machine of the control plane."""
+        return any(place.startswith("Metadata.") for place in self.places)
+
 
 def _planned_repairs() -> Iterator[PlannedRepair]:
     """Yield the repairs, each with its own cost or else that of `spec/repairs.md`."""

@@ -10,7 +10,7 @@ from shlex import quote
 from textwrap import dedent, fill
 
 from malachi_model.checker.model.malachi.bugs.bugs import FIRST, REPOSITORY, Bug, source_of
-from malachi_model.checker.model.malachi.bugs.plan import planned_repairs, step_of
+from malachi_model.checker.model.malachi.bugs.plan import PLAN, planned_repairs, step_of
 from malachi_model.checker.model.malachi.bugs.today import Status, status_of
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.fixes.fix_options import (
@@ -159,8 +159,12 @@ def _risk_sentences(bug: Bug) -> Iterator[str]:
         yield "Fix A has not run against today's test suite, and we did not measure its cost."
     else:
         yield "We derived option A from the source, and have not tried it on Malachi's code."
-    if any(it.startswith("Metadata.") for step in planned_repairs(bug) for it in step.places):
+    if any(repair.changes_metadata for repair in planned_repairs(bug)):
         yield f"{NEW_COMMANDS} That applies to option {'B' if larger_fix(bug) else 'A'}."
+    elif step := step_of(bug):
+        repairs = (PLAN[name] for name in step.changes if name in PLAN)
+        if any(repair.changes_metadata for repair in repairs):
+            yield f"{NEW_COMMANDS} That applies to other changes of step {step.number}."
 
 
 def _test_paragraphs(bug: Bug, run: HarmfulRun | None) -> Iterator[str]:
