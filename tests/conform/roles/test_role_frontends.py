@@ -9,6 +9,7 @@ from dataclasses import replace
 import pytest
 
 from malachi_model.checker.conform.roles.checking.jobs import retired_heads
+from malachi_model.checker.conform.roles.default_runs import default_names
 from malachi_model.checker.conform.roles.scenarios.frontend_races import FRONTEND_RACES
 from malachi_model.reference.target import closing, frontend, jobs
 from malachi_model.reference.target import messages as m
@@ -209,7 +210,6 @@ def lists_results_backwards(node, event):
 CHOICES = (
     asks_for_whole_views,
     lists_results_backwards,
-    gives_heads_up_at_once,
     keeps_views_for_two_ticks,
     repeats_its_messages_to_stores_at_each_tick,
     ignores_an_overtaken_view,
@@ -239,6 +239,18 @@ def test_a_frontend_that_makes_other_free_choices_passes(step, names, tmp_path):
     failure = first_failure(programs_of("frontend", tmp_path, step), names)
 
     assert failure is None, "\n".join(failure.lines())
+
+
+@pytest.mark.slow
+def test_a_frontend_may_give_a_primary_up_early_unless_a_producer_starves(tmp_path):
+    """Liveness needs a `patience` of at least 2, and no other rule does."""
+    programs = programs_of("frontend", tmp_path, gives_heads_up_at_once)
+
+    failures = {name: play(programs, name).failure for name in default_names(programs.roles)}
+
+    assert {name: failure.rule for name, failure in failures.items() if failure} == {
+        "crowd-that-pauses": "every_valid_request_succeeds (TGT-45)"
+    }
 
 
 @pytest.mark.slow
