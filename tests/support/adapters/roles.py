@@ -5,6 +5,7 @@ which the nodes of that role are the ones under test.
 """
 
 import json
+from contextlib import ExitStack, closing
 from dataclasses import replace
 from functools import partial
 
@@ -16,12 +17,15 @@ from malachi_model.checker.conform.roles.under_test.serving import RoleServer
 from malachi_model.checker.model.target.simulator.nodes import Roles
 
 ROLES = ("store", "vnode", "coordinator", "frontend")
+OPEN_PROGRAMS = ExitStack()
+"""The nodes of the current test, which a fixture closes after it."""
 
 
 def programs_of(role, folder, step=None, server=RoleServer):
     """Return the nodes of a role that has this step function, or else the reference's."""
     roles = None if step is None else Roles(**{role: step})
-    return Programs({role: partial(server, role, roles)}, folder)
+    programs = Programs({role: partial(server, role, roles)}, folder)
+    return OPEN_PROGRAMS.enter_context(closing(programs))
 
 
 def play(programs, name):
