@@ -22,11 +22,10 @@ from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS, brok
 from malachi_model.checker.model.malachi.random.replaying import call_on_recorded_rules
 from malachi_model.checker.model.scopes.scope_types import SMALL_STATES, Scope
 from malachi_model.checker.report.malachi.runs.answer_harm import describe_answer
-from malachi_model.checker.report.malachi.runs.marked_steps import moves_of
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Law, Model, Parts, Step, StepLaw
 from malachi_model.checker.search.report import Control, Move, Trace
-from malachi_model.checker.search.traces import holds_at_the_end
+from malachi_model.checker.search.traces import holds_at_the_end, moves_of
 from malachi_model.checker.versions.edits import Edit, old_functions
 from malachi_model.spec.answers import Consumed, Holding
 

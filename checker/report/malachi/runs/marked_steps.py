@@ -30,9 +30,9 @@ from malachi_model.checker.report.malachi.runs.state_texts import (
     label_text,
     state_text,
 )
-from malachi_model.checker.search.model import Model, Parts, Step
+from malachi_model.checker.search.model import Model, Parts
 from malachi_model.checker.search.report import Move, Trace
-from malachi_model.checker.search.tables import run_rule
+from malachi_model.checker.search.traces import moves_of
 from malachi_model.checker.support.differences import Names, differences, shown
 from malachi_model.checker.support.wording import cut_middle
 from malachi_model.checker.versions.edits import Edit, old_functions
@@ -182,14 +182,6 @@ def _run_task(
         "observed": tuple(cluster.facts),
     }
     return Result(label, messages, cluster.state, internals)
-
-
-def moves_of(step: Step, state: Parts) -> list[Move]:
-    """Return each way in which a step can go in a state."""
-    return [
-        Move(step.name, it.label, {**state, **dict(zip(step.writes, it.values, strict=True))})
-        for it in run_rule(step, [state[name] for name in step.reads])
-    ]
 
 
 def _take_move(before: Parts, move: Move, earlier: Sequence[ShownStep], model: Model) -> Result:

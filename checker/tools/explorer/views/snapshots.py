@@ -38,6 +38,10 @@ from malachi_model.spec.truth import Acknowledged, Expired
 from malachi_model.spec.vocabulary import Count, Head, Offset, RangeId, Segment, SegmentId, State
 
 ONE_REPLICA = state_types.BROKERS[:1]
+"""The replica set in scopes that split or merge ranges.
+
+Other scopes check what a failover does to a range that was split or merged.
+"""
 PRIMARY, FOLLOWERS = "primary", "followers"
 """The labels of a segment's copies in models that do not name individual brokers."""
 PRODUCERS, CONSUMERS, COORDINATOR, OTHERS = "Producers", "Consumers", "Coordinator", "Others"
