@@ -19,7 +19,7 @@ from malachi_model.checker.commands.core.checking.check_selection import (
     with_repairs,
 )
 from malachi_model.checker.commands.core.checking.check_summary import pass_claim
-from malachi_model.checker.commands.core.shared.check_report import edit_lines, run_report
+from malachi_model.checker.commands.core.shared.failure_report import edit_lines, run_report
 from malachi_model.checker.commands.core.shared.protocols import (
     DOCUMENTED,
     TARGET,
@@ -53,11 +53,7 @@ from malachi_model.checker.search.traces import trace_of_moves
 from malachi_model.checker.support.differences import shown
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.support.exits import CommandError, Exit
-from malachi_model.checker.support.output import (
-    complain,
-    say,
-    write_file,
-)
+from malachi_model.checker.support.output import complain, say, write_file
 from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.shards import Shard
 from malachi_model.checker.support.verdicts import (

@@ -8,7 +8,7 @@ import sys
 import pytest
 
 from malachi_model.checker.commands.core.checking.check_run import CheckRun
-from malachi_model.checker.commands.core.shared import check_report
+from malachi_model.checker.commands.core.shared import failure_report
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.report import control
 from malachi_model.checker.support.exits import Exit
@@ -148,7 +148,7 @@ def test_only_the_same_record_clears_an_edit(before, result, monkeypatch, capsys
 @pytest.mark.usefixtures("edited")
 def test_a_violation_is_reported_although_its_control_and_its_story_fail(monkeypatch, capsys):
     monkeypatch.setattr(control, "call_on_recorded_rules", fail)
-    monkeypatch.setattr(check_report, "story_of_scope", fail)
+    monkeypatch.setattr(failure_report, "story_of_scope", fail)
 
     assert run(["check", FAILING]) == Exit.BROKEN
     printed, complaints = capsys.readouterr()

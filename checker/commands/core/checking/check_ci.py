@@ -13,8 +13,13 @@ from malachi_model.checker.commands.core.checking.check_summary import (
     undecided_lines,
 )
 from malachi_model.checker.commands.core.checking.check_verdict import conclusion_of
-from malachi_model.checker.commands.core.shared import check_report
-from malachi_model.checker.commands.core.shared.check_report import Searched, change_messages
+from malachi_model.checker.commands.core.shared import (
+    blame,
+    check_report,
+    failure_report,
+    search_verdicts,
+)
+from malachi_model.checker.commands.core.shared.search_verdicts import Searched, change_messages
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.common.failures import rule_sentence
 from malachi_model.checker.report.lookup.citations import implementers, place_of_invariant
@@ -41,14 +46,14 @@ def _run_text(scope: Scope, trace: Trace, searched: Searched, failure: Sequence[
     """Return a counterexample with the same steps and numbers as on the terminal."""
     if _shows_failure(scope, searched, failure):
         return "\n".join(failure).strip()
-    return check_report.run_report(scope, trace, scope.command)
+    return failure_report.run_report(scope, trace, scope.command)
 
 
 def _shows_failure(scope: Scope, searched: Searched, failure: Sequence[str]) -> bool:
     """Return whether `failure` tells this scope's run, perhaps in other steps than the search."""
     if not (failure and (scope.is_target or scope.script)):
         return False
-    return scope is check_report.broken_invariants(searched)[0].scope
+    return scope is blame.broken_invariants(searched)[0].scope
 
 
 def write_ci_reports(
@@ -84,7 +89,7 @@ def junit_report(run: CheckState, conclusion: Conclusion, edited: str) -> str:
 
     suites = ci_formats.error_suite(run.error.text) if run.error else {}
     for scope, report in run.reports:
-        doubt = check_report.why_undetermined(report) if report.missed_goals else None
+        doubt = search_verdicts.why_undetermined(report) if report.missed_goals else None
         skipped = doubt if report.stopped_by is None else STOPPED
         changes = changed(*change_messages(scope, report))
         suites[scope.name] = [_invariant_test(scope, report, it, run, edited) for it in report.laws]
@@ -93,7 +98,7 @@ def junit_report(run: CheckState, conclusion: Conclusion, edited: str) -> str:
         suites[kind] = []
         for each in searched.caught:
             name, title = each.record.name, each.record.title
-            skipped = _expected_failure([name]) if check_report.bugs_behind([name]) else None
+            skipped = _expected_failure([name]) if search_verdicts.bugs_behind([name]) else None
             suites[kind].append(Case(f"{name} {title}", kind, changed(each.problem), skipped))
     for protocol, bugs in _bugs_of_runs(run):
         name = f"no run of the {protocol} protocol violates an invariant"
@@ -116,7 +121,7 @@ def _bugs_of_runs(run: CheckState) -> list[tuple[str, list[str]]]:
 
 def _expected_failure(causes: Sequence[str]) -> str:
     """Return why a known violation is skipped. JUnit has no expected failures."""
-    return f"expected failure: violated by {check_report.causes_text(causes)}"
+    return f"expected failure: violated by {search_verdicts.causes_text(causes)}"
 
 
 def _edit_test(check: EditCheck) -> Case:
@@ -151,9 +156,9 @@ def _invariant_test(
         skipped = _expected_failure(invariant.but_for)
     elif invariant.verdict == "unfinished":
         skipped = STOPPED
-    elif (reason := check_report.why_undetermined(report)) is not None:
+    elif (reason := search_verdicts.why_undetermined(report)) is not None:
         skipped = f"the scope shows nothing: {reason}"
-    elif invariant.name not in check_report.applied_invariants(report):
+    elif invariant.name not in search_verdicts.applied_invariants(report):
         skipped = "not tested: it never applies in this scope"
     return Case(f"{invariant.name} [{invariant.clause}]", scope.name, failures, skipped)
 
@@ -185,7 +190,7 @@ def _details(run: CheckState, edited: str) -> Iterator[str]:
     if known := [*_expected_failure_lines(searched), *_other_expected_failure_lines(run)]:
         yield from ("", "### Expected failures", "", "Known bugs do not fail the check.", "")
         yield from (f"- {escape(each)}" for each in known)
-    for broken in check_report.broken_invariants(searched):
+    for broken in blame.broken_invariants(searched):
         yield from _violation_section(broken, run)
     changed = [
         (scope, each) for scope, report in searched for each in change_messages(scope, report)
@@ -202,7 +207,7 @@ def _expected_failure_lines(searched: Searched) -> Iterator[str]:
     for scope, report in searched:
         for invariant in report.laws:
             if invariant.but_for:
-                causes = check_report.causes_text(invariant.but_for)
+                causes = search_verdicts.causes_text(invariant.but_for)
                 yield f"{scope.name}: {invariant.name} is violated by {causes}"
 
 
@@ -210,12 +215,12 @@ def _other_expected_failure_lines(run: CheckState) -> Iterator[str]:
     """Yield the known bugs that the known counterexamples and the random runs have shown."""
     caught = run.expected["findings"].caught if run.expected else ()
     if shown := [each.record.name for each in caught if each.caught_by]:
-        yield f"known counterexamples: {check_report.causes_text(shown)}"
+        yield f"known counterexamples: {search_verdicts.causes_text(shown)}"
     for protocol, bugs in _bugs_of_runs(run):
         yield f"{RUNS} of the {protocol} protocol: {', '.join(bugs)}"
 
 
-def _violation_section(broken: check_report.BrokenInvariant, run: CheckState) -> Iterator[str]:
+def _violation_section(broken: blame.BrokenInvariant, run: CheckState) -> Iterator[str]:
     """Yield the part of the summary on one broken invariant."""
     invariant, scope = broken.invariant, broken.scope
     text = _run_text(scope, broken.trace, run.reports, run.failure or ())
@@ -284,7 +289,7 @@ def _errors(
     searched: Searched, edits: Sequence[Edit], change: str, failure: Sequence[str]
 ) -> Iterator[tuple[str, dict[str, Any]]]:
     """Yield the text and properties of an error at the likeliest edit, and for each invariant."""
-    broken_invariants = check_report.broken_invariants(searched)
+    broken_invariants = blame.broken_invariants(searched)
     for edit in edits[:1]:
         effects = [
             f"{each.invariant.name} is broken: {each.scope.command}" for each in broken_invariants

@@ -7,14 +7,12 @@ an interrupt or a lost worker has prevented is untested, wherever the check stop
 from collections.abc import Iterator, Sequence
 
 from malachi_model.checker.commands.core.checking.check_state import CheckState
-from malachi_model.checker.commands.core.shared import check_report
+from malachi_model.checker.commands.core.shared import blame, search_verdicts
 from malachi_model.checker.commands.core.shared.protocols import TARGET, protocol_of
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.scopes.naming import RUN, parse_name
 from malachi_model.checker.model.scopes.scope_types import Scope
-from malachi_model.checker.model.target.own_design import (
-    own_items,
-)
+from malachi_model.checker.model.target.own_design import own_items
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.verdicts import Failed, Item, Passed, Untested
@@ -95,12 +93,12 @@ def short_name(scope_name: str) -> str:
 
 def _violations(run: CheckState) -> Iterator[Failed]:
     failed_run = run.campaigns.failed_run
-    for broken in check_report.broken_invariants(run.reports):
+    for broken in blame.broken_invariants(run.reports):
         for name in dict.fromkeys([broken.scope.name, *broken.scopes]):
             is_random = failed_run is not None and name == failed_run.scope.name
             subject = "the random runs" if is_random else short_name(name)
             reason = f"a run violates {broken.invariant.name}"
-            if check_report.is_inherited(broken.trace):
+            if blame.is_inherited(broken.trace):
                 yield Failed(subject, f"{reason}, as it did before your edit", "inherited")
             else:
                 yield Failed(subject, reason, "broken")
@@ -128,7 +126,7 @@ def _search_item(run: CheckState, scope: Scope, report: Report) -> Item:
     if report.verdict == "unfinished":
         cause = STOPS.get(report.stopped_by or "", f"it was stopped by {report.stopped_by}")
         return unfinished(name, f"the search is incomplete, because {cause}")
-    if (doubt := check_report.why_undetermined(report)) is not None:
+    if (doubt := search_verdicts.why_undetermined(report)) is not None:
         return Untested(name, doubt, kind="undetermined")
     if run.is_named:
         return Passed(name, report.states, run.state_unit)

@@ -5,10 +5,13 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar
 
-from malachi_model.checker.commands.core.checking.check_campaigns import (
-    Campaigns,
+from malachi_model.checker.commands.core.checking.check_campaigns import Campaigns
+from malachi_model.checker.commands.core.shared import (
+    blame,
+    check_report,
+    failure_report,
+    search_verdicts,
 )
-from malachi_model.checker.commands.core.shared import check_report
 from malachi_model.checker.commands.core.shared.protocols import DOCUMENTED, PROTOCOLS, Protocol
 from malachi_model.checker.commands.error_reports import ErrorReport, error_report
 from malachi_model.checker.commands.options import Format
@@ -148,7 +151,11 @@ class CheckState:
     def invariants(self) -> int:
         """The number of invariants, without those that are known to have applied in no scope."""
         return len(
-            {name for _, report in self.reports for name in check_report.applied_invariants(report)}
+            {
+                name
+                for _, report in self.reports
+                for name in search_verdicts.applied_invariants(report)
+            }
         )
 
     @property
@@ -185,7 +192,7 @@ class CheckState:
     def is_inherited(self) -> bool:
         """Whether there are violations, and the recorded rules have them all."""
         traces = [report.trace for _, report in self.reports if report.trace]
-        return bool(traces) and all(map(check_report.is_inherited, traces))
+        return bool(traces) and all(map(blame.is_inherited, traces))
 
     @property
     def lists_branches(self) -> bool:
@@ -202,14 +209,16 @@ class CheckState:
     def differs_from_record(self, scope: Scope, report: Report, /) -> bool:
         """Return whether a search differs from its recorded results, unless the user meant it."""
         is_intended = self.edit_check is not None and self.edit_check.is_intended
-        return not is_intended and check_report.recorded_mismatch(scope, report) is not None
+        return not is_intended and search_verdicts.recorded_mismatch(scope, report) is not None
 
     def failure_lines(self) -> list[str]:
         """Return the report on the most harmful violation, which every format shows alike."""
         if self.failure is None:
             is_whole = self.is_named and len(self.reports) == 1 and not self.is_verbose
             self.failure = list(
-                check_report.failure_lines(self.reports, is_whole=is_whole, is_named=self.is_named)
+                failure_report.failure_lines(
+                    self.reports, is_whole=is_whole, is_named=self.is_named
+                )
             )
         return self.failure
 
@@ -217,7 +226,7 @@ class CheckState:
         """Return the edits that may have made the check fail, the most likely first."""
         if self.edited is None:
             has_failed = conclusion.verdict == "FAIL" or bool(self.error and self.error.rule)
-            self.edited = check_report.suspected_edits(self.reports) if has_failed else []
+            self.edited = blame.suspected_edits(self.reports) if has_failed else []
             if (
                 has_failed
                 and not (self.edited or self.is_inherited)

@@ -3,12 +3,9 @@
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from malachi_model.checker.commands.core.shared.check_report import (
-    Searched,
-    names_line,
-    why_undetermined,
-)
+from malachi_model.checker.commands.core.shared.failure_report import names_line
 from malachi_model.checker.commands.core.shared.protocols import TODAY, protocol_of
+from malachi_model.checker.commands.core.shared.search_verdicts import Searched, why_undetermined
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS, ProtocolBug
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.scopes.naming import parse_name

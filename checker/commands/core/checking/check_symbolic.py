@@ -6,14 +6,11 @@ from types import MappingProxyType
 
 from malachi_model.checker.commands.core.checking.check_run import CheckRun
 from malachi_model.checker.commands.core.checking.check_searches import show_progress
-from malachi_model.checker.commands.core.shared import check_report
+from malachi_model.checker.commands.core.shared import check_report, search_verdicts
 from malachi_model.checker.model.malachi.scopes.naming import tolerated_counterexamples
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.symbolic_scopes import why_not_symbolic
-from malachi_model.checker.search.report import (
-    Limits,
-    Report,
-)
+from malachi_model.checker.search.report import Limits, Report
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.verdicts import Conclusion, Untested
 from malachi_model.checker.support.wording import counted
@@ -57,7 +54,7 @@ class SymbolicRun(CheckRun):
         limits = Limits(self.max_states, self.max_seconds, partial(show_progress, scope))
         found = search_all_integers(scope.build(), limits, self.given["memory"])
         self.seen[scope.name] = check_report.ExtraAnalyses(symbolic=found)
-        return check_report.with_milder_verdict(scope, found.report)
+        return search_verdicts.with_milder_verdict(scope, found.report)
 
     @property
     def may_hide_known_bugs(self) -> bool:

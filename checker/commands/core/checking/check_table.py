@@ -5,8 +5,7 @@ from typing import NamedTuple
 
 from malachi_model.checker.commands.core.checking import check_summary
 from malachi_model.checker.commands.core.checking.check_state import CheckState
-from malachi_model.checker.commands.core.shared import check_report
-from malachi_model.checker.commands.core.shared.check_report import Searched
+from malachi_model.checker.commands.core.shared import search_verdicts
 from malachi_model.checker.commands.core.shared.protocols import (
     DOCUMENTED,
     REPAIRED,
@@ -15,6 +14,7 @@ from malachi_model.checker.commands.core.shared.protocols import (
     Protocol,
     protocol_of,
 )
+from malachi_model.checker.commands.core.shared.search_verdicts import Searched
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.support.wording import counted
 
@@ -68,11 +68,11 @@ def result_of(searched: Searched, *, are_runs_whole: bool, has_known_bugs: bool)
     """Return the result of one protocol's searches, given how its random runs have ended."""
     if any(report.trace for _, report in searched):
         return VIOLATED
-    if any(check_report.display_verdict(*each) == "changed" for each in searched):
+    if any(search_verdicts.display_verdict(*each) == "changed" for each in searched):
         return CHANGED
     if not are_runs_whole or any(report.stopped_by for _, report in searched):
         return UNFINISHED
-    if any(check_report.why_undetermined(report) for _, report in searched):
+    if any(search_verdicts.why_undetermined(report) for _, report in searched):
         return UNDECIDED
     return KNOWN_BUGS if has_known_bugs or check_summary.known_violations(searched) else CLEAN
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from malachi_model.checker.commands.core.checking import check_summary, check_table
 from malachi_model.checker.commands.core.checking.check_state import CheckState
 from malachi_model.checker.commands.core.checking.check_verdict import is_only_changed
-from malachi_model.checker.commands.core.shared import check_report
+from malachi_model.checker.commands.core.shared import check_report, failure_report, search_verdicts
 from malachi_model.checker.commands.core.shared.check_report import (
     detail_lines,
     recorded_change_lines,
@@ -70,7 +70,7 @@ def _detail_lines(run: CheckState, conclusion: Conclusion) -> Iterator[str]:
             " you pass -v"
         )
     if is_changed:
-        yield from check_report.edit_lines(run.suspected_edits(conclusion))
+        yield from failure_report.edit_lines(run.suspected_edits(conclusion))
     if run.edit_check is not None:
         yield from run.edit_check.lines()
 
@@ -92,7 +92,7 @@ def _passed_lines(run: CheckState, sampled: Sequence[str]) -> Iterator[str]:
 
 def _warning_lines(run: CheckState) -> Iterator[str]:
     """Yield any warning against recording the numbers that have changed."""
-    is_resized = any(check_report.size_mismatch(*each) for each in run.reports)
+    is_resized = any(search_verdicts.size_mismatch(*each) for each in run.reports)
     if is_resized:
         from malachi_model.checker.model.malachi.calls.unread_fields import unread_field_lines  # noqa: PLC0415 - slow to import
 

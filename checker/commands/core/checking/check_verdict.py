@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from malachi_model.checker.commands.core.checking import check_summary, check_table
 from malachi_model.checker.commands.core.checking.check_items import items_of
 from malachi_model.checker.commands.core.checking.check_state import CheckState
-from malachi_model.checker.commands.core.shared import check_report
+from malachi_model.checker.commands.core.shared import blame, search_verdicts
 from malachi_model.checker.commands.core.shared.protocols import (
     PROTOCOLS,
     TARGET,
@@ -72,7 +72,7 @@ def allows_a_pass(item: Item) -> bool:
 
 def _protocols_of(run: CheckState) -> list[Protocol]:
     """Return the protocol of the counterexample that is shown, or else all that were checked."""
-    if broken := check_report.broken_invariants(run.reports):
+    if broken := blame.broken_invariants(run.reports):
         return [protocol_of(broken[0].scope)]
     if run.is_named:
         found = [protocol_of(scope) for scope in run.scopes]
@@ -153,7 +153,8 @@ def _how_to_finish(run: CheckState) -> str:
 def _how_to_record(run: CheckState) -> str:
     """Return how to record numbers that have changed; an empty string if none has."""
     if not any(
-        check_report.size_mismatch(scope, report) or count_problem(scope, report, is_resized=False)
+        search_verdicts.size_mismatch(scope, report)
+        or count_problem(scope, report, is_resized=False)
         for scope, report in run.reports
     ):
         return ""

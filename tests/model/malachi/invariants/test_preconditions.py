@@ -17,10 +17,8 @@ from types import FrameType
 
 import pytest
 
-from malachi_model.checker.commands.core.shared.check_report import (
-    invariant_lines,
-    recorded_mismatch,
-)
+from malachi_model.checker.commands.core.shared.check_report import invariant_lines
+from malachi_model.checker.commands.core.shared.search_verdicts import recorded_mismatch
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.malachi.defects.seeding import all_checks
 from malachi_model.checker.model.scopes.counts import is_claimed
