@@ -19,6 +19,7 @@ from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.calls.repairs import (
     REPAIRS,
     add_repairs,
+    rules_with,
     with_dependencies,
 )
 from malachi_model.checker.model.malachi.calls.rules import RAFT, with_changes
@@ -36,7 +37,7 @@ from malachi_model.checker.model.malachi.scopes.naming import (
 from malachi_model.checker.model.scopes.defect_harms import HARMS
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search.explore import search
-from malachi_model.reference import repairs
+from malachi_model.reference import commanding, frontend, repairs
 from malachi_model.reference.vnodes import merged
 from malachi_model.spec.clauses import clause_of, page
 from malachi_model.spec.commands import (
@@ -45,7 +46,8 @@ from malachi_model.spec.commands import (
     SealSegment,
     SetSegmentReplicas,
 )
-from malachi_model.spec.replies import Ok, Refusal
+from malachi_model.spec.replies import Appended, Eof, Ok, Records, Refusal
+from malachi_model.spec.vocabulary import RangeId, Record
 
 NO_EXCUSES = Tolerance(tuple((each.name, ()) for each in PROTOCOL_BUGS))
 """Records which known bugs a run triggers, but excuses no violation."""
@@ -358,6 +360,18 @@ def test_a_short_copy_is_passed_and_a_missing_record_is_an_error():
 
     assert Played(*damaged, **THREE).last == "r0 gives p0"
     assert Played(*damaged).last == "r0 gives nothing, then sealed_segment_unreadable"
+
+
+@pytest.mark.parametrize("nothing", [Eof(), Records(())])
+def test_a_primary_that_returns_nothing_below_the_durable_mark_fails_the_page(nothing):
+    """[REP-9] An empty page would tell the consumer that it has caught up."""
+    rules, tell = rules_with(frozenset(REPAIRS)), commanding.in_memory
+    front, _ = rules.create_topic(frontend.open(brokers=["b1"]), "t", 1, tell)
+    front, _ = rules.produce(front, "t", (Record(None, b"a"),), lambda _: Appended(0), tell)
+
+    page = rules.read_consume(front, RangeId("t", 0), "start", 5, lambda *_: nothing)
+
+    assert page == repairs.SHORT_COPY
 
 
 def test_a_range_that_has_expired_keeps_its_edge_and_its_ids():
