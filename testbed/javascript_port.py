@@ -1,0 +1,17 @@
+"""A frontend in JavaScript that shares no code with the reference, and changes of it.
+
+A language model wrote it from the manual alone. Its `changes.js` lists a porter's mistakes, such as
+`M01`, and variations that the source document allows, such as `V1`.
+"""
+
+from pathlib import Path
+
+PORT = Path(__file__).parents[1] / "tests" / "data" / "javascript_port"
+SCENARIOS = PORT / "scenarios"
+"""Short scenarios that show some of the changes."""
+
+
+def port_command(*changes: str, level: str = "L3") -> list[str]:
+    """Return the command that starts the port with these changes."""
+    settings = [f"CHANGE={','.join(changes)}", f"LEVEL={level}"]
+    return ["env", *settings, "node", str(PORT / "adapter.js")]
