@@ -189,8 +189,11 @@ class Callers:
     """The unanswered queries for where ranges end, each as its frontend and a number."""
     cursors: Map[tuple[str, RangeId], ConsumeCursor] = Map()
     """The cursor of each consumer in each range."""
-    appends: Map[tuple[SegmentId, Offset], tuple[int, int]] = Map()
-    """For each batch whose primary waits for followers: how many hold it, and how many are left."""
+    appends: Map[tuple[SegmentId, Offset, tuple[Record, ...]], tuple[int, int]] = Map()
+    """For each batch whose primary waits for followers: how many hold it, and how many are left.
+
+    The key includes the records, because an expired segment's id and offsets can be used again.
+    """
     wipes: Map[SegmentId, Wipe] = Map()
     """The heads of deleted topics that some replica has not wiped yet."""
     doubts: Map[tuple[str, RangeId], tuple[SegmentId, Offset]] = Map()

@@ -231,8 +231,9 @@ def _append_and_forward(cluster: Cluster, request: Request | None, sent: Dispatc
         return reply
     followers = [each for each in sent.replica_set if each != sent.primary]
     if request is not None:
-        # Under the batch's first offset, count its holders (the primary) and the awaited followers.
-        tally = cluster.callers.appends.set((sent.segment_id, before.end), (1, len(followers)))
+        # Count the batch's holders (the primary) and the awaited followers.
+        key = sent.segment_id, before.end, sent.records
+        tally = cluster.callers.appends.set(key, (1, len(followers)))
         cluster.set_callers(appends=tally)
     for each in followers:
         cluster.then(batch_reaches_follower, request, sent, before, each)
@@ -257,7 +258,7 @@ def batch_reaches_follower(
         cluster.change_copy(Copied("copy", follower, segment_id, old, log, None, sent))
     is_held = isinstance(reply, Appended)
     cluster.detail(f"{follower} {'holds' if is_held else 'does not take'} {names}")
-    key = segment_id, before.end
+    key = segment_id, before.end, sent.records
     appends = cluster.callers.appends
     if request is None or key not in appends:
         return
