@@ -10,7 +10,7 @@ from dataclasses import replace
 from functools import cache
 from typing import Any, NamedTuple
 
-from malachi_model.checker.model.malachi.cluster.cluster import ACTS
+from malachi_model.checker.model.malachi.cluster.registry import ACTS
 from malachi_model.checker.model.malachi.cluster.search.open_search import OpenSpace
 from malachi_model.checker.model.malachi.cluster.search.space import Option
 from malachi_model.checker.model.malachi.cluster.state import Callers, Disks, Task

@@ -13,7 +13,7 @@ from typing import Any
 from malachi_model.checker.conform.frontend.stand_ins.defective import FaultyBroker
 from malachi_model.checker.model.common.terms import to_json_line
 from malachi_model.checker.model.malachi.calls.environment import ReplicateEffect
-from malachi_model.checker.model.malachi.cluster.cluster import ACTS
+from malachi_model.checker.model.malachi.cluster.registry import ACTS
 from malachi_model.checker.model.malachi.random.dice import Dice
 from malachi_model.checker.observe.histories import native
 from malachi_model.checker.observe.histories.anomalies import Anomaly

@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from typing import Any, NamedTuple
 
 from malachi_model.checker.model.malachi.calls import repairs, rules, todays_rules
-from malachi_model.checker.model.malachi.cluster import cluster
+from malachi_model.checker.model.malachi.cluster import cluster, registry
 from malachi_model.checker.model.malachi.cluster.acts import leading
 from malachi_model.checker.model.malachi.cluster.state import Setup, Task
 from malachi_model.checker.model.malachi.guarantees.facts import Fact
@@ -22,10 +22,12 @@ from malachi_model.checker.versions.rule_copies import RuleCopy
 from malachi_model.reference.frontend import Frontend, RankFun
 from malachi_model.spec.values import replace
 
-OF_TASKS = sorted({function.__module__ for function in cluster.TASKS.values()})
+OF_TASKS = sorted({function.__module__ for function in registry.TASKS.values()})
+OF_CLUSTER = [layer.__module__ for layer in cluster.Cluster.__mro__ if layer is not object]
 COPIED = (
     *OF_TASKS,
-    *(each.__name__ for each in (cluster, leading, repairs, rules, todays_rules)),
+    *OF_CLUSTER,
+    *(each.__name__ for each in (registry, leading, repairs, rules, todays_rules)),
 )
 """The modules through which a step calls the reference."""
 

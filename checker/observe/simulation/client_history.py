@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from malachi_model.checker.model.common.wire_codecs import key_text
-from malachi_model.checker.model.malachi.cluster.cluster import records_text
+from malachi_model.checker.model.malachi.cluster.reporting import records_text
 from malachi_model.checker.model.malachi.cluster.state import range_named
 from malachi_model.checker.model.malachi.guarantees import facts
 from malachi_model.checker.model.malachi.guarantees.facts import Fact

@@ -25,7 +25,7 @@ from malachi_model.checker.model.malachi.calls.environment import Effect
 from malachi_model.checker.model.malachi.calls.events import Callbacks
 from malachi_model.checker.model.malachi.calls.rules import Rules, view_with_own_command
 from malachi_model.checker.model.malachi.calls.wire_values import LoggedView, empty_unread_vnodes
-from malachi_model.checker.model.malachi.cluster.cluster import TIMEOUT
+from malachi_model.checker.model.malachi.cluster.control_plane import TIMEOUT
 from malachi_model.checker.model.malachi.cluster.state import POLICIES
 from malachi_model.checker.model.malachi.guarantees.internal_events import Happening, Replied
 from malachi_model.checker.observe.logs.calls import logged_calls

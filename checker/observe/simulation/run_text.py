@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from malachi_model.checker.conform.frontend.checking import phrases
 from malachi_model.checker.model.common.wire_codecs import key_text
 from malachi_model.checker.model.malachi.calls.recorded_calls import write_reply
-from malachi_model.checker.model.malachi.cluster.cluster import records_text
+from malachi_model.checker.model.malachi.cluster.reporting import records_text
 from malachi_model.checker.observe.logs.formats.log_format import KIND_OF
 from malachi_model.checker.observe.logs.formats.stamps import FIELDS, local_fields
 from malachi_model.checker.observe.simulation import run_types

@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from malachi_model.checker.model.malachi.calls.calls import Mode
 from malachi_model.checker.model.malachi.cluster.acts.scripts import kinds_of_acts
-from malachi_model.checker.model.malachi.cluster.cluster import ACTS
+from malachi_model.checker.model.malachi.cluster.registry import ACTS
 from malachi_model.checker.model.malachi.random.dice import Dice
 from malachi_model.spec.values import replace
 

@@ -25,8 +25,8 @@ from malachi_model.checker.model.malachi.calls.repairs import REPAIRS, add_repai
 from malachi_model.checker.model.malachi.calls.rules import RAFT, REFERENCE
 from malachi_model.checker.model.malachi.cluster.acts import producing
 from malachi_model.checker.model.malachi.cluster.acts.scripts import parse_task
-from malachi_model.checker.model.malachi.cluster.cluster import ACTS
 from malachi_model.checker.model.malachi.cluster.monitors import Monitors
+from malachi_model.checker.model.malachi.cluster.registry import ACTS
 from malachi_model.checker.model.malachi.cluster.settings import RING, UNRELIABLE
 from malachi_model.checker.model.malachi.cluster.situation import Situation
 from malachi_model.checker.model.malachi.cluster.state import (

@@ -8,7 +8,7 @@ from malachi_model.checker.conform.frontend.scenarios.arguments import ARGUMENTS
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.malachi.calls.calls import CALLS
 from malachi_model.checker.model.malachi.cluster.acts.scripts import LINE, kinds_of_acts
-from malachi_model.checker.model.malachi.cluster.cluster import ACTS
+from malachi_model.checker.model.malachi.cluster.registry import ACTS
 from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
 from malachi_model.checker.model.malachi.scopes.naming import parse_name, settings_named
 from malachi_model.checker.model.scopes.scopes import SCOPES

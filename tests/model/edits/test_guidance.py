@@ -8,7 +8,7 @@ import pytest
 from malachi_model.checker.commands.core.shared.protocols import REPAIRED
 from malachi_model.checker.model.edits.compared_runs import ComparingPlayer, Versions
 from malachi_model.checker.model.edits.near_edit import NearEdit, Observation, Place, Trial
-from malachi_model.checker.model.malachi.cluster.cluster import ACTS
+from malachi_model.checker.model.malachi.cluster.registry import ACTS
 from malachi_model.checker.model.malachi.cluster.search.ordered import RunStep
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.random import mixes

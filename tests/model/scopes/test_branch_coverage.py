@@ -10,7 +10,7 @@ import pytest
 
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
-from malachi_model.checker.model.malachi.cluster.cluster import ACTS, TASKS
+from malachi_model.checker.model.malachi.cluster.registry import ACTS, TASKS
 from malachi_model.checker.model.malachi.cluster.settings import UNRELIABLE
 from malachi_model.checker.model.malachi.random import drawing
 from malachi_model.checker.model.parallel.campaign import Sample

@@ -32,7 +32,8 @@ from malachi_model.checker.conform.transport.channel import InProcess
 from malachi_model.checker.conform.transport.messages import Limits
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.cluster.acts import consuming, producing
-from malachi_model.checker.model.malachi.cluster.cluster import ACTS, TIMEOUT
+from malachi_model.checker.model.malachi.cluster.control_plane import TIMEOUT
+from malachi_model.checker.model.malachi.cluster.registry import ACTS
 from malachi_model.checker.model.malachi.invariants.known_counterexamples import Tolerance
 from malachi_model.checker.observe.simulation import simulator
 from malachi_model.checker.observe.simulation.campaign import (

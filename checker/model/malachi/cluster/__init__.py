@@ -6,8 +6,11 @@ run between these, and a fault may hit each of them. The search tries all these 
 `malachi-model cluster` makes them at random, and the explorer asks a person.
 
 `state` has the values, `settings` defines a script, and `cluster` has the object that one step
-works on. `monitors`, `known_bugs` and `refinement` watch its events.
+works on. That object has a base class for each job, and each builds on the one before it:
+`variables`, `reporting`, `faults`, `network`, `stores` and `control_plane`. `monitors`,
+`known_bugs` and `refinement` watch its events.
 
-`acts/` holds the acts. They leave every decision to `reference`, and report what clients see to
-`model.malachi.guarantees.observer`. `steps/` runs one step, and `search/` tries them all.
+`acts/` holds the acts, and `registry` lists them. They leave every decision to `reference`, and
+report what clients see to `model.malachi.guarantees.observer`. `steps/` runs one step, and
+`search/` tries them all.
 """

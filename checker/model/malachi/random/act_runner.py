@@ -18,7 +18,7 @@ from contextlib import contextmanager
 from typing import NamedTuple
 
 from malachi_model.checker.model.malachi.cluster.acts.scripts import acts_of, parse_task
-from malachi_model.checker.model.malachi.cluster.cluster import ACTS, Act
+from malachi_model.checker.model.malachi.cluster.registry import ACTS, Act
 from malachi_model.checker.model.malachi.cluster.search.ordered import RunStep, parse_step
 from malachi_model.checker.model.malachi.cluster.situation import topic_suffix
 from malachi_model.checker.model.malachi.cluster.state import TOPIC

@@ -19,7 +19,7 @@ from itertools import accumulate
 from malachi_model.checker.model.malachi.cluster.acts.auditing import KEYS
 from malachi_model.checker.model.malachi.cluster.acts.rolling import RANGE
 from malachi_model.checker.model.malachi.cluster.acts.scripts import parse_task
-from malachi_model.checker.model.malachi.cluster.cluster import ACTS
+from malachi_model.checker.model.malachi.cluster.registry import ACTS
 from malachi_model.checker.model.malachi.cluster.situation import Situation
 from malachi_model.checker.model.malachi.cluster.state import BITS, OTHER, TOPIC
 from malachi_model.checker.model.malachi.random.dice import Dice

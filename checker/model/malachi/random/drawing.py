@@ -18,7 +18,7 @@ from collections.abc import Iterable, Sequence
 from itertools import chain, pairwise
 
 from malachi_model.checker.model.malachi.cluster.acts.scripts import kinds_of_acts
-from malachi_model.checker.model.malachi.cluster.cluster import ACTS, Act
+from malachi_model.checker.model.malachi.cluster.registry import ACTS, Act
 from malachi_model.checker.model.malachi.cluster.settings import UNRELIABLE
 from malachi_model.checker.model.malachi.cluster.state import segment_name
 from malachi_model.checker.model.malachi.random.act_runner import MOST_ACTS, ActRunner

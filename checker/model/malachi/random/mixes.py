@@ -21,7 +21,7 @@ from enum import Enum, auto
 from typing import NamedTuple
 
 from malachi_model.checker.model.malachi.cluster.acts.scripts import acts_of, kinds_of_acts
-from malachi_model.checker.model.malachi.cluster.cluster import Act
+from malachi_model.checker.model.malachi.cluster.registry import Act
 from malachi_model.checker.model.malachi.cluster.settings import UNRELIABLE, Script
 from malachi_model.checker.model.malachi.random.dice import Dice
 

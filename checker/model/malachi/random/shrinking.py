@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 
 from malachi_model.checker.model.malachi.cluster.acts.scripts import parse_task
-from malachi_model.checker.model.malachi.cluster.cluster import ACTS
+from malachi_model.checker.model.malachi.cluster.registry import ACTS
 from malachi_model.checker.model.malachi.cluster.search.ordered import RunStep
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.random.arguments import is_offered

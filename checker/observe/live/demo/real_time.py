@@ -22,7 +22,10 @@ from malachi_model.checker.model.malachi.cluster.acts import (
     rolling,
 )
 from malachi_model.checker.model.malachi.cluster.acts.consuming import read_copy
-from malachi_model.checker.model.malachi.cluster.cluster import ARRIVING, Cluster, Given, error_of
+from malachi_model.checker.model.malachi.cluster.cluster import Cluster
+from malachi_model.checker.model.malachi.cluster.network import Given
+from malachi_model.checker.model.malachi.cluster.registry import ARRIVING
+from malachi_model.checker.model.malachi.cluster.reporting import error_of
 from malachi_model.checker.model.malachi.cluster.state import Request, Setup, Task
 from malachi_model.checker.model.malachi.cluster.steps.stepping import initial_variables
 from malachi_model.checker.model.malachi.guarantees import facts

@@ -14,14 +14,10 @@ from malachi_model.checker.model.malachi.calls.event_recorder import AnyEvent, O
 from malachi_model.checker.model.malachi.calls.events import Event
 from malachi_model.checker.model.malachi.calls.rules import REFERENCE
 from malachi_model.checker.model.malachi.cluster.acts.rolling import settle
-from malachi_model.checker.model.malachi.cluster.cluster import (
-    CONTROL,
-    SURROUNDINGS,
-    Cluster,
-    command_lands,
-    error_of,
-)
+from malachi_model.checker.model.malachi.cluster.cluster import Cluster
+from malachi_model.checker.model.malachi.cluster.control_plane import command_lands
 from malachi_model.checker.model.malachi.cluster.known_bugs import triggered_bugs
+from malachi_model.checker.model.malachi.cluster.reporting import error_of
 from malachi_model.checker.model.malachi.cluster.search.checked_model import JudgedRule
 from malachi_model.checker.model.malachi.cluster.search.model import tasks_in
 from malachi_model.checker.model.malachi.cluster.state import (
@@ -31,6 +27,7 @@ from malachi_model.checker.model.malachi.cluster.state import (
     Surroundings,
     Task,
 )
+from malachi_model.checker.model.malachi.cluster.variables import CONTROL, SURROUNDINGS
 from malachi_model.checker.model.malachi.guarantees import facts, internal_events
 from malachi_model.checker.model.malachi.invariants.subjects import (
     commands_in,

@@ -6,7 +6,7 @@ Saved cases and JSON have the texts of `Scope.show` instead, which must not chan
 from collections.abc import Callable, Hashable, Iterable, Iterator
 from dataclasses import fields
 
-from malachi_model.checker.model.malachi.cluster.cluster import error_of
+from malachi_model.checker.model.malachi.cluster.reporting import error_of
 from malachi_model.checker.model.malachi.cluster.state import Disks, Surroundings
 from malachi_model.checker.model.malachi.mechanisms import fencecore
 from malachi_model.checker.report.malachi.runs.notation import (

@@ -20,7 +20,7 @@ from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
 from malachi_model.checker.model.malachi.calls.rules import RAFT, with_changes
 from malachi_model.checker.model.malachi.cluster.acts.scripts import kinds_of_acts
-from malachi_model.checker.model.malachi.cluster.cluster import ACTS
+from malachi_model.checker.model.malachi.cluster.registry import ACTS
 from malachi_model.checker.model.malachi.cluster.search.model import scripted_model
 from malachi_model.checker.model.malachi.cluster.search.open_search import ACT
 from malachi_model.checker.model.malachi.cluster.settings import Script

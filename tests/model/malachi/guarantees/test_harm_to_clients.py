@@ -14,7 +14,7 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.malachi.cluster.acts.scripts import actors_of, parse_task
-from malachi_model.checker.model.malachi.cluster.cluster import ACTS
+from malachi_model.checker.model.malachi.cluster.registry import ACTS
 from malachi_model.checker.model.malachi.cluster.search.open_search import ACT, START
 from malachi_model.checker.model.malachi.cluster.state import record_named
 from malachi_model.checker.model.malachi.cluster.steps.stepping import UNMET

@@ -16,7 +16,7 @@ import pytest
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS, rules_with
 from malachi_model.checker.model.malachi.calls.rules import with_changes
 from malachi_model.checker.model.malachi.cluster.acts.auditing import audit_lines
-from malachi_model.checker.model.malachi.cluster.cluster import ACTS
+from malachi_model.checker.model.malachi.cluster.registry import ACTS
 from malachi_model.checker.model.malachi.cluster.search.ordered import parse_step
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.defects.refreshing import serve_unknown_end

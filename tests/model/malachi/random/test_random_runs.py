@@ -20,7 +20,7 @@ import pytest
 
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.calls.repairs import REPAIRS, with_dependencies
-from malachi_model.checker.model.malachi.cluster.cluster import ACTS
+from malachi_model.checker.model.malachi.cluster.registry import ACTS
 from malachi_model.checker.model.malachi.cluster.search.ordered import RunStep, parse_step
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.invariants.run_checker import invariants_of_rules

@@ -12,7 +12,7 @@ import pytest
 from malachi_model.checker.commands.core.checking.check_campaigns import Campaign
 from malachi_model.checker.commands.core.shared.protocols import DOCUMENTED, REPAIRED
 from malachi_model.checker.model.malachi import cluster
-from malachi_model.checker.model.malachi.cluster.cluster import ACTS
+from malachi_model.checker.model.malachi.cluster.registry import ACTS
 from malachi_model.checker.model.malachi.cluster.search.ordered import parse_step
 from malachi_model.checker.model.malachi.cluster.settings import UNRELIABLE, Script
 from malachi_model.checker.model.malachi.random.dice import Dice

@@ -16,15 +16,12 @@ from malachi_model.checker.model.malachi.cluster.acts.leading import (
     serving_frontend,
 )
 from malachi_model.checker.model.malachi.cluster.acts.rolling import RANGE
-from malachi_model.checker.model.malachi.cluster.cluster import (
-    Cluster,
-    act,
-    error_of,
-    records_text,
-    segment_entry,
-)
+from malachi_model.checker.model.malachi.cluster.cluster import Cluster
+from malachi_model.checker.model.malachi.cluster.registry import act
+from malachi_model.checker.model.malachi.cluster.reporting import error_of, records_text
 from malachi_model.checker.model.malachi.cluster.situation import Lines, Situation, topic_suffix
 from malachi_model.checker.model.malachi.cluster.state import TOPIC, range_name, range_named
+from malachi_model.checker.model.malachi.cluster.variables import segment_entry
 from malachi_model.checker.model.malachi.guarantees import facts
 from malachi_model.checker.model.malachi.guarantees.internal_events import (
     Asked,

@@ -11,7 +11,8 @@ from collections.abc import Iterable
 
 from malachi_model.checker.model.malachi.cluster.acts.refreshing import refresh_quietly
 from malachi_model.checker.model.malachi.cluster.acts.tails import Tail, may_seal, write_back
-from malachi_model.checker.model.malachi.cluster.cluster import Cluster, act, message
+from malachi_model.checker.model.malachi.cluster.cluster import Cluster
+from malachi_model.checker.model.malachi.cluster.registry import act, message
 from malachi_model.checker.model.malachi.cluster.situation import Lines, Situation
 from malachi_model.checker.model.malachi.cluster.state import segment_name
 from malachi_model.checker.model.malachi.guarantees import facts

@@ -11,16 +11,10 @@ from itertools import product
 from malachi_model.checker.model.malachi.calls.rules import Appending
 from malachi_model.checker.model.malachi.cluster.acts.leading import NOT_PRIMARY, route_to_leader
 from malachi_model.checker.model.malachi.cluster.acts.refreshing import refresh
-from malachi_model.checker.model.malachi.cluster.cluster import (
-    TIMEOUT,
-    Cluster,
-    act,
-    arrival,
-    error_of,
-    message,
-    records_text,
-    segment_entry,
-)
+from malachi_model.checker.model.malachi.cluster.cluster import Cluster
+from malachi_model.checker.model.malachi.cluster.control_plane import TIMEOUT
+from malachi_model.checker.model.malachi.cluster.registry import act, arrival, message
+from malachi_model.checker.model.malachi.cluster.reporting import error_of, records_text
 from malachi_model.checker.model.malachi.cluster.situation import (
     LETTERS,
     Lines,
@@ -34,6 +28,7 @@ from malachi_model.checker.model.malachi.cluster.state import (
     record_named,
     segment_name,
 )
+from malachi_model.checker.model.malachi.cluster.variables import segment_entry
 from malachi_model.checker.model.malachi.guarantees import facts
 from malachi_model.checker.model.malachi.guarantees.internal_events import (
     BatchRefused,

@@ -12,7 +12,8 @@ from typing import NamedTuple
 
 from malachi_model.checker.model.malachi.cluster.acts.leading import acting_node
 from malachi_model.checker.model.malachi.cluster.acts.tails import Transfer, tail_arrives
-from malachi_model.checker.model.malachi.cluster.cluster import Cluster, act, message
+from malachi_model.checker.model.malachi.cluster.cluster import Cluster
+from malachi_model.checker.model.malachi.cluster.registry import act, message
 from malachi_model.checker.model.malachi.cluster.situation import Lines, Situation
 from malachi_model.checker.model.malachi.cluster.state import OTHER, TOPIC, Refresh
 from malachi_model.checker.model.malachi.guarantees import facts

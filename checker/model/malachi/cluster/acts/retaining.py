@@ -3,16 +3,12 @@
 from malachi_model.checker.model.malachi.cluster.acts.coordinating import refreshed_metadata
 from malachi_model.checker.model.malachi.cluster.acts.operating import SEGMENT, segment_named
 from malachi_model.checker.model.malachi.cluster.acts.refreshing import read_control_plane
-from malachi_model.checker.model.malachi.cluster.cluster import (
-    Cluster,
-    act,
-    arrival,
-    message,
-    records_text,
-    segment_entry,
-)
+from malachi_model.checker.model.malachi.cluster.cluster import Cluster
+from malachi_model.checker.model.malachi.cluster.registry import act, arrival, message
+from malachi_model.checker.model.malachi.cluster.reporting import records_text
 from malachi_model.checker.model.malachi.cluster.situation import Lines, Situation
 from malachi_model.checker.model.malachi.cluster.state import RECORD_SIZE, segment_name
+from malachi_model.checker.model.malachi.cluster.variables import segment_entry
 from malachi_model.checker.model.malachi.guarantees import facts
 from malachi_model.checker.model.malachi.guarantees.internal_events import OrphansChosen
 from malachi_model.reference import calling, vnodes

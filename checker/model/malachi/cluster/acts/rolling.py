@@ -11,13 +11,9 @@ from malachi_model.checker.model.malachi.calls.rules import RangeIds
 from malachi_model.checker.model.malachi.cluster.acts.producing import release
 from malachi_model.checker.model.malachi.cluster.acts.refreshing import refresh, refresh_quietly
 from malachi_model.checker.model.malachi.cluster.acts.tails import Tail, may_seal, write_back
-from malachi_model.checker.model.malachi.cluster.cluster import (
-    TIMEOUT,
-    Cluster,
-    act,
-    arrival,
-    message,
-)
+from malachi_model.checker.model.malachi.cluster.cluster import Cluster
+from malachi_model.checker.model.malachi.cluster.control_plane import TIMEOUT
+from malachi_model.checker.model.malachi.cluster.registry import act, arrival, message
 from malachi_model.checker.model.malachi.cluster.situation import Lines, Situation, topic_suffix
 from malachi_model.checker.model.malachi.cluster.state import (
     OTHER,

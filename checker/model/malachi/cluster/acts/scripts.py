@@ -7,7 +7,7 @@ from functools import cache, lru_cache
 from itertools import chain
 
 from malachi_model.checker.model.malachi.cluster.acts import auditing, consuming, healing, retaining  # noqa: F401 - their acts
-from malachi_model.checker.model.malachi.cluster.cluster import ACTS, TASKS, Act
+from malachi_model.checker.model.malachi.cluster.registry import ACTS, TASKS, Act
 from malachi_model.checker.model.malachi.cluster.settings import FIRST_KINDS, Script
 from malachi_model.checker.model.malachi.cluster.state import Task
 from malachi_model.checker.support.wording import unknown

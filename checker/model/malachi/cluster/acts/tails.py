@@ -3,15 +3,11 @@
 from collections.abc import Callable, Iterable
 from typing import Concatenate, NamedTuple
 
-from malachi_model.checker.model.malachi.cluster.cluster import (
-    ARRIVING,
-    TASKS,
-    Cluster,
-    Given,
-    arrival,
-    segment_entry,
-)
+from malachi_model.checker.model.malachi.cluster.cluster import Cluster
+from malachi_model.checker.model.malachi.cluster.network import Given
+from malachi_model.checker.model.malachi.cluster.registry import ARRIVING, TASKS, arrival
 from malachi_model.checker.model.malachi.cluster.state import Task, segment_name
+from malachi_model.checker.model.malachi.cluster.variables import segment_entry
 from malachi_model.reference.store import Log
 from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import Broker, Offset, SegmentId

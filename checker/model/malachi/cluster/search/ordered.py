@@ -16,7 +16,8 @@ from typing import Any, NamedTuple
 
 from malachi_model.checker.model.malachi.cluster.acts.auditing import audit_lines
 from malachi_model.checker.model.malachi.cluster.acts.scripts import GOES_ON, STEP, parse_task
-from malachi_model.checker.model.malachi.cluster.cluster import Cluster, arrival
+from malachi_model.checker.model.malachi.cluster.cluster import Cluster
+from malachi_model.checker.model.malachi.cluster.registry import arrival
 from malachi_model.checker.model.malachi.cluster.search.open_search import (
     AUDIT,
     MESSAGE,
