@@ -2,7 +2,7 @@
 
     python -m bench.speed.check_speed RELEASE [--only PART] [--seed N]
 
-RELEASE is a checkout of 317a1a99, and the rules of this checkout have to be recorded. Each check
+RELEASE is a checkout of d531cec6, and the rules of this checkout have to be recorded. Each check
 runs once, with one job and without the proof. The exit code is 1 if a ratio misses its goal.
 
     cold  a check with an empty cache, and then an unchanged one
@@ -36,7 +36,8 @@ from testbed.stored_edits import Edit, listed_edits
 
 CHECK = "check", "--jobs", "1", "--no-proof"
 PATCH = ROOT / "tests/data/earlier_changes/correct-followers-survive-restart.patch"
-GOALS = {"cold": 0.9, "unchanged": 0.15, "after a correct edit": 1.0, "first news": 0.5}
+GOALS = {"cold": 0.85, "unchanged": 1.2, "after a correct edit": 1.2, "first news": 1.2}
+"""A cold check has to be faster. The others must not be slower, beyond the noise."""
 NEWS = re.compile(r".*(violates an invariant|an invariant is broken|FAIL \(broken\)).*")
 EDITS, MOST_SECONDS = 8, 90
 

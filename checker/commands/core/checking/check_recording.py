@@ -8,6 +8,7 @@ from malachi_model.checker.commands.core.checking.check_items import short_name
 from malachi_model.checker.commands.core.checking.check_state import CheckState
 from malachi_model.checker.commands.core.shared.protocols import (
     PROTOCOLS,
+    TARGET,
 )
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.report import Report
@@ -16,6 +17,7 @@ from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.output import complain
 from malachi_model.checker.support.processes import REQUEST
 from malachi_model.checker.support.verdicts import Untested
+from malachi_model.checker.versions.recorded_invariants import record_invariants
 from malachi_model.checker.versions.recorded_rules import (
     are_rules_edited,
     current_sources,
@@ -96,6 +98,8 @@ def accept_rules(run: CheckState) -> None:
         _refuse(run, f"{NO_RULES} a search did not end", advice=advice)
     elif passed:
         _record(run.snapshot.rules, is_proved=run.proof_verdict == "proved")
+        if TARGET in passed and not any(report.stopped_by for _, report in run.reports):
+            record_invariants()
         if run.edit_check is not None:
             run.edit_check.is_recorded = True
 

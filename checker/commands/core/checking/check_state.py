@@ -83,6 +83,8 @@ class CheckState:
     plays_all_defects: bool = True
     skipped_defects: set[str] = field(default_factory=set)
     """The names of the seeded defects that are not in this check's sample."""
+    is_target_sampled: bool = False
+    """Whether some of the target's scopes or random runs are left out."""
     is_brief: bool = False
     """Whether to skip the searches of defects and counterexamples once an invariant is broken."""
     is_fail_fast: bool = False

@@ -99,6 +99,8 @@ def _limits_of_a_pass(run: CheckState, protocols: Sequence[Protocol]) -> Iterato
     if protocols != [TARGET]:
         yield "This checks a model, not Malachi's code."
     yield f"Larger clusters were {'only sampled' if run.campaigns.results else 'not tried'}."
+    if run.is_target_sampled:
+        yield "The target got only a sample of its scopes and runs; `--protocol target` has all."
     if run.skipped_defects:
         yield "Only a sample of the seeded defects was played; `--all-defects` plays all."
     if any(scope.file for scope in run.scopes):
