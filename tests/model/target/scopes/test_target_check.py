@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 from junitparser import JUnitXml
 
-from malachi_model.checker.commands.core.checking import check_run, check_sampling, check_selection
+from malachi_model.checker.commands.core.checking import check_run, check_selection
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.scopes.scopes import scope_named
@@ -137,7 +137,7 @@ def test_after_an_edit_of_a_role_the_target_is_tried_first(capsys, monkeypatch):
     edited target goes ahead and fails.
     """
     edit = Edit("committed_end", "reference/target/store.py", 1)
-    monkeypatch.setattr(check_sampling, "edited_definitions", lambda: [edit])
+    monkeypatch.setattr(check_run, "edited_definitions", lambda: [edit])
     monkeypatch.setitem(check_run.TARGET_RUNS, Level.QUICK, 0)
     names = ("overlap-raft", "target-reader", "target-retry")
     scopes = [replace(scope_named(name), level=Level.QUICK) for name in names]
