@@ -13,7 +13,7 @@ import time
 
 from bench.arguments import new_parser, one_of
 from malachi_model.checker.model.malachi.bugs.plan import PLAN, repairs_after
-from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
+from malachi_model.reference.repair_table import REPAIRS
 
 
 def main() -> int:

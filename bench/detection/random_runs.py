@@ -9,7 +9,7 @@ import statistics
 import time
 
 from bench.arguments import new_parser, one_of
-from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
+from malachi_model.reference.repair_table import REPAIRS
 from testbed.defects.missing_repairs import runs_without
 
 

@@ -5,8 +5,8 @@ import pytest
 
 from malachi_model.checker.commands import options
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.support.exits import Exit
+from malachi_model.reference.repair_table import REPAIRS
 
 
 @click.command()

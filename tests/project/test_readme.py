@@ -13,11 +13,11 @@ import pytest
 from malachi_model.checker.commands.core.checking.check_summary import LOSSES, bugs_causing
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS, RANKED_PROTOCOL_BUGS
-from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.scopes import counts
 from malachi_model.checker.report.lookup.guarantees import recorded_table
 from malachi_model.checker.support.exits import Exit
+from malachi_model.reference.repair_table import REPAIRS
 
 ROOT = Path(__file__).resolve().parents[2]
 README = (ROOT / "README.md").read_text("utf-8")

@@ -21,13 +21,13 @@ from malachi_model.checker.conform.frontend.scenarios.exhaustive import SOURCES
 from malachi_model.checker.conform.frontend.selection import (
     ConformSettings,
 )
-from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.fixes.declared_fixes import NO_FIXES
 from malachi_model.checker.support.exits import Exit, unknown_name
 from malachi_model.checker.support.report_files import CONFIGURATION
 from malachi_model.checker.support.verdicts import (
     Untested,
 )
+from malachi_model.reference.repair_table import REPAIRS
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -12,7 +12,7 @@ from malachi_model.checker.model.cases.case_types import (
     TargetCase,
 )
 from malachi_model.checker.model.cases.replaying import ReplayResult
-from malachi_model.checker.model.malachi.calls.repairs import REPAIRS, protocol_adjective
+from malachi_model.checker.model.malachi.calls.repairs import protocol_adjective
 from malachi_model.checker.model.malachi.scopes.naming import parse_name
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.model.target.own_design import limits_of_own_design
@@ -27,6 +27,7 @@ from malachi_model.checker.support.verdicts import (
     protocol_title,
 )
 from malachi_model.checker.support.wording import counted
+from malachi_model.reference.repair_table import REPAIRS
 
 FROZEN = (
     "A frozen revision is a released copy of the rules, without your edits. To run the code in"

@@ -3,12 +3,12 @@
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.report.malachi.runs.protocol_titles import protocol_with
 from malachi_model.checker.support.exits import PROGRAM, Exit
 from malachi_model.checker.support.shards import Shard
 from malachi_model.checker.support.verdicts import Checklist, Failed, Item, Passed, Untested
 from malachi_model.checker.support.wording import counted
+from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.spec.clauses import sentence_of
 
 Report = Mapping[str, Any]

@@ -15,7 +15,6 @@ from tempfile import TemporaryDirectory
 from typing import Any, Generic, NoReturn, TypeVar
 
 from malachi_model.checker.commands.options import Format, split_command
-from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.observe.live import live_page, live_report, live_run, served_faults
 from malachi_model.checker.observe.live.client_programs import ClientCommand
 from malachi_model.checker.observe.live.connections import (
@@ -47,6 +46,7 @@ from malachi_model.checker.support.output import complain
 from malachi_model.checker.support.processes import REQUEST, handle_signal
 from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.wording import printable
+from malachi_model.reference.repair_table import REPAIRS
 
 ADDRESS = re.compile(r"(?:\[([0-9A-Fa-f:.]+)\]|([A-Za-z0-9_.-]{1,253})):([0-9]{1,5})")
 PORTS = range(1, 1 << 16)

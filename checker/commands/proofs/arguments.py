@@ -3,7 +3,6 @@
 from collections.abc import Sequence
 from pathlib import Path
 
-from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME, defect_named
 from malachi_model.checker.prove.documented import refuting
 from malachi_model.checker.prove.documented.obligations import (
@@ -16,6 +15,7 @@ from malachi_model.checker.report.malachi.bugs.explanations import (
 from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import CommandError, unknown_name
 from malachi_model.checker.support.wording import unknown
+from malachi_model.reference.repair_table import REPAIRS
 
 
 def repairs_without(repairs: Sequence[str], without: Sequence[str]) -> tuple[str, ...]:

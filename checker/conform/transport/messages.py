@@ -32,9 +32,9 @@ from malachi_model.checker.model.common.wire_codecs import Codec, boolean, word_
 from malachi_model.checker.model.malachi.calls.calls import Kind
 from malachi_model.checker.model.malachi.calls.environment import EFFECTS, Backend, Effect
 from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
-from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.calls.wire_values import BOOK, LoggedView, ring, view
 from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.repair_table import REPAIRS
 
 PROTOCOL = 1
 SUITE = "malachi-model"

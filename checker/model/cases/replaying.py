@@ -39,13 +39,14 @@ from malachi_model.checker.model.malachi.calls.environment import (
     Environment,
 )
 from malachi_model.checker.model.malachi.calls.recorded_calls import ANSWERS, write_effect
-from malachi_model.checker.model.malachi.calls.repairs import OF_PLANE, REPAIRS
+from malachi_model.checker.model.malachi.calls.repairs import OF_PLANE
 from malachi_model.checker.model.malachi.mechanisms.freedoms import alternative_sets, compose_rules
 from malachi_model.checker.search.report import collector_paused
 from malachi_model.checker.support.errors import FailedRun
 from malachi_model.checker.support.rule_errors import blaming_rules
 from malachi_model.checker.support.wording import printable
 from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.spec.clauses import sentence_of
 
 

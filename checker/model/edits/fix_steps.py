@@ -9,7 +9,7 @@ from dataclasses import replace
 from malachi_model.checker.model.edits.fix_watcher import try_guided_runs
 from malachi_model.checker.model.malachi.bugs.bugs import FIRST
 from malachi_model.checker.model.malachi.bugs.plan import FIX_ORDER, FixStep, bugs_closed_by
-from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
+from malachi_model.checker.model.malachi.calls.todays_rules import todays_rules_with
 from malachi_model.checker.model.malachi.fixes.fix_check import (
     CASES,
     Comparison,
@@ -17,11 +17,12 @@ from malachi_model.checker.model.malachi.fixes.fix_check import (
     script_named,
 )
 from malachi_model.checker.model.malachi.fixes.fix_results import FixResult, Harm, name_of, recorded
-from malachi_model.checker.model.malachi.fixes.local_fixes import LOCAL_FIXES, todays_rules_with
 from malachi_model.checker.model.malachi.scopes.naming import name_of_run
 from malachi_model.checker.search.report import collector_paused
 from malachi_model.checker.versions.definitions import form_of, hash_of_text, parse_stripped
 from malachi_model.checker.versions.recorded_rules import TARGET, current_sources
+from malachi_model.reference.local_fixes import LOCAL_FIXES
+from malachi_model.reference.repair_table import REPAIRS
 
 RANDOM_RUNS = 200
 GUIDED_RUNS = 800

@@ -22,8 +22,8 @@ from typing import NamedTuple
 
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import bugs_left_in
-from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.calls.rules import Rules
+from malachi_model.checker.model.malachi.calls.todays_rules import todays_rules_with
 from malachi_model.checker.model.malachi.cluster.monitors import Monitors, monitored_names
 from malachi_model.checker.model.malachi.cluster.search.model import ScriptSpace
 from malachi_model.checker.model.malachi.cluster.search.open_search import OpenSpace
@@ -39,7 +39,6 @@ from malachi_model.checker.model.malachi.fixes.fix_check import (
 )
 from malachi_model.checker.model.malachi.fixes.fix_options import options_of
 from malachi_model.checker.model.malachi.fixes.fix_results import UNSAFE, Harm
-from malachi_model.checker.model.malachi.fixes.local_fixes import todays_rules_with
 from malachi_model.checker.model.malachi.fixes.paired_runs import Damage, HarmPlayer, harms_of
 from malachi_model.checker.model.malachi.fixes.paired_search import prefixes_of
 from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
@@ -49,6 +48,7 @@ from malachi_model.checker.model.malachi.random.player import Player
 from malachi_model.checker.model.malachi.random.shrinking import PathShrinker, script_of
 from malachi_model.checker.model.malachi.scopes.building import tolerance_for
 from malachi_model.checker.model.scopes.excused_runs import harmful_paths
+from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.spec.premises import clause_cited
 
 ADDED = "which does not happen without the fixes"

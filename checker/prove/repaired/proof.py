@@ -10,7 +10,7 @@ from types import FunctionType
 from typing import Any
 
 from malachi_model.checker.model.malachi.calls.repairs import add_repairs
-from malachi_model.checker.model.malachi.calls.rules import RAFT, Changes, Rules, with_changes
+from malachi_model.checker.model.malachi.calls.rules import RAFT, Rules, with_changes
 from malachi_model.checker.prove.engine.formulas import smt_term
 from malachi_model.checker.prove.engine.implication import (
     NEVER_TAKEN,
@@ -42,6 +42,7 @@ from malachi_model.checker.prove.repaired.symbols import symbolic_ids, symbolic_
 from malachi_model.checker.support.formulas import smtlib
 from malachi_model.checker.versions.tracing import noting_first_calls
 from malachi_model.reference import commanding
+from malachi_model.reference.repair_table import Changes
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command
 from malachi_model.spec.premises import clause_cited

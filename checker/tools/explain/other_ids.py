@@ -27,7 +27,6 @@ from malachi_model.checker.model.malachi.bugs.bugs import BUGS, RANKED_PROTOCOL_
 from malachi_model.checker.model.malachi.bugs.repair_order import STEPS, repairs_needed_by
 from malachi_model.checker.model.malachi.calls.calls import CALLS, PROFILES
 from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
-from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.counterexamples.assumptions import ASSUMPTIONS
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.defects.defects import defect_named
@@ -61,6 +60,7 @@ from malachi_model.checker.tools.explain.by_name import ids_and_titles, invarian
 from malachi_model.checker.tools.explorer.stepping.lessons import all_lessons
 from malachi_model.checker.tools.traceability import broker_map
 from malachi_model.checker.tools.traceability.properties import checks_by_property
+from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.target.messages import Message
 from malachi_model.spec.clauses import TARGET, Clause, clauses, page, sentence_of
 from malachi_model.spec.freedoms import FREEDOMS

@@ -18,21 +18,23 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS
 from malachi_model.checker.model.malachi.bugs.today import BROKEN_BY_CODE_BUG
-from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.calls.rules import with_changes
-from malachi_model.checker.model.malachi.calls.todays_rules import rules_for_callers
+from malachi_model.checker.model.malachi.calls.todays_rules import (
+    rules_for_callers,
+    todays_rules_with,
+)
 from malachi_model.checker.model.malachi.cluster.known_bugs import CODE_DETECTORS
 from malachi_model.checker.model.malachi.cluster.search.ordered import parse_step
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.fixes.fix_check import CASES, harms_in, script_named
 from malachi_model.checker.model.malachi.fixes.fix_options import cases_of
-from malachi_model.checker.model.malachi.fixes.local_fixes import todays_rules_with
 from malachi_model.checker.model.malachi.random.rule_invariants import TracedPlayer
 from malachi_model.checker.model.malachi.random.shrinking import script_of
 from malachi_model.checker.model.malachi.scopes.naming import name_of_run
 from malachi_model.checker.model.parallel.campaign import Sample, Tally
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.support.exits import Exit
+from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.vnodes import merged
 from testbed.checkouts import ROOT, Checkout
 from testbed.pinned_patches import patched

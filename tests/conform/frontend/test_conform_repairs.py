@@ -18,11 +18,12 @@ from malachi_model.checker.conform.frontend.stand_ins.serving import reference_a
 from malachi_model.checker.conform.transport.channel import InProcess
 from malachi_model.checker.conform.transport.messages import Limits, protocol_schema
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
-from malachi_model.checker.model.malachi.calls.repairs import REPAIRS, with_dependencies
+from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
 from malachi_model.checker.observe.simulation.campaign import Campaign
 from malachi_model.checker.observe.simulation.implementations import AdapterMember, LocalMember
 from malachi_model.checker.observe.simulation.schedule import Shape
 from malachi_model.checker.support.exits import Exit
+from malachi_model.reference.repair_table import REPAIRS
 from tests.support.adapters.conformance import SERVE
 
 EVERY = tuple(REPAIRS)

@@ -20,9 +20,9 @@ from junitparser import JUnitXml
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.observe import live_runner
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS
+from malachi_model.checker.model.malachi.calls.todays_rules import todays_rules_with
 from malachi_model.checker.model.malachi.fixes.fix_options import recommended_option
 from malachi_model.checker.model.malachi.fixes.fix_results import recorded
-from malachi_model.checker.model.malachi.fixes.local_fixes import todays_rules_with
 from malachi_model.checker.observe.live import fault_commands
 from malachi_model.checker.observe.live.demo import servers
 from malachi_model.checker.observe.live.demo.servers import Demo

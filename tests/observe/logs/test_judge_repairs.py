@@ -15,13 +15,14 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.cases.case_types import Plane
 from malachi_model.checker.model.cases.machine import CaseCaller, recording_lines
 from malachi_model.checker.model.cases.recordings import Preamble
-from malachi_model.checker.model.malachi.calls.repairs import REPAIRS, with_dependencies
+from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
 from malachi_model.checker.observe.logs.formats.log_format import RECOMMENDED
 from malachi_model.checker.observe.simulation.event_log import event_log_lines
 from malachi_model.checker.observe.simulation.implementations import LocalMember
 from malachi_model.checker.observe.simulation.schedule import Shape, schedule_of
 from malachi_model.checker.observe.simulation.seeded_run import play
 from malachi_model.checker.support.exits import Exit
+from malachi_model.reference.repair_table import REPAIRS
 from testbed.histories.cluster_logs import judged, thinned
 from tests.support.outputs.schemas import validator
 

@@ -30,7 +30,6 @@ from malachi_model.checker.conform.frontend.stand_ins.defective import (
 from malachi_model.checker.conform.frontend.stand_ins.serving import reference_adapter
 from malachi_model.checker.conform.transport.channel import InProcess
 from malachi_model.checker.conform.transport.messages import Limits
-from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.cluster.acts import consuming, producing
 from malachi_model.checker.model.malachi.cluster.control_plane import TIMEOUT
 from malachi_model.checker.model.malachi.cluster.registry import ACTS
@@ -65,6 +64,7 @@ from malachi_model.checker.support import progress
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference import controlplane, rolling
 from malachi_model.reference.frontend import Options
+from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.spec.vocabulary import RangeId, Segment, State
 from testbed.histories.cluster_logs import judged, run_of
 from tests.support.clusters.more_brokers import ONE_TOO_FAR

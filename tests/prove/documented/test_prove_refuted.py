@@ -20,7 +20,6 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.proofs import obligation_runs
 from malachi_model.checker.commands.proofs.outcome import ProofOutcome
 from malachi_model.checker.commands.proofs.reports import print_authoritative_report
-from malachi_model.checker.model.malachi.calls.repairs import ignoring_original
 from malachi_model.checker.model.malachi.calls.rules import REFERENCE, Rules, with_changes
 from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
 from malachi_model.checker.prove.documented.obligations import invariant_names, obligations
@@ -44,6 +43,7 @@ from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.support import pool
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.repair_table import ignoring_original
 from malachi_model.spec.vocabulary import Dispatch, Offset
 from testbed.second_solver import second
 from tests.support.outputs.schemas import validator

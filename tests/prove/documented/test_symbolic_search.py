@@ -12,7 +12,6 @@ from functools import partial
 
 import pytest
 
-from malachi_model.checker.model.malachi.calls.repairs import ignoring_original
 from malachi_model.checker.model.malachi.calls.rules import REFERENCE, Rules, with_changes
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS
 from malachi_model.checker.model.malachi.invariants.known_counterexamples import RECOGNISERS
@@ -46,6 +45,7 @@ from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Limits
 from malachi_model.reference import producing, store
 from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.repair_table import ignoring_original
 from malachi_model.reference.store import Log
 from malachi_model.spec.vocabulary import ByteSize, Dispatch, Offset
 

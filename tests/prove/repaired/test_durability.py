@@ -21,7 +21,6 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.proofs import obligation_runs
 from malachi_model.checker.commands.proofs import prove as command
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
-from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.calls.rules import REFERENCE
 from malachi_model.checker.model.malachi.invariants import abstract_log
 from malachi_model.checker.prove.documented.closure import SHAPE
@@ -42,6 +41,7 @@ from malachi_model.checker.prove.repaired.symbols import (
 )
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference import store
+from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.spec.replies import SegmentExists
 from malachi_model.spec.vocabulary import Record
 from testbed.defects.large_defects import BY_FUNCTION, DEFECTS, edited_code, seeded

@@ -17,7 +17,6 @@ import pytest
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS, RANKED_PROTOCOL_BUGS, source_of
 from malachi_model.checker.model.malachi.bugs.today import STATUSES, status_of
-from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.report.malachi.bugs.bug_tests import server_test, server_test_name
 from malachi_model.checker.report.malachi.exunit.elixir_files import HELPER
 from malachi_model.checker.report.malachi.exunit.elixir_steps import (
@@ -27,6 +26,7 @@ from malachi_model.checker.report.malachi.exunit.elixir_steps import (
 )
 from malachi_model.checker.report.malachi.exunit.todays_runs import find_harmful_run
 from malachi_model.checker.report.malachi.exunit.version_guard import called_functions
+from malachi_model.reference.repair_table import REPAIRS
 from tests.support.searches.shared_searches import shared_with_commands
 
 pytestmark = pytest.mark.slow

@@ -17,7 +17,6 @@ from malachi_model.checker.model.malachi.bugs.bugs import BUGS
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.calls.calls import PROFILES
 from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
-from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.counterexamples.assumptions import ASSUMPTIONS
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS
@@ -38,6 +37,7 @@ from malachi_model.checker.report.lookup.citations import spec_invariant_names
 from malachi_model.checker.report.lookup.spec_lookup import properties
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.tools.explorer.stepping.lessons import all_lessons
+from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.target.messages import Message
 from malachi_model.spec.clauses import CHAPTERS, clauses
 from malachi_model.spec.freedoms import FREEDOMS

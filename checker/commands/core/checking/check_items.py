@@ -9,7 +9,6 @@ from collections.abc import Iterator, Sequence
 from malachi_model.checker.commands.core.checking.check_state import CheckState
 from malachi_model.checker.commands.core.shared import blame, search_verdicts
 from malachi_model.checker.commands.core.shared.protocols import TARGET, protocol_of
-from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.scopes.naming import RUN, parse_name
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.target.own_design import own_items
@@ -18,6 +17,7 @@ from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.verdicts import Failed, Item, Passed, Untested
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.versions.recorded_rules import lack_a_proof
+from malachi_model.reference.repair_table import REPAIRS
 
 STOPS = {
     "max_states": "it reached its limit of states",

@@ -7,12 +7,12 @@ from malachi_model.checker.commands.core.shared.failure_report import names_line
 from malachi_model.checker.commands.core.shared.protocols import TODAY, protocol_of
 from malachi_model.checker.commands.core.shared.search_verdicts import Searched, why_undetermined
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS, ProtocolBug
-from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.scopes.naming import parse_name
 from malachi_model.checker.model.scopes.counts import added_harm
 from malachi_model.checker.report.common.failures import MOST
 from malachi_model.checker.search.report import SAMPLED_COORDINATOR
 from malachi_model.checker.support.wording import counted
+from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.spec.laws import harm, producing
 
 if TYPE_CHECKING:

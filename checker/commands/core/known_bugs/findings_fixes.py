@@ -8,6 +8,7 @@ from malachi_model.checker.commands.options import Format
 from malachi_model.checker.model.edits import fix_steps
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS, Bug
 from malachi_model.checker.model.malachi.bugs.plan import FIX_ORDER, FixStep, step_of
+from malachi_model.checker.model.malachi.calls.todays_rules import todays_rules_with
 from malachi_model.checker.model.malachi.fixes.fix_check import TODAY, Comparison, script_named
 from malachi_model.checker.model.malachi.fixes.fix_options import closed_and_open
 from malachi_model.checker.model.malachi.fixes.fix_results import (
@@ -16,7 +17,6 @@ from malachi_model.checker.model.malachi.fixes.fix_results import (
     FixResult,
     recorded,
 )
-from malachi_model.checker.model.malachi.fixes.local_fixes import todays_rules_with
 from malachi_model.checker.report.common.endings import (
     end_with_json,
     end_with_verdict,

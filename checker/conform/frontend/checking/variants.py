@@ -24,21 +24,15 @@ from malachi_model.checker.model.malachi.bugs.bugs import BUGS
 from malachi_model.checker.model.malachi.calls.calls import CALLS, Arguments
 from malachi_model.checker.model.malachi.calls.environment import Backend, ReadEffect
 from malachi_model.checker.model.malachi.calls.operations import ALIKE, Operation, wrap_operation
-from malachi_model.checker.model.malachi.calls.repairs import (
-    OF_PLANE,
-    PRODUCES,
-    READS,
-    REPAIRS,
-    Repair,
-    decide_command,
-)
-from malachi_model.checker.model.malachi.calls.rules import Changes, Function
+from malachi_model.checker.model.malachi.calls.repairs import OF_PLANE, decide_command
+from malachi_model.checker.model.malachi.calls.rules import Function
 from malachi_model.checker.model.malachi.calls.wire_values import as_view
 from malachi_model.checker.model.malachi.fixes.declared_fixes import DeclaredFixes
-from malachi_model.checker.model.malachi.fixes.local_fixes import LOCAL_FIXES
 from malachi_model.reference import repairs as reference
 from malachi_model.reference import today, vnodes
 from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.local_fixes import LOCAL_FIXES
+from malachi_model.reference.repair_table import PRODUCES, READS, REPAIRS, Changes, Repair
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command
 from malachi_model.spec.replies import CommandReply

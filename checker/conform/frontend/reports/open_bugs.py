@@ -20,7 +20,8 @@ from malachi_model.checker.model.malachi.bugs.bugs import RANKED_PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import ProtocolBug
 from malachi_model.checker.model.malachi.bugs.repair_order import in_plan_order
 from malachi_model.checker.model.malachi.bugs.today import STATUSES, status_of
-from malachi_model.checker.model.malachi.calls.repairs import OF_PLANE, REPAIRS, with_dependencies
+from malachi_model.checker.model.malachi.calls.repairs import OF_PLANE, with_dependencies
+from malachi_model.reference.repair_table import REPAIRS
 
 Status = Literal["open", "closed", "not visible"]
 OUTSIDE: Mapping[str, str] = {

@@ -52,9 +52,9 @@ from malachi_model.checker.conform.transport.messages import Level, Limits, Welc
 from malachi_model.checker.conform.transport.pipes_and_sockets import BadEnding, Program, StartError
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS
 from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
-from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.calls.rules import Profile
 from malachi_model.checker.support.wording import printable
+from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.vnodes import View
 
 Connect = Callable[[], Channel]

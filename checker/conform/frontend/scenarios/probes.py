@@ -27,9 +27,10 @@ from malachi_model.checker.conform.frontend.checking.variants import FETCH, OF_F
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
 from malachi_model.checker.model.malachi.calls.calls import Mode, plain_options
 from malachi_model.checker.model.malachi.calls.environment import Injected, new_backend
-from malachi_model.checker.model.malachi.calls.repairs import OF_PLANE, REPAIRS
+from malachi_model.checker.model.malachi.calls.repairs import OF_PLANE
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Options
+from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.spec import commands, vocabulary
 from malachi_model.spec.clauses import sentence_of
 from malachi_model.spec.maps import Map

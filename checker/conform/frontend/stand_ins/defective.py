@@ -34,7 +34,6 @@ from malachi_model.checker.model.malachi.calls.operations import (
     Operation,
     operation_with,
 )
-from malachi_model.checker.model.malachi.calls.repairs import PRODUCES, READS
 from malachi_model.checker.model.malachi.calls.rules import Function, Profile
 from malachi_model.checker.model.malachi.defects import reading
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
@@ -43,6 +42,7 @@ from malachi_model.checker.model.malachi.invariants.queries import as_cursor
 from malachi_model.reference import producing, rolling
 from malachi_model.reference.controlplane import segments_of
 from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.repair_table import PRODUCES, READS
 from malachi_model.reference.vnodes import View, metadata_of
 from malachi_model.spec import replies
 from malachi_model.spec.commands import Command

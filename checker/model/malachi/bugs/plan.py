@@ -13,7 +13,7 @@ from malachi_model.checker.model.malachi.bugs.bugs import BUGS, Bug
 from malachi_model.checker.model.malachi.bugs.repair_order import LISTED, STEPS
 from malachi_model.checker.model.malachi.bugs.today import STATUSES
 from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
-from malachi_model.checker.model.malachi.calls.todays_rules import ADOPTED
+from malachi_model.reference.today_table import ADOPTED
 
 
 @dataclass(frozen=True, slots=True)

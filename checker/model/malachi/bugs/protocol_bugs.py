@@ -11,9 +11,9 @@ from malachi_model.checker.model.malachi.bugs.repair_order import (
     in_plan_order,
     repairs_needed_by,
 )
-from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.support.inputs import shipped_toml
+from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.spec.clauses import sentence_of
 
 Likelihood = Literal["likely", "possible", "unlikely", "not in production"]

@@ -6,9 +6,10 @@ that one.
 
 from collections.abc import Iterable, Mapping
 
-from malachi_model.checker.model.malachi.calls.repairs import REPAIRS, with_dependencies
-from malachi_model.checker.model.malachi.calls.todays_rules import ADOPTED
+from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
 from malachi_model.checker.support.inputs import shipped_toml
+from malachi_model.reference.repair_table import REPAIRS
+from malachi_model.reference.today_table import ADOPTED
 
 LISTED = shipped_toml("malachi_model.checker.model.malachi.bugs", "bugs.toml")
 STEPS: Mapping[str, int] = {

@@ -26,7 +26,6 @@ from malachi_model.checker.model.malachi.calls.calls import (
     Kind,
     Run,
 )
-from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.calls.rules import Function, Profile, Rules
 from malachi_model.checker.model.malachi.calls.wire_values import (
     as_transmitted,
@@ -37,6 +36,7 @@ from malachi_model.checker.model.malachi.calls.wire_values import (
 from malachi_model.reference import producing
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.producing import Groups
+from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command, DeleteSegment, SealSegment, SetSegmentReplicas
 from malachi_model.spec.replies import CommandReply, Ok, Planned, Produced, Refusal

@@ -31,6 +31,7 @@ from malachi_model.reference.calling import Calls, Commanded, Ends, Healing, Pen
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.coordinating import Copy, FenceAnswer, Overrun, RetentionPolicy
 from malachi_model.reference.frontend import CommandFun, Frontend
+from malachi_model.reference.repair_table import Changes
 from malachi_model.reference.repairs import Versions
 from malachi_model.reference.store import Log
 from malachi_model.reference.vnodes import View
@@ -88,11 +89,6 @@ Profile = Literal[
     "core", "plan", "roll", "reshape", "history", "heal", "recover", "cache", "policy"
 ]
 """A group of calls that an implementation may offer or leave out as a whole."""
-Changes = Mapping[str, object]
-"""Maps the name of a field of `Rules` to its replacement.
-
-A replacement that is a function receives the original function as its first argument.
-"""
 RangeIds = tuple[RangeId, ...]
 Copies = Map[Broker, Log]
 Appending = tuple[Copies, Appended | Sealed | Failed]
@@ -457,7 +453,7 @@ class Rules(Calls):
     send_failover: Callable[..., Frontend] = today.send_failover
     sweeps_own_view: Callable[[int], bool] = today.sweeps_own_view
 
-    # Steps that only a local fix adds: see `malachi/fixes/local_fixes.py`
+    # Steps that only a local fix adds: see `reference/local_fixes.py`
     refreshes_after_refusal: bool = False
     """Whether a frontend begins a refresh when another's fence has refused its batch."""
     clears_only_failed_copies: bool = False

@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection, Hashable, Iterable, Iterator
 from functools import cache
 from typing import Any, NamedTuple, TypeVar, get_args, get_type_hints
 
-from malachi_model.checker.model.malachi.calls.repairs import REPAIRS, with_dependencies
+from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
 from malachi_model.checker.model.malachi.cluster.known_bugs import Cluster
 from malachi_model.checker.model.malachi.cluster.refinement import Judged, abstract_steps
 from malachi_model.checker.model.malachi.guarantees.facts import Checked
@@ -34,6 +34,7 @@ from malachi_model.checker.model.malachi.guarantees.internal_events import (
 from malachi_model.reference import calling
 from malachi_model.reference.controlplane import active_segment, segments_of
 from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.repairs import HealedLog, MovedSegment, RememberingMetadata
 from malachi_model.reference.vnodes import View, metadata_of, route, topic_of
 from malachi_model.spec import commands

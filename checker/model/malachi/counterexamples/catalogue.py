@@ -11,8 +11,6 @@ from dataclasses import dataclass, field, replace
 from functools import cache, partial
 from typing import Any, Literal
 
-from malachi_model.checker.model.malachi.calls.repairs import ignoring_original
-from malachi_model.checker.model.malachi.calls.rules import Changes
 from malachi_model.checker.model.malachi.defects.seeding import (
     invariant_names_of,
     judged_by,
@@ -26,6 +24,8 @@ from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.inputs import shipped_toml
 from malachi_model.checker.support.values import with_tuples
+from malachi_model.reference import local_fixes
+from malachi_model.reference.repair_table import Changes, ignoring_original
 
 Mode = Literal["authoritative", "raft"]
 """How a frontend's view changes when it sends a command to the control plane.
@@ -175,10 +175,11 @@ def resolve_remedies(names: Mapping[str, str | bool]) -> Changes:
 
 @cache
 def remedy_function(name: str) -> Callable[..., Any]:
-    """Return the function of this name in `trial_fixes` or else `rule_variants`, as a remedy."""
-    if hasattr(trial_fixes, name):
-        remedy: Callable[..., Any] = getattr(trial_fixes, name)
-        return remedy
+    """Return the function of this name in the fixes or else in `rule_variants`, as a remedy."""
+    for module in (trial_fixes, local_fixes):
+        if hasattr(module, name):
+            remedy: Callable[..., Any] = getattr(module, name)
+            return remedy
     return ignoring_original(getattr(rule_variants, name))
 
 

@@ -10,12 +10,7 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass, field, replace
 from typing import Any, TypeVar
 
-from malachi_model.checker.model.malachi.calls.rules import (
-    Changes,
-    Function,
-    in_raft_mode,
-    with_changes,
-)
+from malachi_model.checker.model.malachi.calls.rules import Function, in_raft_mode, with_changes
 from malachi_model.checker.model.malachi.cluster.search.checked_model import go_on_after
 from malachi_model.checker.model.malachi.scopes.building import build_model
 from malachi_model.checker.model.malachi.scopes.naming import (
@@ -24,6 +19,7 @@ from malachi_model.checker.model.malachi.scopes.naming import (
     tolerated_counterexamples,
 )
 from malachi_model.checker.search.model import Law, Model, ProgressGoal, StepLaw
+from malachi_model.reference.repair_table import Changes
 
 Fault = TypeVar("Fault", bound=Function)
 CITED = re.compile(r"^\[[^]]+\] ")

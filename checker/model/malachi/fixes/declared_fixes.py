@@ -22,11 +22,9 @@ from malachi_model.checker.model.malachi.bugs.plan import (
     bugs_closed_by,
     next_step,
 )
-from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.calls.rules import COMPOSITE, RAFT, Function, Rules
-from malachi_model.checker.model.malachi.calls.todays_rules import CODE_BUGS
+from malachi_model.checker.model.malachi.calls.todays_rules import todays_rules_with
 from malachi_model.checker.model.malachi.fixes.fix_options import options_of
-from malachi_model.checker.model.malachi.fixes.local_fixes import LOCAL_FIXES, todays_rules_with
 from malachi_model.checker.support.errors import EndlessRuleError
 from malachi_model.checker.support.exits import CommandError, unknown_name
 from malachi_model.checker.support.inputs import UnreadableError, read_text
@@ -35,6 +33,9 @@ from malachi_model.checker.support.rule_loader import RuleLoader
 from malachi_model.checker.support.wording import DataFileError, listed, unknown
 from malachi_model.checker.versions.evidence import note
 from malachi_model.checker.versions.loading import Source
+from malachi_model.reference.local_fixes import LOCAL_FIXES
+from malachi_model.reference.repair_table import REPAIRS
+from malachi_model.reference.today_table import CODE_BUGS
 
 RULE_NAMES = COMPOSITE.union(
     rule.name for rule in fields(Rules) if callable(rule.default) or rule.default is None

@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS
 from malachi_model.checker.model.malachi.calls.rules import Rules
+from malachi_model.checker.model.malachi.calls.todays_rules import todays_rules_with
 from malachi_model.checker.model.malachi.cluster.search.model import ScriptSpace
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.cluster.steps.stepping import Stepper
@@ -20,7 +21,6 @@ from malachi_model.checker.model.malachi.fixes.fix_results import (
     Harm,
     Harms,
 )
-from malachi_model.checker.model.malachi.fixes.local_fixes import todays_rules_with
 from malachi_model.checker.model.malachi.fixes.paired_runs import (
     Damage,
     HarmPlayer,

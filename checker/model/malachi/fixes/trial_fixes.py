@@ -12,6 +12,7 @@ from malachi_model.reference import producing, refreshing, rolling, store, vnode
 from malachi_model.reference.calling import PendingRead
 from malachi_model.reference.controlplane import Metadata, segments_of
 from malachi_model.reference.frontend import CommandFun, Frontend
+from malachi_model.reference.local_fixes import replay_since_the_read
 from malachi_model.reference.store import Log
 from malachi_model.reference.vnodes import View, metadata_of
 from malachi_model.spec.commands import (
@@ -113,13 +114,6 @@ def install_no_reshape(original: Moving, front: Frontend, view: View) -> Fronten
     return original(replace(front, journal=tuple(kept)), view)
 
 
-def replay_since_the_read(
-    original: Moving, front: Frontend, begun: PendingRead, *given: object
-) -> Frontend:
-    """[RFR-8] At a refresh, replay only the commands that succeeded since its read began."""
-    return original(replace(front, journal=begun.since), begun, *given)
-
-
 def untaken_replay_dropped(
     original: Moving, front: Frontend, begun: PendingRead, *given: object
 ) -> Frontend:
@@ -181,17 +175,6 @@ def reshapes_by_refresh(
 
 
 # Seals, rolls and recoveries
-
-
-def seated_behind_no_later_head(
-    original: Callable[..., Called], front: Frontend, roll: Roll, *given: object
-) -> Called:
-    """[ROL-6] Record a seal, but keep the offset counter if a later segment is cached as head."""
-    after, reply = original(front, roll, *given)
-    head = front.heads.get(roll.range_id)
-    if head is None or head.id <= roll.segment_id:
-        return after, reply
-    return replace(after, offsets=front.offsets), reply
 
 
 def sequence_raised_by_a_seal(

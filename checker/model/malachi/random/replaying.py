@@ -18,7 +18,7 @@ from functools import cache, partial
 from typing import NamedTuple, TypeVar
 
 from malachi_model.checker.model.malachi.calls.rules import Rules
-from malachi_model.checker.model.malachi.calls.todays_rules import OF_TODAY, rules_for_callers
+from malachi_model.checker.model.malachi.calls.todays_rules import rules_for_callers
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.random.footprints import PartialProduces, partial_produces
 from malachi_model.checker.model.malachi.random.player import Player
@@ -26,6 +26,7 @@ from malachi_model.checker.model.malachi.random.rule_invariants import TracedPla
 from malachi_model.checker.support.output import complain
 from malachi_model.checker.support.pool import NewPython, make_calls
 from malachi_model.checker.versions import recorded_rules
+from malachi_model.reference.today_table import OF_TODAY
 
 Answer = TypeVar("Answer")
 

@@ -19,7 +19,7 @@ from malachi_model.checker.model.cases.broken_rules import COMMANDS
 from malachi_model.checker.model.common.terms import Term, count, field
 from malachi_model.checker.model.common.wire_codecs import key_text
 from malachi_model.checker.model.malachi.calls.recorded_calls import write_reply
-from malachi_model.checker.model.malachi.calls.repairs import OF_PLANE, REPAIRS, decide_command
+from malachi_model.checker.model.malachi.calls.repairs import OF_PLANE, decide_command
 from malachi_model.checker.observe.logs.calls.logged_calls import Mismatch
 from malachi_model.checker.observe.logs.checks.repair_memory import (
     first_forgotten,
@@ -42,6 +42,7 @@ from malachi_model.checker.observe.logs.results.log_report import LogReport, Log
 from malachi_model.checker.support.wording import in_brief
 from malachi_model.reference import controlplane, vnodes
 from malachi_model.reference.controlplane import Metadata
+from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.vnodes import View
 from malachi_model.spec import commands, replies
 from malachi_model.spec.commands import Command

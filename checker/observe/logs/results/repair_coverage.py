@@ -4,9 +4,10 @@ from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 
 from malachi_model.checker.conform.frontend.checking.variants import OF_FRONTENDS
-from malachi_model.checker.model.malachi.calls.repairs import OF_PLANE, REPAIRS
+from malachi_model.checker.model.malachi.calls.repairs import OF_PLANE
 from malachi_model.checker.support.verdicts import MOST_NAMED, Untested
 from malachi_model.checker.support.wording import counted, listed
+from malachi_model.reference.repair_table import REPAIRS
 
 KEEP_LATCH = "keep-latch"
 IN_RECORDINGS = OF_FRONTENDS | OF_PLANE

@@ -26,7 +26,6 @@ from malachi_model.checker.model.malachi.bugs.plan import (
 )
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import ASSUMED, ProtocolBug
 from malachi_model.checker.model.malachi.bugs.today import EVIDENCE, STATUSES, status_of
-from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.counterexamples.assumptions import ASSUMPTIONS, Assumption
 from malachi_model.checker.model.malachi.fixes.fix_results import recorded
 from malachi_model.checker.report.malachi.bugs.bug_tests import reach_of_test
@@ -35,6 +34,7 @@ from malachi_model.checker.report.malachi.bugs.fix_reports import (
     trials_in_words,
     what_was_tried,
 )
+from malachi_model.reference.repair_table import REPAIRS
 
 WIDTH = 100
 COLUMNS = ("bug", "harm", "trigger", "evidence", "repair")

@@ -2,8 +2,8 @@
 
 from collections.abc import Collection
 
-from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.support.verdicts import protocol_title
+from malachi_model.reference.repair_table import REPAIRS
 
 
 def protocol_with(repairs: Collection[str]) -> str:

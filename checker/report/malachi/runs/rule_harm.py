@@ -4,7 +4,6 @@ from collections.abc import Collection
 from contextlib import suppress
 from itertools import product
 
-from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.cluster.search.checked_model import JudgedRule
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.defects.seeding import (
@@ -31,6 +30,7 @@ from malachi_model.checker.search.contract import call_model_function
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.errors import ModelError
+from malachi_model.reference.repair_table import REPAIRS
 
 MOST_STATES = 20_000
 """How far a scope is searched for the harm."""

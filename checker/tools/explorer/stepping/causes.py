@@ -11,7 +11,6 @@ from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
     ProtocolBug,
     protocol_bug_of,
 )
-from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.counterexamples.assumptions import (
     Assumption,
     assumption_named,
@@ -29,6 +28,7 @@ from malachi_model.checker.tools.explorer.stepping.screen_types import (
 )
 from malachi_model.checker.tools.explorer.stepping.stages import Path
 from malachi_model.checker.tools.explorer.stepping.subjects import evidence_named
+from malachi_model.reference.repair_table import REPAIRS
 
 
 def cause_of(violation: Violated, rule: str, path: Path) -> Cause | None:

@@ -24,7 +24,6 @@ from malachi_model.checker.model.cases.scope_cases import fits_scope
 from malachi_model.checker.model.common.terms import MalformedError
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS, RANKED_PROTOCOL_BUGS, Bug
 from malachi_model.checker.model.malachi.bugs.today import status_of
-from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.counterexamples import assumptions
 from malachi_model.checker.model.malachi.counterexamples.assumptions import ASSUMPTIONS
 from malachi_model.checker.model.malachi.counterexamples.catalogue import (
@@ -57,6 +56,7 @@ from malachi_model.checker.tools.explorer.stepping.stages import (
     slug,
 )
 from malachi_model.checker.tools.explorer.views.links import MOST_STEPS, ExplorerError, unpack
+from malachi_model.reference.repair_table import REPAIRS
 
 SPECIFIED, REMEDY = "specified", "-remedy"
 """The explorer's name for the unchanged rules, and its suffix for the rules with a remedy.

@@ -31,7 +31,6 @@ from malachi_model.checker.model.malachi.bugs.bugs import (
 from malachi_model.checker.model.malachi.bugs.plan import PLAN, planned_repairs, repairs_after
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.bugs.today import STATUSES, VERSION, status_of
-from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.scopes.naming import model_named
 from malachi_model.checker.report.malachi.bugs import expectations
 from malachi_model.checker.report.malachi.bugs.bug_overview import (
@@ -50,6 +49,7 @@ from malachi_model.checker.report.malachi.bugs.bug_tests import reach_of_test, s
 from malachi_model.checker.report.malachi.bugs.expectations import RecordResults
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.tools.site.evidence import known_bugs_page
+from malachi_model.reference.repair_table import REPAIRS
 from tests.support.outputs.schemas import validator
 from tests.support.searches.shared_searches import shortest_run
 

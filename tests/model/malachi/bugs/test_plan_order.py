@@ -19,8 +19,6 @@ from malachi_model.checker.model.malachi.bugs.bugs import BUGS
 from malachi_model.checker.model.malachi.bugs.plan import step_of
 from malachi_model.checker.model.malachi.bugs.repair_order import ORDER
 from malachi_model.checker.model.malachi.bugs.today import STATUSES
-from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
-from malachi_model.checker.model.malachi.calls.todays_rules import ADOPTED
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.report.malachi.bugs import expectations
 from malachi_model.checker.report.malachi.bugs.bug_overview import (
@@ -34,6 +32,8 @@ from malachi_model.checker.report.malachi.bugs.expectations import RecordResults
 from malachi_model.checker.report.malachi.bugs.explanations import counterexample_facts
 from malachi_model.checker.tools.explain.other_ids import describe_repair
 from malachi_model.checker.tools.site.evidence import known_bugs_page
+from malachi_model.reference.repair_table import REPAIRS
+from malachi_model.reference.today_table import ADOPTED
 
 ROOT = Path(__file__).resolve().parents[4]
 NAME = rf"(?<![\w-])({'|'.join(REPAIRS)})(?![\w-])"

@@ -10,13 +10,8 @@ from typing import NamedTuple
 import pytest
 
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
-from malachi_model.checker.model.malachi.calls.repairs import (
-    REPAIRS,
-    add_repairs,
-    with_dependencies,
-)
+from malachi_model.checker.model.malachi.calls.repairs import add_repairs, with_dependencies
 from malachi_model.checker.model.malachi.calls.rules import RAFT, with_changes
-from malachi_model.checker.model.malachi.calls.todays_rules import ADOPTED
 from malachi_model.checker.model.malachi.cluster.monitors import MONITORS
 from malachi_model.checker.model.malachi.cluster.search.model import scripted_model
 from malachi_model.checker.model.malachi.cluster.settings import Script
@@ -35,7 +30,9 @@ from malachi_model.checker.observe.simulation.schedule import Shape, schedule_of
 from malachi_model.checker.observe.simulation.seeded_run import create_topics, open_frontends
 from malachi_model.checker.search.explore import search
 from malachi_model.reference import vnodes
+from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.store import Log
+from malachi_model.reference.today_table import ADOPTED
 from malachi_model.spec.commands import CreateTopic
 from malachi_model.spec.laws import repairs as invariants
 from malachi_model.spec.premises import clause_cited

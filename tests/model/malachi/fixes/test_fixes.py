@@ -19,8 +19,9 @@ from malachi_model.checker.model.edits.fix_watcher import FixWatcher, try_guided
 from malachi_model.checker.model.edits.near_edit import Trial
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS
 from malachi_model.checker.model.malachi.bugs.plan import FIX_ORDER, step_of
+from malachi_model.checker.model.malachi.calls.todays_rules import todays_rules_with
 from malachi_model.checker.model.malachi.cluster.search.model import scripted_model
-from malachi_model.checker.model.malachi.fixes import fix_check, local_fixes
+from malachi_model.checker.model.malachi.fixes import fix_check
 from malachi_model.checker.model.malachi.fixes.fix_check import (
     CASES,
     TODAY,
@@ -35,7 +36,6 @@ from malachi_model.checker.model.malachi.fixes.fix_results import (
     Harm,
     recorded,
 )
-from malachi_model.checker.model.malachi.fixes.local_fixes import todays_rules_with
 from malachi_model.checker.model.malachi.fixes.paired_runs import (
     KINDS,
     Damage,
@@ -47,6 +47,7 @@ from malachi_model.checker.model.malachi.scopes.naming import settings_of
 from malachi_model.checker.report.malachi.bugs.bug_reports import bug_report
 from malachi_model.checker.report.malachi.bugs.fix_reports import trials_in_words
 from malachi_model.checker.search.explore import search
+from malachi_model.reference import local_fixes
 from malachi_model.reference.controlplane import sealed_edge
 from testbed.checkouts import ROOT
 from tests.support.outputs.schemas import validator

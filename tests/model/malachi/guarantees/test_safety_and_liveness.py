@@ -13,7 +13,7 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.model.malachi.calls.repairs import REPAIRS, add_repairs
+from malachi_model.checker.model.malachi.calls.repairs import add_repairs
 from malachi_model.checker.model.malachi.calls.rules import RAFT, with_changes
 from malachi_model.checker.model.malachi.cluster.acts.auditing import LivenessScript
 from malachi_model.checker.model.malachi.cluster.search.model import ScriptSpace, scripted_model
@@ -24,6 +24,7 @@ from malachi_model.checker.model.malachi.defects.seeding import judged_by
 from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
 from malachi_model.checker.search.explore import search
 from malachi_model.reference import calling, ranges, repairs, store, vnodes
+from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.store import Log
 from malachi_model.spec.commands import RegisterSegment
 from malachi_model.spec.maps import Map

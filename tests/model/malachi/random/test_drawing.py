@@ -13,7 +13,7 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.model.malachi.calls.repairs import REPAIRS, rules_with
+from malachi_model.checker.model.malachi.calls.repairs import rules_with
 from malachi_model.checker.model.malachi.calls.rules import with_changes
 from malachi_model.checker.model.malachi.cluster.acts.auditing import audit_lines
 from malachi_model.checker.model.malachi.cluster.registry import ACTS
@@ -28,6 +28,7 @@ from malachi_model.checker.model.malachi.random.player import Player
 from malachi_model.checker.model.malachi.scopes.naming import name_of_run, parse_run, settings_named
 from malachi_model.checker.model.parallel.campaign import ClusterSampler
 from malachi_model.reference import coordinating, rolling
+from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.vnodes import merged
 
 DOCUMENTED, REPAIRED = rules_with(frozenset()), rules_with(frozenset(REPAIRS))

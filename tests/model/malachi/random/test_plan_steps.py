@@ -10,13 +10,14 @@ frontend's *journal* has its recent commands, oldest first.
 import pytest
 
 from malachi_model.checker.model.malachi.bugs.plan import PLAN, repairs_after
-from malachi_model.checker.model.malachi.calls.repairs import REPAIRS, with_dependencies
+from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
 from malachi_model.checker.model.malachi.cluster.search.ordered import parse_step
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.random.rule_invariants import exemptions
 from malachi_model.checker.model.parallel.campaign import ClusterSampler
 from malachi_model.reference import calling, producing, rolling
 from malachi_model.reference.frontend import keep_view
+from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.spec.commands import SealSegment
 from malachi_model.spec.values import replace
 

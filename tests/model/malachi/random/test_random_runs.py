@@ -19,7 +19,7 @@ from dataclasses import replace
 import pytest
 
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
-from malachi_model.checker.model.malachi.calls.repairs import REPAIRS, with_dependencies
+from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
 from malachi_model.checker.model.malachi.cluster.registry import ACTS
 from malachi_model.checker.model.malachi.cluster.search.ordered import RunStep, parse_step
 from malachi_model.checker.model.malachi.cluster.settings import Script
@@ -40,6 +40,7 @@ from malachi_model.checker.model.parallel.campaign import ClusterSampler
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search.explore import search
 from malachi_model.reference import controlplane
+from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.vnodes import merged
 from testbed.defects.missing_repairs import runs_without
 

@@ -4,11 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.model.malachi.calls.repairs import REPAIRS
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.random import shrinking
 from malachi_model.checker.model.malachi.random.player import Player
 from malachi_model.checker.model.parallel.campaign import ClusterSampler
+from malachi_model.reference.repair_table import REPAIRS
 
 LINES = ("1: f1 produces a0 at once", "2: f1 produces a1 at once", "3: f1 rolls at once")
 SCRIPT = Script(messages="apart", steps=LINES)

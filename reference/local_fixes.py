@@ -1,21 +1,17 @@
-"""The small fixes that `bugs.toml` describes in words, as changes of today's rules.
+"""The small fixes that `malachi-model findings` advises, as changes of today's rules.
 
-A *local fix* has the name of its bug. For example, `todays_rules_with({"low-horizon"})` is today's
-Malachi with the fix of `probe_horizons/2` and nothing else. A set of changes may also name repairs.
+A *local fix* has the name of its bug, such as `low-horizon`. `LOCAL_FIXES` lists them at the end.
 Like a repair, each function here takes the rule that it replaces, and then that rule's arguments.
 """
 
-from collections.abc import Callable, Collection, Iterable, Mapping
-from functools import partial
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any, Protocol, TypeVar
 
-from malachi_model.checker.model.malachi.calls.repairs import PRODUCES, REPAIRS
-from malachi_model.checker.model.malachi.calls.rules import NOW, RAFT, Changes, Rules, with_changes
-from malachi_model.checker.model.malachi.calls.todays_rules import with_todays_behaviour
-from malachi_model.checker.model.malachi.fixes import trial_fixes
-from malachi_model.checker.model.malachi.fixes.trial_fixes import Answering, Called, Moving, Reply
 from malachi_model.reference import producing, ranges, repairs, vnodes
+from malachi_model.reference.calling import Ends, PendingRead
 from malachi_model.reference.controlplane import Metadata, active_segment, sealed_edge, segments_of
 from malachi_model.reference.frontend import CommandFun, Frontend
+from malachi_model.reference.repair_table import PRODUCES, REPAIRS, Changes
 from malachi_model.reference.today import ancestors_of
 from malachi_model.reference.vnodes import View, metadata_of
 from malachi_model.spec.commands import (
@@ -32,20 +28,37 @@ from malachi_model.spec.replies import (
     MetadataUnavailable,
     Refusal,
 )
-from malachi_model.spec.truth import edge_of
+from malachi_model.spec.truth import Listing, edge_of
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     Broker,
+    Millis,
     Offset,
     RangeId,
     Record,
+    Roll,
     Segment,
     SegmentId,
     State,
     TopicName,
 )
 
-Bringing = Callable[[View, View, Command, CommandReply], View]
+_Bringing = Callable[[View, View, Command, CommandReply], View]
+_Answering = Callable[[View, Command], tuple[View, CommandReply]]
+_Moving = Callable[..., Frontend]
+_Called = tuple[Frontend, Any]
+_Reply = TypeVar("_Reply")
+
+
+class Recovery(Protocol):
+    """The rules with which a frontend recovers its ranges."""
+
+    @property
+    def last_segments(self) -> Callable[[Metadata], Listing]:
+        """The rule that chooses the segments whose ends a recovery needs."""
+
+    def recover(self, front: Frontend, ends: Ends) -> Frontend:
+        """Set each range's state from the end of its last segment."""
 
 
 # Retention
@@ -59,8 +72,8 @@ def expire_all_but_the_last(
 
 
 def delete_unless_last(
-    delete: Callable[..., Called], front: Frontend, segment_id: SegmentId, tell: CommandFun
-) -> Called:
+    delete: Callable[..., _Called], front: Frontend, segment_id: SegmentId, tell: CommandFun
+) -> _Called:
     """Send no deletion that retention would not plan. The act `drops` skips the planning."""
     if _is_kept(ranges.metadata(front), segment_id):
         return front, Failed("kept")
@@ -78,7 +91,7 @@ def _is_kept(metadata: Metadata, segment_id: SegmentId) -> bool:
 
 
 def skip_refused_registration(
-    bring: Bringing, newest: View, held: View, request: Command, reply: CommandReply
+    bring: _Bringing, newest: View, held: View, request: Command, reply: CommandReply
 ) -> View:
     """Keep the view if a registration is refused. A refused seal still reaches the view."""
     if isinstance(request, RegisterSegment) and isinstance(reply, Refusal):
@@ -87,11 +100,11 @@ def skip_refused_registration(
 
 
 def reread_if_replies_differ(
-    bring: Bringing, newest: View, held: View, request: Command, reply: CommandReply
+    bring: _Bringing, newest: View, held: View, request: Command, reply: CommandReply
 ) -> View:
     """Read the command's vnode again, if the view would have given another reply than the log."""
     topic = vnodes.topic_of(request)
-    if topic is None or vnodes.command(held, request, NOW)[1] == reply:
+    if topic is None or vnodes.command(held, request, Millis(0))[1] == reply:
         return bring(newest, held, request, reply)
     for name in sorted({topic, *metadata_of(newest, topic).topics}):
         held = repairs.with_topic(held, newest, name)
@@ -99,7 +112,7 @@ def reread_if_replies_differ(
 
 
 def apply_winning_seal(
-    bring: Bringing, newest: View, held: View, request: Command, reply: CommandReply
+    bring: _Bringing, newest: View, held: View, request: Command, reply: CommandReply
 ) -> View:
     """Apply a seal that has lost with the length of the one that has won."""
     if isinstance(request, SealSegment) and isinstance(reply, AlreadySealed):
@@ -107,16 +120,23 @@ def apply_winning_seal(
     return bring(newest, held, request, reply)
 
 
+def replay_since_the_read(
+    original: _Moving, front: Frontend, begun: PendingRead, *given: object
+) -> Frontend:
+    """[RFR-8] At a refresh, replay only the commands that succeeded since its read began."""
+    return original(replace(front, journal=begun.since), begun, *given)
+
+
 # Produces
 
 
 def open_at_sealed_end(
-    produce: Callable[..., Reply],
+    produce: Callable[..., _Reply],
     front: Frontend,
     topic: TopicName,
     records: tuple[Record, ...],
     *given: object,
-) -> Reply:
+) -> _Reply:
     """Set the counter to the last sealed end, in each range where a produce opens a segment.
 
     Unlike the repair `open-at-edge`, it leaves cached heads and segment numbers alone.
@@ -131,7 +151,9 @@ def open_at_sealed_end(
     return produce(front, topic, records, *given)
 
 
-def place_on_two_domains(produce: Callable[..., Called], front: Frontend, *given: object) -> Called:
+def place_on_two_domains(
+    produce: Callable[..., _Called], front: Frontend, *given: object
+) -> _Called:
     """Produce with a hard minimum of two failure domains, if there are to be several replicas."""
     options = front.options
     if options.replication_factor == 1:
@@ -139,6 +161,17 @@ def place_on_two_domains(produce: Callable[..., Called], front: Frontend, *given
     strict = replace(options, min_domains=max(2, options.min_domains or 0), placement_policy="hard")
     after, reply = produce(replace(front, options=strict), *given)
     return replace(after, options=options), reply
+
+
+def seated_behind_no_later_head(
+    original: Callable[..., _Called], front: Frontend, roll: Roll, *given: object
+) -> _Called:
+    """[ROL-6] Record a seal, but keep the offset counter if a later segment is cached as head."""
+    after, reply = original(front, roll, *given)
+    head = front.heads.get(roll.range_id)
+    if head is None or head.id <= roll.segment_id:
+        return after, reply
+    return replace(after, offsets=front.offsets), reply
 
 
 # Recovery and reads
@@ -155,7 +188,7 @@ def wait_for_silent_replicas(
     return mark
 
 
-def recover_sealed_ends(rules: Rules, install: Moving, *given: object) -> Frontend:
+def recover_sealed_ends(rules: Recovery, install: _Moving, *given: object) -> Frontend:
     """Install a read, and at once recover each range that needs no probe."""
     front = install(*given)
     last = rules.last_segments(ranges.metadata(front))
@@ -164,8 +197,8 @@ def recover_sealed_ends(rules: Rules, install: Moving, *given: object) -> Fronte
 
 
 def wait_for_ancestors(
-    read: Callable[..., Reply], front: Frontend, range_id: RangeId, *given: object
-) -> Reply | MetadataUnavailable:
+    read: Callable[..., _Reply], front: Frontend, range_id: RangeId, *given: object
+) -> _Reply | MetadataUnavailable:
     """Refuse to read a range while one of its ancestors is unrecovered."""
     if front.unrecovered.intersection(ancestors_of(front, range_id)):
         return MetadataUnavailable()
@@ -176,8 +209,8 @@ def wait_for_ancestors(
 
 
 def name_the_old_set(
-    heal: Callable[..., Called], front: Frontend, commands: Iterable[Command], tell: CommandFun
-) -> Called:
+    heal: Callable[..., _Called], front: Frontend, commands: Iterable[Command], tell: CommandFun
+) -> _Called:
     """Send each move with the set that it replaces. A failover only reorders, and names none."""
     listed = ranges.metadata(front).segments
 
@@ -193,7 +226,7 @@ def name_the_old_set(
 
 
 def compare_the_old_set(
-    decide: Answering, view: View, request: Command
+    decide: _Answering, view: View, request: Command
 ) -> tuple[View, CommandReply]:
     """Refuse a move whose old set is no longer listed. Unlike REP-15, it counts no moves."""
     if isinstance(request, ReplaceSegmentReplicas):
@@ -220,10 +253,8 @@ LOCAL_FIXES: Mapping[str, Changes] = {
     "late-move": {"apply_heal_reply": name_the_old_set, "command": compare_the_old_set},
     "late-removal": {"clears_only_failed_copies": True},
     "closed-head": {"refreshes_after_refusal": True},
-    "late-message": dict.fromkeys(
-        ("record_fence", "record_seal"), trial_fixes.seated_behind_no_later_head
-    ),
-    "stale-replay": {"install": trial_fixes.replay_since_the_read},
+    "late-message": dict.fromkeys(("record_fence", "record_seal"), seated_behind_no_later_head),
+    "stale-replay": {"install": replay_since_the_read},
     "gap-before-empty": {},
     "expired-fence": {},
     "empty-before-last": {},
@@ -235,15 +266,3 @@ STALE_END = "stale-end"
 """Its fix calls the recovery of the finished rules, so it is added last."""
 CHANGES = frozenset({*LOCAL_FIXES, STALE_END, *REPAIRS})
 """The names of all changes that the model can make."""
-
-
-def todays_rules_with(changes: Collection[str], own: Mapping[str, Changes] | None = None) -> Rules:
-    """Return today's rules with exactly these local fixes and repairs, and a user's `own` fixes."""
-    assert CHANGES.issuperset(changes), "each is a local fix or a repair"
-    fixes = {name: fix for name, fix in LOCAL_FIXES.items() if name in changes}
-    if "known-ends" in changes:
-        fixes.setdefault("mute-ancestor", {})  # the repair replaces the code that has this bug
-    rules = with_todays_behaviour(RAFT, REPAIRS.keys() & changes, {**fixes, **(own or {})})
-    if STALE_END in changes:
-        rules = with_changes(rules, {"install": partial(recover_sealed_ends, rules)})
-    return rules
