@@ -21,9 +21,11 @@ HARMS = frozenset(
 """The names of the invariants of harm, which state what users are promised."""
 
 CLIENT_SCOPES = tuple(
-    each.name for each in SCOPES if each.level is Level.QUICK and is_fixed_script(each.name)
+    each.name
+    for each in SCOPES
+    if each.level is Level.QUICK and each.is_small and is_fixed_script(each.name)
 )
-"""The names of the default scopes in which clients follow a fixed script."""
+"""The names of the small default scopes in which clients follow a fixed script."""
 
 
 @cache

@@ -37,7 +37,9 @@ def scope_seconds(scope: Scope) -> float:
     """Return the CPU seconds that the search of a scope is expected to take."""
     if scope.size is None:
         return MODERATE_SCOPE_SECONDS if scope.is_moderate else UNSIZED_SCOPE_SECONDS
-    return 0.1 + scope.size.transitions / (8_000 if scope.script else 300_000)
+    # A large fixed script repeats few distinct steps, whose results the search looks up.
+    calls_rules_often = scope.script and (scope.script.is_open or scope.is_small)
+    return 0.1 + scope.size.transitions / (8_000 if calls_rules_often else 300_000)
 
 
 def plan_line(protocols: Sequence[Protocol], scopes: int, runs: int) -> str:
