@@ -13,6 +13,7 @@ from malachi_model.reference.controlplane import Metadata, active_segment, seale
 from malachi_model.reference.frontend import CommandFun, Frontend
 from malachi_model.reference.repair_table import PRODUCES, REPAIRS, Changes
 from malachi_model.reference.today import ancestors_of
+from malachi_model.reference.today_table import CODE_BUGS
 from malachi_model.reference.vnodes import View, metadata_of
 from malachi_model.spec.commands import (
     Command,
@@ -237,6 +238,7 @@ def compare_the_old_set(
 
 
 LOCAL_FIXES: Mapping[str, Changes] = {
+    **{bug: {} for bug in CODE_BUGS},
     "expired-range": {
         "retention_expired": expire_all_but_the_last,
         "delete_segment": delete_unless_last,
@@ -255,14 +257,7 @@ LOCAL_FIXES: Mapping[str, Changes] = {
     "closed-head": {"refreshes_after_refusal": True},
     "late-message": dict.fromkeys(("record_fence", "record_seal"), seated_behind_no_later_head),
     "stale-replay": {"install": replay_since_the_read},
-    "gap-before-empty": {},
-    "expired-fence": {},
-    "empty-before-last": {},
-    "stale-head": {},
-    "first-source": {},
 }
-"""The changes of each local fix. One without any only restores the documented rule."""
+"""The changes of each local fix. That of a bug in `CODE_BUGS` also takes the bug out."""
 STALE_END = "stale-end"
 """Its fix calls the recovery of the finished rules, so it is added last."""
-CHANGES = frozenset({*LOCAL_FIXES, STALE_END, *REPAIRS})
-"""The names of all changes that the model can make."""

@@ -47,7 +47,6 @@ from malachi_model.checker.commands.core.shared.protocols import (
     protocol_of,
 )
 from malachi_model.checker.model.common.scope_levels import Level
-from malachi_model.checker.model.malachi.calls.repairs import add_repairs
 from malachi_model.checker.model.malachi.calls.rules import RAFT, Rules, with_changes
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
 from malachi_model.checker.model.malachi.defects.seeding import Defect
@@ -58,6 +57,7 @@ from malachi_model.checker.model.scopes.scopes import ALL_SCOPES
 from malachi_model.checker.search.report import collector_paused
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.versions.rule_edits import rule_edit
+from malachi_model.reference.variants import add_repairs
 from testbed.checkouts import ROOT, Checkout, cpu_seconds_of_children, reported_faults
 from testbed.defects import blind_defects, large_defects
 from testbed.defects.interactions import HARMFUL

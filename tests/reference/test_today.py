@@ -9,11 +9,11 @@ once", and otherwise takes only its first step.
 import pytest
 
 from malachi_model.checker.model.malachi.calls.rules import RAFT
-from malachi_model.checker.model.malachi.calls.todays_rules import with_todays_behaviour
 from malachi_model.checker.model.malachi.cluster.search.ordered import RunStep, parse_step
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.random.player import Player
 from malachi_model.reference import calling, ranges, reading, refreshing, repairs, rolling, today
+from malachi_model.reference.variants import with_todays_behaviour
 from malachi_model.spec.commands import (
     CommitOffset,
     DeleteSegment,

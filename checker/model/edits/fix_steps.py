@@ -1,7 +1,6 @@
 """Compares a step of the advised order with the step before it, for the record."""
 
 import ast
-import inspect
 import re
 from collections.abc import Sequence
 from dataclasses import replace
@@ -21,7 +20,6 @@ from malachi_model.checker.model.malachi.scopes.naming import name_of_run
 from malachi_model.checker.search.report import collector_paused
 from malachi_model.checker.versions.definitions import form_of, hash_of_text, parse_stripped
 from malachi_model.checker.versions.recorded_rules import TARGET, current_sources
-from malachi_model.reference.local_fixes import LOCAL_FIXES
 from malachi_model.reference.repair_table import REPAIRS
 
 RANDOM_RUNS = 200
@@ -100,7 +98,7 @@ def is_current(step: FixStep, result: FixResult) -> bool:
 
 
 def rules_hash(step: FixStep) -> str:
-    """Hash the code of Malachi's rules and of the fixes up to a step, without its comments.
+    """Hash the code of Malachi's rules and fixes for a step, without its comments.
 
     A function that cites only later repairs is left out, so editing it outdates no earlier step.
     """
@@ -109,8 +107,6 @@ def rules_hash(step: FixStep) -> str:
     sources = [
         text.decode() for path, text in current_sources().items() if not path.startswith(TARGET)
     ]
-    for name in sorted(step.after & LOCAL_FIXES.keys()):
-        sources += (inspect.getsource(fix) for fix in LOCAL_FIXES[name].values() if callable(fix))
     forms = [name_of(step.before), step.name]
     for source in sources:
         unused = {node.lineno for node in ast.parse(source).body if _cites_only(node, later)}

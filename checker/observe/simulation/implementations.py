@@ -34,11 +34,12 @@ from malachi_model.checker.model.malachi.calls.environment import (
     Installed,
 )
 from malachi_model.checker.model.malachi.calls.operations import OPERATIONS, operations_of
-from malachi_model.checker.model.malachi.calls.repairs import OF_PLANE, add_repairs
+from malachi_model.checker.model.malachi.calls.repairs import OF_PLANE
 from malachi_model.checker.model.malachi.calls.rules import RAFT
 from malachi_model.checker.model.malachi.calls.wire_values import LoggedView
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.variants import add_repairs
 from malachi_model.spec.maps import Map
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Broker, Position, SegmentId

@@ -21,7 +21,6 @@ from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.calls.calls import Answered, Arguments, Call
 from malachi_model.checker.model.malachi.calls.environment import new_backend
 from malachi_model.checker.model.malachi.calls.events import Callbacks, run_call
-from malachi_model.checker.model.malachi.calls.repairs import add_repairs
 from malachi_model.checker.model.malachi.calls.rules import RAFT, REFERENCE
 from malachi_model.checker.model.malachi.cluster.acts import producing
 from malachi_model.checker.model.malachi.cluster.acts.scripts import parse_task
@@ -59,6 +58,7 @@ from malachi_model.checker.report.malachi.runs.answer_harm import describe_answe
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.repair_table import REPAIRS
+from malachi_model.reference.variants import add_repairs
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.answers import Answer
 from malachi_model.spec.commands import EndMigration

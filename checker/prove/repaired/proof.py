@@ -9,7 +9,6 @@ from inspect import isfunction, isgeneratorfunction, unwrap
 from types import FunctionType
 from typing import Any
 
-from malachi_model.checker.model.malachi.calls.repairs import add_repairs
 from malachi_model.checker.model.malachi.calls.rules import RAFT, Rules, with_changes
 from malachi_model.checker.prove.engine.formulas import smt_term
 from malachi_model.checker.prove.engine.implication import (
@@ -43,6 +42,7 @@ from malachi_model.checker.support.formulas import smtlib
 from malachi_model.checker.versions.tracing import noting_first_calls
 from malachi_model.reference import commanding
 from malachi_model.reference.repair_table import Changes
+from malachi_model.reference.variants import add_repairs
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command
 from malachi_model.spec.premises import clause_cited

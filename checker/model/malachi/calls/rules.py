@@ -509,6 +509,10 @@ class Rules(Calls):
         recover = self._with_wrappers("recover", partial(calling.recover, calls=self))
         return recover(front, ends)
 
+    def with_changes(self, changes: Changes) -> "Rules":
+        """Return these rules with some changes. The reference builds its variants with this."""
+        return with_changes(self, changes)
+
     @property
     def whole_mode(self) -> Exchange | None:
         """[RNG-42, RNG-43] The reference's function that does both `command` and `bring`.

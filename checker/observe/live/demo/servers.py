@@ -10,9 +10,7 @@ from functools import partial
 from itertools import combinations
 from pathlib import Path
 
-from malachi_model.checker.model.malachi.calls.repairs import add_repairs
 from malachi_model.checker.model.malachi.calls.rules import RAFT, Rules, with_changes
-from malachi_model.checker.model.malachi.calls.todays_rules import with_todays_behaviour
 from malachi_model.checker.model.malachi.cluster.acts import coordinating, refreshing, rolling
 from malachi_model.checker.model.malachi.cluster.acts.leading import colocated_frontend
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS, defect_named
@@ -26,6 +24,7 @@ from malachi_model.checker.observe.live.fault_commands import FaultError, FaultP
 from malachi_model.checker.support.exits import CommandError, unknown_name
 from malachi_model.reference.controlplane import active_segment
 from malachi_model.reference.keyspace import are_buddies
+from malachi_model.reference.variants import add_repairs, with_todays_behaviour
 from malachi_model.spec.vocabulary import RangeId, Sequence, TopicName
 
 HOST = "127.0.0.1"

@@ -31,6 +31,7 @@ from malachi_model.checker.model.malachi.bugs.bugs import (
 from malachi_model.checker.model.malachi.bugs.plan import PLAN, planned_repairs, repairs_after
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.bugs.today import STATUSES, VERSION, status_of
+from malachi_model.checker.model.malachi.calls.todays_rules import todays_rules_with
 from malachi_model.checker.model.malachi.scopes.naming import model_named
 from malachi_model.checker.report.malachi.bugs import expectations
 from malachi_model.checker.report.malachi.bugs.bug_overview import (
@@ -348,7 +349,9 @@ def test_an_empty_segment_does_harm_only_through_todays_choice_of_the_last(scrip
     """
     assert shortest_run(f"{script}:callers=today")
     assert not shortest_run(script)
-    assert not shortest_run(f"{script}:callers=today,repairs=orphan-sweep")  # only the fix
+    assert shortest_run(f"{script}:callers=today,repairs=keep-topics")  # an unrelated repair
+    fixed = todays_rules_with({"empty-before-last"})
+    assert not search(model_named(f"{script}:callers=today", fixed)).trace
 
 
 @pytest.mark.slow

@@ -16,11 +16,7 @@ import pytest
 
 from malachi_model.checker.commands.core.checking.check_selection import scopes_named, with_repairs
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
-from malachi_model.checker.model.malachi.calls.repairs import (
-    add_repairs,
-    rules_with,
-    with_dependencies,
-)
+from malachi_model.checker.model.malachi.calls.repairs import rules_with, with_dependencies
 from malachi_model.checker.model.malachi.calls.rules import RAFT, with_changes
 from malachi_model.checker.model.malachi.cluster.known_bugs import OPENINGS
 from malachi_model.checker.model.malachi.cluster.search.model import scripted_model
@@ -38,6 +34,7 @@ from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search.explore import search
 from malachi_model.reference import commanding, frontend, repairs
 from malachi_model.reference.repair_table import REPAIRS
+from malachi_model.reference.variants import add_repairs
 from malachi_model.reference.vnodes import merged
 from malachi_model.spec.clauses import clause_of, page
 from malachi_model.spec.commands import (

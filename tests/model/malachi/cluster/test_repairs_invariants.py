@@ -10,7 +10,7 @@ from typing import NamedTuple
 import pytest
 
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
-from malachi_model.checker.model.malachi.calls.repairs import add_repairs, with_dependencies
+from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
 from malachi_model.checker.model.malachi.calls.rules import RAFT, with_changes
 from malachi_model.checker.model.malachi.cluster.monitors import MONITORS
 from malachi_model.checker.model.malachi.cluster.search.model import scripted_model
@@ -33,6 +33,7 @@ from malachi_model.reference import vnodes
 from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.store import Log
 from malachi_model.reference.today_table import ADOPTED
+from malachi_model.reference.variants import add_repairs
 from malachi_model.spec.commands import CreateTopic
 from malachi_model.spec.laws import repairs as invariants
 from malachi_model.spec.premises import clause_cited

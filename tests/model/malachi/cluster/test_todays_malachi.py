@@ -19,7 +19,6 @@ from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.bugs.today import STATUSES
 from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
 from malachi_model.checker.model.malachi.calls.rules import RAFT
-from malachi_model.checker.model.malachi.calls.todays_rules import with_todays_behaviour
 from malachi_model.checker.model.malachi.cluster.search.model import ScriptSpace, scripted_model
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.cluster.steps.stepping import Stepper
@@ -27,6 +26,7 @@ from malachi_model.checker.model.malachi.counterexamples.assumptions import ASSU
 from malachi_model.checker.model.malachi.guarantees import facts
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search.explore import search
+from malachi_model.reference.variants import with_todays_behaviour
 from tests.support.outputs.schemas import validator
 from tests.support.searches.shared_searches import shortest_run
 

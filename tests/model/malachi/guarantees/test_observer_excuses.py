@@ -14,7 +14,6 @@ from typing import NamedTuple
 
 import pytest
 
-from malachi_model.checker.model.malachi.calls.repairs import add_repairs
 from malachi_model.checker.model.malachi.calls.rules import RAFT, with_changes
 from malachi_model.checker.model.malachi.cluster.search.model import scripted_model
 from malachi_model.checker.model.malachi.cluster.settings import Script
@@ -23,6 +22,7 @@ from malachi_model.checker.model.malachi.defects.seeding import judged_by
 from malachi_model.checker.model.malachi.guarantees import excuses
 from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
 from malachi_model.checker.search.explore import search
+from malachi_model.reference.variants import add_repairs
 from malachi_model.spec.replies import Failed, MetadataUnavailable
 from malachi_model.spec.vocabulary import Cursor, Page
 

@@ -13,7 +13,6 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.model.malachi.calls.repairs import add_repairs
 from malachi_model.checker.model.malachi.calls.rules import RAFT, with_changes
 from malachi_model.checker.model.malachi.cluster.acts.auditing import LivenessScript
 from malachi_model.checker.model.malachi.cluster.search.model import ScriptSpace, scripted_model
@@ -26,6 +25,7 @@ from malachi_model.checker.search.explore import search
 from malachi_model.reference import calling, ranges, repairs, store, vnodes
 from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.store import Log
+from malachi_model.reference.variants import add_repairs
 from malachi_model.spec.commands import RegisterSegment
 from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import RangeId, Record, SegmentId
