@@ -32,6 +32,7 @@ from malachi_model.checker.tools.mutants.mutants import mutants_of, outdated_sur
 from malachi_model.checker.tools.traceability.necessity import UNCOUNTED, read_entries
 from malachi_model.checker.versions import recorded_rules
 from tests.support.pages import files as pages_of_results
+from tests.support.pages.function_races import record_races
 from tests.support.target.target_chapter import derived_files
 
 ROOT = Path(__file__).resolve().parents[1]
@@ -196,6 +197,7 @@ def main(limit: int | None = None) -> str | None:
         return f"nothing is recorded: {error}"
     print(f"{left} larger searches keep their sizes: `make record STATES=N` repeats those below N")  # noqa: T201 - a script
     renumber_survivors()
+    record_races()
     write_file(ROOT / "docs/reference/commands.md", manual.page())
     write_file(ROOT / "docs/reference/python.md", api_page.page())
     for path, text in derived_files().items():

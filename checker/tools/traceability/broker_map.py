@@ -1,5 +1,6 @@
 """Leads from the API document of `Malachi.Broker` to our code, rules and races."""
 
+import json
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
@@ -9,12 +10,17 @@ from malachi_model.checker.model.malachi.bugs.bugs import bug_name_of
 from malachi_model.checker.model.malachi.calls.calls import CALL_OF_RULE, CALLS, Call
 from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS
+from malachi_model.checker.model.malachi.defects.seeding import Defect
+from malachi_model.checker.model.malachi.invariants.bindings import all_invariants
 from malachi_model.checker.report.lookup.citations import ID, SourcePlace
 from malachi_model.checker.report.malachi.bugs.explanations import place_of
+from malachi_model.checker.support.checkouts import GENERATED
 from malachi_model.checker.support.inputs import shipped_toml
 from malachi_model.reference import frontend
 from malachi_model.spec.clauses import Clause, clauses
+from malachi_model.spec.premises import is_tempting
 
+RACES_FILE = GENERATED / "function_races.json"
 _LISTED = shipped_toml("malachi_model.spec", "statements.toml")
 ISSUES: Mapping[str, Mapping[str, str]] = _LISTED["issues"]
 """The issues of Malachi that the document describes, by a name such as `#41`."""
@@ -57,15 +63,30 @@ class DocumentedFunction:
         """Return the rules that concern it."""
         return [each for each in clauses() if self.name_in_spec in each.functions]
 
-    def races(self) -> dict[str, list[str]]:
-        """Return the seeded defects of it or of its rules, by the scope that catches them."""
-        rule_ids = {each.id for each in self.spec_rules()}
-        found: dict[str, list[str]] = {}
-        for defect in DEFECTS:
-            replaces_it = any(CALL_OF_RULE.get(rule) is self.call for rule in defect.rule.split())
-            if replaces_it or rule_ids.intersection(ID.findall(defect.function.__doc__ or "")):
-                found.setdefault(defect.scope, []).append(defect.name)
-        return found
+    def invariants(self) -> list[str]:
+        """Return the names of the invariants that check one of its rules."""
+        return [
+            name
+            for name, invariant in all_invariants().items()
+            if self._is_cited_by(invariant) and not is_tempting(invariant)
+        ]
+
+    def defects(self) -> list[Defect]:
+        """Return the seeded defects of it or of its rules."""
+        return [
+            defect
+            for defect in DEFECTS
+            if self._is_cited_by(defect.function)
+            or any(CALL_OF_RULE.get(rule) is self.call for rule in defect.rule.split())
+        ]
+
+    def _is_cited_by(self, code: object) -> bool:
+        cited = ID.findall(code.__doc__ or "")
+        return any(rule.id in cited for rule in self.spec_rules())
+
+    def races(self) -> list[str]:
+        """Return some scopes in the mode `raft` whose searches were seen to call it."""
+        return list(json.loads(RACES_FILE.read_bytes())[self.signature])
 
     def false_statements(self) -> list[Mapping[str, Any]]:
         """Return the entries of `statements.toml` on it that a counterexample refutes."""
@@ -100,11 +121,10 @@ def function_facts(function: DocumentedFunction) -> Iterator[tuple[str, str]]:
     yield "in Malachi", f"Malachi.Broker.{function.signature}"
     yield "code", function.place().text()
     yield from (("rule", f"{each.id}: {each.sentence}") for each in function.spec_rules())
-    for scope, defects in function.races().items():
-        yield (
-            "race",
-            f"`malachi-model check {scope}`, which catches {', '.join(defects)}",
-        )
+    yield from (("invariant", name) for name in function.invariants())
+    yield from (("race", f"`malachi-model check {scope}`") for scope in function.races())
+    if defects := function.defects():
+        yield "defects", ", ".join(defect.name for defect in defects)
     for statement in function.false_statements():
         run = statement["counterexamples"][0]
         shown = f"The bug {bug_name_of(run)}: malachi-model explain {run}"

@@ -11,7 +11,7 @@ def function_rows():
     """Yield the cells of each function."""
     for function in FUNCTIONS:
         file = function.place().file
-        races = sorted({f"`{scope.partition(':')[0]}`" for scope in function.races()})
+        races = [f"`{scope}`" for scope in function.races()]
         yield (
             f"`{function.signature}`",
             f"[{Path(file).name}](../../{file})",
@@ -19,6 +19,13 @@ def function_rows():
             ", ".join(races) or "none",
             f"`{function.call.profile}`",
         )
+
+
+def invariant_lines():
+    """Yield each function that has invariants, with their names."""
+    for function in FUNCTIONS:
+        if names := function.invariants():
+            yield f"- `{function.signature}`: " + ", ".join(f"`{name}`" for name in names)
 
 
 def statement_rows():
@@ -53,6 +60,7 @@ def page():
     template = Path(__file__).with_name("broker-map.md.in").read_text("utf-8")
     return template.format(
         functions=rows_text(function_rows()),
+        invariants="\n".join(invariant_lines()),
         statements=rows_text(statement_rows()),
         issues="\n".join(issue_lines()),
     )

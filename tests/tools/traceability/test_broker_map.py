@@ -2,11 +2,13 @@
 
 import pytest
 
+from malachi_model import FunctionError, check
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.tools.explain import look_up
-from malachi_model.checker.model.malachi.calls.calls import CALLS
+from malachi_model.checker.model.malachi.calls.calls import CALL_OF_RULE, CALLS
 from malachi_model.checker.model.malachi.defects.defects import defect_named
 from malachi_model.checker.model.malachi.defects.seeding import judged_by, model_with
+from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.tools.traceability.broker_map import FUNCTIONS, function_named
@@ -20,6 +22,20 @@ def test_the_map_has_each_call_once_and_each_false_statement():
     assert sum(len(each.false_statements()) for each in FUNCTIONS) == 14
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("function", [it for it in FUNCTIONS if it.races()], ids=lambda it: it.name)
+def test_each_listed_race_calls_its_function_in_the_mode_of_production(function):
+    rule = next(rule for rule, call in CALL_OF_RULE.items() if call is function.call)
+
+    def crash(*_given, **_named):
+        raise RuntimeError("was called")
+
+    for race in function.races():
+        assert scope_named(race).mode == "raft"
+        with pytest.raises(FunctionError, match="was called"):
+            check(race, rules={rule: crash})
+
+
 def test_a_function_with_another_arity_is_not_in_the_map():
     assert function_named("record_seal/4") is None
 
@@ -30,7 +46,7 @@ def test_a_function_with_another_arity_is_not_in_the_map():
     [
         (
             ["record_seal", "record_seal/5", "Malachi.Broker.record_seal/5"],
-            ["reference/rolling.py:", "ROL-6", "D09"],
+            ["reference/rolling.py:", "ROL-6", "D09", "a_sealed_length_is_what_closing_answered"],
         ),
         (["awaiting_fence", "awaiting_fence?", "awaiting_fence?/5"], ["ROL-19"]),
         (["put_cache", "put_cache/3"], ["stale-replay", "explain F20"]),
