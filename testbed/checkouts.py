@@ -29,6 +29,9 @@ class Checkout:
             "GITHUB_ACTIONS": "",
         }
         subprocess.run([sys.executable, "-m", "compileall", "-q", self.root], check=True)
+        # The checker distrusts byte code that is older than the copy of its source.
+        for compiled in self.root.rglob("*.pyc"):
+            compiled.touch()
 
     def run(self, *arguments: str) -> subprocess.CompletedProcess[str]:
         """Run its `malachi-model`."""

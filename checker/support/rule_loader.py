@@ -1,7 +1,8 @@
-"""Imports the modules of `reference` so that two slips in a rule cannot go unnoticed.
+"""Imports the modules of `reference` so that slips in a rule cannot go unnoticed.
 
 A rule that forgets its `return` raises, because its None could pass for False, or fail far away.
 And `print` writes to standard error, because standard output may be JSON or a wire protocol.
+Neither the rules nor the invariants in `spec` run from byte code that is older than their source.
 """
 
 import ast
@@ -13,29 +14,34 @@ from pathlib import Path
 from types import CodeType, FunctionType, ModuleType, NoneType, UnionType
 from typing import Any, Literal, TypeVar, Union, get_args, get_origin, get_type_hints
 
+from malachi_model.checker.support.byte_code import FreshLoader
 from malachi_model.checker.support.rule_errors import NO_RESULT
 
 PACKAGE = "malachi_model.reference."
+SPEC = "malachi_model.spec."
 _CACHE_IGNORES = ("sys",)  # the cache refuses the rule that prints, and so can name it
 _BLOCKS = ("body", "orelse", "finalbody", "handlers", "cases")
 
 
 class RuleFinder:
-    """Gives each module below `reference` a `RuleLoader`."""
+    """Gives each module below `reference` a `RuleLoader`, and each below `spec` a `FreshLoader`."""
 
     @staticmethod
     def find_spec(
         name: str, path: Sequence[str] | None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
-        """Return how to import a module of the reference; None for any other module."""
-        spec = PathFinder.find_spec(name, path, target) if name.startswith(PACKAGE) else None
+        """Return how to import a module of those two packages; None for any other module."""
+        if not name.startswith((PACKAGE, SPEC)):
+            return None
+        spec = PathFinder.find_spec(name, path, target)
         if spec is None or not isinstance(spec.loader, SourceFileLoader):
             return None
-        spec.loader = RuleLoader(name, spec.loader.path)
+        loader = RuleLoader if name.startswith(PACKAGE) else FreshLoader
+        spec.loader = loader(name, spec.loader.path)
         return spec
 
 
-class RuleLoader(SourceFileLoader):
+class RuleLoader(FreshLoader):
     """Runs a module of the reference, and then guards its functions."""
 
     def exec_module(self, module: ModuleType) -> None:

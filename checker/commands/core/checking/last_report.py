@@ -20,6 +20,7 @@ from click.core import ParameterSource
 
 from malachi_model.checker.search.cache import read_file, write_file
 from malachi_model.checker.search.fingerprints import IMPURE_BUILTINS, PURE, digest
+from malachi_model.checker.support.byte_code import has_stale_byte_code
 from malachi_model.checker.support.checkouts import FOLDERS, INSTALLED
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.output import complain, say
@@ -93,7 +94,13 @@ def store(code: Exit, report: str) -> None:
     key, sources = context.meta[__name__]
     content = f"{int(code)}\n{report}"
     with suppress(OSError, SyntaxError, ValueError):
-        if are_rules_self_contained() and sources == _hash_of_sources():
+        modules = (path for path in _files_in(*FOLDERS) if path.suffix == ".py")
+        if stale := next(filter(has_stale_byte_code, modules), None):
+            complain(
+                f"the byte code of {stale} is out of date, and this report may be too:"
+                " delete the __pycache__ beside it, and check again"
+            )
+        elif are_rules_self_contained() and sources == _hash_of_sources():
             write_file(key, f"{digest(key + content)}\n{content}")
 
 
