@@ -23,7 +23,7 @@ from malachi_model.checker.model.malachi.calls.todays_rules import (
     rules_for_callers,
     todays_rules_with,
 )
-from malachi_model.checker.model.malachi.cluster.known_bugs import CODE_DETECTORS
+from malachi_model.checker.model.malachi.cluster.known_bugs import OPENINGS
 from malachi_model.checker.model.malachi.cluster.search.ordered import parse_step
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.fixes.fix_check import CASES, harms_in, script_named
@@ -171,7 +171,7 @@ def test_each_bug_has_a_case_unless_it_harms_no_client_or_is_outside_the_model()
 
 
 def test_each_bug_of_the_code_has_a_detector_and_a_list_of_invariants():
-    detected = {bug for detectors in CODE_DETECTORS.values() for bug, _ in detectors}
+    detected = {opening.protocol_bug for _, opening in OPENINGS if opening.repair is None}
 
     assert detected == BROKEN_BY_CODE_BUG.keys() == TODAY.sampler().rules.code_bugs
 

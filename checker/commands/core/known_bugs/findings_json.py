@@ -73,7 +73,7 @@ def bugs_json(
 
 def bug_json(bug: Bug) -> dict[str, object]:
     """Return a bug as a JSON object, without the fields that the released schema does not allow."""
-    newer = {"lines", "fix_in", "warning_run", "not_checked", "deviating_run"}
+    newer = {"lines", "fix_in", "warning_run", "not_checked", "deviating_run", "breaks"}
     return {name: value for name, value in asdict(bug).items() if name not in newer}
 
 

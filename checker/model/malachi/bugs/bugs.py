@@ -53,6 +53,7 @@ class Bug:
     warning_run: str = ""
     not_checked: str = ""
     deviating_run: str = ""
+    breaks: Sequence[str] = ()
 
     @property
     def protocol_bug(self) -> ProtocolBug | None:

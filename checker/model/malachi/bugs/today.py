@@ -12,8 +12,9 @@ from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
     ProtocolBug,
     bugs_with_invariants,
 )
-from malachi_model.checker.model.malachi.bugs.repair_order import in_plan_order
+from malachi_model.checker.model.malachi.bugs.repair_order import LISTED, in_plan_order
 from malachi_model.checker.support.inputs import shipped_toml
+from malachi_model.reference.today_table import CODE_BUGS
 
 Verdict = Literal["reachable", "fixed", "impossible"]
 Evidence = Literal["run", "read", "modelled"]
@@ -105,7 +106,9 @@ def status_of(bug: ProtocolBug) -> Status:
 
 ABSENT_BUGS = frozenset(each.name for each in PROTOCOL_BUGS if not status_of(each).is_in_code)
 """The bugs of the documented protocol that today's Malachi does not have."""
-BROKEN_BY_CODE_BUG: Mapping[str, list[str]] = _LISTED["code_bugs"]
+BROKEN_BY_CODE_BUG: Mapping[str, list[str]] = {
+    bug: LISTED["bugs"][bug]["breaks"] for bug in CODE_BUGS
+}
 """The invariants that each bug of `CODE_BUGS` breaks."""
 
 

@@ -92,11 +92,11 @@ class Cluster(Protocol):
 
 
 class Opening(NamedTuple):
-    """One way to trigger a known bug of the protocol, with the function that detects it."""
+    """One way to trigger a known bug, with the function that detects it."""
 
     protocol_bug: str
-    repair: str
-    """The repair that prevents this trigger, or makes it harmless."""
+    repair: str | None
+    """The repair that prevents this trigger or makes it harmless; None for a bug of the code."""
     notices: Callable[[Any, Cluster], bool]
 
 
@@ -104,8 +104,11 @@ OPENINGS: list[tuple[type, Opening]] = []
 """All detectors of known bugs, each with the class of internal event that it inspects."""
 
 
-def detects(bug: str, repair: str) -> Callable[[Notices], Notices]:
-    """Return a decorator that registers a detector of `bug`, which runs unless `repair` is on."""
+def detects(bug: str, repair: str | None = None) -> Callable[[Notices], Notices]:
+    """Return a decorator that registers a detector of `bug`, which runs unless `repair` is on.
+
+    Without a repair, `bug` is one of `CODE_BUGS`, and its detector runs while the rules have it.
+    """
 
     def register(function: Notices) -> Notices:
         kind = get_type_hints(function)["it"]
@@ -117,48 +120,51 @@ def detects(bug: str, repair: str) -> Callable[[Notices], Notices]:
 
 @cache
 def _active_detectors(
-    repairs: frozenset[str], bugs: frozenset[str] | None
+    repairs: frozenset[str], code_bugs: frozenset[str], bugs: frozenset[str] | None
 ) -> dict[type, list[Opening]]:
-    """Return by event class the detectors of `bugs` (None for all) whose repair is off."""
+    """Return by event class the detectors of `bugs` (None for all) that are still open."""
     found: dict[type, list[Opening]] = {}
     for kind, opening in OPENINGS:
-        if opening.repair not in repairs and (bugs is None or opening.protocol_bug in bugs):
+        bug = opening.protocol_bug
+        is_open = opening.repair not in repairs if opening.repair else bug in code_bugs
+        if is_open and (bugs is None or bug in bugs):
             found.setdefault(kind, []).append(opening)
     return found
 
 
 def triggered_bugs(cluster: Cluster, happening: object) -> Iterator[str]:
     """Yield the names of the known bugs that an internal event of the cluster triggers."""
-    detectors = _active_detectors(cluster.rules.repairs, cluster.setup.bugs)
+    rules = cluster.rules
+    detectors = _active_detectors(rules.repairs, rules.code_bugs, cluster.setup.bugs)
     for opening in detectors.get(type(happening), ()):
         if opening.notices(happening, cluster):
             yield opening.protocol_bug
-    for bug, notices in CODE_DETECTORS.get(type(happening), ()):
-        is_watched = cluster.setup.bugs is None or bug in cluster.setup.bugs
-        if is_watched and bug in cluster.rules.code_bugs and notices(happening, cluster):
-            yield bug
 
 
 # Bugs of Malachi's code that its protocol does not have
 
 
+@detects("mute-ancestor")
 def ancestor_is_unrecovered(it: Paged, cluster: Cluster) -> bool:
     """Return whether a range is served while one of its ancestors is unrecovered."""
     return not cluster.front.unrecovered.isdisjoint(ancestors_of(cluster.front, it.range_id))
 
 
+@detects("gap-before-empty")
 def read_meets_gap_before_empty(it: Paged, cluster: Cluster) -> bool:
     """Return whether a served range or an ancestor has a gap that an empty segment follows."""
     sources = (*ancestors_of(cluster.front, it.range_id), it.range_id)
     return any(any(gaps_before_empty(cluster.front, source)) for source in sources)
 
 
+@detects("empty-before-last")
 def ancestor_ends_at_empty_segment(it: Paged, cluster: Cluster) -> bool:
     """Return whether a range is served while an empty segment hides an ancestor's last one."""
     front = cluster.front
     return any(_hides_last_segment(front, each) for each in ancestors_of(front, it.range_id))
 
 
+@detects("empty-before-last")
 def segment_opens_at_empty_segment(it: Replied, cluster: Cluster) -> bool:
     """Return whether a registration is refused because an empty segment hides the last one."""
     if not isinstance(it.command, commands.RegisterSegment):
@@ -176,6 +182,7 @@ def _hides_last_segment(front: Frontend, range_id: RangeId) -> bool:
     return False
 
 
+@detects("expired-fence")
 def rolled_segment_has_expired(it: Replied, cluster: Cluster) -> bool:
     """Return whether a pending roll's segment is gone, although the view lists it as active."""
     if not isinstance(it.command, commands.SealSegment) or it.reply != NoSuchSegment():
@@ -185,6 +192,7 @@ def rolled_segment_has_expired(it: Replied, cluster: Cluster) -> bool:
     return listed is not None and listed.length is None and it.command.segment_id in rolled
 
 
+@detects("stale-head")
 def expired_head_stays_cached(it: Installed, cluster: Cluster) -> bool:
     """Return whether a refresh kept a cached head that the view lacks, beside a later segment."""
     return any(
@@ -195,27 +203,12 @@ def expired_head_stays_cached(it: Installed, cluster: Cluster) -> bool:
     )
 
 
+@detects("first-source")
 def only_a_later_copy_is_complete(it: SourceMissing, _cluster: Cluster) -> bool:
     """Return whether healing gave up at a short first copy, although another one is complete."""
     edge = edge_of(it.segment) or 0
     are_complete = [log is not None and log.end >= edge for log in it.answers.values()]
     return any(are_complete) and not are_complete[0]
-
-
-CODE_DETECTORS: dict[type, list[tuple[str, Callable[[Any, Cluster], bool]]]] = {
-    Paged: [
-        ("mute-ancestor", ancestor_is_unrecovered),
-        ("gap-before-empty", read_meets_gap_before_empty),
-        ("empty-before-last", ancestor_ends_at_empty_segment),
-    ],
-    Replied: [
-        ("empty-before-last", segment_opens_at_empty_segment),
-        ("expired-fence", rolled_segment_has_expired),
-    ],
-    Installed: [("stale-head", expired_head_stays_cached)],
-    SourceMissing: [("first-source", only_a_later_copy_is_complete)],
-}
-"""By class of event, each bug with its detector, which runs only if the rules have that bug."""
 
 
 # Views that the log has never had
