@@ -57,9 +57,11 @@ class Recovery(Protocol):
     @property
     def last_segments(self) -> Callable[[Metadata], Listing]:
         """The rule that chooses the segments whose ends a recovery needs."""
+        raise NotImplementedError
 
     def recover(self, front: Frontend, ends: Ends) -> Frontend:
         """Set each range's state from the end of its last segment."""
+        raise NotImplementedError
 
 
 # Retention

@@ -312,3 +312,34 @@ def test_a_segment_is_healed_only_if_its_first_live_copy_is_complete(short, is_h
     lines = (f"{WRITE}, but it misses {short}", "f1 rolls at once", "b1 stops", "f1 heals at once")
 
     assert ("b4" in after(*lines, brokers=4, replicas=3).copies(S0)) == is_healed
+
+
+def test_a_refusal_raises_the_mark_over_a_record_that_only_the_primary_has():
+    """[TDY-6]"""
+    fenced = (
+        "f1 produces a0 at once, but it misses every follower",
+        "f1 rolls at once, but the fence gets no answer",
+    )
+
+    waiting = after(*fenced, brokers=3, replicas=3).frontend("f1")
+    refused = after(*fenced, "f1 produces b0 at once", brokers=3, replicas=3).frontend("f1")
+
+    assert (waiting.durable.get(R0, 0), refused.durable[R0]) == (0, 1)
+
+
+@pytest.mark.parametrize(
+    ("later", "waits"),
+    [
+        (["f2 rolls at once"], True),
+        (["f1 rolls at once"], False),
+        (["f2 rolls at once", "f1 refreshes at once", "f1 produces c0 at once"], False),
+        ([], False),
+    ],
+)
+def test_only_a_seal_by_another_node_leaves_a_range_waiting_for_its_mark(later, waits):
+    """[TDY-13]"""
+    restart = (WRITE, "b2 stops", "b3 stops", "f1 restarts at once", "all brokers come back")
+
+    cluster = after(*restart, *later, "f1 refreshes at once", brokers=3, replicas=3)
+
+    assert (R0 in cluster.frontend("f1").unrecovered) == waits

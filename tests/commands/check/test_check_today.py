@@ -113,11 +113,7 @@ def run_of(case):
         ("mute-ancestor", CASES["mute-ancestor"]),
         ("gap-before-empty", CASES["gap-before-empty"]),
         ("gap-before-empty", CASES["gap-before-empty"] + "; 9: f1 splits r0"),
-        *(
-            (bug, run_of(case))
-            for bug in ("empty-before-last", "stale-head", "first-source")
-            for case in BUGS[bug].scripts
-        ),
+        *((bug, run_of(case)) for bug in BROKEN_BY_CODE_BUG for case in BUGS[bug].scripts),
     ],
     ids=lambda value: value.partition(":")[0],
 )

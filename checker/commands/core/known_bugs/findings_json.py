@@ -73,7 +73,15 @@ def bugs_json(
 
 def bug_json(bug: Bug) -> dict[str, object]:
     """Return a bug as a JSON object, without the fields that the released schema does not allow."""
-    newer = {"lines", "fix_in", "warning_run", "not_checked", "deviating_run", "breaks"}
+    newer = {
+        "lines",
+        "fix_in",
+        "warning_run",
+        "not_checked",
+        "deviating_run",
+        "breaks",
+        "with_purge",
+    }
     return {name: value for name, value in asdict(bug).items() if name not in newer}
 
 

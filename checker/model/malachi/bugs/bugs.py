@@ -40,6 +40,7 @@ class Bug:
     scripts: Sequence[str] = ()
     deviations: Sequence[str] = ()
     fix: str = ""
+    with_purge: str = ""
     on_nodes: str = ""
     steps: Sequence[str] = ()
     finding: str = ""

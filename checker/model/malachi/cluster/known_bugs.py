@@ -38,7 +38,7 @@ from malachi_model.checker.model.malachi.guarantees.internal_events import (
 from malachi_model.reference import vnodes
 from malachi_model.reference.controlplane import is_held_by_migration, sealed_edge, segments_of
 from malachi_model.reference.frontend import Frontend
-from malachi_model.reference.today import ancestors_of, gaps_before_empty
+from malachi_model.reference.today import ancestors_of, gaps_before_empty, waits_behind_seal
 from malachi_model.reference.vnodes import View, metadata_of
 from malachi_model.spec import commands
 from malachi_model.spec.replies import (
@@ -209,6 +209,29 @@ def only_a_later_copy_is_complete(it: SourceMissing, _cluster: Cluster) -> bool:
     edge = edge_of(it.segment) or 0
     are_complete = [log is not None and log.end >= edge for log in it.answers.values()]
     return any(are_complete) and not are_complete[0]
+
+
+@detects("refusal-horizon")
+def unsealed_tail_is_served(it: Served, cluster: Cluster) -> bool:
+    """Return whether a minority's record is served, up to a fence's end that no seal confirms."""
+    range_id = it.segment_id.range_id
+    own = _listed_segment(cluster.front.view, it.segment_id)
+    if own is None or own.length is not None or not minority_record_is_served(it, cluster):
+        return False
+    mark = cluster.front.durable.get(range_id)
+    listed = segments_of(metadata_of(cluster.control, range_id.topic), range_id)
+    return any(
+        copy.fenced and copy.end == mark
+        for segment_id, segment in listed
+        if edge_of(segment) != mark
+        for copy in cluster.copies(segment_id).values()
+    )
+
+
+@detects("horizon-wait")
+def sealed_range_is_refused(it: Paged, cluster: Cluster) -> bool:
+    """Return whether a range is read while it waits for the mark of a sealed segment."""
+    return waits_behind_seal(cluster.front, it.range_id)
 
 
 # Views that the log has never had

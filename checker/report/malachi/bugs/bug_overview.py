@@ -193,6 +193,11 @@ def larger_fix(bug: Bug) -> str:
     return " ".join(sentences)
 
 
+def purge_in_words(bug: Bug) -> str:
+    """Return the further harm that a bug does after a purge, if we know any."""
+    return f"{bug.with_purge} Our model has no purges." if bug.with_purge else ""
+
+
 def _code_list(names: Iterable[str]) -> str:
     return ", ".join(f"`{each}`" for each in names)
 
@@ -212,6 +217,7 @@ def _facts_of_bug(bug: Bug) -> dict[str, str]:
         if protocol_bug
         else "",
         **{f"Location {number}": text for number, text in enumerate(places, 1)},
+        "With a purge": purge_in_words(bug),
         "Fix A": where + smallest_fix(bug),
         "Fix B": f"{NO_REPAIR} {bug.unrepaired}" if bug.unrepaired else larger_fix(bug),
         "Our advice": advice(bug, recorded().results),
@@ -240,8 +246,9 @@ def summary_lines(bug: Bug) -> Iterator[str]:
         facts["Fix A"] = f"It is smaller, and not in our order. {bug.warning}"
     else:
         facts |= {heading: whole[heading] for heading in ("Fix A", "Fix B") if heading in whole}
-    if "What we tried" in whole:
-        facts["What we tried"] = whole["What we tried"]
+    for heading in ("What we tried", "With a purge"):
+        if heading in whole:
+            facts[heading] = whole[heading]
     facts["Evidence"] = f"{EVIDENCE[bug.evidence].capitalize()}."
     yield from (f"{bug.name}: {bug.title}", *fact_lines(facts))
 

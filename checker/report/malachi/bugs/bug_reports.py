@@ -24,6 +24,7 @@ from malachi_model.checker.report.malachi.bugs.bug_overview import (
     WIDTH,
     larger_fix,
     model_commands,
+    purge_in_words,
     smallest_fix,
 )
 from malachi_model.checker.report.malachi.bugs.bug_tests import (
@@ -152,7 +153,7 @@ def _fix_options(bug: Bug) -> Iterator[str]:
 
 def _risk_sentences(bug: Bug) -> Iterator[str]:
     """Yield what is assumed in a bug's report, and what its fixes could break."""
-    yield from [bug.doubt] if bug.doubt else ()
+    yield from filter(None, (bug.doubt, purge_in_words(bug)))
     if len({source_of(place)[1] for place in bug.places}) > 1:
         yield "We read these files at different commits, and not as one tree."
     if bug.name in FIRST:
