@@ -207,6 +207,8 @@ class Violated:
     sentence: str
     counterexample: str | None = None
     """The known counterexample of the documented protocol that this violation shows, if any."""
+    excuse: str = ""
+    """The known bug or counterexample for which a check of the scope tolerates it, if any."""
 
     def text(self) -> str:
         """Return the message for this violation, with its rule and any known counterexample."""

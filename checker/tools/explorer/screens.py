@@ -15,6 +15,7 @@ from malachi_model.checker.model.malachi.counterexamples.catalogue import KnownC
 from malachi_model.checker.model.malachi.defects.seeding import Defect
 from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS as GUARANTEES
 from malachi_model.checker.report.common.story_parts import DEFECT
+from malachi_model.checker.report.malachi.runs.known_causes import causes_text
 from malachi_model.checker.report.malachi.runs.marked_steps import Change, marked_run
 from malachi_model.checker.report.malachi.runs.messages import keep_relevant_bugs
 from malachi_model.checker.report.malachi.runs.sequence_diagrams import (
@@ -269,6 +270,8 @@ def panel_of(walk: Walk, rule: str, path: Path, picture: list[Box], notes: list[
         shown_violations(stage, path, rule, case.breaks.invariant if case and case.breaks else "")
     )
     verdict = f"{counted(len(broken), 'invariant')} violated"
+    if excuses := sorted({each.excuse for each in violations_of_run(path).values()} - {""}):
+        verdict += f"; known cause: {causes_text(excuses)}"
     if not broken:
         judged = len(stage.invariants)
         verdict = "The invariant holds" if judged == 1 else f"All {judged} invariants hold"
@@ -353,7 +356,11 @@ def cost_of(violation: Violated, rule: str) -> str:
     "" if it has none.
     """
     # Reduce a heading such as `F6 title`, or the rules `F6-remedy`, to the id `F6`.
-    match evidence_named((violation.counterexample or rule).partition(" ")[0].removesuffix(REMEDY)):
+    match evidence_named(
+        (violation.counterexample or violation.excuse or rule)
+        .partition(" ")[0]
+        .removesuffix(REMEDY)
+    ):
         case (
             KnownCounterexample(invariant=invariant, seen_as=cost)
             | Assumption(invariant=invariant, clients_see=cost)

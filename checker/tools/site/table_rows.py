@@ -6,8 +6,10 @@ from pathlib import Path
 
 from malachi_model.checker.conform.frontend.reports import event_stream
 from malachi_model.checker.conform.frontend.scenarios.scenarios import shipped_scenarios
+from malachi_model.checker.model.malachi.scopes.naming import tolerated_counterexamples
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.lookup.spec_lookup import find, names
+from malachi_model.checker.report.malachi.runs.known_causes import causes_text
 from malachi_model.spec.clauses import clauses
 
 
@@ -24,11 +26,13 @@ class TableRow:
 def scope_row(scope: Scope) -> TableRow:
     """Return the table row of a scope, with its size and verdict.
 
-    A size is recorded only if a complete search found that every invariant holds.
+    A size is recorded only if a complete search found no new violation.
     """
     verdict, lines = "not searched completely", list[str]()
     if size := scope.size:
-        verdict = "every invariant holds"
+        verdict = (
+            "no new violation" if tolerated_counterexamples(scope.name) else "every invariant holds"
+        )
         lines = [
             f"{size.states:,} states",
             f"{size.transitions:,} transitions",
@@ -38,7 +42,7 @@ def scope_row(scope: Scope) -> TableRow:
         verdict = (
             "not recorded, because the scope has arbitrary message loss, delay and duplication"
         )
-    verdict += f" except for {', '.join(scope.findings)}" if scope.findings else ""
+    verdict += f"; known violations by {causes_text(scope.findings)}" if scope.findings else ""
     verdict += f", in the mode {scope.mode}" if scope.mode else ""
     numbers = tuple(line.replace(" ", "\N{NO-BREAK SPACE}") for line in lines)
     cells = (scope.sentence, f"Verdict: {verdict}."), numbers

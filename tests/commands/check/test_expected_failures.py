@@ -57,7 +57,7 @@ def test_every_format_names_the_bug(scope, invariant, bug, tmp_path, capsys, mon
     notice = next(line for line in lines if line.startswith("::notice title=Expected failures"))
     assert bug in notice.partition(f"{invariant} is violated by")[2]
     assert escape(bug) in page.partition(escape(f"{invariant} is violated by"))[2]
-    assert any(bug in line.partition("holds except for")[2] for line in lines)
+    assert any(bug in line.partition("known violation")[2] for line in lines)
 
 
 def test_counterexamples_and_random_runs_name_their_bugs(tmp_path, monkeypatch):

@@ -23,6 +23,7 @@ from malachi_model.checker.commands.core.shared.search_verdicts import Searched,
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.common.failures import rule_sentence
 from malachi_model.checker.report.lookup.citations import implementers, place_of_invariant
+from malachi_model.checker.report.malachi.runs.known_causes import bugs_behind, causes_text
 from malachi_model.checker.report.malachi.runs.messages import replay_steps
 from malachi_model.checker.report.run_harm import describe_harm
 from malachi_model.checker.search.report import InvariantReport, Report, Trace
@@ -98,7 +99,7 @@ def junit_report(run: CheckState, conclusion: Conclusion, edited: str) -> str:
         suites[kind] = []
         for each in searched.caught:
             name, title = each.record.name, each.record.title
-            skipped = _expected_failure([name]) if search_verdicts.bugs_behind([name]) else None
+            skipped = _expected_failure([name]) if bugs_behind([name]) else None
             suites[kind].append(Case(f"{name} {title}", kind, changed(each.problem), skipped))
     for protocol, bugs in _bugs_of_runs(run):
         name = f"no run of the {protocol} protocol violates an invariant"
@@ -121,7 +122,7 @@ def _bugs_of_runs(run: CheckState) -> list[tuple[str, list[str]]]:
 
 def _expected_failure(causes: Sequence[str]) -> str:
     """Return why a known violation is skipped. JUnit has no expected failures."""
-    return f"expected failure: violated by {search_verdicts.causes_text(causes)}"
+    return f"expected failure: violated by {causes_text(causes)}"
 
 
 def _edit_test(check: EditCheck) -> Case:
@@ -207,7 +208,7 @@ def _expected_failure_lines(searched: Searched) -> Iterator[str]:
     for scope, report in searched:
         for invariant in report.laws:
             if invariant.but_for:
-                causes = search_verdicts.causes_text(invariant.but_for)
+                causes = causes_text(invariant.but_for)
                 yield f"{scope.name}: {invariant.name} is violated by {causes}"
 
 
@@ -215,7 +216,7 @@ def _other_expected_failure_lines(run: CheckState) -> Iterator[str]:
     """Yield the known bugs that the known counterexamples and the random runs have shown."""
     caught = run.expected["findings"].caught if run.expected else ()
     if shown := [each.record.name for each in caught if each.caught_by]:
-        yield f"known counterexamples: {search_verdicts.causes_text(shown)}"
+        yield f"known counterexamples: {causes_text(shown)}"
     for protocol, bugs in _bugs_of_runs(run):
         yield f"{RUNS} of the {protocol} protocol: {', '.join(bugs)}"
 

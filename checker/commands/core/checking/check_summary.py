@@ -1,5 +1,6 @@
 """The summary of `check`: what it has shown, and what was not searched or decided."""
 
+from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
@@ -83,14 +84,7 @@ def protocol_lines(searched: Searched, expected: "ResultsByKind | None" = None) 
     older = [each for each in searched if each[0].mode is not None and not each[0].is_target]
     repaired = [each for each in older if parse_name(each[0].name).repairs == REPAIRS.keys()]
     others = [each for each in older if parse_name(each[0].name).repairs != REPAIRS.keys()]
-    if bugs_causing(violations := known_violations(others, expected)):
-        is_partial = others and all(parse_name(scope.name).repairs for scope, _ in others)
-        which = "With only some repairs, the protocol" if is_partial else "The documented protocol"
-        if {protocol_of(scope) for scope, _ in others} == {TODAY}:
-            which = f"The {TODAY.adjective} protocol"
-        yield f"{which} violates invariants, but only because of its known bugs."
-        if bugs_causing(losses(violations)):
-            yield "Some of these bugs lose acknowledged records, or hide them from consumers."
+    yield from _known_bug_lines(others, expected)
     if left := bugs_causing(known_violations(repaired)):
         yield names_line(
             "The repaired protocol still has known bugs: ", [each.name for each in left]
@@ -98,6 +92,25 @@ def protocol_lines(searched: Searched, expected: "ResultsByKind | None" = None) 
     elif repaired:
         yield _no_violation_line("The repaired protocol, which fixes the known bugs,", repaired)
     yield from _target_lines([each for each in searched if each[0].is_target])
+
+
+def _known_bug_lines(searched: Searched, expected: "ResultsByKind | None") -> Iterator[str]:
+    """Yield a line for each protocol whose own searches have met a known bug."""
+    found: defaultdict[str, Violations] = defaultdict(set)
+    found["The documented protocol"] = known_violations((), expected)
+    for scope, report in searched:
+        if protocol_of(scope) == TODAY:
+            which = f"The {TODAY.adjective} protocol"
+        elif parse_name(scope.name).repairs:
+            which = "With only some repairs, the protocol"
+        else:
+            which = "The documented protocol"
+        found[which] |= known_violations([(scope, report)])
+    for which, violations in found.items():
+        if violations:
+            yield f"{which} violates invariants, but only because of its known bugs."
+    if any(map(losses, found.values())):
+        yield "Some of these bugs lose acknowledged records, or hide them from consumers."
 
 
 def _no_violation_line(protocol: str, searched: Searched) -> str:

@@ -14,13 +14,11 @@ from malachi_model.checker.commands.core.shared.failure_report import (
 from malachi_model.checker.commands.core.shared.search_verdicts import (
     Searched,
     applied_invariants,
-    causes_text,
     change_messages,
     display_verdict,
     verdict_of,
     why_idle,
     why_undetermined,
-    with_counterexamples,
 )
 from malachi_model.checker.model.malachi.scopes.naming import tolerated_counterexamples
 from malachi_model.checker.model.scopes.scope_types import Scope
@@ -31,6 +29,7 @@ from malachi_model.checker.report.malachi.runs.counterexamples import (
     trace_json,
     trace_report,
 )
+from malachi_model.checker.report.malachi.runs.known_causes import causes_text, with_counterexamples
 from malachi_model.checker.search.audit import AuditError
 from malachi_model.checker.search.report import GoalReport, InvariantReport, Report, Trace
 from malachi_model.checker.support.wording import counted
@@ -57,7 +56,7 @@ def invariant_lines(scope: Scope, report: Report) -> Iterator[str]:
     applied = applied_invariants(report)
     for invariant in report.laws:
         # An invariant that never applied cannot fail, and `holds` would read as evidence for it.
-        is_vacuous = invariant.verdict == "holds" and invariant.name not in applied
+        is_vacuous = _is_unviolated(invariant) and invariant.name not in applied
         word = (
             "not tested"
             if is_vacuous
@@ -75,6 +74,10 @@ def invariant_lines(scope: Scope, report: Report) -> Iterator[str]:
         yield f"dead       the rule {name} never fires"
     for name in report.woken_rules:
         yield f"woken      the rule {name} fires, although it is declared dead"
+
+
+def _is_unviolated(invariant: InvariantReport) -> bool:
+    return invariant.verdict == "holds" and not invariant.but_for
 
 
 def cases_note(invariant: InvariantReport) -> str:
@@ -106,7 +109,7 @@ def states_phrase(goal: GoalReport) -> str:
 
 def summary_lines(scope: Scope, report: Report) -> Iterator[str]:
     """Yield how many invariants hold and goals are reached, then a line per problem or bug."""
-    held = sum(invariant.verdict == "holds" for invariant in report.laws)
+    held = sum(map(_is_unviolated, report.laws))
     reached = sum(goal.reached for goal in report.goals)
     hit = [bound.name for bound in report.bounds if bound.felt == "hit"]
     felt = f"; bounds hit: {', '.join(hit)}" if hit else ""
@@ -277,13 +280,13 @@ def symbolic_lines(
     """Yield the text report of one symbolic search."""
     result = seen.symbolic
     assert result is not None, f"{scope.name} was searched with unknown integers"
-    let_pass = (
-        f", except for any of {causes_text(known)}"
-        if (known := tolerated_counterexamples(scope.name))
-        else ""
-    )
+    verdict, let_pass = verdict_of(report), ""
+    # This search tolerates the known violations without noting which of them occur.
+    if known := tolerated_counterexamples(scope.name):
+        verdict = "no new violation" if verdict == "holds" else verdict
+        let_pass = f", tolerating any of {causes_text(known)}"
     yield (
-        f"{scope.name}: {verdict_of(report)} for all batches and bytes{let_pass},"
+        f"{scope.name}: {verdict} for all batches and bytes{let_pass},"
         f" {counted(report.states, 'symbolic state')}, {counted(report.transitions, 'step')},"
         f" depth {report.depth}, {report.seconds:.1f} s"
     )
@@ -294,6 +297,8 @@ def symbolic_lines(
     )
     for line in invariant_lines(scope, report) if is_whole else summary_lines(scope, report):
         yield f"  {line}"
+    if known:
+        yield "  an invariant that only those known bugs violate is counted as holding here"
     if report.stopped_by is not None:
         yield f"  stopped by {report.stopped_by}: {INCOMPLETE}"
     yield from (f"  {line}" for line in bound_lines(report))

@@ -21,9 +21,11 @@ from malachi_model.checker.report.common.failures import (
 )
 from malachi_model.checker.report.malachi.runs.counterexamples import trace_report
 from malachi_model.checker.report.malachi.runs.known_causes import (
+    bugs_behind,
     counterexamples_shown_by,
     first_changed_step,
     may_be_known,
+    triggered_causes,
 )
 from malachi_model.checker.report.malachi.runs.malachi_stories import story_of_scope
 from malachi_model.checker.report.run_harm import describe_harm
@@ -119,7 +121,7 @@ def _story_lines(
         yield names_line("  On the way, it violates: ", earlier)
     if more := [name for name in first.scopes if name != first.scope.name]:
         yield names_line("  Also in: ", more)
-    yield from known_counterexample_hint(scope, invariant.name) if blamed is None else ()
+    yield from known_counterexample_hint(scope, trace) if blamed is None else ()
     if not is_inherited(first.trace):
         yield from _experiment_lines(scope, invariant.name)
     yield from edit_lines(edited, blamed or ())
@@ -186,19 +188,25 @@ def edit_lines(edited: Sequence[Edit], first: Collection[str] = ()) -> Iterator[
         yield wrap_sentence(edits.edits_sentence(edited, first))
 
 
-def known_counterexample_hint(scope: Scope, invariant: str) -> Iterator[str]:
-    """Yield a hint that names the known counterexamples which may explain a violation.
+def known_counterexample_hint(scope: Scope, trace: Trace) -> Iterator[str]:
+    """Yield a hint that names the known bugs or counterexamples which may explain a violation.
 
-    These are the counterexamples that the scope was written to show, or else all that break the
-    invariant.
+    A script's run shows which bugs it triggers. The small models have no detectors, so there the
+    hint names every counterexample that breaks the invariant.
     """
     if not may_be_known(scope):
         return
     from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES  # noqa: PLC0415 - slow to import
 
-    if names := counterexamples_shown_by(scope) or [
-        each.name for each in COUNTEREXAMPLES if each.invariant == invariant
-    ]:
+    names = counterexamples_shown_by(scope)
+    if scope.script is None:
+        names = names or [each.name for each in COUNTEREXAMPLES if each.invariant == trace.law.name]
+    else:
+        bugs = triggered_causes(scope, trace)
+        names = [name for name in names if set(bugs_behind([name])) <= set(bugs)]
+        if others := [bug for bug in bugs if bug not in bugs_behind(names)]:
+            yield names_line("  This may be a known bug (`malachi-model findings NAME`): ", others)
+    if names:
         yield names_line(
             "  This may be a known counterexample (`malachi-model explain ID`): ", names
         )

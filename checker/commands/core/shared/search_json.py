@@ -3,7 +3,6 @@
 from dataclasses import asdict
 
 from malachi_model.checker.commands.core.shared.search_verdicts import (
-    bugs_behind,
     display_verdict,
     recorded_mismatch,
     verdict_of,
@@ -11,6 +10,7 @@ from malachi_model.checker.commands.core.shared.search_verdicts import (
 )
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.malachi.runs.counterexamples import displayed_trace, trace_json
+from malachi_model.checker.report.malachi.runs.known_causes import bugs_behind
 from malachi_model.checker.search.report import GoalReport, InvariantReport, Report
 
 

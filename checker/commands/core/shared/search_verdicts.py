@@ -8,6 +8,7 @@ from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.sizes import depth_mismatch_text
 from malachi_model.checker.model.scopes.vacuity import coverage_problems, why_never_met, why_vacuous
 from malachi_model.checker.model.target.own_design import own_items
+from malachi_model.checker.report.malachi.runs.known_causes import with_counterexamples
 from malachi_model.checker.search.report import InvariantReport, Report
 from malachi_model.checker.support.verdicts import Untested
 
@@ -102,26 +103,6 @@ def display_verdict(scope: Scope, report: Report) -> str:
     """Return a search's verdict, or `changed` if it only differs from its recorded results."""
     is_changed = any(change_messages(scope, report))
     return "changed" if is_changed else with_counterexamples(verdict_of(report), report.but_for)
-
-
-def with_counterexamples(verdict: str, counterexamples: Sequence[str]) -> str:
-    """Return the verdict, with any known violations: `holds except for F6 (refused-command)`."""
-    if counterexamples and verdict == "holds":
-        return f"holds except for {causes_text(counterexamples)}"
-    return verdict
-
-
-def bugs_behind(causes: Sequence[str]) -> list[str]:
-    """Return the known bugs behind some names, each of a counterexample or of a bug."""
-    from malachi_model.checker.model.malachi.bugs.bugs import bug_name_of  # noqa: PLC0415 - slow to import
-
-    return list(dict.fromkeys(bug for cause in causes if (bug := bug_name_of(cause))))
-
-
-def causes_text(causes: Sequence[str]) -> str:
-    """Return the causes of known violations with their bugs, as in `F7, F8 (refused-command)`."""
-    bugs = ", ".join(bug for bug in bugs_behind(causes) if bug not in causes)
-    return ", ".join(causes) + (f" ({bugs})" if bugs else "")
 
 
 def why_idle(scope: Scope, invariant: InvariantReport) -> str:

@@ -46,6 +46,7 @@ def on_consuming(observer: Observation, fact: facts.Consuming) -> None:
             longest,
             promised,
             deleted_records(observer, fact),
+            history.acknowledged,
         )
     )
 

@@ -92,20 +92,22 @@ def on_shown(observer: Observation, fact: facts.Shown) -> None:
     versions = observer.exposure.versions
     for key, answer in fact.values:
         oldest = versions.get(key, 0)
-        allowed = observer.history.settings.get(key, (None,))[oldest:]
-        observer.answers.append(Lookup(answer, allowed))
+        values = observer.history.settings.get(key, (None,))
+        allowed = values[oldest:]
+        subject = f"{key[1]} of {key[0]}"
+        observer.answers.append(Lookup(answer, allowed, subject, is_made_up=answer not in values))
         if answer in allowed[1:]:
             versions = versions.set(key, oldest + allowed.index(answer))
         if allowed != (None,) or answer is not None:
             is_cursor = isinstance(answer, Cursor)
             shown = "{}.{}".format(*answer) if is_cursor else str(answer).lower()  # type: ignore[misc] # it is a cursor here
-            observer.phrases.append(f"{key[1]} of {key[0]}: {shown}")
+            observer.phrases.append(f"{subject}: {shown}")
     observer.expose(observer.name, versions=versions)
 
 
 def on_pruned(observer: Observation, fact: facts.Pruned) -> None:
     """[RNG-25] Require that a commit leaves its group no position in a split or merged range."""
-    observer.answers.append(Lookup(fact.left, (frozenset(),)))
+    observer.answers.append(Lookup(fact.left, (frozenset(),), "retired ranges with a position"))
 
 
 def on_counted(observer: Observation, fact: facts.Counted) -> None:
@@ -119,7 +121,7 @@ def on_counted(observer: Observation, fact: facts.Counted) -> None:
     wish = placement_rules(observer, options.spread_by)
     least = wish.min_domains or 0
     thin = Counter(topic for topic, held in fact.placed if domains_of(held, wish) < least)
-    observer.answers.append(Lookup(fact.thin, (Map(thin),)))
+    observer.answers.append(Lookup(fact.thin, (Map(thin),), "thin segments"))
     if options.spread_by:
         observer.phrases.append(f"thin segments: {sum(fact.thin.values())}")
 

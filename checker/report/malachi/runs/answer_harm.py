@@ -7,7 +7,12 @@ from dataclasses import replace
 from malachi_model.checker.model.malachi.cluster.search.model import answers_in
 from malachi_model.checker.model.malachi.guarantees.harm import broken_invariants
 from malachi_model.checker.model.malachi.random.paths import transitions_of
-from malachi_model.checker.report.malachi.runs.notation import NAMES, range_text, record_text
+from malachi_model.checker.report.malachi.runs.notation import (
+    NAMES,
+    range_text,
+    record_text,
+    script_text,
+)
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.differences import shown
@@ -80,9 +85,8 @@ def describe_answer(it: answers.Answer, invariant: str = "") -> str:  # noqa: C9
             return f"{record} is on {held}" if copies else lost
         case answers.Receipt(reported, stored):
             return f"a producer is told {_places(reported)} for records at {_places(stored)}"
-        case answers.Lookup(answer, allowed):
-            right = " or ".join(shown(each, names=NAMES) for each in allowed)
-            return f"a frontend answers {shown(answer, names=NAMES)}, not {right}"
+        case answers.Lookup():
+            return _describe_lookup(it)
         case answers.Timeout(unanswered):
             return f"the window of a fence passes with {counted(unanswered, 'produce')} unanswered"
         case answers.Spread(holders, wish):
@@ -100,6 +104,15 @@ def describe_answer(it: answers.Answer, invariant: str = "") -> str:  # noqa: C9
         case answers.Retry():
             return "a batch goes back to the sealed segment that has just refused one"
     return f"a client gets {it}"  # type: ignore[unreachable]  # the answer of a new promise
+
+
+def _describe_lookup(it: answers.Lookup) -> str:
+    """Say what a frontend has answered. A wrong value need not mean that a right one is gone."""
+    subject = f" for `{script_text(it.subject)}`" if it.subject else ""
+    answer = f"a frontend answers {shown(it.answer, names=NAMES)}{subject}"
+    if it.is_made_up and set(it.allowed) == {None}:
+        return f"{answer}, which no request has set: a made-up value, not a forgotten one"
+    return f"{answer}, not {' or '.join(shown(each, names=NAMES) for each in it.allowed)}"
 
 
 def _wanted(wish: Wish) -> str:
@@ -131,17 +144,26 @@ def _describe_reading(it: answers.Consumed) -> str:
 
 
 def _describe_missing(it: answers.Consumed) -> str:
-    """Name the records that a consumer had to get (`due`), and did not."""
-    delivered = _delivered(it)
-    missing = [each for each in it.due - it.expired if each.value not in delivered]
+    """Name the withheld records, by checking each alone. A read that fails withholds none."""
+    missing = {
+        record
+        for record in it.due
+        for holds in (
+            harm.no_acknowledged_record_is_hidden,
+            harm.no_consumer_is_caught_up_while_records_are_stored,
+        )
+        if not holds(replace(it, due=frozenset({record})))
+    }
+    acknowledged = {each for each in missing if each.value in it.acknowledged}
+    kinds = {"acknowledged": acknowledged, "previously delivered": missing - acknowledged}
+    records = " or ".join(f"the {kind} {_stored(some)}" for kind, some in kinds.items() if some)
     keys = {each.position for each in missing}
-    streams = [each for each in it.streams if keys.intersection(each.positions)]
-    is_caught_up = any(each.ended == "caught up" for each in streams)
-    told = ", and is told that nothing is left" * is_caught_up
-    return (
-        "does not get the acknowledged"
-        f" {_stored(missing)}{told if streams else ': no range has it'}"
-    )
+    endings = {each.ended for each in it.streams if keys.intersection(each.positions)}
+    if not endings:
+        return f"does not get {records}: no range has it"
+    if endings == {"caught up"}:
+        return f"does not get {records}, and is told that nothing is left"
+    return f"does not get {records}"
 
 
 def _describe_passing(it: answers.Consumed) -> str:

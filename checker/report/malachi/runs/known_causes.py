@@ -1,21 +1,44 @@
 """Says which known bug or edit, if any, explains a violation that a search has reported."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
     ProtocolBug,
+    bugs_with_invariants,
     open_bugs,
     protocol_bug_of,
 )
+from malachi_model.checker.model.malachi.bugs.today import STATUSES, bugs_open_today
 from malachi_model.checker.model.malachi.scopes.naming import parse_name, tolerated_counterexamples
 from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.report.malachi.runs.messages import replay_steps
 from malachi_model.checker.search.model import Law, Model, Parts, StepLaw
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.search.traces import holds_at_the_end, is_move_possible
 from malachi_model.checker.versions.edits import Edit, edited_definitions, old_functions
 from malachi_model.checker.versions.patching import clear_caches
 from malachi_model.checker.versions.tracing import tracing_calls
+
+
+def with_counterexamples(verdict: str, causes: Sequence[str]) -> str:
+    """Return a verdict for people, to whom `holds` means that not even a known bug violates it."""
+    if causes and verdict == "holds":
+        return f"known violation{'s' if causes[1:] else ''} by {causes_text(causes)}"
+    return verdict
+
+
+def bugs_behind(causes: Sequence[str]) -> list[str]:
+    """Return the known bugs behind some names, each of a counterexample or of a bug."""
+    from malachi_model.checker.model.malachi.bugs.bugs import bug_name_of  # noqa: PLC0415 - slow to import
+
+    return list(dict.fromkeys(bug for cause in causes if (bug := bug_name_of(cause))))
+
+
+def causes_text(causes: Sequence[str]) -> str:
+    """Return the causes of known violations with their bugs, as in `F7, F8 (refused-command)`."""
+    bugs = ", ".join(bug for bug in bugs_behind(causes) if bug not in causes)
+    return ", ".join(causes) + (f" ({bugs})" if bugs else "")
 
 
 def may_be_known(scope: Scope) -> bool:
@@ -33,10 +56,16 @@ def counterexamples_shown_by(scope: Scope) -> list[str]:
     """Return the known counterexamples that a scope's script was written to show,
     with any settings.
     """
-    from malachi_model.checker.model.malachi.bugs.today import STATUSES  # noqa: PLC0415 - slow to import
-
     base = parse_name(scope.name).base
     return [name for name, each in STATUSES.items() if parse_name(each.scope).base == base]
+
+
+def triggered_causes(scope: Scope, trace: Trace) -> list[str]:
+    """Return the known bugs that a script's run triggers, and that can cause its violation."""
+    triggered = {bug for step in replay_steps(scope.build(), trace) for bug in step.triggered}
+    is_today = scope.script is not None and scope.script.callers == "today"
+    harms = bugs_open_today(triggered) if is_today else bugs_with_invariants(triggered)
+    return [bug for bug, invariants in harms if trace.law.name in invariants]
 
 
 def explaining_bug(scope: Scope, trace: Trace) -> ProtocolBug | None:

@@ -117,7 +117,14 @@ def replay_step(step: Step, before: Parts, move: Move, earlier: Sequence[ShownSt
     log.messages += log.notes_on_ignored_ends()
     opened = log.bugs - {each.name for one in earlier for each in one.bugs}
     bugs = tuple(each for each in PROTOCOL_BUGS if each.name in opened)
-    return ShownStep(label, tuple(log.messages), bugs, tuple(log.acts), is_settling=log.is_settling)
+    return ShownStep(
+        label,
+        tuple(log.messages),
+        bugs,
+        tuple(log.acts),
+        is_settling=log.is_settling,
+        triggered=frozenset(log.bugs),
+    )
 
 
 def shown_label(step: Step, before: Parts, move: Move) -> str:

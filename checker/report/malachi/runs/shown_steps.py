@@ -51,6 +51,8 @@ class ShownStep:
     """For an act of an audit in which things settle, how it changes the state."""
     mark: tuple[str, ...] = ()
     """The lines that show it with and without an edit or a seeded defect, if that matters here."""
+    triggered: frozenset[str] = frozenset()
+    """The names of all known bugs that it triggers, of the protocol or of Malachi's code."""
 
     @property
     def warnings(self) -> list[str]:

@@ -6,8 +6,10 @@ off, or, for a known bug, in a rule that the documented protocol lacks.
 """
 
 from malachi_model.checker.model.cases.case_types import Violated
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
     ASSUMED,
+    PROTOCOL_BUGS,
     ProtocolBug,
     protocol_bug_of,
 )
@@ -33,7 +35,9 @@ from malachi_model.reference.repair_table import REPAIRS
 
 def cause_of(violation: Violated, rule: str, path: Path) -> Cause | None:
     """Return why a run under the rules named `rule` has a violation, or None if that is unknown."""
-    known = counterexample_named((violation.counterexample or "").partition(" ")[0])
+    if named := _named_cause(violation.excuse):
+        return named
+    known = counterexample_named((violation.counterexample or violation.excuse).partition(" ")[0])
     match known or evidence_named(rule):
         case Defect() as defect:
             broken = tagged_rule_ids(defect.function.__doc__ or "") or [violation.rule_id]
@@ -46,6 +50,14 @@ def cause_of(violation: Violated, rule: str, path: Path) -> Cause | None:
             return _assumption_cause(assumed)
     triggered = (bug for step in path[violation.step].shown for bug in step.bugs)
     return next((_bug_cause(bug) for bug in triggered if violation.invariant in bug.breaks), None)
+
+
+def _named_cause(name: str) -> Cause | None:
+    """Return the known bug with this name as a cause; None if there is no such bug."""
+    for bug in PROTOCOL_BUGS:
+        if bug.name == name:
+            return _bug_cause(bug)
+    return Cause(f"The known bug {name}. {BUGS[name].title}.", "", []) if name in BUGS else None
 
 
 def _assumption_cause(assumption: Assumption) -> Cause:

@@ -12,12 +12,15 @@ from malachi_model.checker.model.cases.old_labels import in_old_wording, with_ol
 from malachi_model.checker.model.common.terms import MalformedError
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.defects.seeding import judged_by
+from malachi_model.checker.report.malachi.runs.known_causes import causes_text
 from malachi_model.checker.search.explore import Options, search
+from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.tools.explorer.stepping import stages
 from malachi_model.checker.tools.explorer.stepping.case_stepping import CallStepper
 from malachi_model.checker.tools.explorer.stepping.harms import harm_of
+from malachi_model.checker.tools.explorer.stepping.known_violations import without_excuses
 from malachi_model.checker.tools.explorer.stepping.subjects import (
     open_subject,
     refuse_long_run,
@@ -42,12 +45,27 @@ class ViolationSearch:
 
 
 def violations_of_run(path: stages.Path) -> dict[str, Violated]:
-    """Return the invariants that a run breaks, each with the first step that breaks it."""
+    """Return the invariants that a run breaks, each with the first step that breaks it.
+
+    A violation that no known bug excuses takes the place of an earlier one that has an excuse.
+    """
     found: dict[str, Violated] = {}
     for number, visit in enumerate(path):
         for each in visit.broken:
+            if each.invariant in found and found[each.invariant].excuse and not each.excuse:
+                del found[each.invariant]
             found.setdefault(each.invariant, replace(each, step=number))
     return found
+
+
+def _known_causes(model: Model, last: stages.Visit, invariant: str) -> list[str]:
+    """Return why a scope tolerates the violation or the missed liveness goal at a run's end."""
+    for goal in model.progress:
+        if goal.name == invariant:
+            values = [last.variables[name] for name in goal.reads]
+            return [cause for cause, occurs in goal.but_for if occurs(*values)]
+    excuses = [each.excuse for each in last.broken if each.invariant == invariant]
+    return excuses if all(excuses) else []
 
 
 def replays_as_trace(case: ScopeCase, trace: Trace) -> bool:
@@ -207,7 +225,10 @@ class Walk:
         broken = violations_of_run(self.past)
         model = judged_by(self.stage.model, self.stage.invariants.keys() - broken.keys())
         from_here = replace(
-            model, initial=self.path[self.at].variables, accepting=None, symmetries=()
+            without_excuses(model),
+            initial=self.path[self.at].variables,
+            accepting=None,
+            symmetries=(),
         )
         options = Options(engine="plain" if sys.platform == "emscripten" else "auto")
         report = search(from_here, max_seconds=min(seconds, MOST_SECONDS), options=options)
@@ -215,6 +236,8 @@ class Walk:
             moves, invariant = report.trace.moves, report.trace.law
             way = self.stage.replay(self.path[self.at], moves)
             failure = self._failure(way, invariant.name, invariant.sentence, invariant.clause)
+            if causes := _known_causes(model, way[-1], invariant.name):
+                failure += f" The cause is known: {causes_text(causes)}."
             return ViolationSearch(
                 f"Yes, in {counted(len(moves), 'step')}. {failure}",
                 tuple(each.token for each in way[1:]),
@@ -268,7 +291,8 @@ class Walk:
         if not self.at:
             raise ExplorerError("a case has at least one step: take one first")
         heading, own = Heading(self.subject.title, "Saved from the explorer."), self.subject.case
-        first = next(iter(violations_of_run(self.past).values()), None)
+        # A case is judged with the excuses of its scope.
+        first = next((it for it in violations_of_run(self.past).values() if not it.excuse), None)
         breaks = None if first is None else Breaks(first.invariant, first.step)
         if isinstance(self.stage, CallStepper):
             pairs = zip(self.stage.steps(self.past), self.past[1:], strict=True)

@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 from malachi_model.checker.model.cases import scope_cases
@@ -18,6 +18,7 @@ from malachi_model.checker.search.report import Move, Trace
 from malachi_model.checker.search.tables import run_rule
 from malachi_model.checker.support.differences import differences, shown
 from malachi_model.checker.support.wording import counted
+from malachi_model.checker.tools.explorer.stepping.known_violations import known_violations
 from malachi_model.checker.tools.explorer.views import snapshots
 from malachi_model.checker.tools.explorer.views.links import checksum
 from malachi_model.checker.tools.explorer.views.snapshots import BROKER, COORDINATOR, COPY, OTHERS
@@ -167,7 +168,11 @@ class ModelStepper:
         if token not in visit.following and token in self._outcomes(visit):
             _, step, after, label = self._outcomes(visit)[token]
             of_step = self._checker.step_violations(step, visit.variables, after)
-            broken = (*of_step, *self._checker.state_violations(after))
+            known = (
+                replace(self._checker.violation_of(invariant), excuse=cause)
+                for invariant, cause in known_violations(self.model, step, visit.variables, after)
+            )
+            broken = (*of_step, *self._checker.state_violations(after), *known)
             told = replay_step(step, visit.variables, Move(step.name, label, after), visit.shown)
             steps = (*visit.shown, told)
             visit.following[token] = Visit(after, token, step.name, label, broken, shown=steps)

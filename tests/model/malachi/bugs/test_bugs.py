@@ -462,7 +462,7 @@ def test_a_report_has_the_sections_of_the_template_and_its_commands_show_what_it
     assert ("/issues/269" in report) == (bug.name == "returning-primary")
     codes = [0] if bug.protocol_bug else [int(it.startswith("check")) for it in model_commands(bug)]
     assert [run(shlex.split(each)) for each in commands] == codes
-    assert "holds except for" not in capsys.readouterr().out
+    assert "known violation" not in capsys.readouterr().out
 
 
 @pytest.mark.slow

@@ -1,0 +1,83 @@
+"""A report states what has happened in its run: no more, and no less."""
+
+import pytest
+
+import malachi_model
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.support.exits import Exit
+
+pytestmark = pytest.mark.slow
+
+READ_BUT_REFUSED = """
+[mine.world.script]
+callers = "today"
+brokers = 3
+replicas = 3
+steps = [
+  "1: f1 produces a0 at once, but it misses every follower",
+  "2: f1 rolls at once, but the fence gets no answer",
+  "3: f1 produces b0 at once",
+  "4: the consumer reads through f1",
+  "5: f1 fails over from b1 at once",
+]
+"""
+ONE_RANGE_FAILS = """
+[mine.world.script]
+first = [
+  "f1 splits r0", "f1 produces c3", "f2 refreshes", "f2 produces a0", "b1 stops", "f1 refreshes"
+]
+together = [["the history is read through f1"]]
+"""
+
+
+@pytest.fixture
+def check(capsys):
+    """Run `check`, and return its report as one line."""
+
+    def checked(*arguments, code=Exit.BROKEN):
+        assert run(["check", "--jobs", "1", *map(str, arguments)]) == code
+        return " ".join(capsys.readouterr().out.split())
+
+    return checked
+
+
+def test_a_record_whose_produce_failed_is_not_called_acknowledged(check, tmp_path):
+    (tmp_path / "own.toml").write_text(f"mine.findings = []{READ_BUT_REFUSED}")
+
+    said = check(tmp_path / "own.toml")
+
+    assert "rec-a0 fails with no_quorum" in said
+    assert "does not get the previously delivered rec-a0" in said
+    assert "the acknowledged rec-a0" not in said
+
+
+def test_the_records_of_a_range_whose_read_fails_are_not_called_missing(check, tmp_path):
+    (tmp_path / "own.toml").write_text(ONE_RANGE_FAILS)
+
+    harm = check(tmp_path / "own.toml").partition("Harm:")[2]
+
+    assert "the acknowledged rec-a0 (offset 0 of t/r1), and is told that nothing is left" in harm
+
+
+def test_the_hint_names_only_the_bugs_that_the_run_has_triggered(check):
+    hint = check("client-empty-then-read:callers=today").partition("This may be a known")[2]
+
+    assert "empty-before-last" in hint
+    assert "F60" not in hint
+
+
+def test_a_known_violation_is_blamed_on_the_protocol_of_its_own_scope(check):
+    todays = "client-split:callers=today"
+
+    said = check("moves", todays, code=Exit.OK)
+
+    assert "violates invariants" in said
+    assert "The documented protocol violates" not in said
+
+
+def test_the_library_prints_a_known_violation_with_its_bug_and_keeps_its_verdict():
+    result = malachi_model.check("client-late-deletion")
+
+    assert result.verdict == "holds"
+    assert "holds" not in str(result)
+    assert "late-deletion" in str(result)
