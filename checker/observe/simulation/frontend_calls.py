@@ -39,7 +39,6 @@ from malachi_model.reference import commanding, vnodes
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command, OtherCommand
-from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import CommandReply
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Count, Dispatch, Offset, RangeId
@@ -219,15 +218,18 @@ class SimulatedFrontend:
         options = front.options
         if op in OF_OPTIONS:
             options = CALLS[op].run(front, args, Callbacks({}))[0].options
+        # An adapter merges the metadata of its vnodes, but the cluster needs to tell them apart.
+        empty = Frontend(options, args.get("view", front.view))
         if output.front is not None:
-            return replace(output.front, options=options)
+            (routed, *_) = self.allowed or [frontend_in_state(empty, state_of(output.front))]
+            return replace(output.front, options=options, view=routed.view)
         if len({each.view for each in self.allowed}) == 1:
             return self.allowed[0]
         effects = ClusterEffects(host, front.view, Callbacks({}))
         metadata = self.member.call(self.name, "metadata", front, {}, effects, None).reply
         if isinstance(metadata, Crashed):
             return front
-        return Frontend(options, replace(BLANK.view, vnodes=Map({vnodes.DEFAULT_VNODE: metadata})))
+        return frontend_in_state(empty, replace(state_of(empty), view=metadata))
 
     def _judge(
         self,
