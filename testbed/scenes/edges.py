@@ -3,7 +3,7 @@
 The prover's cases give integers to scenes. Here each scene is run on them, and the function of a
 frontend that it calls is noted with its state, its arguments, and what its commands were answered.
 Scenes of reads, and of batches of unknown size, are left out: what they draw has no form on the
-wire.
+wire. So are the cases that begin or end in a state that cannot exist.
 """
 
 import json
@@ -24,9 +24,13 @@ from malachi_model.checker.model.malachi.calls.environment import ANSWERS, Comma
 from malachi_model.checker.model.malachi.calls.events import Callbacks, Event
 from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
 from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.producing import raise_counter
+from malachi_model.reference.rolling import raise_sequence
+from malachi_model.spec.vocabulary import Sequence
 from testbed.checkouts import ROOT
 from testbed.scenes.scene_cases import Case, called
 from testbed.scenes.scenes import SCENES
+from testbed.walks.possible_states import held_segments, impossibilities
 
 BOUNDARIES = ROOT / "tests" / "data" / "boundaries.json"
 PROFILES = {"reshape", "roll", "recover", "heal"}
@@ -59,7 +63,11 @@ def noted(
         effects = Callbacks({"command": given[-1]} if len(given) > len(names) else {})
         if len(given) > len(names):
             given = (*given[: len(names)], effects.command)
+        front = completed(front)
         answered = function(front, *given)
+        after = answered[0] if isinstance(answered, tuple) and answered else answered
+        if any(any(impossibilities(it)) for it in (front, after) if isinstance(it, Frontend)):
+            return answered
         named = dict(zip(names, args, strict=True))
         found.setdefault(
             transition_of(Event("", op, named, tuple(effects.made), None, front, front))
@@ -67,6 +75,16 @@ def noted(
         return answered
 
     return outer
+
+
+def completed(front: Frontend) -> Frontend:
+    """Add the counters that go with a frontend's segments. A scene draws only some parts."""
+    for range_id, segment_id in held_segments(front):
+        front = raise_sequence(front, range_id, Sequence(segment_id.seq + 1))
+    for range_id, head in front.heads.items():
+        if range_id not in front.offsets:
+            front = raise_counter(front, range_id, head.start_offset)
+    return front
 
 
 def encode_transition(one: Transition) -> dict[str, Any]:

@@ -262,8 +262,9 @@ def awaited_elsewhere(draw: Draw, front: Frontend, _most: int) -> Frontend:
     """A fence that another range awaits, or none."""
     if not draw.pick("another range awaits", BOOLS):
         return front
-    fencing = Fencing(segment_of(0), millis(draw, "other.sent_at"))
-    return replace(front, fencing=front.fencing.set(RangeId(TOPIC, Sequence(1)), fencing))
+    other = RangeId(TOPIC, Sequence(1))
+    fencing = Fencing(SegmentId(other, Sequence(0)), millis(draw, "other.sent_at"))
+    return replace(front, fencing=front.fencing.set(other, fencing))
 
 
 def unrecovered(draw: Draw, front: Frontend, _most: int) -> Frontend:

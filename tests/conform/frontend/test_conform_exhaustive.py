@@ -23,6 +23,7 @@ from malachi_model.checker.conform.frontend.scenarios.exhaustive import (
     Exhaustive,
     collect_calls,
     exhaustive_suite,
+    read_edge_cases,
     required_views,
 )
 from malachi_model.checker.conform.frontend.stand_ins.defective import faulty_broker_named
@@ -55,6 +56,7 @@ from malachi_model.spec.vocabulary import (
     TopicName,
 )
 from testbed.scenes.edges import edges
+from testbed.walks.possible_states import impossibilities
 from tests.support.adapters.conformance import created, judged
 
 ROOT = RangeId(TopicName("t"), Sequence(0))
@@ -139,6 +141,12 @@ def test_the_shipped_boundary_value_cases_match_what_the_prover_generates() -> N
     shipped = files("malachi_model.checker.generated").joinpath("edges.jsonl").read_text("utf-8")
 
     assert list(edges()) == shipped.splitlines()
+
+
+def test_no_boundary_value_case_begins_in_a_state_that_cannot_exist() -> None:
+    states = {each.before for each in read_edge_cases().transitions}
+
+    assert [reason for front in states for reason in impossibilities(front)] == []
 
 
 def test_the_boundary_value_cases_catch_an_off_by_one_error() -> None:
