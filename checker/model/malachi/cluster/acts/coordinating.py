@@ -22,6 +22,7 @@ from malachi_model.checker.model.malachi.guarantees.internal_events import (
     Probed,
 )
 from malachi_model.reference import calling, ranges
+from malachi_model.reference.calling import FenceAnswers, Unfenced
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.coordinating import FenceAnswer
 from malachi_model.spec.commands import Command, SealSegment
@@ -30,11 +31,8 @@ from malachi_model.spec.vocabulary import Broker, ByteSize, Offset, Segment, Seg
 
 COORDINATOR = "the coordinator"
 
-Asked = tuple[tuple[SegmentId, Broker, Offset], ...]
-"""The copies that a failover still has to fence, each with the start of its segment."""
 Plan = tuple[Command, ...]
 Fenced = tuple[SegmentId, ...]
-Heard = tuple[tuple[SegmentId, FenceAnswer], ...]
 
 
 def _stoppable_brokers(now: Situation) -> list[Broker]:
@@ -150,12 +148,8 @@ def fail_over(cluster: Cluster, suspected: Broker | None) -> None:
     metadata = refreshed_metadata(cluster)
     damaged = cluster.surroundings.damaged
     live = tuple(each for each in cluster.live if each != suspected)
-    asked = tuple(
-        (segment_id, broker, metadata.segments[segment_id].start_offset)
-        for segment_id, brokers in rules.failover_candidates(metadata, live, damaged)
-        if rules.may_fence(brokers, metadata.segments[segment_id].replica_set)
-        for broker in brokers
-    )
+    candidates = rules.failover_candidates(metadata, live, damaged)
+    asked = calling.copies_to_fence(rules.may_fence, metadata, candidates)
     cluster.emit(FailingOver(metadata, live, damaged, [each for each, _, _ in asked]))
     for segment_id, _, _ in asked:
         replicas = metadata.segments[segment_id].replica_set
@@ -168,7 +162,9 @@ def fail_over(cluster: Cluster, suspected: Broker | None) -> None:
 
 
 @message
-def next_copy(cluster: Cluster, live: tuple[Broker, ...], asked: Asked, heard: Heard) -> None:
+def next_copy(
+    cluster: Cluster, live: tuple[Broker, ...], asked: Unfenced, heard: FenceAnswers
+) -> None:
     """Send a failover's fence to the next copy in `asked`, and add any answer to `heard`."""
     segment_id, broker, start = asked[0]
     if not cluster.is_up(broker):
@@ -185,9 +181,9 @@ def next_copy(cluster: Cluster, live: tuple[Broker, ...], asked: Asked, heard: H
 
 
 @message
-def decide_failover(cluster: Cluster, live: tuple[Broker, ...], heard: Heard) -> None:
+def decide_failover(cluster: Cluster, live: tuple[Broker, ...], heard: FenceAnswers) -> None:
     """[HEA-9, HEA-10] Plan a failover's seals from the answers, to be sent after any write-back."""
-    answers = {one: [answer for each, answer in heard if each == one] for one, _ in heard}
+    answers = calling.answers_by_segment(heard)
     metadata, damaged = ranges.metadata(cluster.front), cluster.surroundings.damaged
     if cluster.injects_fault("stray answers", "every broker answers twice"):
         for segment_id in answers.keys() & metadata.segments.keys():
@@ -198,7 +194,7 @@ def decide_failover(cluster: Cluster, live: tuple[Broker, ...], heard: Heard) ->
     plan = cluster.rules.failover_plan(metadata, live, answers, cluster.now, damaged)
     sealed = [each.segment_id for each in plan if isinstance(each, SealSegment)]
     cluster.emit(FailingOver(metadata, live, damaged, sealed, heard))
-    highest = {one: max(its, key=lambda it: it.end_offset) for one, its in answers.items() if its}
+    highest = {one: calling.highest_answer(its) for one, its in answers.items() if its}
     tails = tuple(
         Tail(each.segment_id, best.broker, best.end_offset)
         for each in plan

@@ -7,7 +7,6 @@ takes the script line, with `F` for a frontend, and the act's kind. `cluster.the
 
 from collections.abc import Collection
 from itertools import count
-from operator import attrgetter
 from typing import NamedTuple
 
 from malachi_model.checker.model.malachi.cluster.acts.leading import acting_node
@@ -26,7 +25,6 @@ from malachi_model.reference import calling, placing, ranges, vnodes
 from malachi_model.reference.calling import Ends, PendingRead
 from malachi_model.reference.controlplane import ranges_of, segments_of
 from malachi_model.reference.frontend import without
-from malachi_model.reference.store import Log
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command, RegisterSegment
 from malachi_model.spec.maps import Map
@@ -340,10 +338,9 @@ def _replica_ends(
     cluster: Cluster, segment_id: SegmentId, segment: Segment
 ) -> dict[Broker, Offset]:
     """Map each live replica of a segment to the end that it reports for its copy."""
-    copies, empty = cluster.copies(segment_id), Log(segment.start_offset)
-    end_of = cluster.rules.confirmed_end or attrgetter("end")
-    live = filter(cluster.is_up, segment.replica_set)
-    return {each: end_of(copies.get(each, empty)) for each in live}
+    copies = cluster.copies(segment_id)
+    live = [broker for broker in segment.replica_set if cluster.is_up(broker)]
+    return calling.replica_ends(cluster.rules.confirmed_end, segment, copies, live)
 
 
 def _ask_for_ends(cluster: Cluster, *, are_primaries_slow: bool = False) -> Heard:

@@ -8,6 +8,7 @@ from malachi_model.checker.model.malachi.cluster.network import Given
 from malachi_model.checker.model.malachi.cluster.registry import ARRIVING, TASKS, arrival
 from malachi_model.checker.model.malachi.cluster.state import Task, segment_name
 from malachi_model.checker.model.malachi.cluster.variables import segment_entry
+from malachi_model.reference import calling
 from malachi_model.reference.store import Log
 from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import Broker, Offset, SegmentId
@@ -53,9 +54,8 @@ def write_back(
         for tail in tails
         if not may_seal(cluster, tail)
         for copies in [cluster.copies(tail.segment_id)]
-        if tail.source in copies and (segment := segment_entry(cluster.control, tail.segment_id))
-        for each in segment.replica_set
-        if each not in copies or copies[each].end < tail.end
+        if (segment := segment_entry(cluster.control, tail.segment_id))
+        for each in calling.write_back_targets(segment, tail.source, tail.end, copies)
     ]
     _continue_write_back(cluster, tuple(transfers), Task(after.__name__, cluster.name, given))
 
