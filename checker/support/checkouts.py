@@ -12,6 +12,8 @@ SCOPED = (
     "checker/model/target/defects",
 )
 """The folders of the scopes, with their steps, defects and known counterexamples."""
+MACHINE = "reference/machine/"
+"""The state machine. It calls the rules, and only its own scopes call it."""
 MODELLED = ("spec", "reference", *SCOPED)
 """The source folders that define the models."""
 CHECKED = ("spec", "reference", "checker/model", "checker/generated")

@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterator, Mapping
 from functools import cached_property
 from typing import NamedTuple
 
-from malachi_model.checker.support.checkouts import module_name
+from malachi_model.checker.support.checkouts import MACHINE, module_name
 from malachi_model.checker.versions.branches import edited_branches
 from malachi_model.checker.versions.declarations import (
     Copies,
@@ -69,7 +69,9 @@ class _Version:
                 full = f"{module_of(file)}.{name}"
                 self.definitions[full] = definition
                 self.places[full] = Edit(name, f"reference/{file}", definition.node.lineno)
-                if "." in name and isinstance(definition.node, ast.FunctionDef):
+                # No rule calls a method of the machine, whatever names the two may share.
+                is_rule = not self.places[full].path.startswith(MACHINE)
+                if is_rule and "." in name and isinstance(definition.node, ast.FunctionDef):
                     self.methods[full] = name.rpartition(".")[2]
 
     def dependencies(self) -> Iterator[tuple[str, str]]:

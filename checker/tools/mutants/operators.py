@@ -105,8 +105,12 @@ def last_line(function: Function) -> int:
 
 
 def modules_in(folder: Path) -> tuple[Module, ...]:
-    """Return the modules in the reference's folder and in those below it, sorted by path."""
-    found = sorted(path for path in folder.rglob("*.py") if path.stem != "__init__")
+    """Return the modules in the reference's folder and in those below it, sorted by path.
+
+    The machine is left out: it is a model that calls the rules, and has no rule of its own.
+    """
+    paths = set(folder.rglob("*.py")) - set(folder.glob("machine/*.py"))
+    found = sorted(path for path in paths if path.stem != "__init__")
     return tuple(
         Module(".".join(path.relative_to(folder).with_suffix("").parts), path) for path in found
     )

@@ -103,6 +103,12 @@ def consume(
     _read_topic(cluster, asked, partial(_consume_pages, cluster, most))
 
 
+def consume_here(cluster: Cluster, most: Count) -> None:
+    """Let the consumer read one page of each range, as in the machine: it follows no redirect."""
+    asked = facts.Consuming(CONSUMER, TOPIC, (), most, is_once=True)
+    _read_at_frontend(cluster, asked, partial(_consume_pages, cluster, most))
+
+
 @act(
     r"a new consumer reads(?: (\w))?(?: in pages of (\d+))? through F",
     "read",

@@ -1,0 +1,99 @@
+"""Takes the steps of a counterexample again, to learn what the search has not kept of them."""
+
+from typing import NamedTuple, Self
+
+from malachi_model.checker.model.malachi.machine.model import FAILED, Acting, Settling, harm_in
+from malachi_model.checker.model.malachi.machine.variables import state_of, values_of
+from malachi_model.checker.search import model as search
+from malachi_model.checker.search.report import Trace
+from malachi_model.reference.machine import actions, invariants
+from malachi_model.reference.machine.state import State, Step
+from malachi_model.reference.vnodes import View
+from malachi_model.spec.commands import Command
+from malachi_model.spec.replies import CommandReply
+
+
+class Transition(NamedTuple):
+    """The states around one step, which is `after.step`."""
+
+    before: State
+    after: "Watched"
+
+
+class Watched(State):
+    """A state that remembers how it came about."""
+
+    path: tuple[Transition, ...] = ()
+    commands: tuple[tuple[Command, CommandReply], ...] = ()
+    """What its last step has told the control plane."""
+    begun: list["Watched"]
+    """All states that were made from the same first one, in order."""
+
+    def begin(self, step: Step) -> Self:
+        """Begin a step, and note it."""
+        after = super().begin(step)
+        after.path = (*self.path, Transition(self, after))
+        after.commands = ()
+        self.begun.append(after)
+        return after
+
+    def tell(self, view: View, command: Command) -> tuple[View, CommandReply]:
+        """Send a command, and note it."""
+        view, reply = super().tell(view, command)
+        self.commands += ((command, reply),)
+        return view, reply
+
+
+def _watched(start: State, values: search.Parts) -> Watched:
+    state = state_of(
+        Watched(start.rules, start.is_today, start.control, start.frontends, start.restarts), values
+    )
+    assert isinstance(state, Watched)
+    state.begun = []
+    return state
+
+
+def transitions_in(
+    step: search.Step, before: search.Parts, after: search.Parts, invariant: str = ""
+) -> tuple[Transition, ...]:
+    """Return the machine's steps in one move of a search.
+
+    Where the cluster comes to rest, those are the timers, and then the request with which
+    `invariant` fails, or else the first invariant that does.
+    """
+    rule = step.rule
+    assert isinstance(rule, Acting | Settling), "it is a step of the machine"
+    state = _watched(rule.start, before)
+    if isinstance(rule, Acting):
+        list(actions.outcomes(state, rule.action, rule.frontend))
+        return next(it.path for it in state.begun if values_of(it).items() <= after.items())
+    failed = after[FAILED]
+    assert isinstance(failed, tuple)
+    name = invariant if invariant in failed else failed[0]
+    next(it for it in invariants.AT_REST if it.__name__ == name)(invariants.settled(state))
+    path = state.begun[-1].path
+    is_disabled = actions.take(path[-1].before, path[-1].after.step) is None
+    return path[:-1] if is_disabled else path
+
+
+def run_of(model: search.Model, trace: Trace) -> list[tuple[Transition, ...]]:
+    """Return the machine's steps for each move of a trace."""
+    steps = {step.name: step for step in model.steps}
+    states = [trace.initial, *(move.parts for move in trace.moves)]
+    return [
+        transitions_in(steps[move.step], before, move.parts, trace.law.name)
+        for before, move in zip(states, trace.moves, strict=False)
+    ]
+
+
+def harm_at_end(model: search.Model, trace: Trace) -> str | None:
+    """Return what the violated invariant says of a trace's end, if it is one of the machine."""
+    rule = model.steps[-1].rule
+    assert isinstance(rule, Settling), "it is a model of the machine"
+    state = state_of(rule.start, trace.moves[-1].parts if trace.moves else trace.initial)
+    for invariant in (*invariants.ALWAYS, *invariants.AT_REST):
+        if invariant.__name__ == trace.law.name:
+            return harm_in(
+                state if invariant in invariants.ALWAYS else invariants.settled(state), invariant
+            )
+    return None

@@ -1,0 +1,137 @@
+"""The functions that the machine calls. Which ones it gets decides which protocol it runs.
+
+In the documented protocol, `state.rules.record_fence` is `rolling.record_fence`, and so on. Today's
+protocol, a repair or a seeded defect replaces some of them. A new action may also call any other
+function of a frontend in this way. Only the type checker needs it to be listed here.
+"""
+
+from collections.abc import Callable, Collection, Iterable, Mapping
+from dataclasses import dataclass
+from typing import Protocol
+
+from malachi_model.reference.calling import Candidates, Commanded, Ends, Healing, PendingRead
+from malachi_model.reference.controlplane import Metadata
+from malachi_model.reference.coordinating import Copy, RetentionPolicy
+from malachi_model.reference.frontend import CommandFun, Frontend
+from malachi_model.reference.store import Log
+from malachi_model.reference.vnodes import View
+from malachi_model.spec.commands import Command
+from malachi_model.spec.maps import Map
+from malachi_model.spec.replies import (
+    Appended,
+    CommandReply,
+    InvalidArgument,
+    Planned,
+    ReadFun,
+    ReadReply,
+    Refusal,
+    ReplicateReply,
+    Sealed,
+)
+from malachi_model.spec.truth import Listing
+from malachi_model.spec.vocabulary import (
+    Broker,
+    ByteSize,
+    ConsumeCursor,
+    Count,
+    Dispatch,
+    Millis,
+    Offset,
+    Page,
+    RangeId,
+    Record,
+    Roll,
+    Segment,
+    SegmentId,
+    Sequence,
+    TopicName,
+)
+
+Brokers = tuple[Broker, ...]
+Copies = Map[Broker, Log]
+
+
+@dataclass(frozen=True)
+class Rules(Protocol):
+    """The functions of one protocol, grouped by their files in `reference/`."""
+
+    # commanding.py, as `raft_reply` and `raft_view`
+    command: Callable[[View, Command], tuple[View, CommandReply]]
+    bring: Callable[[View, View, Command, CommandReply], View]
+
+    # ranges.py, placing.py, producing.py and reading.py
+    metadata: Callable[[Frontend], Metadata]
+    active_range_ids: Callable[[Frontend, TopicName], tuple[RangeId, ...]]
+    delete_segment: Callable[[Frontend, SegmentId, CommandFun], Commanded]
+    set_brokers: Callable[[Frontend, Brokers], Frontend | InvalidArgument]
+    produce_plan: Callable[..., tuple[Frontend, Planned | Refusal]]
+    read_consume: Callable[[Frontend, RangeId, ConsumeCursor, Count, ReadFun], Page | Refusal]
+
+    # rolling.py
+    active_roll: Callable[[Frontend, RangeId], Roll | None]
+    request_rolls: Callable[[Frontend, Listing], Frontend]
+    fences_to_send: Callable[[Frontend, Millis, Millis], tuple[Frontend, tuple[Roll, ...]]]
+    record_fence: Callable[[Frontend, Roll, Offset, ByteSize, Millis, CommandFun], Commanded]
+    record_seal: Callable[[Frontend, Roll, Offset, ByteSize, Millis, CommandFun], Commanded]
+    forget_sealed: Callable[[Frontend, RangeId, SegmentId, Offset], Frontend]
+
+    # refreshing.py and healing.py
+    journal: Callable[[Frontend], Frontend]
+    seed_unrecovered_range: Callable[[Frontend, RangeId, Sequence], Frontend]
+    apply_heal: Callable[[Frontend, Iterable[Command], CommandFun], Frontend]
+    apply_heal_reply: Callable[[Frontend, Iterable[Command], CommandFun], Commanded]
+
+    # store.py
+    append: Callable[[Log, tuple[Record, ...]], tuple[Log, Appended | Sealed]]
+    append_with_quorum: Callable[..., tuple[Copies, ReplicateReply]]
+    is_quorum: Callable[[int, Brokers], bool]
+    fence: Callable[[Log], tuple[Log, Offset, ByteSize]]
+    probe: Callable[[Log | None], tuple[Log, Offset, ByteSize] | None]
+    serve: Callable[[Copies, Brokers, Broker, Offset, Count], ReadReply]
+    cut: Callable[[Log, Offset], Log]
+    remove: Callable[[Log | None], Log | None]
+
+    # coordinating.py
+    failover_candidates: Callable[[Metadata, Brokers, Collection[Copy]], Candidates]
+    failover_plan: Callable[..., tuple[Command, ...]]
+    orphaned_fence_plan: Callable[..., tuple[Command, ...]]
+    retention_expired: Callable[[Metadata, RetentionPolicy, Millis], tuple[SegmentId, ...]]
+
+    # calling.py
+    adopt_answer: Callable[[Frontend, Dispatch, Offset], tuple[Frontend, bool]]
+    end_without_fence: Callable[[Frontend, Roll], tuple[Offset, ByteSize] | None]
+    reshape: Callable[[Frontend, tuple[RangeId, ...], CommandFun], Commanded]
+    install: Callable[[Frontend, PendingRead], Frontend]
+    last_segments: Callable[[Metadata], Listing]
+    recovered_end: Callable[[Segment, Mapping[Broker, Offset]], Offset | None]
+    recover: Callable[[Frontend, Ends], Frontend]
+    restart: Callable[[Frontend, View], Frontend]
+    may_fence: Callable[[Brokers, Brokers], bool]
+    whole_copies: Callable[[Healing, Mapping[Broker, Log]], Brokers]
+    may_name: Callable[[Healing], bool]
+    healed_set: Callable[[Healing], Brokers]
+    is_removal_repeated: Callable[[CommandReply], bool]
+    may_remove_copies: Callable[[bool], bool]
+
+    # today.py
+    open_stream: Callable[..., tuple[Frontend, Broker | Refusal]]
+    takes_append: Callable[[Broker, Broker], bool]
+    serving_node: Callable[[Frontend, Broker, RangeId], Broker]
+    is_beyond_the_end: Callable[[Frontend, RangeId, ConsumeCursor], bool]
+    recovers_apart: Callable[[], bool]
+    sweeps_own_view: Callable[[int], bool]
+    heads_to_measure: Callable[[Frontend, Broker], Listing]
+    durable_mark: Callable[[Segment, Mapping[Broker, Offset]], Offset | None]
+    recover_mark: Callable[..., Frontend]
+
+    # repairs.py and local_fixes.py
+    is_shut: Callable[[Brokers, Copies], bool]
+    """Whether fenced followers are a reason to fence their primary. As documented, never."""
+    may_expire: Callable[[Frontend, SegmentId], bool]
+    """Whether retention may remove a segment that is too old. As documented, always."""
+    with_tail: Callable[[Log, Log], Log]
+    may_seal: Callable[[Segment, Broker, Offset, Copies], bool] | None
+    confirmed_end: Callable[[Log], Offset] | None
+    followers_behind: Callable[[Segment, Mapping[Broker, Offset]], Brokers] | None
+    with_move: Callable[[Log, Log | None, int], Log] | None
+    is_as_planned: Callable[[Segment, Segment | None], bool] | None
