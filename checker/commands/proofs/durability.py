@@ -6,6 +6,7 @@ from textwrap import fill
 from typing import Any
 
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
+from malachi_model.checker.prove.engine.proxies import PREMISES
 from malachi_model.checker.prove.proof_run import ProofSetup
 from malachi_model.checker.prove.repaired.needed_repairs import NEEDED, missing_repairs
 from malachi_model.checker.prove.repaired.proof import functions_of_reference
@@ -31,7 +32,8 @@ ASSUMPTIONS = (
     "the control plane is linearizable, reads included, and any one clock can make a segment old",
     "disks keep records and fences, brokers answer truthfully, and nobody moves a replica by hand",
     "a frontend installs its reads in the order in which they began, with its later commands",
-    "a frontend treats its ranges, the commands of its journal and the records of a page alike",
+    "a frontend treats all ranges, journal entries and records alike, whatever a record contains",
+    *PREMISES,
 )
 LEFT_OUT: Mapping[str, str] = {
     "longer listings": "the proof runs the reference on a few segments, and once on 3,000",
@@ -45,7 +47,7 @@ def assumptions(asked: ProofSetup) -> list[str]:
     """Return what the proof assumes with these settings."""
     shown = f"{counted(asked.segments, 'segment')} of a range and a neighbouring range"
     return [
-        f"the reference takes only abstract steps on any listing; that is proved for {shown}",
+        f"what is proved for {shown} holds for any listing",
         "some steps are proved on less, and the argument that joins the two layers is prose",
         f"each segment has {asked.replicas} replicas, placed without racks",
         *ASSUMPTIONS,

@@ -17,6 +17,7 @@ from malachi_model.checker.prove.documented.obligations import (
 )
 from malachi_model.checker.prove.documented.refuting import Reach
 from malachi_model.checker.prove.documented.unknown_batches import collapse_batches
+from malachi_model.checker.prove.engine.proxies import PREMISES
 from malachi_model.checker.prove.proof_run import Plain, ProofSetup
 from malachi_model.checker.prove.repaired.proof import PARTS
 from malachi_model.checker.report.malachi.runs.counterexamples import format_trace
@@ -64,6 +65,8 @@ def print_authoritative_report(
     )
     for what, why in CUT.items():
         say(f"CUT: {what}: {why}")
+    for premise in PREMISES:
+        say(f"it assumes: {premise}")
     drawing = sum(float(str(each["drawing"])) for each in outcome.results)
     say(
         f"time: {drawing:,.1f} s to build the start states and take the steps, once for all"

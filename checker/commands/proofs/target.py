@@ -19,6 +19,7 @@ from malachi_model.checker.commands.proofs.reaching import NEAR_RUNS, look_for_h
 from malachi_model.checker.commands.proofs.reports import print_invariant_table, print_open_points
 from malachi_model.checker.model.target.defects.catalogue import target_defect_named
 from malachi_model.checker.prove import proof_run
+from malachi_model.checker.prove.engine.proxies import PREMISES
 from malachi_model.checker.prove.proof_run import Plain, ProofSetup, crashed_result
 from malachi_model.checker.prove.target import last_proof
 from malachi_model.checker.prove.target.bounds.constants import untested_constants
@@ -75,6 +76,8 @@ ASSUMPTIONS = (
     "no node lies, a store is told of damage, and a new disk gets an id that no disk has had",
     "no client has # in its name, or uses the id of a request for other records",
     "a role treats what lies beyond the bounds as it treats what lies within them",
+    "a step that fails an assertion or a lookup is a crash, and changes and sends nothing",
+    *PREMISES,
 )
 LEFT_OUT = {
     "how soon a new policy applies": "any policy that was once bound to a topic covers a removal",

@@ -72,6 +72,9 @@ CUT: Mapping[str, str] = {
     "a range is split or merged": "one range, which stays active",
     "a page over more segments": "one is read of two, and turn by turn of one in each source",
     "a longer history": "one is read of a range with one segment, whose ancestor has one",
+    "a reader lags": "its view is the control plane's, and its counter has reached the range's end",
+    "other settings": "three replicas, the default placement, and segments opened and sealed at 0",
+    "other records": "a batch has no keys, headers or timestamps",
     "a frontend restarts": "no frontend forgets what it knew",
     "a command is applied to the caller's view": "the mode raft: F6 to F8 show what it breaks",
 }

@@ -58,9 +58,10 @@ from malachi_model.checker.model.malachi.scopes.building import build_model
 from malachi_model.checker.prove.documented import start_states
 from malachi_model.checker.prove.documented.closure import SHAPE, SHAPE_RULE_ID, has_assumed_form
 from malachi_model.checker.prove.engine.implication import NEVER_TAKEN
+from malachi_model.checker.prove.engine.integers import NotSymbolicError
 from malachi_model.checker.prove.engine.paths import Draw, Explorer, ReplayedDraw, using_draw
 from malachi_model.checker.prove.engine.solving import Hearer, Solver, UndecidedError
-from malachi_model.checker.prove.engine.stand_ins import symbolic_lengths
+from malachi_model.checker.prove.engine.stand_ins import RunTuple, symbolic_lengths
 from malachi_model.checker.search.model import After, Model, Outcome, Parts, Step, StepLaw
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.producing import encoded_size
@@ -402,7 +403,8 @@ def obligation_of(model: Model, step: Step, cast: Drawers) -> Obligation:
         taken, size = step, ByteSize(0)
         if step.rule_name in {"plan", "open", "open unheard"}:
             batch = state.cast.any_records("batch")
-            taken, size = start_states.step_with_records(step, (batch,)), encoded_size(batch)
+            taken = start_states.step_with_records(step, RunTuple([batch]))
+            size = encoded_size(batch)
         before = dict(state.variables)
         for outcome in taken.rule(*(before[variable] for variable in step.reads)):
             after = _state_after(before, step, outcome)
@@ -454,6 +456,8 @@ def prove_obligation(
                         _attempt_claim(explorer, claim, judged, path.picks)
         except UndecidedError as error:
             worked.unknown = str(error)
+        except NotSymbolicError as error:
+            worked.unknown = f"the reference cannot run on unknown values: {error}"
     if not is_taken and worked.unknown is None:
         worked.unknown = NEVER_TAKEN
     worked.shapes = len(shapes)

@@ -26,7 +26,7 @@ from malachi_model.checker.model.malachi.mechanisms.variables import (
 from malachi_model.checker.prove.documented.proving import Obligation, ProofStep, claim
 from malachi_model.checker.prove.documented.start_states import view_with_segments
 from malachi_model.checker.prove.engine.paths import Draw
-from malachi_model.checker.prove.engine.stand_ins import run_of, symbolic_len
+from malachi_model.checker.prove.engine.stand_ins import RunTuple, run_of, symbolic_len
 from malachi_model.checker.prove.repaired.symbols import RunList, record_run, symbolic_records
 from malachi_model.reference.coordinating import FenceAnswer
 from malachi_model.reference.producing import RECORD_OVERHEAD
@@ -69,7 +69,7 @@ def _as_two_logs(copies: Map[Broker, Log]) -> Copies:
 def _as_one_run(records: object) -> tuple[Any, ...]:
     """Return a tuple of one `AnyRun` that represents as many records as `records` has."""
     count = symbolic_len(records)
-    return (run_of(count, RECORD_OVERHEAD * count, RECORD_OVERHEAD),)
+    return RunTuple([run_of(count, RECORD_OVERHEAD * count, RECORD_OVERHEAD)])
 
 
 def quorum_obligation(rules: Rules) -> Obligation:

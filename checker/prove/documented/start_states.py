@@ -39,8 +39,9 @@ from malachi_model.checker.model.malachi.scopes.building import initial_view
 from malachi_model.checker.prove.engine.paths import Draw, active_draw
 from malachi_model.checker.prove.engine.stand_ins import (
     AnyRun,
-    LazyRanges,
+    RunTuple,
     lazy_map,
+    lazy_ranges,
     lazy_roll,
     lazy_tuple,
     run_of,
@@ -210,8 +211,6 @@ class StateDrawer:
         view = self.any_earlier_view(name, entries)
         front = open_frontend(brokers=BROKERS, replication_factor=len(BROKERS), view=view)
         limit = ByteSize(self.draw.integer("segment_max_bytes", 1))
-        waits, guesses = LazyRanges(), LazyRanges()
-        waits.name, guesses.name = f"{name} waits", f"{name} guesses"
         memory = _FrontendFields(self, name, entries, floors=floors)
         return replace(
             front,
@@ -221,8 +220,8 @@ class StateDrawer:
             heads=lazy_map(f"{name}.heads", RANGE, memory.any_head),
             rolling=lazy_map(f"{name}.rolling", RANGE, memory.any_pending_roll),
             fencing=lazy_map(f"{name}.fencing", RANGE, memory.any_awaited_fence),
-            unrecovered=waits,
-            guessed=guesses,
+            unrecovered=lazy_ranges(f"{name} waits"),
+            guessed=lazy_ranges(f"{name} guesses"),
         )
 
     def any_copies(
@@ -243,7 +242,7 @@ class StateDrawer:
 
     def _any_log(self, name: str, start: Offset, *, is_closed: bool) -> Log:
         run = self.any_records(name, 0)
-        log = Log(start, (run,))
+        log = Log(start, RunTuple([run]))
         if not is_closed:
             return log
         size = ByteSize(self.draw.integer(f"{name}.closed.bytes"))
@@ -265,7 +264,7 @@ class StateDrawer:
             segment_id=segment_id,
             replica_set=first_replicas(segment_id.seq),
             base_offset=self._start_in_message(f"{name}.base", segment_id, entries),
-            records=(batch,),
+            records=RunTuple([batch]),
             first=first,
             last=Offset(first + batch.count - 1),
             count=batch.count,
@@ -293,7 +292,7 @@ class StateDrawer:
         """Return a symbolic acknowledged batch at any offset of its segment."""
         first = Offset(start + self.draw.integer(f"{name}.place", 0))
         batch = self.any_records(name)
-        return Acknowledged(segment_id, first, Offset(first + batch.count - 1), (batch,))
+        return Acknowledged(segment_id, first, Offset(first + batch.count - 1), RunTuple([batch]))
 
     def any_fence(
         self, name: str, segment_id: SegmentId, entries: Entries, closed: Closed | None

@@ -9,7 +9,7 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, fields, is_dataclass, replace
 from functools import partial
-from typing import Any, SupportsIndex, TypeVar, cast
+from typing import Any, TypeVar, cast
 
 from malachi_model.checker.model.malachi.invariants import projection
 from malachi_model.checker.model.malachi.invariants.projection import IdentityCached
@@ -18,10 +18,12 @@ from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.prove.engine.integers import Atom, NotSymbolicError, atom_of, unknown
 from malachi_model.checker.prove.engine.solving import Clause
 from malachi_model.checker.prove.engine.stand_ins import (
+    WITH_RECORDS,
     AnyRun,
     Blob,
-    symbolic_len,
+    RunTuple,
     symbolic_lengths,
+    tuple_of_runs,
 )
 from malachi_model.checker.search.model import Model, Parts, Step
 from malachi_model.checker.versions.patching import Patch, replaced
@@ -34,6 +36,7 @@ from malachi_model.spec.vocabulary import ByteSize, Count, Offset, Record
 NAME_BYTES = 16
 """The number of bytes in a record's name."""
 LEAST_BYTES = RECORD_OVERHEAD + NAME_BYTES
+PART = "a part of"
 THRESHOLD = "segment_max_bytes"
 
 
@@ -43,48 +46,42 @@ class BatchBytes(Blob):
     name: str
 
     def __eq__(self, other: object) -> bool:
-        if isinstance(other, BatchBytes) and self.name != other.name:
-            return False
-        return Blob.__eq__(self, other)
+        if isinstance(other, BatchBytes):
+            return self.name == other.name and self.size == other.size
+        return super().__eq__(other)
 
     def __hash__(self) -> int:
         return hash(self.name)
 
 
-class SliceableRecords(tuple[Record, ...]):
-    """A tuple of records that can be sliced at symbolic indexes."""
+class SliceableRecords(RunTuple):
+    """A tuple of named batches, which can be compared, and sliced within a batch."""
 
     __slots__ = ()
 
-    def __getitem__(self, place: SupportsIndex | slice) -> Record | tuple[Record, ...]:  # type: ignore[override] # one signature for both of tuple's overloads
-        if not isinstance(place, slice):
-            return tuple.__getitem__(self, place)
-        # Each element stands for the records from `begins` up to `ends`. Keep it if it lies within
-        # the slice, and shorten it if it only overlaps.
-        first, behind = place.start or 0, place.stop
-        found: list[Record] = []
-        begins = 0
-        for record in self:
-            ends = begins + symbolic_len((record,))
-            if behind is None or begins < behind:
-                if first <= begins and (behind is None or ends <= behind):
-                    found.append(record)
-                elif first < ends:
-                    found.append(
-                        _partial_batch(record, min(ends, behind or ends) - max(begins, first))
-                    )
-            begins = ends
-        return SliceableRecords(found)
+    def part_of(self, run: Record, first: int, end: int) -> Record:
+        """Return an `AnyRun` for some of the records of a batch. Their size is a new unknown."""
+        name = f"{PART} {cast('BatchBytes', run.value).name} from {first} to {end}"
+        part = BatchBytes(unknown_size(name))
+        part.name = name
+        offset = None if run.offset is None else Offset(run.offset + first)
+        return AnyRun(None, cast("bytes", part), offset=offset, count=Count(end - first))
 
-    def __radd__(self, earlier: tuple[Record, ...]) -> "SliceableRecords":
-        return SliceableRecords((*earlier, *self))
+    def __eq__(self, other: object) -> bool:
+        # Whole batches differ if their names do. Parts may add up to the same records.
+        if isinstance(other, SliceableRecords):
+            names = (getattr(record.value, "name", "") for record in (*self, *other))
+            if not any(name.startswith(PART) for name in names):
+                return tuple.__eq__(self, other)
+        return super().__eq__(other)
+
+    __hash__ = tuple.__hash__
 
 
-def _partial_batch(record: Record, count: int) -> Record:
-    """Return an `AnyRun` for `count` of the records of the batch `record`."""
-    part = BatchBytes(count)
-    part.name = f"a part of {cast('BatchBytes', record.value).name}"
-    return AnyRun(None, part, count=Count(count))
+def _sliceable_tuple(values: Iterable[object] = ()) -> tuple[object, ...]:
+    """Act like `tuple`, but collect batches into `SliceableRecords`."""
+    found = tuple_of_runs(values)
+    return SliceableRecords(found) if isinstance(found, RunTuple) else found
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,7 +136,7 @@ def counted_records(slot: str, count: int, size: int) -> tuple[Record, ...]:
     """Return a batch of `count` records and `size` bytes as a single `AnyRun`."""
     content = BatchBytes(size - RECORD_OVERHEAD)
     content.name = slot
-    return (AnyRun(None, content, count=Count(count)),)
+    return SliceableRecords([AnyRun(None, cast("bytes", content), count=Count(count))])
 
 
 def real_records(slot: str, count: int, size: int) -> tuple[Record, ...]:
@@ -301,6 +298,7 @@ def symbolic_batches() -> Iterator[None]:
     patches = [
         Patch(projection, "copy_of", _with_sliceable_records(projection.copy_of)),
         Patch(store, "append_past_latch", _with_sliceable_records(store.append_past_latch)),
+        *(Patch(module, "tuple", _sliceable_tuple) for module in WITH_RECORDS),
         Patch(IdentityCached, "__call__", _call_uncached),
     ]
     with symbolic_lengths(), replaced(patches):

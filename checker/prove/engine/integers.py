@@ -6,6 +6,7 @@ a plain bool. An operation that needs the value itself (a hash, an index, a loop
 NotSymbolicError.
 """
 
+import numbers
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -18,8 +19,10 @@ from typing import Literal, NamedTuple, NoReturn, Protocol, cast
 
 from malachi_model.checker.support.formulas import Formula
 
-_CACHE_IGNORES = ("_is_asked_by_the_reference",)  # it tells which module formats a number
+_CACHE_IGNORES = ("is_asked_by_the_reference",)  # it tells which module formats a number
 _CALLERS = ("malachi_model.reference.", "malachi_model.checker.")
+_WORDING = ("_too_few",)
+"""The functions of the reference that only word an error, and so may show an unknown's name."""
 
 Parts = tuple[tuple[str, int], ...]
 """The terms of a linear sum, as pairs of an unknown's name and its coefficient.
@@ -119,20 +122,13 @@ class Number:
         self.parts = parts
         self.rest = rest
 
-    def __repr__(self) -> str:
-        return self._as_text("")
-
-    def __format__(self, spec: str) -> str:
-        return self._as_text(spec)
-
-    def _as_text(self, spec: str) -> str:
-        """Format the sum, such as `n + 1`.
-
-        If the reference asks while sample values are being tried, it gets a sample's digits.
-        """
-        if _samples() and _is_asked_by_the_reference():
+    def __format__(self, spec: str = "") -> str:
+        """Format the sum, such as `n + 1`. The reference may get only the real digits."""
+        if is_asked_by_the_reference():
             return format(self._sampled_value("its digits"), spec)
         return _format_sum(self.parts, self.rest)
+
+    __repr__ = __format__
 
     def _sampled_value(self, what: str) -> int:
         """Return the concrete value tried for this number on this path; raise if there is none."""
@@ -171,14 +167,11 @@ class Number:
         return cast("int", _active_decider().quotient(self, int(other)))
 
     def __eq__(self, other: object) -> bool:
-        if not is_integer(other):
-            return NotImplemented
-        return _compare_with_zero(_add(self, other, -1), "==")
-
-    def __ne__(self, other: object) -> bool:
-        if not is_integer(other):
-            return NotImplemented
-        return not _compare_with_zero(_add(self, other, -1), "==")
+        if is_integer(other):
+            return _compare_with_zero(_add(self, other, -1), "==")
+        if isinstance(other, numbers.Number):
+            self._raise_not_symbolic(f"its value, to compare it with {other}")
+        return NotImplemented
 
     def __le__(self, other: object) -> bool:
         return (
@@ -256,6 +249,11 @@ class Number:
     __rmod__ = __rfloordiv__ = __truediv__ = __rtruediv__ = _refuse_nonlinear
     __pow__ = __rpow__ = __divmod__ = __rdivmod__ = _refuse_nonlinear
 
+    def _refuse_method(self, *_: object, **_named: object) -> NoReturn:
+        self._raise_not_symbolic("its bits")
+
+    bit_length = bit_count = to_bytes = _refuse_method
+
     def _raise_not_symbolic(self, what: str) -> NoReturn:
         raise NotSymbolicError(f"{self} is a symbolic integer, but the code needs {what}")
 
@@ -267,7 +265,7 @@ def unknown(name: str) -> int:
 
 def is_integer(value: object) -> bool:
     """Return whether a value is an integer, concrete or symbolic."""
-    return type(value) is Number or isinstance(value, int)
+    return type(value) is Number or issubclass(type(value), int)
 
 
 def is_symbolic(value: object) -> bool:
@@ -323,11 +321,14 @@ def _compare_with_zero(number: int, kind: Kind) -> bool:
     return not _active_decider().decide(atom.negated)
 
 
-def _is_asked_by_the_reference() -> bool:
-    """Return whether the reference, and not the checker, has asked `Number` for its text."""
-    frames = islice(walk_stack(currentframe()), 3, None)  # above `__repr__` or `__format__`
-    modules = (each.f_globals.get("__name__", "") for each, _ in frames)
-    return next((it for it in modules if it.startswith(_CALLERS)), "").startswith(_CALLERS[0])
+def is_asked_by_the_reference() -> bool:
+    """Return whether the reference, and not the checker, has asked a stand-in for its text."""
+    frames = islice(walk_stack(currentframe()), 2, None)  # above `__repr__` or `__format__`
+    for frame, _ in frames:
+        module = frame.f_globals.get("__name__", "")
+        if module.startswith(_CALLERS):
+            return module.startswith(_CALLERS[0]) and frame.f_code.co_name not in _WORDING
+    return False
 
 
 def _samples() -> tuple[int, ...]:

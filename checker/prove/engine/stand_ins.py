@@ -8,26 +8,32 @@ While paths are explored, the modules of the reference see a `len` that counts t
 
 import builtins
 import sys
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, fields, is_dataclass
 from enum import Enum
 from functools import _lru_cache_wrapper, lru_cache
+from operator import methodcaller
 from types import MethodType
-from typing import Any, ClassVar, Generic, Self, TypeVar, cast
+from typing import Any, ClassVar, Generic, NoReturn, TypeVar, cast
 
 from malachi_model.checker.model.malachi.invariants.projection import (
     IdentityCached,
+    journal_of,
     listing_in,
     seen_by,
-    segments_in,
 )
 from malachi_model.checker.model.malachi.mechanisms.variables import RANGE, TOPIC
-from malachi_model.checker.prove.engine.integers import is_symbolic, value_of
+from malachi_model.checker.prove.engine.integers import (
+    is_asked_by_the_reference,
+    is_symbolic,
+    value_of,
+)
 from malachi_model.checker.prove.engine.paths import Draw, active_draw
+from malachi_model.checker.prove.engine.proxies import StandIn, UnsupportedError
 from malachi_model.checker.support.checkouts import SCOPED
 from malachi_model.checker.versions.patching import Patch, replaced
-from malachi_model.reference import store
+from malachi_model.reference import producing, reading, store
 from malachi_model.reference.controlplane import segments_of
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View, metadata_of
@@ -42,7 +48,36 @@ Key = TypeVar("Key")
 Value = TypeVar("Value")
 
 
-class LazyMap(Generic[Key, Value]):
+class MapStandIn(StandIn, dict):  # type: ignore[type-arg, misc] # only its storage is used
+    """Stands for the `Map` that `real_value` returns.
+
+    It is a dict only for `Map(value)` and `update(value)`. Those take anything else for a sequence
+    of pairs, and so would take the id of a range for a key and a value.
+    """
+
+    real_type = Map
+
+    def __iter__(self) -> Iterator[Any]:
+        # `Map` goes through the keys, and reads their values from the dict's own storage.
+        entries = self.real_value()
+        dict.clear(self)
+        dict.update(self, entries.items())
+        return iter(entries)
+
+
+# No method of a dict may answer in place of the map's.
+for _method in sorted({*vars(dict)} - {*dir(StandIn), "__class_getitem__"}):
+    setattr(MapStandIn, _method, property(methodcaller("__getattr__", _method)))
+
+
+@Sequence.register  # for patterns such as `case [first, *_]`
+class TupleStandIn(StandIn):
+    """Stands for a tuple."""
+
+    real_type = tuple
+
+
+class LazyMap(MapStandIn, Generic[Key, Value]):
     """A map with at most one entry, whose symbolic value is chosen when the map is first read."""
 
     def __init__(self, name: str, key: Key, make: Callable[[Draw], Value | None]) -> None:
@@ -50,58 +85,22 @@ class LazyMap(Generic[Key, Value]):
         self.key = key
         self.make = make
 
-    def _materialised(self) -> Map[Key, Value]:
+    def real_value(self) -> Map[Key, Value]:
         """Return this map as an ordinary `Map`. The first call on a path chooses its entry."""
         value = active_draw().once(self.name, self.make)
         return Map() if value is None else Map({self.key: value})
-
-    def get(self, key: Key, default: Value | None = None) -> Value | None:
-        """Return the value of a key, or `default`."""
-        return self._materialised().get(key, default)
-
-    def __getitem__(self, key: Key) -> Value:
-        return self._materialised()[key]
-
-    def __contains__(self, key: Key) -> bool:
-        return key in self._materialised()
-
-    def __iter__(self) -> Iterator[Key]:
-        return iter(self._materialised())
-
-    def __len__(self) -> int:
-        return len(self._materialised())
-
-    def items(self) -> Iterator[tuple[Key, Value]]:
-        """Return an iterator over the entries."""
-        return iter(self._materialised().items())
-
-    def values(self) -> Iterator[Value]:
-        """Return an iterator over the values."""
-        return iter(self._materialised().values())
 
     def set(self, key: Key, value: Value) -> Map[Key, Value]:
         """Return a copy of the map in which `key` has this value.
 
         If `key` is the map's only possible key, the old lazy entry is not evaluated.
         """
-        return Map({key: value}) if key == self.key else self._materialised().set(key, value)
+        return Map({key: value}) if key == self.key else self.real_value().set(key, value)
 
-    def delete(self, key: Key) -> Map[Key, Value]:
-        """Return a map without the key."""
-        return self._materialised().delete(key)
-
-    def update(self, entries: Mapping[Key, Value]) -> object:
+    def update(self, entries: Mapping[Key, Value]) -> object:  # type: ignore[override] # as for `Map`
         """Return a map with these entries set, or this lazy map if there are no entries."""
-        return self._materialised().update(entries) if entries else self
-
-    def __eq__(self, other: object) -> bool:
-        if self is other:
-            return True
-        theirs = other._materialised() if isinstance(other, LazyMap) else other
-        return self._materialised() == theirs
-
-    def __hash__(self) -> int:
-        raise TypeError("a lazy symbolic value cannot be hashed")
+        changes = Map(entries)
+        return self.real_value().update(changes) if changes else self
 
 
 def lazy_map(name: str, key: Key, make: Callable[[Draw], Value | None]) -> Map[Key, Value]:
@@ -109,31 +108,19 @@ def lazy_map(name: str, key: Key, make: Callable[[Draw], Value | None]) -> Map[K
     return cast("Map[Key, Value]", LazyMap(name, key, make))
 
 
-class LazyTuple(Generic[Value]):
+class LazyTuple(TupleStandIn, Generic[Value]):
     """A tuple that is one of several options; the choice is made when it is first read."""
 
     def __init__(self, name: str, options: tuple[tuple[Value, ...], ...]) -> None:
         self.name = name
         self.options = options
 
-    def _materialised(self) -> tuple[Value, ...]:
+    def real_value(self) -> tuple[Value, ...]:
         """Return the tuple that this path has chosen. The first call makes that choice."""
         return active_draw().once(self.name, lambda draw: draw.pick(self.name, self.options))
 
-    def __getitem__(self, place: int) -> Value:
-        return self._materialised()[place]
-
-    def __iter__(self) -> Iterator[Value]:
-        return iter(self._materialised())
-
-    def __len__(self) -> int:
-        return len(self._materialised())
-
-    def __eq__(self, other: object) -> bool:
-        return self is other or (isinstance(other, LazyTuple | tuple) and (*self,) == (*other,))
-
     def __hash__(self) -> int:
-        return hash(self._materialised())
+        return hash(self.real_value())
 
 
 def lazy_tuple(name: str, options: tuple[tuple[Value, ...], ...]) -> tuple[Value, ...]:
@@ -179,25 +166,35 @@ def lazy_roll(roll: Roll, name: str, make: Callable[[Draw], Millis | None]) -> R
     return held
 
 
-class LazyRanges(frozenset):  # type: ignore[type-arg] # of range ids
+class LazyRanges(StandIn):
     """A lazy set that either is empty or holds the proof's single range.
 
     Which of the two is decided when the set is first read.
     """
 
-    name: str
+    real_type = frozenset
 
-    def __contains__(self, _range_id: object) -> bool:
-        # The sign of an unknown serves as the arbitrary bool.
-        return active_draw().once(self.name, lambda draw: draw.integer(self.name)) > 0
+    def __init__(self, name: str, range_id: RangeId) -> None:
+        self.name = name
+        self.range_id = range_id
 
-    def __sub__(self, _other: object) -> frozenset[RangeId]:
-        # There is only one range, so taking it away leaves nothing, whatever the set held.
-        return frozenset()
+    def real_value(self) -> frozenset[RangeId]:
+        """Return the set that this path has chosen. The sign of an unknown makes that choice."""
+        sign = active_draw().once(self.name, lambda draw: draw.integer(self.name))
+        return frozenset({self.range_id} if sign > 0 else ())
 
-    def __or__(self, other: Any) -> frozenset[RangeId]:  # noqa: ANN401 - a set of that range
-        # `other` has the only range, so the union does not depend on this set.
-        return frozenset(other)
+    # If `other` has the only range, these results do not depend on this set, which stays unread.
+
+    def __sub__(self, other: frozenset[RangeId]) -> frozenset[RangeId]:
+        return (frozenset() if self.range_id in other else self.real_value()) - other
+
+    def __or__(self, other: frozenset[RangeId]) -> frozenset[RangeId]:
+        return (frozenset() if self.range_id in other else self.real_value()) | other
+
+
+def lazy_ranges(name: str) -> frozenset[RangeId]:
+    """Return a set that may or may not hold the proof's single range."""
+    return cast("frozenset[RangeId]", LazyRanges(name, RANGE))
 
 
 def _segments_in_view(front: Frontend) -> Listing:
@@ -211,7 +208,7 @@ _SHOWN: Mapping[str, tuple[Callable[[Frontend], object], Callable[[Frontend], ob
     "owed": (lambda front: front.rolling, lambda front: front.rolling.get(RANGE)),
     "awaited": (lambda front: front.fencing, lambda front: front.fencing.get(RANGE)),
     "listing": (lambda front: front.view, _segments_in_view),
-    "journal": (lambda front: front.journal, lambda front: front.journal or ()),
+    "journal": (lambda front: front.journal, lambda front: journal_of(front, RANGE)),
     "is_recovered": (lambda front: front.unrecovered, lambda front: RANGE not in front.unrecovered),
     "is_guessed": (lambda front: front.guessed, lambda front: RANGE in front.guessed),
 }
@@ -239,11 +236,15 @@ class LazySeen:
 
     def copy_with(self, **changes: object) -> "LazySeen":
         """Return a copy with some fields replaced, without evaluating any lazy field."""
+        for name in changes.keys() - self.__dataclass_fields__.keys():
+            raise TypeError(f"Seen has no field {name}")
         return LazySeen(self.front, {**self.changes, **changes})
 
     @property
     def is_retired(self) -> bool:
         """Whether the view lists the range as sealed. As in `Seen`, comparisons ignore this."""
+        if "is_retired" in self.changes:
+            return bool(self.changes["is_retired"])
         block = metadata_of(self.front.view, TOPIC).ranges.get(RANGE)
         return block is not None and block.state is State.SEALED
 
@@ -255,6 +256,8 @@ class LazySeen:
         return _SHOWN[name][1](self.front)
 
     def __eq__(self, other: object) -> bool:
+        if not isinstance(cast("Any", other), Seen):
+            return False
         if type(other) is not LazySeen:
             return all(getattr(self, name) == getattr(other, name) for name in _SHOWN)
         return all(
@@ -268,6 +271,9 @@ class LazySeen:
             return False
         where, _ = _SHOWN[name]
         return where(self.front) is where(other.front)
+
+    def __repr__(self) -> str:
+        return repr(Seen(**{name: getattr(self, name) for name in self.__dataclass_fields__}))
 
     def __hash__(self) -> int:
         raise TypeError("a lazy symbolic value cannot be hashed")
@@ -298,6 +304,7 @@ UNMEASURED = frozenset(
         "malachi_model.checker.prove.repaired.scenes",
         "malachi_model.checker.prove.engine.integers",
         "malachi_model.checker.prove.engine.paths",
+        "malachi_model.checker.prove.engine.proxies",
         "malachi_model.checker.prove.engine.regions",
         "malachi_model.checker.prove.engine.solving",
         "malachi_model.checker.prove.engine.stand_ins",
@@ -308,6 +315,8 @@ UNMEASURED = frozenset(
 
 They handle no records, and their cached results are valid on every execution path.
 """
+WITH_RECORDS = (producing, reading, store)
+"""The modules that collect records, in which symbolic execution replaces `tuple`."""
 JUDGING = "malachi_model.spec.laws."
 """The name prefix of the invariants' modules, in which symbolic execution patches `replace`.
 
@@ -326,14 +335,14 @@ The view is stored too, so that its `id()` is not reused.
 MOST_LISTINGS = 1 << 10
 
 
-def cached_listing(view: View, _topic: object = TOPIC) -> Listing:
-    """Return the segments that a view lists for the single range `RANGE`, with caching.
+def cached_listing(view: View, range_id: RangeId = RANGE) -> Listing:
+    """Return the segments that a view lists for a range, with caching for `RANGE`.
 
     All segment ids are concrete, so sorting them does not fork the execution path.
     """
-    if type(view.vnodes) is not Map:
-        # It is drawn when it is looked at, on each path for itself.
-        return segments_of(metadata_of(view, TOPIC), RANGE)
+    # A lazy view is drawn when it is looked at, on each path for itself.
+    if type(view.vnodes) is not Map or range_id != RANGE:
+        return listing_in.__wrapped__(view, range_id)
     if id(view) not in _LISTINGS:
         if len(_LISTINGS) >= MOST_LISTINGS:
             _LISTINGS.clear()
@@ -348,45 +357,63 @@ def lazy_replace(some: object, **changes: object) -> object:
     return replace(cast("Any", some), **changes)
 
 
-def lazy_seen_by(front: Frontend, _range_id: RangeId = RANGE) -> LazySeen:
-    """Return what a frontend knows about the proof's single range, with lazy fields."""
-    return LazySeen(front)
+def lazy_seen_by(front: Frontend, range_id: RangeId = RANGE) -> LazySeen | Seen:
+    """Return what a frontend knows about a range. For the proof's range, the fields are lazy."""
+    return LazySeen(front) if range_id == RANGE else seen_by.__wrapped__(front, range_id)
 
 
 INSTEAD: dict[object, object] = {
     seen_by: lazy_seen_by,
-    segments_in: cached_listing,
     listing_in: cached_listing,
 }
 """The substitute for each caching function during symbolic execution."""
 
 
-class SymbolicLength:
-    """A sequence whose length may be a symbolic integer."""
+def from_start(index: int | None, default: int, size: int) -> int:
+    """Resolve a missing or negative index as Python does for a tuple of this size."""
+    if index is None:
+        return default
+    return index if index >= 0 else index + size
+
+
+class SymbolicLength(StandIn):
+    """A sequence of unknown content, whose length may be a symbolic integer."""
 
     size: int
 
-    def _from_start(self, index: int | None, default: int) -> int:
-        """Resolve a missing or negative index as Python does for a tuple."""
-        if index is None:
-            return default
-        return index if index >= 0 else index + self.size
-
-
-class Blob(SymbolicLength, bytes):
-    """A placeholder for bytes of which only the length matters."""
-
-    def __new__(cls, size: int) -> Self:
-        """Create a placeholder for `size` bytes."""
-        blob = super().__new__(cls)
-        blob.size = size
-        return blob
+    def __bool__(self) -> bool:
+        return self.size > 0
 
     def __eq__(self, other: object) -> bool:
-        return self is other or (isinstance(other, Blob) and self.size == other.size)
+        """Compare as far as the types and the lengths decide."""
+        if self is other:
+            return True
+        if not isinstance(other, self.real_type) or self.size != symbolic_len(other):
+            return False
+        return self.size == 0 or self.has_content_of(other)
+
+    __hash__ = StandIn.__hash__
+
+    def has_content_of(self, _other: object) -> bool:
+        """Return whether a sequence of the same length has the same elements."""
+        self.refuse("its content, to compare it")
+
+
+class Blob(SymbolicLength):
+    """A placeholder for bytes of which only the length is known."""
+
+    real_type = bytes
+
+    def __init__(self, size: int) -> None:
+        self.size = size
 
     def __hash__(self) -> int:
         return hash(self.size)
+
+    def has_content_of(self, other: object) -> bool:
+        """Refuse, except in a replay with concrete sizes, where all blobs have the same filling."""
+        is_replay = type(other) is Blob and not any(map(is_symbolic, (self.size, other.size)))
+        return is_replay or super().has_content_of(other)
 
 
 @dataclass(frozen=True, slots=True)
@@ -398,7 +425,85 @@ class AnyRun(Record):
 
 def run_of(count: int, byte_size: int, overhead: int) -> AnyRun:
     """Return an `AnyRun` of `count` records that take `byte_size` bytes, `overhead` included."""
-    return AnyRun(key=None, value=Blob(byte_size - overhead), count=Count(count))
+    return AnyRun(key=None, value=cast("bytes", Blob(byte_size - overhead)), count=Count(count))
+
+
+class RunTuple(tuple[Record, ...]):
+    """A tuple in which each `AnyRun` takes as many positions as it has records."""
+
+    __slots__ = ()
+
+    def __bool__(self) -> bool:
+        return symbolic_len(self) > 0
+
+    def __len__(self) -> int:
+        # The reference's `len` is `symbolic_len`, so it gets here by a pattern such as `case [_]`.
+        return self._refuse() if is_asked_by_the_reference() else super().__len__()
+
+    def __repr__(self) -> str:
+        return self._refuse() if is_asked_by_the_reference() else super().__repr__()
+
+    def __add__(self, later: tuple[Record, ...]) -> "RunTuple":  # type: ignore[override] # only of records
+        if isinstance(later, StandIn):
+            return NotImplemented
+        return type(self)(tuple.__add__(self, later))
+
+    def __radd__(self, earlier: tuple[Record, ...]) -> "RunTuple":
+        return type(self)(tuple.__add__(earlier, self))
+
+    def __getitem__(self, part: Any) -> Any:  # noqa: ANN401 - as for a tuple
+        size = symbolic_len(self)
+        if isinstance(part, slice):
+            if part.step is not None:
+                self._refuse()
+            return self._between(from_start(part.start, 0, size), from_start(part.stop, size, size))
+        place = from_start(part, 0, size)
+        for record in self._between(place, place + 1):
+            return record
+        raise IndexError("tuple index out of range")
+
+    def _between(self, low: int, high: int) -> "RunTuple":
+        """Return the records from the position `low` up to `high`."""
+        found = []
+        for record in self:
+            # `low` and `high` are relative to this element.
+            count = symbolic_len((record,))
+            first, end = max(0, low), min(count, high)
+            if first < end:
+                found.append(record if end - first == count else self.part_of(record, first, end))
+            low, high = low - count, high - count
+        return type(self)(found)
+
+    def part_of(self, _run: Record, _first: int, _end: int) -> Record:
+        """Return some of the records of a run, as a run."""
+        self._refuse()
+
+    def __eq__(self, other: object) -> bool:
+        if not isinstance(other, tuple):
+            return False
+        if tuple.__eq__(self, other) is True:
+            return True
+        if symbolic_len(self) != symbolic_len(other):
+            return False
+        # The same records may be divided into runs in another way.
+        return not self or self._refuse()
+
+    def __ne__(self, other: object) -> bool:
+        return not self == other
+
+    __hash__ = tuple.__hash__
+
+    def _refuse(self, *_: object) -> NoReturn:
+        raise UnsupportedError("one value stands for many records, but the code needs single ones")
+
+    __reversed__ = __contains__ = __mul__ = __rmul__ = index = count = _refuse
+    __lt__ = __le__ = __gt__ = __ge__ = _refuse
+
+
+def tuple_of_runs(values: Iterable[Any] = ()) -> tuple[Any, ...]:
+    """Act like `tuple`, but return a `RunTuple` if any value is an `AnyRun`."""
+    found = tuple(values)
+    return RunTuple(found) if any(isinstance(each, AnyRun) for each in found) else found
 
 
 def symbolic_len(some: object) -> int:
@@ -430,6 +535,7 @@ def symbolic_lengths() -> AbstractContextManager[None]:
 def _symbolic_patches() -> Iterator[Patch]:
     if "len" in vars(store):
         return
+    yield from (Patch(module, "tuple", tuple_of_runs) for module in WITH_RECORDS)
     keepers = _lru_cache_wrapper, IdentityCached
     for name in _modules_to_patch(tuple(sys.modules)):
         module = sys.modules[name]

@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import groupby
 from typing import Any, cast
 
+from malachi_model.checker.prove.engine.proxies import StandIn
 from malachi_model.checker.prove.repaired import invariant, lemma
 from malachi_model.checker.prove.repaired.scenes import (
     RANGE,
@@ -112,14 +113,19 @@ def _any_health_beliefs(scene: Scene, metadata: Metadata) -> tuple[Any, Any]:
     return AnySubset(scene, "alive is", brokers), _Reiterable(failed)
 
 
-class _Reiterable:
-    """An iterable that calls a generator function again each time a loop over it starts."""
+class _Reiterable(StandIn):
+    """A set that calls a generator function again each time a loop over it starts."""
+
+    real_type = frozenset
 
     def __init__(self, values: Callable[[], Iterator[Any]]) -> None:
         self._values = values
 
     def __iter__(self) -> Iterator[Any]:
         return self._values()
+
+    def __contains__(self, value: object) -> bool:
+        return value in self._values()
 
 
 def failover_begins(scene: Scene) -> None:

@@ -89,7 +89,7 @@ class _LazyReplyView(LazyMap[VnodeId, Metadata]):
     def __eq__(self, other: object) -> bool:
         return other is not self.held and super().__eq__(other)
 
-    __hash__ = LazyMap.__hash__
+    __hash__ = None  # type: ignore[assignment] # it has unknowns
 
 
 class AnyFrontend:

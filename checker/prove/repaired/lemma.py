@@ -20,6 +20,7 @@ from typing import Any, NamedTuple, cast
 
 from malachi_model import reference
 from malachi_model.checker.model.malachi.calls.unread_fields import UNREAD
+from malachi_model.checker.prove.engine.formulas import smt_term
 from malachi_model.checker.prove.engine.paths import Draw, ExcludedError, active_draw
 from malachi_model.checker.prove.engine.stand_ins import LazyMap, LazyRanges
 from malachi_model.checker.prove.repaired import invariant
@@ -85,13 +86,17 @@ class _AnyCounter(LazyMap[RangeId, int]):
     A lookup with a default returns an arbitrary integer, which covers both cases in one path.
     """
 
-    def get(self, key: RangeId, default: int | None = None) -> int | None:
+    def get(self, key: RangeId, default: int | None = None) -> int | None:  # type: ignore[override] # only of integers
         """Return a range's entry. For the proof's range with a default, return any integer.
 
-        That covers both a present and a missing entry in one execution path.
+        That covers both a present and a missing entry in one execution path. It works for only one
+        default, because two defaults give different results if the entry is missing.
         """
-        is_any = default is not None and key == self.key
-        return any_integer(self.name) if is_any else super().get(key, default)
+        if isinstance(default, int) and key == self.key:
+            first = active_draw().once(f"the default of {self.name}", lambda _: smt_term(default))
+            if first == smt_term(default):
+                return cast("int", any_integer(self.name))
+        return self.real_value().get(key, default)
 
 
 class MaybeForgotten(LazyMap[RangeId, Any]):
@@ -113,9 +118,7 @@ class MaybeForgotten(LazyMap[RangeId, Any]):
 def any_value(field: str, name: str) -> Any:  # noqa: ANN401 - of any field
     """Return an arbitrary lazy value for a frontend's field that the invariant leaves free."""
     if field in {"unrecovered", "guessed"}:
-        marks = LazyRanges()
-        marks.name = name
-        return marks
+        return LazyRanges(name, RANGE)
 
     def draw_entry(draw: Draw) -> Any:  # noqa: ANN401 - as above
         if not draw.pick(f"it has {name}", (False, True)):

@@ -22,6 +22,7 @@ from malachi_model.checker.model.malachi.scopes.building import initial_view
 from malachi_model.checker.prove.engine.formulas import either, integer_of, smt_call
 from malachi_model.checker.prove.engine.integers import Number, unknown
 from malachi_model.checker.prove.engine.paths import Draw
+from malachi_model.checker.prove.engine.proxies import StandIn
 from malachi_model.checker.prove.engine.stand_ins import LazyMap, lazy_map, symbolic_len
 from malachi_model.checker.prove.repaired import invariant
 from malachi_model.checker.prove.repaired.invariant import (
@@ -581,8 +582,10 @@ class Scene:
 Step = Callable[[Scene], None]
 
 
-class AnySubset:
+class AnySubset(StandIn):
     """An arbitrary subset of the given brokers. Each is decided only when it is first tested."""
+
+    real_type = frozenset
 
     def __init__(self, scene: Scene, name: str, among: tuple[Broker, ...]) -> None:
         self.scene, self.name, self.among = scene, name, among
@@ -600,6 +603,9 @@ class AnySubset:
 
     def __len__(self) -> int:
         return sum(1 for _ in self)
+
+    def __bool__(self) -> bool:
+        return len(self) > 0
 
 
 def precondition_of(

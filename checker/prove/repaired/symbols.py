@@ -3,14 +3,24 @@
 import re
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
 from functools import cached_property
+from numbers import Real
 from typing import Any, cast
 
 from malachi_model.checker.prove.engine.formulas import integer_if
-from malachi_model.checker.prove.engine.integers import NotSymbolicError, unknown
+from malachi_model.checker.prove.engine.integers import NotSymbolicError, is_integer, unknown
 from malachi_model.checker.prove.engine.paths import active_draw
-from malachi_model.checker.prove.engine.stand_ins import AnyRun, Blob, SymbolicLength, symbolic_len
+from malachi_model.checker.prove.engine.proxies import StandIn, UnsupportedError
+from malachi_model.checker.prove.engine.stand_ins import (
+    AnyRun,
+    Blob,
+    SymbolicLength,
+    TupleStandIn,
+    from_start,
+    symbolic_len,
+    tuple_of_runs,
+)
 from malachi_model.checker.prove.repaired.invariant import ListEntry
 from malachi_model.checker.support.formulas import ascending, equal
 from malachi_model.checker.versions.patching import Patch, replaced
@@ -27,10 +37,12 @@ MOST_GROUPS = 5
 """Into how many groups a loop may split consecutive records."""
 
 
-class AnyBroker:
+class AnyBroker(StandIn):
     """A broker identified by an unknown integer. Brokers created together are known to differ."""
 
     __slots__ = ("group", "name", "number")
+
+    real_type = str
 
     def __init__(self, group: str, number: int) -> None:
         self.group, self.name, self.number = group, str(number), number
@@ -38,13 +50,19 @@ class AnyBroker:
     def __eq__(self, other: object) -> bool:
         if isinstance(other, AnyBroker) and other.group == self.group:
             return other is self
-        return isinstance(other, AnyBroker | str) and self.number == broker_number(other)
+        return isinstance(other, str) and self.number == self._number_of(other)
 
     def __lt__(self, other: object) -> bool:
-        return self.number < broker_number(other)
+        return self.number < self._number_of(other)
 
     def __gt__(self, other: object) -> bool:
-        return self.number > broker_number(other)
+        return self.number > self._number_of(other)
+
+    def _number_of(self, other: object) -> int:
+        return other.number if isinstance(other, AnyBroker) else self.refuse("its letters")
+
+    def __bool__(self) -> bool:
+        return True
 
     def __hash__(self) -> int:
         # Any two may be equal, so sets and maps have to compare them.
@@ -99,6 +117,9 @@ class LazyLog:
     def __eq__(self, other: object) -> bool:
         return self.chosen == other
 
+    def __repr__(self) -> str:
+        raise UnsupportedError("a log is symbolic, but the code needs its text")
+
     __hash__ = None  # type: ignore[assignment] # it has unknowns
 
 
@@ -125,10 +146,13 @@ class AnyMetadata(Metadata):
     __slots__ = ()
 
     def __eq__(self, other: object) -> bool:
-        if not isinstance(other, Metadata) or len(other.segments) != len(self.segments):
+        if not isinstance(other, Metadata) or type(other) not in {Metadata, AnyMetadata}:
+            return False
+        if len(other.segments) != len(self.segments):
             return False
         if other is self or not self.segments:
-            return (other.topics, other.ranges) == (self.topics, self.ranges)
+            names = (each.name for each in fields(Metadata) if each.name != "segments")
+            return all(getattr(self, name) == getattr(other, name) for name in names)
         pair = (self, other)  # kept, so that no other value gets one of these two identities
         name = f"equal {sorted(map(id, pair))}"
         draw = active_draw()
@@ -151,13 +175,17 @@ class RecordRun(AnyRun):
 
     serial: int = 0
 
-    __eq__ = object.__eq__
-    __hash__ = object.__hash__
+    def __eq__(self, other: object) -> bool:
+        if other is not self and isinstance(other, Record):
+            raise NotSymbolicError("records are compared by their values")
+        return other is self
+
+    __hash__ = None  # type: ignore[assignment] # it has unknowns
 
 
 def record_run(serial: int, count: int, offset: int | None) -> RecordRun:
     """Return `count` consecutive records of unknown byte size, as one `RecordRun` value."""
-    size = Blob(unknown(f"bytes of {count} records from {serial}"))
+    size: Any = Blob(unknown(f"bytes of {count} records from {serial}"))
     return RecordRun(None, size, offset=cast("Offset", offset), count=Count(count), serial=serial)
 
 
@@ -167,20 +195,29 @@ def first_offset(run: Record) -> int | None:
     return offset.first if isinstance(offset, _Consecutive) else run.offset
 
 
-class _Consecutive:
+class _Consecutive(StandIn):
     """The offsets or indexes of many consecutive records, as one value inside a loop.
 
     One iteration of the loop handles all these records at once. If a comparison would give
     different results for them, the group is shortened, and the next iteration handles the rest.
     """
 
+    real_type = int
+
     def __init__(self, run: RecordRun, first: int, loop: list[RecordRun]) -> None:
         self.run, self.first = run, first
         self.loop = loop
         """A list that holds the run of records that the loop is currently handling."""
 
+    def _common(self, number: int) -> int:
+        """Return an operand, which has to be an integer that is the same for all the records."""
+        return number if is_integer(number) else self.refuse("its value for each record")
+
+    def __bool__(self) -> bool:
+        return self != 0
+
     def __add__(self, more: int) -> "_Consecutive":
-        return _Consecutive(self.run, self.first + more, self.loop)
+        return _Consecutive(self.run, self.first + self._common(more), self.loop)
 
     __radd__ = __add__
 
@@ -188,6 +225,8 @@ class _Consecutive:
         return self + -less
 
     def __mod__(self, divisor: int) -> "_Consecutive":
+        if self._common(divisor) < 1:
+            self.refuse("its remainder by a divisor that is not positive")
         rest = _Consecutive(self.run, self.first % divisor, self.loop)
         rest.__lt__(divisor)  # which shortens the group to where the remainders begin again
         return rest
@@ -199,11 +238,11 @@ class _Consecutive:
         return self % (mask + 1)
 
     def __lt__(self, bound: int) -> bool:
-        if self.first >= bound:
+        if self.first >= self._common(bound):
             return False
         # If the bound falls inside the group, shorten the group to the records below it.
         if self.first + self.run.count > bound:
-            if self.run not in self.loop:
+            if not any(self.run is run for run in self.loop):
                 raise NotSymbolicError("offsets are compared outside the loop over their records")
             object.__setattr__(self.run, "count", bound - self.first)
         return True
@@ -218,12 +257,13 @@ class _Consecutive:
         return not self < bound + 1
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, int) and self >= other and self <= other
+        number: Any = other
+        return isinstance(other, Real) and self >= number and self <= number
 
     __hash__ = None  # type: ignore[assignment] # it has unknowns
 
 
-class RunList(SymbolicLength):
+class RunList(SymbolicLength, TupleStandIn):
     """The records of a log, as a few values (runs) that each represent many records.
 
     A run's length is an unknown integer. Slicing and looping split the runs where necessary.
@@ -233,14 +273,11 @@ class RunList(SymbolicLength):
         self.runs = runs
         self.size = sum(each.count for each in runs)
 
-    def __bool__(self) -> bool:
-        return self.size > 0
+    def __add__(self, other: object) -> "RunList":
+        return RunList(*self.runs, *runs_of(other)) if isinstance(other, tuple) else NotImplemented
 
-    def __add__(self, other: "RunList | tuple[RecordRun, ...]") -> "RunList":
-        return RunList(*self.runs, *runs_of(other))
-
-    def __radd__(self, other: tuple[RecordRun, ...]) -> "RunList":
-        return RunList(*other, *self.runs)
+    def __radd__(self, other: object) -> "RunList":
+        return RunList(*runs_of(other), *self.runs) if isinstance(other, tuple) else NotImplemented
 
     def __iter__(self) -> Iterator[RecordRun]:
         return (run for _, run in self.enumerated(0))
@@ -265,7 +302,8 @@ class RunList(SymbolicLength):
     def __getitem__(self, part: slice | int) -> "RunList":
         if not isinstance(part, slice) or part.step is not None:
             raise NotSymbolicError("a log is indexed by something other than a plain slice")
-        low, high = self._from_start(part.start, 0), self._from_start(part.stop, self.size)
+        low = from_start(part.start, 0, self.size)
+        high = from_start(part.stop, self.size, self.size)
         runs = []
         for run in self.runs:
             first, last = max(low, 0), min(high, run.count)
@@ -287,7 +325,9 @@ def _slice_run(run: RecordRun, low: int, high: int) -> RecordRun:
 def _tuple_or_run_list(values: Iterable[object] = ()) -> object:
     """Act like `tuple`, but collect `RecordRun` values into a `RunList`."""
     found = tuple(values)
-    return RunList(*runs_of(found)) if found and isinstance(found[0], RecordRun) else found
+    if found and isinstance(found[0], RecordRun):
+        return RunList(*runs_of(found))
+    return tuple_of_runs(found)
 
 
 def _symbolic_enumerate(values: Iterable[object], start: int = 0) -> object:

@@ -147,6 +147,8 @@ class _Printer:
 
     def _collection(self, value: Any) -> str:  # noqa: ANN401 - of any type
         """Format a dataclass, map, tuple or set. A value that the step never read is "any"."""
+        if isinstance(value, AnySet):
+            return "any"
         if is_dataclass(value):
             return self._record(type(value), _fields_of(value))
         if isinstance(value, Map):
@@ -155,7 +157,7 @@ class _Printer:
             return f"{{{', '.join(pairs)}}}"
         if isinstance(value, tuple | list | frozenset):
             return f"({', '.join(map(self.text, value))})"
-        return "any" if isinstance(value, AnySet) else type(value).__name__
+        return type(value).__name__
 
     def _record(self, kind: type, values: Mapping[str, object]) -> str:
         """Format a dataclass as `Name(field=value, ...)`, or as "any" if no field was read."""

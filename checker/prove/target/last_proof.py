@@ -65,7 +65,7 @@ _FILES = {
             for name in ("branches", "edited_branches", "integers")
         ),
         *(f"checker/prove/engine/{name}.py" for name in ("paths", "solving", "stand_ins")),
-        *(f"checker/prove/engine/{name}.py" for name in ("formulas", "implication")),
+        *(f"checker/prove/engine/{name}.py" for name in ("formulas", "implication", "proxies")),
         *(f"checker/model/target/invariants/{name}.py" for name in ("guarantees", "history")),
         "checker/model/target/invariants/terms.py",
         "checker/model/target/simulator/nodes.py",

@@ -288,7 +288,7 @@ def test_an_error_on_a_feasible_path_is_raised() -> None:
 
     def failing(front: Frontend, dispatch: Dispatch, last: Offset) -> tuple[Frontend, bool]:
         if last >= MILLION:
-            raise ArithmeticError(str(dispatch.count))
+            raise ArithmeticError("too far")
         return REFERENCE.adopt_answer(front, dispatch, last)
 
     model = build_model(

@@ -114,11 +114,16 @@ def seen_by(front: Frontend, range_id: RangeId) -> truth.Seen:
         owed=front.rolling.get(range_id),
         awaited=front.fencing.get(range_id),
         listing=listing_in(front.view, range_id),
-        journal=tuple(each for each in front.journal or () if _may_concern_range(each, range_id)),
+        journal=journal_of(front, range_id),
         is_recovered=range_id not in front.unrecovered,
         is_guessed=range_id in front.guessed,
         is_retired=block is not None and block.state is State.SEALED,
     )
+
+
+def journal_of(front: Frontend, range_id: RangeId) -> tuple[Command, ...]:
+    """Return the commands of a frontend's journal that may concern a range."""
+    return tuple(each for each in front.journal or () if _may_concern_range(each, range_id))
 
 
 def _may_concern_range(command: Command, range_id: RangeId) -> bool:

@@ -20,6 +20,7 @@ from typing import Any, NewType, get_args
 
 from malachi_model.checker.model.target.invariants.guarantees import was_listed, was_topic
 from malachi_model.checker.model.target.invariants.history import History
+from malachi_model.checker.prove.engine.proxies import StandIn
 from malachi_model.checker.prove.target.argument.requests import only_its_role_sends_it
 from malachi_model.checker.prove.target.inputs.arbitrary import (
     a_closing_has_only_answers_to_its_fences,
@@ -36,15 +37,15 @@ from malachi_model.checker.prove.target.inputs.typed import (
     origin_of,
 )
 from malachi_model.checker.prove.target.symbolic.history import Origin
-from malachi_model.checker.prove.target.symbolic.lazy import AnySet, Few, Lazy, is_kept
-from malachi_model.checker.prove.target.symbolic.records import Chunk, Run
+from malachi_model.checker.prove.target.symbolic.lazy import Few, Lazy, is_kept
+from malachi_model.checker.prove.target.symbolic.names import Name
 from malachi_model.checker.support.formulas import Formula, any_of, equal
 from malachi_model.reference.target import messages
 from malachi_model.reference.target.closing import Closing
 from malachi_model.reference.target.values import Membership, Segment, Topic
 from malachi_model.reference.target.vnode import Proposal
 from malachi_model.spec.maps import Map
-from malachi_model.spec.vocabulary import Record, TopicName
+from malachi_model.spec.vocabulary import TopicName
 
 
 def a_segment_was_once_listed(history: History, segment: Segment) -> Formula:
@@ -106,13 +107,9 @@ def require_closure(scene: Scene, may_send: Collection[type] = ()) -> None:
 # For each declared type, the other classes that may represent it during the proof.
 _STAND_INS: dict[type, tuple[type, ...]] = {
     int: (bool, Few),
-    str: (int,),  # the name of a broker
-    bytes: (str, Origin),
-    Record: (Chunk,),
+    str: (Name, int),  # an integer is the name of a broker
+    bytes: (Origin,),
 }
-# For each declared type, a class whose subclasses may all represent it. The proof's names are
-# subclasses of `str`, and `Run` and `AnySet` are its symbolic tuples and sets.
-_BASES_OF_STAND_INS: dict[type, type] = {str: str, tuple: Run, frozenset: AnySet}
 
 
 @cache
@@ -132,7 +129,6 @@ def _member(hint: Hint, kind: type) -> Hint:
             kind is wanted
             or kind in _STAND_INS.get(wanted, ())
             or kind in map(type, listed_values(member))  # as for `Literal["a", "b"]`
-            or issubclass(kind, _BASES_OF_STAND_INS.get(wanted, ()))
         ):
             return member
     return None
@@ -158,6 +154,8 @@ class _Walk:
         member = _member(hint, kind)
         if member is None or (listed_values(member) and value not in listed_values(member)):
             self.scene.uncovered = f"{where} is a {kind.__name__} that its type does not allow"
+        elif isinstance(value, StandIn):
+            return  # its parts come from inputs, which are valid
         elif kind is member and is_record(kind):
             self._visit_record(value, kind)
         elif kind in {tuple, frozenset, Map}:

@@ -94,7 +94,7 @@ def any_of_type(scene: Chooser, hint: Hint, name: str) -> Any:  # noqa: ANN401, 
         return _MAKERS[hint](scene, name)
     if hint in {str, bytes}:
         # An unknown string, which may equal any of the strings in the roles' own tables.
-        return AnyString(scene.integer(name), string_keys())
+        return AnyString(scene.integer(name), string_keys(), hint)
     if isinstance(hint, NewType):
         return any_of_type(scene, hint.__supertype__, name)
     if values := listed_values(hint):

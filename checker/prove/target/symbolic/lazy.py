@@ -13,14 +13,15 @@ The proof runs on symbolic integers, so a comparison with `==` or `<` *branches*
 once with each result. `equal` and `all_of` build a formula instead, which does not branch.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from collections.abc import Set as AbstractSet
 from dataclasses import fields
 from typing import Any, TypeVar
 
 from malachi_model.checker.prove.engine.formulas import integer_if
-from malachi_model.checker.prove.engine.integers import is_symbolic
+from malachi_model.checker.prove.engine.integers import is_asked_by_the_reference, is_symbolic
 from malachi_model.checker.prove.engine.paths import active_draw
+from malachi_model.checker.prove.engine.proxies import StandIn, UnsupportedError
 from malachi_model.checker.support.formulas import Formula, all_of, equal
 from malachi_model.reference.target.values import RequestId
 from malachi_model.spec.values import replace
@@ -74,6 +75,12 @@ class Lazy:
 
     __hash__ = None  # type: ignore[assignment] # it has unknowns
 
+    def __repr__(self) -> str:
+        text = f"any {self.lazy_kind.__name__}"
+        if is_asked_by_the_reference():
+            raise UnsupportedError(f"it needs the text of {text}")
+        return text
+
 
 def _sameness(one: Any, other: Any) -> Formula:  # noqa: ANN401, PLR0911 - one case for each kind
     """Return the formula that two values are equal, without branching where that is possible."""
@@ -92,8 +99,8 @@ def _sameness(one: Any, other: Any) -> Formula:  # noqa: ANN401, PLR0911 - one c
         if type(one) is RequestId:
             return all_of(*map(_sameness, one, other))
         # A symbolic string (`names.AnyString`) is an unknown integer, its `code`.
-        if isinstance(one, str) and hasattr(one, "code"):
-            return equal(one.code, other.code)
+        if isinstance(one, str | bytes) and hasattr(one, "code"):
+            return one.__class__ is other.__class__ and equal(one.code, other.code)
         if is_symbolic(one):
             return equal(one, other)
     return bool(one == other)
@@ -149,8 +156,10 @@ def changed_fields(before: object, after: Any) -> dict[str, Any]:  # noqa: ANN40
     return {each.name: getattr(after, each.name) for each in fields(after.__class__)}
 
 
-class AnySet(AbstractSet[object]):
+class AnySet(StandIn):
     """Any subset of some brokers. Each is put in or left out when a step asks for it."""
+
+    real_type = frozenset
 
     def __init__(
         self, name: str, brokers: tuple[object, ...], others: tuple[AbstractSet[object], ...] = ()
@@ -169,23 +178,23 @@ class AnySet(AbstractSet[object]):
         plain = next((each for each in self.brokers if each == broker), None)
         return plain is not None and either_answer(f"{self.name} has b{plain}")
 
-    def __iter__(self) -> Iterator[object]:
-        """Yield the members, which makes the choice for every broker."""
-        return (broker for broker in self.brokers if broker in self)
+    def real_value(self) -> frozenset[object]:
+        """Return the members, which makes the choice for every broker."""
+        return frozenset(broker for broker in self.brokers if broker in self).union(*self.others)
 
-    def __len__(self) -> int:
-        return sum(1 for _ in self)
-
-    def __or__(self, more: AbstractSet[object]) -> "AnySet":
+    def __or__(self, more: object) -> "AnySet":
         """Return the union without choosing any member. The shared name keeps the choices alike."""
+        if not isinstance(more, set | frozenset):
+            return NotImplemented
         return AnySet(self.name, self.brokers, (*self.others, more))
 
     __ror__ = __or__
 
-    @classmethod
-    def _from_iterable(cls, brokers: Iterable[object]) -> frozenset[object]:  # type: ignore[override] # the result of other operators
-        """Give the other set operators, such as `-`, a plain frozenset as their result."""
-        return frozenset(brokers)
+    def __rsub__(self, whole: object) -> object:
+        """Return a set without these members. Only those that it has are chosen."""
+        if not isinstance(whole, set | frozenset):
+            return NotImplemented
+        return whole - {broker for broker in whole if broker in self}
 
 
 class _Reachable(int):

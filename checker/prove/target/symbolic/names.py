@@ -9,11 +9,11 @@ execution paths, and False on the others.
 """
 
 from collections.abc import Collection
-from functools import total_ordering
 from itertools import permutations
 from typing import Any, NoReturn, cast
 
 from malachi_model.checker.prove.engine.integers import NotSymbolicError
+from malachi_model.checker.prove.engine.proxies import StandIn
 from malachi_model.checker.prove.target.symbolic.lazy import either_answer
 from malachi_model.spec.vocabulary import PolicyName, RangeId, Sequence, TopicName, VnodeId
 
@@ -40,24 +40,36 @@ class Name(str):
         raise NotSymbolicError("it takes a part of a name, which may be any")
 
 
-@total_ordering
-class AnyString:
+class AnyString(StandIn):
     """Any string, as an unknown integer. It can only be compared and hashed."""
 
-    __class__ = str  # type: ignore[assignment] # what isinstance answers by
-
-    def __init__(self, code: int, keys: Collection[object]) -> None:
+    def __init__(self, code: int, keys: Collection[object], real_type: type = str) -> None:
+        self.real_type = real_type
         self.code = code
         self.keys = keys
         """The plain values among which a role may look it up."""
 
     def __eq__(self, other: object) -> bool:
         """Compare the codes, which branches. An integer is the name of a broker."""
-        return isinstance(other, str | bytes | int) and self.code == code_of(other)
+        return isinstance(other, self.real_type | int) and self.code == code_of(other)
 
     def __lt__(self, other: object) -> bool:
-        """Order strings by their codes. An unknown code can lie on either side of any other."""
-        return self.code < code_of(other)
+        """Explore both orders of two different strings, because their codes do not tell it."""
+        if not isinstance(other, self.real_type):
+            self.refuse("its order beside a value of another type")
+        if self == other:
+            return False
+        own, theirs = str(self.code), str(code_of(other))
+        return either_answer(" sorts before ".join(sorted((own, theirs)))) == (own < theirs)
+
+    def __le__(self, other: object) -> bool:
+        return self < other or self == other
+
+    def __gt__(self, other: object) -> bool:
+        return not self <= other
+
+    def __ge__(self, other: object) -> bool:
+        return not self < other
 
     def __hash__(self) -> int:
         """Branch on which of `keys` this equals, and hash like it, so that a lookup finds it.

@@ -19,7 +19,8 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple, Protocol
 
 from malachi_model.checker.prove.engine.integers import NotSymbolicError, is_symbolic
-from malachi_model.checker.prove.engine.stand_ins import SymbolicLength
+from malachi_model.checker.prove.engine.proxies import StandIn
+from malachi_model.checker.prove.engine.stand_ins import SymbolicLength, TupleStandIn, from_start
 from malachi_model.reference.target.values import RequestId
 from malachi_model.spec.vocabulary import Record, SegmentId
 
@@ -51,11 +52,13 @@ class Contents(Protocol):
         """Return any one record of a piece that is not empty, and its place in the piece."""
 
 
-class Chunk:
+class Chunk(StandIn):
     """Stands for all records of a piece in one iteration of a loop.
 
     That is enough for a loop that sums the records' sizes or looks at their key.
     """
+
+    real_type = Record
 
     def __init__(self, contents: Contents, piece: Piece) -> None:
         self._contents, self._piece = contents, piece
@@ -70,15 +73,12 @@ class Chunk:
         return self._contents.size_of(self._piece)
 
 
-class Run(SymbolicLength):
+class Run(SymbolicLength, TupleStandIn):
     """A tuple of any length, as pieces that may be empty. `Records` and `Requests` are such."""
 
     def __init__(self, contents: Contents, *pieces: Piece) -> None:
         self.contents, self.pieces = contents, pieces
         self.size = sum(piece.length for piece in pieces)
-
-    def __bool__(self) -> bool:
-        return self.size > 0
 
     def __add__(self, other: object) -> "Run":
         """Concatenate, and merge adjacent pieces, because each piece costs paths in a slice."""
@@ -109,12 +109,16 @@ class Run(SymbolicLength):
             if len(self.pieces) != 1 or not isinstance(self, Records):
                 raise NotSymbolicError("a log is indexed by something other than a slice")
             source, first, _ = self.pieces[0]
-            return Chunk(self.contents, Piece(source, first + self._from_start(part, 0), 1))
+            place = from_start(part, 0, self.size)
+            if not 0 <= place < self.size:
+                raise IndexError("tuple index out of range")
+            return Chunk(self.contents, Piece(source, first + place, 1))
         if part.step is not None:
             raise NotSymbolicError("a log is sliced with a step")
         if not self.pieces:
             return self
-        low, high = self._from_start(part.start, 0), self._from_start(part.stop, self.size)
+        low = from_start(part.start, 0, self.size)
+        high = from_start(part.stop, self.size, self.size)
         high = high if high >= low else low  # noqa: FURB136 - `max` would branch on equality too
         pieces = []
         for piece in self.pieces:
@@ -124,14 +128,6 @@ class Run(SymbolicLength):
                 pieces.append(Piece(piece.source, piece.first + first, last - first))
             low, high = low - piece.length, high - piece.length
         return type(self)(self.contents, *pieces)
-
-    def __eq__(self, other: object) -> bool:
-        """Allow only the comparison with itself, because the contents of records are unknown."""
-        if other is not self:
-            raise NotSymbolicError("records are compared by their values")
-        return True
-
-    __hash__ = None  # type: ignore[assignment] # it has unknowns
 
 
 class Records(Run):
