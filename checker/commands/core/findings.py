@@ -1,6 +1,6 @@
 """`malachi-model findings`: lists Malachi's bugs, and reproduces their counterexamples."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 import click
@@ -155,8 +155,8 @@ def findings(
     repair it. With --out, it also draws the bug's counterexample as NAME.svg. If NAME is the id of
     a counterexample, such as F6, the command shows its steps and the rules that allow each step.
 
-    The command searches for the counterexamples again, which takes about 10 seconds on two cores.
-    It fails if a result differs from the recorded one.
+    The plain list needs no search. With NAME, --all, --out or --format json, the command searches
+    for the counterexamples again, and fails if a result differs from the recorded one.
     """
     modes = {"--exunit": tests is not None, "--plan": is_plan, "--issue": is_issue}
     forbid_mixing(modes, has_others=any((is_account, are_closed, is_whole, folder)))
@@ -200,12 +200,10 @@ def reproduce_and_show(
     statuses = statuses_of(chosen)
     if form == "text" and not names:
         # The overview needs no search, so the reader has it while the searches run.
-        lines = (*overview_lines(), *all_descriptions()) if is_whole else brief_lines()
-        if fixed and not is_whole:
-            left = [bug for bug in BUGS.values() if bug.name not in fixed.bugs]
-            heading = f"{len(left)} of the {len(BUGS)} known bugs are left, the worst first:"
-            lines = (heading, "", *table_lines(left, "trigger"))
-        say("\n".join((*lines, "")))
+        say("\n".join(listing_lines(fixed, is_whole=is_whole)))
+        if not (is_whole or folder):
+            return Exit.OK
+        say("")
     METER.announce(f"searching the model for {counted(len(chosen), 'known counterexample')}")
     searched = expectations.search_recorded([expectations.expectation_of(each) for each in chosen])
     runs, of_callers = search_with_todays_callers([] if searched.unsearched else statuses)
@@ -230,6 +228,17 @@ def reproduce_and_show(
     show_counterexamples(names, searched, is_whole=is_whole)
     # A bug without a run in the model is only described, so there is nothing to conclude.
     return end_listing(recorded_checklist(items)) if items else Exit.OK
+
+
+def listing_lines(fixed: DeclaredFixes, *, is_whole: bool) -> Iterable[str]:
+    """Return the list of all bugs, or of those that are not fixed."""
+    if is_whole:
+        return *overview_lines(), *all_descriptions()
+    if not fixed:
+        return brief_lines()
+    left = [bug for bug in BUGS.values() if bug.name not in fixed.bugs]
+    heading = f"{len(left)} of the {len(BUGS)} known bugs are left, the worst first:"
+    return heading, "", *table_lines(left, "trigger")
 
 
 def forbid_mixing(modes: Mapping[str, bool], *, has_others: bool) -> None:

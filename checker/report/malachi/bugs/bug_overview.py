@@ -116,7 +116,7 @@ def brief_lines() -> Iterator[str]:
     yield from (fill(names, WIDTH, break_on_hyphens=False), "")
     yield f"One bug, with its line and its fix: malachi-model findings {next(iter(FIRST))}"
     yield "The order of fixes we advise:       malachi-model findings --plan"
-    yield "Every bug, and why these five:      malachi-model findings --all"
+    yield "Every bug, searched for again:      malachi-model findings --all"
 
 
 def overview_lines() -> Iterator[str]:

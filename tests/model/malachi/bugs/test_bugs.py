@@ -120,7 +120,7 @@ def test_the_overview_leads_with_five_bugs_and_has_one_line_for_each_other(golde
     golden("findings", text)
 
 
-def test_the_overview_is_printed_before_the_searches_begin(capsys, monkeypatch):
+def test_the_list_needs_no_search_and_all_prints_it_before_the_searches(capsys, monkeypatch):
     printed = []
 
     def search_recorded(_):
@@ -132,16 +132,16 @@ def test_the_overview_is_printed_before_the_searches_begin(capsys, monkeypatch):
     monkeypatch.setattr(command, "play_model_runs", lambda _: ({}, []))
 
     assert run(["findings"]) == 0
-    assert set(BUGS) <= set(re.findall(r"[a-z-]+", printed[0]))
+    assert set(BUGS) <= set(re.findall(r"[a-z-]+", capsys.readouterr().out))
+    assert not printed
     assert run(["findings", "--all"]) == 0
-    assert "1. expired-range" in printed[1]
+    assert "1. expired-range" in printed[0]
 
 
 def test_a_bare_findings_fits_one_screen(golden):
     lines = "\n".join(brief_lines()).splitlines()
-    lines_of_the_searches = 3
 
-    assert len(lines) + lines_of_the_searches <= 24
+    assert len(lines) <= 24
     assert max(map(len, lines)) <= 100
     golden("findings", lines)
 
@@ -269,7 +269,7 @@ def test_the_last_line_says_how_counterexamples_relate_to_bugs(capsys, monkeypat
         findings_selection, "COUNTEREXAMPLES", [command.counterexample_named("F14")]
     )
 
-    assert run(["findings"]) == 0
+    assert run(["findings", "--all"]) == 0
 
     last = capsys.readouterr().out.splitlines()[-1]
     assert "shows a bug" in last
