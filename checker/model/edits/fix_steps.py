@@ -16,6 +16,7 @@ from malachi_model.checker.model.malachi.fixes.fix_check import (
     script_named,
 )
 from malachi_model.checker.model.malachi.fixes.fix_results import FixResult, Harm, name_of, recorded
+from malachi_model.checker.model.malachi.random.shrinking import script_of
 from malachi_model.checker.model.malachi.scopes.naming import name_of_run
 from malachi_model.checker.search.report import collector_paused
 from malachi_model.checker.versions.definitions import form_of, hash_of_text, parse_stripped
@@ -74,6 +75,10 @@ def replay_step(step: FixStep, result: FixResult, stored_runs: Sequence[str]) ->
         comparison.try_script(script_named(name))
         if comparison.worse:
             found.setdefault(comparison.worse.pop().harm, name)
+    # The step's own comparison had only the prefixes of the runs that were recorded by then.
+    comparison.try_prefixes(name for name in stored_runs if name not in recorded().harmful_runs)
+    for run in comparison.worse:
+        found.setdefault(run.harm, name_of_run(script_of(run.player), ()))
     harms = {harm: found[harm] for harm in Harm if harm in found}
     worse_runs = max(result.worse_runs, len(harms))
     return replace(

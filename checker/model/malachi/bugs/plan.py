@@ -119,6 +119,11 @@ class FixStep:
         earlier = bugs_closed_by(self.before)
         return tuple(name for name in bugs_closed_by(self.after) if name not in earlier)
 
+    @property
+    def fixed(self) -> tuple[str, ...]:
+        """The entries of the setting `fixed` that stand for this step and all earlier ones."""
+        return tuple(bug for step in FIX_ORDER[: self.number] for bug in step.closes)
+
 
 def _fix_steps() -> Iterator[FixStep]:
     before = frozenset[str]()

@@ -166,8 +166,11 @@ class DeclaredFixes:
         """Return a sentence on the next step of the advised order."""
         if (step := next_step(self.bugs)) is None:
             return "Every step of our order of fixes is done."
-        bug = next(name for name in step.closes if name not in self.bugs)
-        return f"Step {step.number} of our order fixes {bug}: `malachi-model findings {bug}`."
+        bugs = listed([name for name in step.closes if name not in self.bugs])
+        return (
+            f"Step {step.number} of our order fixes {bugs}."
+            " `malachi-model findings --plan` has its changes, and its line of `fixed`."
+        )
 
 
 NO_FIXES = DeclaredFixes()

@@ -2,6 +2,7 @@
 and each protocol bug.
 """
 
+import json
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from textwrap import fill
@@ -340,6 +341,7 @@ def plan_lines() -> Iterator[str]:
                 yield from ("", f"{step.number}. {name}", *fact_lines(_facts_of_fix(BUGS[name])))
         if result := recorded().results.get(step.after):
             yield from fact_lines({"What we tried": trials_in_words(result)})
+        yield from fact_lines({"Then declare": f"fixed = {json.dumps(step.fixed)}"})
     left = ", ".join(each.name for each in BUGS.values() if each.unrepaired)
     yield from (
         "",

@@ -179,6 +179,18 @@ def test_a_step_that_does_harm_is_recorded_with_a_run_that_shows_it(monkeypatch)
     assert fix_steps.replay_step(step, result, ()) == result
 
 
+@pytest.mark.slow
+def test_a_run_that_another_step_has_just_found_is_tried_with_its_prefixes(monkeypatch):
+    """Before the fix of late-removal, that of first-source makes a prefix of a stored run worse."""
+    in_order = step_of(BUGS["first-source"])
+    too_early = replace(in_order, before=step_of(BUGS["late-removal"]).before)
+    moves = [run for run in HARMFUL_RUNS if "replaces b3 by b2" in run]
+    monkeypatch.setattr(fix_steps, "recorded", lambda: recorded()._replace(harmful_runs=()))
+
+    assert fix_steps.replay_step(too_early, RESULTS[in_order.after], moves).harms
+    assert not fix_steps.replay_step(in_order, RESULTS[in_order.after], moves).harms
+
+
 def test_a_worse_run_is_followed_to_the_step_that_ends_its_harm():
     """A late binding is applied anyway, but today a replayed command hides that for a while."""
     step = step_of(BUGS["stale-replay"])
