@@ -13,7 +13,7 @@ from malachi_model.checker.support.checkouts import INSTALLED, ignored_edited_fi
 from malachi_model.checker.support.exits import PROGRAM, CommandError, Exit, worst
 from malachi_model.checker.support.output import complain, flush_streams
 from malachi_model.checker.support.processes import REQUEST
-from malachi_model.checker.support.report_files import ReportFiles
+from malachi_model.checker.support.report_files import ReportFiles, configuration_with_fixes
 
 STRIPS_DOCSTRINGS = 2
 """The optimisation level at which Python removes docstrings. The invariants need theirs."""
@@ -112,12 +112,14 @@ OF_ANY_CHECKOUT = frozenset({"compare", "schema"})
 
 `compare` loads the checkout's own rules, and `schema` uses none.
 """
+WITHOUT_FIXES = frozenset({"cluster", "compare", "explore", "prove", "run", "simulate"})
+"""The commands that run Malachi's protocol, but do not apply the setting `fixed`."""
 
 INTRODUCTION = """The model-checked reference of Malachi.Broker, the frontend of the Malachi log.
 
 \b
 Check its invariants, read its specification, or test your implementation:
-  malachi-model check --protocol documented --junit report.xml
+  malachi-model check --junit report.xml
   malachi-model explain record_seal
   malachi-model conform init --lang python my-frontend
 
@@ -158,8 +160,11 @@ and the redesign, `target`. Each command has its own --help.
     help="List every command and exit.",
 )
 def cli() -> None:
-    """Refuse to run in a checkout whose edits this program would ignore."""
-    is_free = click.get_current_context().invoked_subcommand in OF_ANY_CHECKOUT
+    """Refuse to run in a checkout whose edits it would ignore, and mention ignored fixes."""
+    command = click.get_current_context().invoked_subcommand
+    if command in WITHOUT_FIXES and (path := configuration_with_fixes()):
+        complain(f"{command} leaves out the setting `fixed` of {path}; `check` applies it")
+    is_free = command in OF_ANY_CHECKOUT
     if not is_free and (edit := ignored_edited_file()):
         raise CommandError(
             f"{edit} is not what would run: this command is installed from {INSTALLED}."

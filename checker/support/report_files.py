@@ -21,8 +21,28 @@ REPORTS = {
 BEGINNING = 1_000
 UNFINISHED = "the command has not finished, or was killed"
 CONFIGURATION = Path("malachi-conform.toml")
+LONGEST_CONFIGURATION = 1 << 20
+FIXED = re.compile(rb"""(?m)^[ \t"']*fixed[ \t"']*=""")
 SETTING = re.compile(r"""(?m)^[ \t"']*(\w+)[ \t"']*[=:][ \t\["']*([^"'\r\n\0]+)""")
 """Matches a key and its text in a configuration file, even if that file is not valid TOML."""
+
+
+def default_configuration() -> Path | None:
+    """Return the configuration in this folder, or else the nearest above it in its Git repository.
+
+    A configuration names code to run, so none is taken from outside the repository.
+    """
+    if CONFIGURATION.exists():
+        return CONFIGURATION
+    with suppress(OSError):  # the folder was deleted, or one above it cannot be searched
+        nearest = None
+        for depth in range(len(Path.cwd().parts)):
+            folder = Path("../" * depth)
+            if nearest is None and (folder / CONFIGURATION).exists():
+                nearest = folder / CONFIGURATION
+            if (folder / ".git").exists():
+                return nearest
+    return None
 
 
 class ReportFiles:
@@ -95,6 +115,12 @@ def _is_report(option: str, path: Path) -> bool:
     return re.match(REPORTS[option], _beginning_of(path)) is not None
 
 
+def configuration_with_fixes() -> Path | None:
+    """Return the default configuration if it sets `fixed`, without running its files."""
+    path = default_configuration()
+    return path if path and FIXED.search(_beginning_of(path, LONGEST_CONFIGURATION)) else None
+
+
 def _configured_reports(arguments: Sequence[str]) -> Iterator[tuple[str, Path]]:
     """Yield each existing report that the configuration of `conform run` names, with its option."""
     from malachi_model.checker.support import inputs  # noqa: PLC0415 - slow to import
@@ -102,7 +128,8 @@ def _configured_reports(arguments: Sequence[str]) -> Iterator[tuple[str, Path]]:
     given = {word.partition("=")[0] for word in arguments}
     if given & {"--role", "--program"}:
         return  # The test of a role reads no configuration.
-    configuration = dict(_named_files(arguments, ["--config"])).get("--config", CONFIGURATION)
+    named = dict(_named_files(arguments, ["--config"])).get("--config")
+    configuration = named or default_configuration() or CONFIGURATION
     if not _beginning_of(configuration):
         return  # A pipe can be read only once.
     try:

@@ -23,7 +23,7 @@ from malachi_model.checker.conform.frontend.selection import (
 )
 from malachi_model.checker.model.malachi.fixes.declared_fixes import NO_FIXES
 from malachi_model.checker.support.exits import Exit, unknown_name
-from malachi_model.checker.support.report_files import CONFIGURATION
+from malachi_model.checker.support.report_files import default_configuration
 from malachi_model.checker.support.verdicts import (
     Untested,
 )
@@ -59,7 +59,7 @@ def with_configured_options(given: dict[str, Any]) -> dict[str, Any]:
 
     `config` is the file that applies, and `folder` is the working directory of its program.
     """
-    path = given["config"] or (CONFIGURATION if CONFIGURATION.exists() else None)
+    path = given["config"] or default_configuration()
     merged = {**given, "config": path, "folder": None, "fixed": NO_FIXES, "configured": frozenset()}
     if path is None:
         return merged

@@ -13,7 +13,6 @@ fails that today misses a record in silence. A cost is only reported, unless a m
 it in a run in which our fix does not.
 """
 
-import re
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
@@ -41,6 +40,7 @@ from malachi_model.checker.model.malachi.fixes.fix_options import options_of
 from malachi_model.checker.model.malachi.fixes.fix_results import UNSAFE, Harm
 from malachi_model.checker.model.malachi.fixes.paired_runs import Damage, HarmPlayer, harms_of
 from malachi_model.checker.model.malachi.fixes.paired_search import prefixes_of
+from malachi_model.checker.model.malachi.fixes.varied_cases import after_a_split, variations_of
 from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
 from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.malachi.random.paths import script_of_tasks
@@ -104,7 +104,16 @@ class FixTrial(Comparison):
     def try_case_after_a_split(self, case: str) -> None:
         """Play a case in a range that has a parent and a sibling, which a fix may overlook."""
         for run in prefixes_of(script_named(CASES[case]), self.after):
-            self.try_script(_after_a_split(run))
+            self.try_script(after_a_split(run))
+
+    def try_variations(self, case: str) -> None:
+        """Play a case with further acts. Harm that our own fix does there too is not counted."""
+        for run in dict.fromkeys(variations_of(script_named(CASES[case]), self.after)):
+            player = HarmPlayer(run, self.after).play_script()
+            if self.added_to(player):
+                self.compare(player)
+            if self.counterexample:
+                return
 
     def try_scope(self, script: Script, faults: int) -> None:
         """Search a scope, and judge a run to each of its violations."""
@@ -194,22 +203,6 @@ class FixTrial(Comparison):
         shrinker = PathShrinker(new_player(found.run).play_script(), new_player, still_fails)
         run = script_of(shrinker.shrink())
         return found._replace(run=run) if still_fails(new_player(run).play_script()) else found
-
-
-def _after_a_split(run: Script) -> Script:
-    """Return a run that begins with a split, and has the lower half r1 in the place of r0."""
-    refreshes = [f"{name} refreshes its view" for name in run.setup.frontends]
-    highest_key = 2**run.bits - 1
-    acts = ["f1 splits r0", *refreshes, f"f1 produces sibling{highest_key}", *refreshes]
-    steps = [f"{number}: {act} at once" for number, act in enumerate(acts, 1)]
-
-    def renamed(found: re.Match[str]) -> str:
-        return "r1" if found[0] == "r0" else f"r{int(found[1]) + 2}"
-
-    for step in run.steps:
-        renumbered = re.sub(r"^\d+", lambda task: str(int(task[0]) + len(acts)), step)
-        steps.append(re.sub(r"\br(\d+)\b", renamed, renumbered))
-    return replace(run, steps=tuple(steps))
 
 
 def bugs_met_in(run: Script, rules: Rules) -> frozenset[str]:

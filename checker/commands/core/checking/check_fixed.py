@@ -110,6 +110,9 @@ class FixedCheck:
             name = "the script" if scope.is_one_run else scope.name
             yield Part(Passed(name, 1, "scope"), partial(_try_scope, scope))
         if self.is_whole and self.fixed.own:
+            for case in (case for fix in self.fixed.own for case in cases_of(fix.bug)):
+                item = Passed(f"the case {case} with further acts", 1, "varied case")
+                yield Part(item, partial(FixTrial.try_variations, case=case))
             guide = partial(_try_guided_runs, self.seeds.stop)
             yield Part(Passed("the guided runs", GUIDED_RUNS, "guided run"), guide)
 
@@ -304,4 +307,6 @@ def _junit_report(conclusion: Conclusion, suite: str, text: str) -> str:
             tests.append(ci_formats.Case(item.name, suite, [failure]))
         elif isinstance(item, Passed):
             tests.append(ci_formats.Case(item.name, suite))
+        else:
+            tests.append(ci_formats.Case(item.name, suite, skipped=item.reason))
     return ci_formats.junit_report(conclusion, {suite: tests})

@@ -25,7 +25,7 @@ from malachi_model.checker.support.checkouts import FOLDERS, INSTALLED
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.output import complain, say
 from malachi_model.checker.support.processes import STARTED
-from malachi_model.checker.support.report_files import CONFIGURATION
+from malachi_model.checker.support.report_files import default_configuration
 
 PLAIN_OPTIONS = {
     *("level", "protocol", "first_seed", "workers"),
@@ -113,7 +113,7 @@ def _is_plain_command() -> bool:
         and Path(sys.argv[0]).name in {"malachi-model", "__main__.py"}
         and not context.params["names"]
         and all(source is ParameterSource.DEFAULT for source in others)
-        and not os.path.lexists(CONFIGURATION)
+        and default_configuration() is None
         and os.environ.get("MALACHI_MODEL_NO_CACHE", "") in {"", "0"}
         and os.environ.get("GITHUB_ACTIONS") != "true"  # its annotations are no plain text
     )

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 import click
 
 from malachi_model.checker.commands.options import FILE
-from malachi_model.checker.support.report_files import CONFIGURATION
+from malachi_model.checker.support.report_files import CONFIGURATION, default_configuration
 
 if TYPE_CHECKING:
     from malachi_model.checker.model.malachi.fixes.declared_fixes import DeclaredFixes
@@ -22,9 +22,10 @@ config_option = click.option(
 
 def configured_fixes(config: Path | None) -> "DeclaredFixes | None":
     """Return the fixes in the named or the default configuration. Raises CommandError."""
-    if config is None and not CONFIGURATION.exists():
+    path = config or default_configuration()
+    if path is None:
         return None
     from malachi_model.checker.conform.frontend.runner.configuration import read_configuration  # noqa: PLC0415 - slow to import
 
     # The whole file is checked, so that a mistyped key cannot mean that nothing is fixed.
-    return read_configuration(config or CONFIGURATION).get("fixed") or None
+    return read_configuration(path).get("fixed") or None

@@ -7,6 +7,7 @@ Their file looks like `local_fixes.py`, but each function has the name of the ru
 """
 
 import inspect
+import sys
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, fields
@@ -240,7 +241,12 @@ def _rules_in(file: Path, bug: Bug) -> dict[str, Function]:
     for name, value in vars(module).items():
         if name.startswith("_") or inspect.isclass(value) or not callable(value):
             continue
-        if getattr(getattr(value, "func", value), "__module__", None) != module.__name__:
+        origin = getattr(getattr(value, "func", value), "__module__", None)
+        if origin != module.__name__:
+            if name in RULE_NAMES and file.with_name(f"{origin}.py").exists():
+                raise CommandError(
+                    f"{file} only imports {name}: define that rule there, and call {origin}.{name}"
+                )
             continue  # the file has only imported it
         if name not in RULE_NAMES:
             # A mistyped rule must not pass for a helper.
@@ -265,6 +271,9 @@ class _GuardedSource(Source, RuleLoader):  # type: ignore[misc]  # the stubs of 
 
 def _load(file: Path) -> ModuleType:
     """Run a file. Under this module name, its functions are supervised like our own rules."""
+    folder = str(file.absolute().parent)
+    if folder not in sys.path:
+        sys.path.append(folder)  # last, so that a neighbour of the file hides no installed module
     try:
         source = _GuardedSource(OWN_RULES + file.stem, file, read_text(file))
         return source.load(is_importable=True)  # `dataclass` looks the module up
