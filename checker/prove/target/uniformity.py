@@ -17,6 +17,7 @@ tuple with one result for each element. Fields are recognised by their names alo
 
 import ast
 from collections.abc import Iterator
+from collections.abc import Set as AbstractSet
 from copy import copy
 from functools import cache
 from typing import NamedTuple
@@ -56,6 +57,24 @@ def _fields_of(*collections: type) -> set[str]:
     return found
 
 
+class BoundedInputs(NamedTuple):
+    """The names of the fields whose values a proof limits."""
+
+    sampled: AbstractSet[str]
+    """Those for which it has only sample values."""
+    tuples: AbstractSet[str]
+    sets: AbstractSet[str]
+    maps: AbstractSet[str]
+
+    def is_collection(self, name: str) -> bool:
+        """Whether some class of the protocol has a tuple, set or map in a field of this name."""
+        return name in self.tuples or name in self.sets or name in self.maps
+
+
+def _inputs_of_target() -> BoundedInputs:
+    return BoundedInputs(SAMPLED, _fields_of(tuple), _fields_of(frozenset), _fields_of(Map))
+
+
 class BoundedPart(NamedTuple):
     """A unit of code that a maintainer has to accept, and the first bounded use in it."""
 
@@ -65,7 +84,9 @@ class BoundedPart(NamedTuple):
     """What the use is, such as "a loop"."""
 
 
-def bounded_parts(definition: ast.AST) -> Iterator[BoundedPart]:
+def bounded_parts(
+    definition: ast.AST, inputs: BoundedInputs | None = None
+) -> Iterator[BoundedPart]:
     """Yield each unit of a definition that has a bounded use, with that use's line and reason.
 
     The unit is the whole function or constant. If a function ends with a `match`, each case is a
@@ -83,33 +104,39 @@ def bounded_parts(definition: ast.AST) -> Iterator[BoundedPart]:
         case _:
             return
     for part in parts:
-        if use := next(bounded_uses(part), None):
+        if use := next(bounded_uses(part, inputs), None):
             yield BoundedPart(part, *use)
 
 
-def bounded_uses(node: ast.AST) -> Iterator[tuple[int, str]]:
+def bounded_uses(node: ast.AST, inputs: BoundedInputs | None = None) -> Iterator[tuple[int, str]]:
     """Yield the line and the reason of each loop or expression that depends on the bounds.
 
     Each expression of a statement yields only its first reason. A loop is not searched any further.
+    By default, the inputs are those of the target's proof.
     """
+    inputs = inputs or _inputs_of_target()
     if isinstance(node, ast.For | ast.While):
         yield node.lineno, "a loop"
         return
     for part in ast.iter_child_nodes(node):
         if isinstance(part, _BLOCKS):
-            yield from bounded_uses(part)
-        elif isinstance(part, ast.expr | ast.pattern) and (reason := next(_reasons(part), None)):
+            yield from bounded_uses(part, inputs)
+        elif isinstance(part, ast.expr | ast.pattern) and (
+            reason := next(_reasons(part, inputs), None)
+        ):
             yield part.lineno, reason
 
 
-def _reasons(node: ast.AST) -> Iterator[str]:
+def _reasons(node: ast.AST, inputs: BoundedInputs) -> Iterator[str]:
     """Yield a description of each bounded use in an expression, outermost first."""
     match node:
-        case ast.Attribute(attr=name) | ast.Name(name) if name in SAMPLED or (
-            isinstance(node, ast.Attribute) and _is_collection(name)
+        case ast.Attribute(attr=name) | ast.Name(name) if name in inputs.sampled or (
+            isinstance(node, ast.Attribute) and inputs.is_collection(name)
         ):
             yield f"a use of `{name}`"
-        case ast.keyword(arg=str(name)) if _is_collection(name) and not _keyed_parts(node.value):
+        case ast.keyword(arg=str(name)) if inputs.is_collection(name) and not _keyed_parts(
+            node.value, inputs
+        ):
             yield f"a new value of `{name}`"
         case ast.comprehension():
             yield "a comprehension"
@@ -121,16 +148,15 @@ def _reasons(node: ast.AST) -> Iterator[str]:
             yield f"a call of `{name}`"
         case _:
             # In the two harmless forms, skip the collection itself and search only the rest.
-            for part in _keyed_parts(node) or _mapped_parts(node) or ast.iter_child_nodes(node):
-                yield from _reasons(part)
+            for part in (
+                _keyed_parts(node, inputs)
+                or _mapped_parts(node, inputs)
+                or ast.iter_child_nodes(node)
+            ):
+                yield from _reasons(part, inputs)
 
 
-def _is_collection(name: str) -> bool:
-    """Whether some class of the protocol has a tuple, set or map in a field of this name."""
-    return name in _fields_of(tuple, frozenset, Map)
-
-
-def _keyed_parts(node: ast.AST) -> list[ast.expr]:
+def _keyed_parts(node: ast.AST, inputs: BoundedInputs) -> list[ast.expr]:
     """If a node accesses a map field by key, return its other subexpressions, and else nothing.
 
     For `store.copies.get(key)`, these are `store` and `key`.
@@ -144,10 +170,10 @@ def _keyed_parts(node: ast.AST) -> list[ast.expr]:
             parts = [owner, key]
         case _:
             return []
-    return parts if name in _fields_of(Map) - SAMPLED else []
+    return parts if name in inputs.maps - inputs.sampled else []
 
 
-def _mapped_parts(node: ast.AST) -> list[ast.expr]:
+def _mapped_parts(node: ast.AST, inputs: BoundedInputs) -> list[ast.expr]:
     """If a node treats all elements alike, return its other subexpressions, and else nothing.
 
     The forms are `tuple(f(x) for x in owner.field)`, which gives `f(x)` and `owner`, and
@@ -156,10 +182,10 @@ def _mapped_parts(node: ast.AST) -> list[ast.expr]:
     match node:
         case ast.Call(ast.Name("tuple"), [ast.GeneratorExp(result, [loop])]) if not loop.ifs:
             collection = loop.iter
-            if isinstance(collection, ast.Attribute) and collection.attr not in SAMPLED:
+            if isinstance(collection, ast.Attribute) and collection.attr not in inputs.sampled:
                 return [result, collection.value]
             return [result, collection]
         case ast.Call(ast.Name("sorted"), [ast.Attribute(owner, name)], []):
-            return [owner] if name in _fields_of(frozenset) - SAMPLED else []
+            return [owner] if name in inputs.sets - inputs.sampled else []
         case _:
             return []
