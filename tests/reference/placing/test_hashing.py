@@ -1,6 +1,7 @@
 """The portable hash against rows recorded from Erlang itself."""
 
 import json
+import re
 from pathlib import Path
 from typing import Any
 
@@ -8,7 +9,16 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from malachi_model.reference.hashing import PLAIN_SIZE, Atom, EmptyList, Term, phash2, position_of
+from malachi_model.reference.hashing import (
+    PLAIN_SIZE,
+    Atom,
+    EmptyList,
+    Term,
+    phash2,
+    position_of,
+    rank_of,
+)
+from malachi_model.reference.vnodes import route, sharded
 
 VECTORS = Path(__file__).parents[2] / "data" / "vectors" / "phash2.jsonl"
 HASH_RANGE = 1 << 32
@@ -45,6 +55,22 @@ def test_every_recorded_term_hashes_as_erlang_hashes_it() -> None:
     wrong = [row for row in recorded if phash2(term_of(row["term"]), row["size"]) != row["phash2"]]
 
     assert (len(recorded), wrong) == (2000, [])
+
+
+def test_the_vectors_of_the_chapter_are_what_each_use_of_the_hash_gives() -> None:
+    """[PLC-21] A porter has only these to check the inputs of the hash."""
+    chapter = (Path(__file__).parents[3] / "spec" / "placing.md").read_text("utf-8")
+    keys = re.findall(r'phash2\((nil|".*"), 2 \*\* 32\)` is (\d+)', chapter)
+    ranks = re.findall(r'phash2\({{{"(\w+)", (\d+)}, (\d+)}, :(\S+)}, .*` is (\d+)', chapter)
+
+    assert (len(keys), len(ranks)) == (4, 2)
+    for written, number in keys:
+        key = None if written == "nil" else written.strip('"').encode()
+        assert position_of(key, HASH_RANGE) == int(number)
+    for topic, range_number, segment_number, broker, rank in ranks:
+        assert rank_of(((topic, int(range_number)), int(segment_number)), broker) == int(rank)
+    token = int(dict(keys)['"orders"'])
+    assert route(sharded([("below", token - 1), ("at", token)]), "orders") == "at"
 
 
 @given(st.binary(max_size=40), st.integers(1, HASH_RANGE))

@@ -1,0 +1,36 @@
+// Mistakes that show only on inputs of real size or shape, in the form of changes.js.
+// The fifth item names walks that catch the mistake. Their author wrote these, so this is no blind trial.
+"use strict";
+module.exports = {
+  W01: ["a page with records hides a failed read", "broker", 'if (page.tag === "error") return page;\n      if (page.value?.length) {', 'if (page.tag === "error" && !records.length) return page;\n      if (page.value?.length) {', "failed-reads-1"],
+  W02: ["a history with records hides a failed read", "broker", 'if (page.tag !== "ok") return page;', 'if (page.tag !== "ok") return all.length ? ok(all) : page;', "failed-reads-1"],
+  W03: ["the lowest awaited range is found as text", "broker", "return this.sortedLanes().find(", "return this.sortedLanes().sort((a, b) => cmp(key(a.id), key(b.id))).find(", "ranges-[12]"],
+  W04: ["an awaited topic is matched by prefix", "broker", "l.id[0] === topic", "l.id[0].startsWith(topic)", "rolls-*"],
+  W05: ["bound topics are sorted by locale", "broker", ".sort(byText)", ".sort((a, b) => a.localeCompare(b))", "topics-1"],
+  W06: ["policies are matched without case", "broker", "t.policy === policy", "t.policy?.toLowerCase() === policy.toLowerCase()", "names-*"],
+  W07: ["racks are in the order of an object's keys", "placement", "[...groups.values()]", "Object.values(Object.fromEntries([...groups].map(([k, v]) => [k ?? '?', v])))", "racks-*"],
+  W08: ["an empty rack counts as none", "placement", "?.get(by));", "?.get(by) || undefined);", "racks-*"],
+  W09: ["tied brokers are in ascending order", "placement", "byText(b, a)", "byText(a, b)", "racks-*"],
+  W10: ["an atom is hashed as UTF-8", "hash", "ch.codePointAt(0) < 256", "ch.codePointAt(0) < 128", "racks-*"],
+  W11: ["a token that equals the hash is passed over", "metadata", "token >= hash", "token > hash", "topics-2"],
+  W12: ["the ring does not wrap around", "metadata", "?? this.ring[0]", "?? this.ring.at(-1)", "topics-2"],
+  W13: ["unreachable vnodes are searched as one text", "broker", "unreachable.includes(name)", "unreachable.join().includes(name)", "topics-2"],
+  W14: ["the middle of a block is found by a shift", "metadata", "(r.key_start + r.key_end) / 2", "r.key_start ? (r.key_start + r.key_end) >>> 1 : r.key_end / 2", "ranges-4"],
+  W15: ["segments are sorted as text", "metadata", "cmp(a.start_offset, b.start_offset) || a.id[1] - b.id[1]", "cmp(key(a.id), key(b.id))", "segments-1"],
+  W16: ["segments are found by the prefix of their id", "metadata", "same(s.range_id, range)", "String(s.id).startsWith(String(range))", "lineage-1"],
+  W17: ["a topic's name may end in a line feed", "metadata", "+$/.test", "+\\n?$/.test", "names-8"],
+  W18: ["an awaited fence of time 0 counts as none", "broker", "l.fence && now", "l.fence?.sent_at && now", "rolls-[1-4]"],
+  W19: ["a negative time counts as unsent", "broker", "roll.fence_sent_at === null", "(roll.fence_sent_at ?? -1) < 0", "rolls-2?"],
+  W20: ["a refusal with the end 0 keeps the counter", "broker", "{ next: end, guess: false }", "{ next: end || lane.next, guess: false }", "rolls-[1-4]"],
+  W21: ["a late refusal compares segment ids as text", "broker", "lane.head.id[1] > segment[1]", "lane.head.id > segment", "rolls-[5-8]"],
+  W22: ["a sealed length is computed in floats", "broker", "length: add(end, -start)", "length: Number(end) - Number(start)", "rolls-2?"],
+  W23: ["violations are counted in a plain object", "broker", "(counts.get(topic) ?? 0) + 1", "topic in {} ? 0 : (counts.get(topic) ?? 0) + 1", "names-*"],
+  W24: ["a history has one page of each source", "broker", "cursor = page.value.cursor;", "cursor = page.value.records.length < 1000 ? page.value.cursor : [page.value.cursor[0] + 1, 0];", "segments-2"],
+  W25: ["a lane's key joins topic and number", "broker", "  lane(id) {", '  lane(id) {\n    const key = (range) => range.join("");', "ranges-2"],
+  W26: ["a deleted topic takes its namesakes along", "metadata", "if (r.id[0] === topic) m.ranges.delete(k)", "if (r.id[0].startsWith(topic)) m.ranges.delete(k)", "names-*"],
+  // Wrong inputs of a hash.
+  H1: ["a broker is hashed as a binary", "placement", "Symbol.for(broker)", "broker"],
+  H2: ["the ring has 2^27 values", "metadata", "phash2(topic, 2 ** 32)", "phash2(topic)"],
+  H3: ["a missing key is hashed as an empty one", "hash", 'key ?? Symbol.for("nil")', 'key ?? ""'],
+  H4: ["a key's hash is cut to 27 bits", "hash", 'Symbol.for("nil"), size)', 'Symbol.for("nil")) % size'],
+};
