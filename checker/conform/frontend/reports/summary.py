@@ -27,7 +27,7 @@ from malachi_model.checker.conform.frontend.checking.mismatches import (
 )
 from malachi_model.checker.conform.frontend.runner import known_failures
 from malachi_model.checker.conform.frontend.runner.diagnosis import find_shared_defects
-from malachi_model.checker.conform.frontend.runner.hashes import could_explain
+from malachi_model.checker.conform.frontend.runner.hashes import causes_of_hashes
 from malachi_model.checker.conform.frontend.runner.known_failures import (
     CheckedResult,
     Mistakes,
@@ -364,13 +364,7 @@ class Summary:
     def shared_defects(self) -> Mistakes:
         """A map from failure causes to defects that explain them, found by replaying the runs."""
         level = next(each for each in LEVELS if each == self.level)
-        mismatches = [failure.mismatch for each in self.weighed for failure in each.result.failures]
-        hashed = {
-            mismatch.key: defect
-            for defect in self.hashes
-            for mismatch in mismatches
-            if could_explain(defect, mismatch)
-        }
+        hashed = causes_of_hashes(self.hashes, [each.result for each in self.weighed])
         return {**find_shared_defects((each.result for each in self.weighed), level), **hashed}
 
     @cached_property

@@ -1,35 +1,38 @@
-"""Detects a frontend under test that declares Erlang's `phash2` as its hash, but uses another.
+"""Detects a frontend that declares Erlang's `phash2`, but has another hash or gives it other input.
 
-It fails most scenarios, in many calls. The report shows that as one cause with one fix.
+It fails many scenarios, in many calls. The report shows that as one cause with one fix.
+
+Each use of the hash has a short probe, and a control in which the hash decides nothing, such as the
+same calls with only one broker. A frontend is blamed if it fails the probe and passes the control.
 """
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch
-from malachi_model.checker.conform.frontend.checking.steps import (
-    BrokerCall,
-    Step,
-    foreign_step,
-)
-from malachi_model.checker.conform.frontend.runner.known_failures import SharedDefect
+from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, Step, foreign_step
+from malachi_model.checker.conform.frontend.runner.known_failures import Mistakes, SharedDefect
 from malachi_model.checker.conform.frontend.runner.suite_run import Bench, ScenarioResult
 from malachi_model.checker.conform.frontend.scenarios import probes
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
+from malachi_model.checker.conform.real_values import BYTES
 from malachi_model.checker.conform.transport.messages import Level
 from malachi_model.checker.model.malachi.calls.environment import new_backend
+from malachi_model.checker.support.values import grouped
+from malachi_model.spec import vocabulary
 from malachi_model.spec.commands import CreateTopic, SplitRange
-from malachi_model.spec.vocabulary import RangeId, Record, TopicName
+from malachi_model.spec.vocabulary import RangeId, Record, TopicName, VnodeId
 
 CURE = (
-    'Declare `"{name}": "oracle"` among the capabilities of its welcome and answer the call'
-    " `{call}` (docs/guides/test-a-frontend.md); or port `phash2` from reference/hashing.py."
+    "Compare its hash with the test vectors of `malachi-model spec PLC-21`. Is another hash meant?"
+    ' Declare `"{name}": "oracle"` among the capabilities of its welcome and answer the call'
+    " `{call}` (docs/guides/test-a-frontend.md)."
 )
 PLACEMENT = SharedDefect(
     "placement",
     "It does not rank brokers by Erlang's phash2, which the adapter claims",
-    "PLC-6",
+    "PLC-5",
     CURE.format(name="placement", call="rank"),
 )
 POSITION = SharedDefect(
@@ -38,79 +41,104 @@ POSITION = SharedDefect(
     "PRD-2",
     CURE.format(name="position", call="position"),
 )
-PLACES = {
-    PLACEMENT: re.compile(r"\b(primary|replica_set)\b"),
-    POSITION: re.compile(r"\b(range_id|placements|records)\b|^effect$"),
-}
-"""For each kind of wrong hash, a pattern that matches the fields that it makes wrong.
+RING = SharedDefect(
+    "ring",
+    "It does not find a topic's vnode by Erlang's phash2, which the adapter claims",
+    "RNG-30",
+    POSITION.cure,
+)
+REPLICAS = re.compile(r"\b(primary|replica_set)\b")
+BY_KEY = frozenset({"produce", "produce_plan", "read_consume", "stream_history", "read_history"})
+"""The calls that find the range of a key."""
+TOPICS = tuple(TopicName(f"t{number}") for number in range(12))
 
-A broker uses the hash to place replicas and to find the range of a key.
-"""
+
+def causes_of_hashes(wrong: Sequence[SharedDefect], results: Sequence[ScenarioResult]) -> Mistakes:
+    """Map each cause of failure to a wrong hash, if such hashes could explain all its failures."""
+    blamed = grouped(
+        (failure.mismatch.key, _first_to_explain(wrong, result.scenario, failure.mismatch))
+        for result in results
+        for failure in result.failures
+    )
+    return {cause: hashes[0] for cause, hashes in blamed.items() if hashes[0] and all(hashes)}
 
 
-def could_explain(defect: SharedDefect, mismatch: CallMismatch) -> bool:
-    """Return whether a mismatch is in a field that this wrong hash would affect."""
-    is_produced = defect is PLACEMENT or mismatch.op.startswith("produce")
-    return is_produced and any(PLACES[defect].search(each.path) for each in mismatch.places)
+def _first_to_explain(
+    wrong: Sequence[SharedDefect], scenario: Scenario, mismatch: CallMismatch
+) -> SharedDefect | None:
+    """Return the first of these wrong hashes on which a mismatch may depend."""
+    depends_on = {
+        PLACEMENT: any(REPLICAS.search(each.path) for each in mismatch.places),
+        POSITION: mismatch.op in BY_KEY and any(map(_is_split, scenario.steps)),
+        RING: len(scenario.backend.authority.ring) > 1,
+    }
+    return next((each for each in wrong if depends_on[each]), None)
+
+
+def _is_split(step: Step) -> bool:
+    args = getattr(step, "args", {})
+    commands = (args.get("command"), *args.get("commands", ()))
+    return getattr(step, "op", "") == "split_range" or SplitRange in map(type, commands)
 
 
 def detect_wrong_hashes(
     bench: Bench, results: Sequence[ScenarioResult], level: Level
 ) -> Iterator[SharedDefect]:
-    """Yield a defect if the frontend claims `phash2` for placement or keys, but differs from it.
-
-    Each of the two is reported only if it explains a failure in `results`, and the frontend also
-    fails a short run that tests nothing else.
-    """
-    mismatches = [failure.mismatch for each in results for failure in each.failures]
-    for defect, steps in ((PLACEMENT, _placement_steps()), (POSITION, _key_hash_steps())):
-        if not any(could_explain(defect, each) for each in mismatches):
+    """Yield each use of `phash2` that the frontend gets wrong, and that may explain a failure."""
+    failures = [(each.scenario, failure.mismatch) for each in results for failure in each.failures]
+    for defect, probe in PROBES.items():
+        if not any(_first_to_explain([defect], *failure) for failure in failures):
             continue
-        scenario, welcome = Scenario(defect.name, new_backend("raft"), steps), bench.welcome()
-        if getattr(welcome.capabilities, defect.name) == "phash2":
-            supported_steps = tuple(
-                step for step in steps if not isinstance(step, BrokerCall) or step.op in welcome.ops
-            )
-            mismatch = bench.play(scenario, supported_steps, level).mismatch
-            if (
-                mismatch is not None
-                and could_explain(defect, mismatch)
-                and mismatch.places[0].path != "effect"
-            ):
-                yield defect
+        declared = bench.welcome().capabilities
+        if (declared.placement if defect is PLACEMENT else declared.position) != "phash2":
+            continue
+        is_wrong = _outcome(bench, probe(4), level).startswith("fail/")
+        if is_wrong and _outcome(bench, probe(1), level) == "pass":
+            yield defect
 
 
-def _placement_steps() -> tuple[Step, ...]:
-    """Return steps that test how a frontend ranks the brokers for a segment's replicas.
-
-    They open a segment in each of six topics, with three replicas on three brokers.
-    """
-    topics = [TopicName(f"t{number}") for number in range(6)]
-    options = {"brokers": (probes.B1, probes.B2, probes.B3), "replication_factor": 3}
-    return (
-        *(foreign_step(CreateTopic(each, 1)) for each in topics),
-        replace(probes.OPEN, args={**probes.OPEN.args, **options}),
-        *(
-            BrokerCall("f1", "produce", {"topic": each, "records": probes.RECORDS})
-            for each in topics
-        ),
-        probes.LISTED,
-    )
+def _outcome(bench: Bench, scenario: Scenario, level: Level) -> str:
+    """Play those steps of a scenario that the adapter supports."""
+    ops = bench.welcome().ops
+    steps = tuple(it for it in scenario.steps if not isinstance(it, BrokerCall) or it.op in ops)
+    mismatch = bench.play(scenario, steps, level).mismatch
+    return "pass" if mismatch is None else mismatch.outcome
 
 
-def _key_hash_steps() -> tuple[Step, ...]:
-    """Return steps that test how a frontend hashes keys.
+def _produce(topic: TopicName, key: bytes | None = None) -> BrokerCall:
+    return BrokerCall("f1", "produce", {"topic": topic, "records": (Record(key, b"v"),)})
 
-    They produce one key to each of twelve topics that have two ranges.
-    """
-    keys = {TopicName(key): (Record(key.encode(), b"v"),) for key in "abcdefghijkl"}
-    setup = (
-        command
-        for t in keys
-        for command in (CreateTopic(t, 2), SplitRange(RangeId(t, probes.ROOT.seq)))
-    )
-    return (
-        *(foreign_step(each) for each in setup),
-        probes.OPEN,
-        *(BrokerCall("f1", "produce", {"topic": topic, "records": keys[topic]}) for topic in keys),
-    )
+
+def _placement_probe(brokers: int) -> Scenario:
+    """Open a segment in each topic, with a replica on every broker."""
+    names = ("b1", "malachi@10.0.0.10", "zürich", "東京")[:brokers]
+    options = {**probes.OPEN.args, "brokers": names, "replication_factor": brokers}
+    created = (foreign_step(CreateTopic(topic, 1)) for topic in TOPICS)
+    steps = (*created, replace(probes.OPEN, args=options), *map(_produce, TOPICS), probes.LISTED)
+    return Scenario(PLACEMENT.name, new_backend("raft"), steps)
+
+
+def _position_probe(ranges: int) -> Scenario:
+    """Produce keys of each kind, one by one. Keyspaces of different sizes show different bits."""
+    steps: list[Step] = []
+    for topic, bits in zip(TOPICS, (8, 16, 32), strict=False):
+        parents = (RangeId(topic, vocabulary.Sequence(number)) for number in range(ranges - 1))
+        steps += map(foreign_step, (CreateTopic(topic, bits), *map(SplitRange, parents)))
+        steps += (probes.OPEN, *(_produce(topic, key) for key in (None, *BYTES)))
+    return Scenario(POSITION.name, new_backend("raft"), tuple(steps))
+
+
+def _ring_probe(vnodes: int) -> Scenario:
+    """Look up topics that others have created."""
+    ring = [(VnodeId(f"v{number}"), number * 10**9) for number in range(1, vnodes + 1)]
+    created = (foreign_step(CreateTopic(topic, 1)) for topic in TOPICS)
+    lookups = (BrokerCall("f1", "active_range_ids", {"topic": topic}) for topic in TOPICS)
+    return Scenario(RING.name, new_backend("raft", ring), (*created, probes.OPEN, *lookups))
+
+
+PROBES: Mapping[SharedDefect, Callable[[int], Scenario]] = {
+    PLACEMENT: _placement_probe,
+    POSITION: _position_probe,
+    RING: _ring_probe,
+}
+"""Each takes the number of brokers, ranges or vnodes among which the hash chooses."""
