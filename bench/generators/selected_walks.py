@@ -20,6 +20,7 @@ from dataclasses import replace
 from random import Random
 
 from bench.arguments import new_parser
+from bench.generators.porting_walks import porting_walks
 from bench.generators.real_walks import real_walks
 from bench.generators.role_runs import update
 from bench.generators.walk_moves import Mover, drawn_moves
@@ -244,7 +245,8 @@ def build() -> None:
     named = [replace(each, id=f"{PREFIX}{number}") for number, each in enumerate(found, 1)]
     lines = [json.dumps(line, separators=(",", ":")) for it in named for line in encode_walk(it)]
     (ROOT / "checker/generated" / FILE).write_text("\n".join(lines) + "\n", "utf-8")
-    stored = [*shipped_scenarios(), *(decode_walk(encode_walk(each)) for each in named)]
+    walks = (decode_walk(encode_walk(each)) for each in (*named, *porting_walks()))
+    stored = [*shipped_scenarios(), *walks]
     survivors = [each.name for each in surviving_mutants(stored, mutants)]
     uncovered = {"conditions": one_sided_conditions(stored), "mutants": survivors}
     UNCOVERED.write_text(json.dumps(uncovered, indent=1) + "\n", "utf-8")

@@ -61,7 +61,7 @@ class DocumentedGaps:
     def __init__(self) -> None:
         self._sampler = ClusterSampler(frozenset())
         self._listed: list[str] = json.loads(UNCOVERED.read_text("utf-8"))["mutants"]
-        self._shipped = len(selected_walk_names())
+        self._shipped = sum(name.removeprefix(PREFIX).isdigit() for name in selected_walk_names())
         self._added: list[Scenario] = []
 
     def survivors(self) -> list[Mutant]:

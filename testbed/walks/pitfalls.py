@@ -103,7 +103,9 @@ class Observer:
         for pairs, kind, table in ((self.ordered, int, OF_ORDER), (self.matched, str, OF_NAMES)):
             for parts in {_first_difference(*pair) for pair in pairs}:
                 if {*map(type, parts)} == {kind}:
-                    yield from ((name, is_wrong(*sorted(parts))) for name, is_wrong in table.items())
+                    yield from (
+                        (name, is_wrong(*sorted(parts))) for name, is_wrong in table.items()
+                    )
         yield from ((ZERO, number == 0) for number in self.optional)
         self.ordered, self.matched, self.optional = set(), set(), set()
 
@@ -132,9 +134,9 @@ def _operands(node: ast.AST) -> Iterator[tuple[ast.expr, str]]:
                 yield from ((right, "order"), (right, "hold"))
         case ast.Call(ast.Name("sorted" | "min" | "max"), [items]):
             yield items, "sort"
-        case ast.Call(ast.Name("set" | "Counter"), [items]):
-            yield items, "group"
-        case ast.Call(ast.Name("len"), [ast.SetComp() as items]):
+        case ast.Call(ast.Name("set" | "Counter"), [items]) | ast.Call(
+            ast.Name("len"), [ast.SetComp() as items]
+        ):
             yield items, "group"
         case ast.Call(ast.Attribute(held, "get" | "setdefault"), [key, *_]):
             yield from ((held, "hold"), (key, "key"), (node, "maybe"))

@@ -9,7 +9,16 @@ from malachi_model.checker.conform.frontend.checking.steps import ViewOf
 from malachi_model.checker.model.malachi.calls.environment import new_backend
 from malachi_model.spec import commands
 from malachi_model.spec.maps import Map
-from malachi_model.spec.vocabulary import START, Cursor, Offset, PolicyName, RangeId, TopicPolicy
+from malachi_model.spec.vocabulary import (
+    START,
+    Cursor,
+    Offset,
+    PolicyName,
+    RangeId,
+    Roll,
+    SegmentId,
+    TopicPolicy,
+)
 
 
 def names(chance: Random) -> Iterator[Tour]:
@@ -24,11 +33,19 @@ def names(chance: Random) -> Iterator[Tour]:
         for topic in chance.sample(topics, 2):
             tour.call("topic_policy_name", topic=topic)
             ranges += tour.call("create_topic", topic=topic, bits=32).range_ids
+        _read_nothing(tour, ranges[0])
         _bind_and_commit(tour, ranges, others, edge.offset)
         _read_and_reshape(tour, ranges, edge)
         _end_topics(tour, ranges)
         yield tour
     yield _joined_names(Tour(chance))
+
+
+def _read_nothing(tour: Tour, range_id: RangeId) -> None:
+    """Read a range that is known to end at 0."""
+    tour.recover(range_id)
+    tour.call("read", range=range_id, offset=0, max=1)
+    tour.call("stream_history", range=range_id, cursor=START, max=1)
 
 
 def _commit(tour: Tour, group: str, range_id: RangeId, offset: int) -> None:
@@ -45,7 +62,7 @@ def _bind_and_commit(tour: Tour, ranges: list[RangeId], twins: Sequence[str], of
         tour.call("topics_bound_to", policy=name)
     tour.call("topic_policy_name", topic=ranges[0].topic)
     readers = [(twins[0], ranges[0]), (twins[1], ranges[0]), (twins[0], ranges[1])]
-    for behind, (group, range_id) in enumerate(readers):
+    for behind, (group, range_id) in enumerate([*readers, readers[0]]):
         _commit(tour, group, range_id, abs(offset - behind))
     taken = tour.call("take_journal")
     tour.call("put_cache", view=ViewOf("earlier"), unreachable=())
@@ -63,9 +80,11 @@ def _read_and_reshape(tour: Tour, ranges: list[RangeId], edge: values.Edge) -> N
         tour.add_segment(range_id, tour.draw_records([range_id] * 2), at)
     middle = tour.add_segment(root, tour.draw_records([root] * 2))
     tour.add_segment(root, tour.draw_records([root] * 2))
+    for range_id in ranges:
+        tour.recover(range_id)
     tour.register(other)
     tour.refresh()
-    tour.recover(root)
+    _roll_beside(tour, other, middle)
     tour.call("domain_violations")
     tour.call("domain_violations_over", view=ViewOf())
     tour.call("read", range=root, offset=start + 3, max=max(1, edge.offset))
@@ -78,6 +97,21 @@ def _read_and_reshape(tour: Tour, ranges: list[RangeId], edge: values.Edge) -> N
     tour.call("stream_history", range=whole, cursor=Cursor(0, Offset(start + 2)), max=10)
     tour.call("delete_segment", segment=middle)
     tour.call("read_consume", range=whole, cursor=START, max=10)
+
+
+def _roll_beside(tour: Tour, range_id: RangeId, namesake: SegmentId) -> None:
+    """Write to a segment and fence it. An old fence fails for its namesake in the other topic."""
+    tour.call("request_rolls", segments=(tour.head_of(range_id),))
+    (batch,) = tour.produce(range_id, op="produce_plan").dispatches
+    tour.append(range_id, tour.draw_records([range_id]) + batch.records)
+    tour.call("adopt_offsets", range=range_id, segment=batch.segment_id, last=batch.last + 1)
+    tour.call("active_roll", range=namesake.range_id)
+    tour.call("fences_to_send", now=0, retry_after=0)
+    old = tour.draft.metadata().segments[namesake]
+    tour.call(
+        "forget_fence", roll=Roll(old.range_id, namesake, old.replica_set[0], old.start_offset)
+    )
+    tour.call("range_awaiting_fence", topic=range_id.topic, now=0, window=1)
 
 
 def _end_topics(tour: Tour, ranges: list[RangeId]) -> None:

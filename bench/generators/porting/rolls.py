@@ -13,7 +13,7 @@ from bench.generators.porting.tour import Tour
 from bench.generators.porting.values import EDGES, TOPIC_TWINS, Edge
 from malachi_model.checker.conform.real_values import TODAY
 from malachi_model.spec import commands
-from malachi_model.spec.vocabulary import START, Count, RangeId, Roll
+from malachi_model.spec.vocabulary import START, Count, Dispatch, RangeId, Roll
 
 Ending = Callable[[Tour, Roll], None]
 
@@ -37,13 +37,15 @@ def _roll_twins(tour: Tour, edge: Edge, topics: Sequence[str], endings: Sequence
             tour.add_segment(range_id, tour.draw_records([range_id]), at)
     tour.open()
     _recover(tour, *ranges)
-    for range_id in ranges:
-        _write(tour, range_id, is_delivered=edge.offset > 0)
+    batches = [tour.produce(each, op="produce_plan").dispatches[0] for each in ranges]
+    # At the edge 0, the fences overtake these batches, so that the segments end at 0.
+    if edge.offset:
+        _write_past_edge(tour, batches)
     sent = _send_fences(tour, edge, *ranges)
     for roll, ending in zip(sent, endings, strict=True):
         ending(tour, roll)
-        tour.call("due_rolls")
         tour.produce(roll.range_id)
+    tour.call("due_rolls")
     tour.call("read_consume", range=tour.chance.choice(ranges), cursor=START, max=10)
 
 
@@ -57,21 +59,17 @@ def _recover(tour: Tour, first: RangeId, second: RangeId) -> None:
     tour.recover(first)
 
 
-def _write(tour: Tour, range_id: RangeId, *, is_delivered: bool) -> None:
-    """Write past the edge. Then an answer from before the edge comes late."""
-    (batch,) = tour.produce(range_id, op="produce_plan").dispatches
-    if not is_delivered:
-        return
-    tour.append(range_id, batch.records)
-    tour.produce(range_id, range_id)
-    segment, sequence = batch.segment_id, batch.segment_id.seq
-    # The two ranges of a walk take turns, so that each call meets each edge.
-    if len(tour.draft.front.heads) == 1:
-        tour.call("adopt_offsets", range=range_id, segment=segment, last=batch.last)
-        tour.call("seed_unrecovered_range", range=range_id, min_seq=sequence)
-    else:
-        tour.call("seed_range_state", range=range_id, next_offset=batch.last + 1, min_seq=sequence)
-    tour.append(range_id, tour.draw_records([range_id]))
+def _write_past_edge(tour: Tour, batches: list[Dispatch]) -> None:
+    """Deliver the planned batches, and write on. Then answers from before the edge come late."""
+    for batch in batches:
+        tour.append(batch.range_id, batch.records)
+        tour.produce(batch.range_id, batch.range_id)
+        tour.append(batch.range_id, tour.draw_records([batch.range_id]))
+    late = tour.chance.choice(batches)
+    range_id, sequence = late.segment_id
+    tour.call("adopt_offsets", range=range_id, segment=late.segment_id, last=late.last)
+    tour.call("seed_unrecovered_range", range=range_id, min_seq=sequence)
+    tour.call("seed_range_state", range=range_id, next_offset=late.last + 1, min_seq=sequence)
 
 
 def _send_fences(tour: Tour, edge: Edge, first: RangeId, second: RangeId) -> list[Roll]:
@@ -107,21 +105,20 @@ def _failed_then_sealed(tour: Tour, roll: Roll) -> None:
     _record(tour, tour.call("active_roll", range=roll.range_id), "record_seal")
 
 
-def _sealed_shorter(tour: Tour, roll: Roll) -> None:
+def _sealed_shorter(tour: Tour, roll: Roll, op: str) -> None:
     """A failover has left out a record that only the primary had."""
     end, _ = tour.end_of(roll.range_id)
     tour.append(roll.range_id, tour.draw_records([roll.range_id]))
     seal = tour.fence_head(roll.range_id)
     tour.send(replace(seal, length=Count(end - roll.start_offset)))
-    _record(tour, roll, "record_seal")
+    _record(tour, roll, op)
     tour.refresh()
 
 
-def _healed(tour: Tour, roll: Roll) -> None:
+def _healed(tour: Tour, roll: Roll, op: str) -> None:
     move = commands.SetSegmentReplicas(roll.segment_id, tour.draw_brokers(3))
-    moving, sealing = tour.chance.sample(("apply_heal", "apply_heal_reply"), 2)
-    tour.call(moving, commands=(move,))
-    tour.call(sealing, commands=(tour.fence_head(roll.range_id),))
+    tour.call(op, commands=(move,))
+    tour.call(op, commands=(tour.fence_head(roll.range_id),))
 
 
 def _refused(tour: Tour, roll: Roll) -> None:
@@ -158,8 +155,10 @@ def _refused_twice(tour: Tour, roll: Roll) -> None:
 ENDINGS: Sequence[Ending] = (
     partial(_record, op="record_fence"),
     _failed_then_sealed,
-    _sealed_shorter,
-    _healed,
+    partial(_sealed_shorter, op="record_fence"),
+    partial(_sealed_shorter, op="record_seal"),
+    partial(_healed, op="apply_heal"),
+    partial(_healed, op="apply_heal_reply"),
     _refused,
     _seen_sealed,
     _seen_expired,

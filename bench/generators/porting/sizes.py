@@ -29,11 +29,13 @@ MANY = 34
 """Above 32 keys, a map of Erlang no longer keeps them in order."""
 
 
-def _split_often(tour: Tour, root: RangeId, count: int) -> list[RangeId]:
-    """Split a topic into `count` ranges. Some old ones stay, so their numbers differ in length."""
+def _split_often(tour: Tour, root: RangeId, count: int, *spared: int) -> list[RangeId]:
+    """Split a topic into `count` ranges. Those with the numbers `spared` stay whole."""
     ranges = [root]
     while len(ranges) < count:
-        ranges += tour.reshape(commands.SplitRange(ranges.pop(min(len(ranges) // 3, 2))))
+        oldest = next(each for each in ranges if each.seq not in spared)
+        ranges.remove(oldest)
+        ranges += tour.reshape(commands.SplitRange(oldest))
     return tour.chance.sample(ranges, count)
 
 
@@ -46,7 +48,7 @@ def ranges(chance: Random) -> Iterator[Tour]:
 
 
 def _roll_all(tour: Tour) -> Tour:
-    every = _split_often(tour, tour.create("events"), MANY)
+    every = _split_often(tour, tour.create("events"), MANY, 5, 9)
     tour.open(segment_max_bytes=1)
     tour.call("active_range_ids", topic="events")
     tour.produce(*every, *every[:12])
@@ -59,8 +61,8 @@ def _roll_all(tour: Tour) -> Tour:
 
 def _maintain_all(tour: Tour) -> Tour:
     """Range 1 of `t1` and range 11 of `t` are alike once their ids are joined into one text."""
-    every = _split_often(tour, tour.create("t"), 8)
-    others = _split_often(tour, tour.create("t1"), 3)
+    every = _split_often(tour, tour.create("t"), 8, 1)
+    others = _split_often(tour, tour.create("t1"), 3, 1)
     tour.open()
     tour.call("journal")
     tour.event("snapshot", name="earlier")
@@ -84,6 +86,8 @@ def _maintain_all(tour: Tour) -> Tour:
     tour.refresh()
     tour.call("drop_stale_active_segments")
     tour.call("due_rolls")
+    for range_id in (min(every), max(every)):
+        tour.call("read_consume", range=range_id, cursor=START, max=10)
     tour.produce(*every, op="produce_plan")
     return tour
 
@@ -212,8 +216,13 @@ def _draw_ring(chance: Random, names: list[str]) -> list[tuple[VnodeId, int]]:
     tokens = {chance.randrange(10**digits) for digits in range(1, 10)}
     for position in hashes:
         tokens.update(chance.sample((position - 1, position, position + 1), 2))
-    shuffled = chance.sample(sorted(tokens), len(tokens))
-    return [(VnodeId(f"vnode_{number}"), token) for number, token in enumerate(shuffled)]
+    ring = sorted(tokens)
+    owners = {next((it for it in ring if it >= position), ring[0]) for position in hashes}
+    # The vnodes that own a topic get the names that are alike.
+    ordered = [*chance.sample(sorted(owners), len(owners)), *sorted(tokens - owners)]
+    alike = (name for pair in values.NAME_TWINS for name in pair)
+    vnodes = [*alike, *(f"vnode_{number}" for number in range(len(ring)))]
+    return [*zip(map(VnodeId, vnodes), ordered, strict=False)]
 
 
 def _on_many_vnodes(chance: Random, names: list[str]) -> Tour:
@@ -224,8 +233,8 @@ def _on_many_vnodes(chance: Random, names: list[str]) -> Tour:
     for name in names:
         tour.call("bind_topic_policy", topic=name, policy="p")
     tour.call("topics_bound_to", policy="p")
-    # First vnode_1 cannot be read while vnode_10 can, and then the other way round.
-    for policy, unread in (("q", ring[:10]), ("r", ring[10:])):
+    # Of two vnodes with like names, first one cannot be read, and then the other.
+    for policy, unread in (("q", ring[::2]), ("r", ring[1::2])):
         for root in roots:
             tour.send(commands.BindTopicPolicy(root.topic, PolicyName(policy)))
         tour.refresh(*(vnode for vnode, _ in unread))

@@ -26,34 +26,12 @@ NAME_TWINS = (
 )
 """Such pairs for groups, policies, racks and attributes, whose names may be any text."""
 RACKS = (*(name for pair in NAME_TWINS for name in pair), "", "nil", "None", "0", "2", "9")
-NEARLY_TOPICS = (
-    "a\n",
-    "\na",
-    " a",
-    "a/b",
-    "a:b",
-    "a^b",
-    "a,b",
-    "\u00e9",
-    "\u0663",
-    "...",
-    "-",
-    ".a",
-)
+NEARLY_TOPICS = (*(f"a{sign}" for sign in "\n /:^,é٣"), "\na", "...", "-", ".a")
 """Names on both sides of the rule for a topic's name."""
 BROKERS = (
     *(f"malachi@10.0.0.{number}" for number in (1, 9, 10, 100)),
-    *(
-        "Store-A",
-        "store-a",
-        "9",
-        "10",
-        "010",
-        "constructor",
-        "__proto__",
-        "z\u00fcrich",
-        "\u6771\u4eac",
-    ),
+    *("Store-A", "store-a", "store_a", "9", "10", "010"),
+    *("constructor", "__proto__", "zürich", "東京"),
     "log-store.eu-west-1.example.internal:9092",
 )
 TIED_BROKERS = ("node-aa", "node-bQ", "node-cA", "node-d1")

@@ -1,10 +1,13 @@
 """A port that shares no code with the reference passes, and a porter's mistakes in it fail."""
 
+import re
+
 import pytest
 
 from malachi_model.checker.commands.main import run
+from malachi_model.checker.conform.frontend.runner.hashes import PLACEMENT, POSITION, RING
 from malachi_model.checker.support.exits import Exit
-from testbed.javascript_port import SCENARIOS, port_command
+from testbed.javascript_port import PORT, SCENARIOS, port_command
 from tests.support.adapters.javascript_port import conform_port, needs_node
 
 pytestmark = [needs_node, pytest.mark.slow]
@@ -30,3 +33,36 @@ def test_the_port_passes_in_a_cluster_where_a_vnode_cannot_be_read(level):
 @pytest.mark.parametrize("mode", ["raft", "authoritative"])
 def test_the_port_passes_in_many_clusters(mode):
     assert run(["cluster", "--runs", "40", "--mode", mode, "--", *port_command()]) == Exit.OK
+
+
+def test_the_port_passes_the_walks_with_inputs_of_real_size_and_shape():
+    assert conform_port("--only", "walk-selected-*-*") == Exit.OK
+
+
+CAUGHT_BY = {"M04": "rolls-1", "M08": "topics-2"} | dict(
+    re.findall(r'(?m)^  (W\d+): .*"(\S+)"\],$', (PORT / "value_mistakes.js").read_text("utf-8"))
+)
+
+
+@pytest.mark.long_except("M04", "M08", "W01", "W03")
+@pytest.mark.parametrize("mistake", CAUGHT_BY)
+def test_a_porters_mistake_fails_a_walk_of_the_default_run(mistake):
+    walks = f"walk-selected-{CAUGHT_BY[mistake]}"
+
+    assert conform_port("--only", walks, changes=[mistake]) == Exit.BROKEN
+
+
+@pytest.mark.long_except("H2")
+@pytest.mark.parametrize(
+    ("mistake", "cause"),
+    [("H1", PLACEMENT), ("H2", RING), ("H3", POSITION), ("H4", POSITION)],
+    ids=["H1", "H2", "H3", "H4"],
+)
+def test_a_wrong_input_of_a_hash_is_one_cause(mistake, cause, capsys):
+    scenarios = ("core-key*", "cache-vnodes-*", "walk-selected-topics-2", "walk-selected-names-1")
+
+    code = conform_port(*(f"--only={each}" for each in scenarios), changes=[mistake])
+
+    (title,) = re.findall(r"(?m)^\d+\. .*", capsys.readouterr().out)
+    assert code == Exit.BROKEN
+    assert cause.text in title

@@ -3,9 +3,9 @@
 `python -m bench.generators.selected_walks` builds them from runs of the cluster and from drawn
 calls. It keeps what makes a frontend's conditions come out in a new way, or kills a mutant that
 nothing else kills. They store every call, so they stay the same when a seed comes to mean another
-run.
+run. `python -m bench.generators.porting_walks` builds those with inputs of real size and shape.
 
-In the file, a line with the key `walk` begins a walk, and each further line is one of its steps.
+In a file, a line with the key `walk` begins a walk, and each further line is one of its steps.
 """
 
 import json
@@ -35,6 +35,7 @@ from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import TopicPolicy
 
 FILE = "selected_walks.jsonl"
+PORTING_FILE = "porting_walks.jsonl"
 PREFIX = "walk-selected-"
 FRONTEND = "f1"
 """The only frontend of a selected walk. What other frontends do comes as steps from outside."""
@@ -58,8 +59,9 @@ def selected_walk(name: str) -> Scenario:
 
 @cache
 def _shipped_lines() -> Mapping[str, list[str]]:
-    """Return the lines of each walk in the shipped file, by the walk's id."""
-    text = files("malachi_model.checker.generated").joinpath(FILE).read_text("utf-8")
+    """Return the lines of each walk in the shipped files, by the walk's id."""
+    folder = files("malachi_model.checker.generated")
+    text = "".join(folder.joinpath(name).read_text("utf-8") for name in (FILE, PORTING_FILE))
     found: dict[str, list[str]] = {}
     lines: list[str] = []
     for line in text.splitlines():
