@@ -16,7 +16,6 @@ from malachi_model.checker.conform.frontend.runner.known_failures import Mistake
 from malachi_model.checker.conform.frontend.runner.suite_run import Bench, ScenarioResult
 from malachi_model.checker.conform.frontend.scenarios import probes
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
-from malachi_model.checker.conform.real_values import BYTES
 from malachi_model.checker.conform.transport.messages import Level
 from malachi_model.checker.model.malachi.calls.environment import new_backend
 from malachi_model.checker.support.values import grouped
@@ -50,6 +49,7 @@ RING = SharedDefect(
 REPLICAS = re.compile(r"\b(primary|replica_set)\b")
 BY_KEY = frozenset({"produce", "produce_plan", "read_consume", "stream_history", "read_history"})
 """The calls that find the range of a key."""
+KEYS = (None, b"", *(("aé" * 9).encode()[:length] for length in range(1, 26, 2)))
 TOPICS = tuple(TopicName(f"t{number}") for number in range(12))
 
 
@@ -124,7 +124,7 @@ def _position_probe(ranges: int) -> Scenario:
     for topic, bits in zip(TOPICS, (8, 16, 32), strict=False):
         parents = (RangeId(topic, vocabulary.Sequence(number)) for number in range(ranges - 1))
         steps += map(foreign_step, (CreateTopic(topic, bits), *map(SplitRange, parents)))
-        steps += (probes.OPEN, *(_produce(topic, key) for key in (None, *BYTES)))
+        steps += (probes.OPEN, *(_produce(topic, key) for key in KEYS))
     return Scenario(POSITION.name, new_backend("raft"), tuple(steps))
 
 
