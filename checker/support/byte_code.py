@@ -10,25 +10,16 @@ from importlib.util import cache_from_source
 from pathlib import Path
 
 
-class FreshLoader(SourceFileLoader):
-    """Compiles a module again if its source was touched after its byte code was written."""
-
-    def get_data(self, path: str) -> bytes:
-        """Return the content of a file. Byte code that may be stale counts as missing."""
-        if path == cache_from_source(self.path) and _is_newer_than_byte_code(Path(self.path)):
-            raise FileNotFoundError(path)
-        return super().get_data(path)
-
-
 def has_stale_byte_code(source: Path) -> bool:
     """Return whether a plain import of a file would run other code than the file has."""
-    if not _is_newer_than_byte_code(source):
+    if not is_newer_than_byte_code(source):
         return False
     loader = SourceFileLoader(source.stem, str(source))
     return loader.get_code(source.stem) != loader.source_to_code(source.read_bytes(), str(source))
 
 
-def _is_newer_than_byte_code(source: Path) -> bool:
+def is_newer_than_byte_code(source: Path) -> bool:
+    """Return whether a file has byte code, and was touched after that was written."""
     try:
         return source.stat().st_ctime_ns >= Path(cache_from_source(source)).stat().st_mtime_ns
     except OSError:

@@ -9,12 +9,13 @@ import ast
 import sys
 from collections.abc import Iterable, Iterator, Sequence
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
+from importlib.util import cache_from_source
 from inspect import isgeneratorfunction, unwrap
 from pathlib import Path
 from types import CodeType, FunctionType, ModuleType, NoneType, UnionType
 from typing import Any, Literal, TypeVar, Union, get_args, get_origin, get_type_hints
 
-from malachi_model.checker.support.byte_code import FreshLoader
+from malachi_model.checker.support.byte_code import is_newer_than_byte_code
 from malachi_model.checker.support.rule_errors import NO_RESULT
 
 PACKAGE = "malachi_model.reference."
@@ -39,6 +40,16 @@ class RuleFinder:
         loader = RuleLoader if name.startswith(PACKAGE) else FreshLoader
         spec.loader = loader(name, spec.loader.path)
         return spec
+
+
+class FreshLoader(SourceFileLoader):
+    """Compiles a module again if its source was touched after its byte code was written."""
+
+    def get_data(self, path: str) -> bytes:
+        """Return the content of a file. Byte code that may be stale counts as missing."""
+        if path == cache_from_source(self.path) and is_newer_than_byte_code(Path(self.path)):
+            raise FileNotFoundError(path)
+        return super().get_data(path)
 
 
 class RuleLoader(FreshLoader):
