@@ -1,10 +1,19 @@
 """A report states what has happened in its run: no more, and no less."""
 
+from dataclasses import replace
+
 import pytest
 
 import malachi_model
 from malachi_model.checker.commands.main import run
+from malachi_model.checker.model.malachi.random.rule_invariants import TracedPlayer
+from malachi_model.checker.model.malachi.scopes.naming import rules_of, settings_named
 from malachi_model.checker.support.exits import Exit
+from malachi_model.reference import rolling
+from malachi_model.reference.frontend import keep_view
+from malachi_model.spec.commands import DeleteSegment
+from malachi_model.spec.maps import Map
+from malachi_model.spec.vocabulary import Cursor, RangeId
 
 pytestmark = pytest.mark.slow
 
@@ -81,3 +90,29 @@ def test_the_library_prints_a_known_violation_with_its_bug_and_keeps_its_verdict
     assert result.verdict == "holds"
     assert "holds" not in str(result)
     assert "late-deletion" in str(result)
+
+
+def test_a_call_that_seals_a_segment_and_then_deletes_it_has_deleted_no_active_one():
+    def record_and_remove(front, roll, end, size, now, tell):
+        front, reply = rolling.record_fence(front, roll, end, size, now, tell)
+        command = DeleteSegment(roll.segment_id)
+        return keep_view(front, tell(front.view, command)[0], command), reply
+
+    scope = "run:steps=1: f1 produces a0 at once; 2: f1 rolls at once"
+    rules = replace(rules_of(scope), record_fence=record_and_remove)
+
+    broken = TracedPlayer(settings_named(scope).script, rules).play_script().broken
+
+    assert "no_acknowledged_record_is_lost" in broken
+    assert "only_a_sealed_segment_is_removed" not in broken
+
+
+def test_a_position_that_nobody_has_committed_is_not_called_forgotten():
+    def committed_offsets(_front, _group, topic):
+        return Map({RangeId(topic, 0): Cursor(0, 2)})
+
+    result = malachi_model.check(
+        "run:steps=1: f1 is asked at once", rules={"committed_offsets": committed_offsets}
+    )
+
+    assert "which no request has set" in " ".join(str(result).split())

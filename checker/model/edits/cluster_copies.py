@@ -43,6 +43,8 @@ class Result(NamedTuple):
     """What clients are told, and the phrases that describe the step."""
     error: str = ""
     """What was raised, if these rules cannot run the step."""
+    has_unmet_fault: bool = False
+    """Whether a fault that the step asks for had no chance to happen."""
 
 
 class ClusterCopy:
@@ -75,7 +77,12 @@ class ClusterCopy:
             own.perform_step(step.task)
         except Exception as error:  # noqa: BLE001 - such as a state that only the edit leads to
             return Result(error=_text_of(error))
-        return Result(_with_rank(own.variables, rank), own.following + own.late, own.facts)
+        return Result(
+            _with_rank(own.variables, rank),
+            own.following + own.late,
+            own.facts,
+            has_unmet_fault=bool(own.scripted),
+        )
 
 
 def _with_rank(variables: Sequence[Any], rank: RankFun) -> list[Any]:

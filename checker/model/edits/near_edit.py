@@ -152,6 +152,10 @@ class Observation(NamedTuple):
     involved: frozenset[str] = frozenset()
     """The kinds of the messages that edited code has handled, or that only it has sent."""
     ends_in_known_bug: bool = False
+    effect: str = ""
+    """What clients notice of the edit, if the watcher has compared their answers."""
+    steps: int = 0
+    """The length of such a run."""
 
 
 class Watcher(Protocol):
@@ -264,6 +268,17 @@ class EditTally:
     """The first run that breaks an invariant."""
     evidence: Evidence = field(default_factory=Counter)
     """What the user's invariants have done."""
+    effects: Counter[str] = field(default_factory=Counter)
+    """For each effect on clients, the number of runs that have it."""
+    examples: dict[str, tuple[int, Trial]] = field(default_factory=dict)
+    """For each of those, the steps and the trial of the shortest run."""
+
+    def note_effect(self, effect: str, steps: int, trial: Trial) -> None:
+        """Count a run whose answers were compared."""
+        self.effects[effect] += 1
+        fewest, _ = self.examples.setdefault(effect, (steps, trial))
+        if steps < fewest:
+            self.examples[effect] = steps, trial
 
 
 class NearEdit:
@@ -369,6 +384,8 @@ class NearEdit:
         self._passes.update(seen.taken)
         tally.difference = tally.difference or seen.difference
         tally.false_guarantee = tally.false_guarantee or seen.false_guarantee
+        if seen.effect:
+            tally.note_effect(seen.effect, seen.steps, trial)
         self._endings.note(trial, is_known_bug=seen.ends_in_known_bug)
         self._affinities.note_involved(seen.involved)
         if seen.features:

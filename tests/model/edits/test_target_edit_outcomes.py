@@ -141,7 +141,7 @@ def test_a_false_guarantee_is_a_warning_and_no_violation(record_fences, capsys, 
     assert run(CHECK) == Exit.BROKEN
 
     said = capsys.readouterr().out
-    assert "no harm was found.\nWarning: the edited code sends a message" in said
+    assert "may still do harm.\nWarning: the edited code sends a message" in said
     assert "breaks this: No fence is ever sent." in said
     assert "a message breaks its guarantee" in verdict_block(said).splitlines()[0]
 
