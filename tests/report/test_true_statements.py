@@ -6,8 +6,11 @@ import pytest
 
 import malachi_model
 from malachi_model.checker.commands.main import run
+from malachi_model.checker.model.malachi.defects.seeding import judged_by
 from malachi_model.checker.model.malachi.random.rule_invariants import TracedPlayer
+from malachi_model.checker.model.malachi.scopes.building import build_model
 from malachi_model.checker.model.malachi.scopes.naming import rules_of, settings_named
+from malachi_model.checker.search.explore import search
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference import rolling
 from malachi_model.reference.frontend import keep_view
@@ -92,12 +95,27 @@ def test_the_library_prints_a_known_violation_with_its_bug_and_keeps_its_verdict
     assert "late-deletion" in str(result)
 
 
-def test_a_call_that_seals_a_segment_and_then_deletes_it_has_deleted_no_active_one():
-    def record_and_remove(front, roll, end, size, now, tell):
-        front, reply = rolling.record_fence(front, roll, end, size, now, tell)
-        command = DeleteSegment(roll.segment_id)
-        return keep_view(front, tell(front.view, command)[0], command), reply
+def record_and_remove(front, roll, end, size, now, tell):
+    """Seal a segment, and delete it in the same call."""
+    front, reply = rolling.record_fence(front, roll, end, size, now, tell)
+    command = DeleteSegment(roll.segment_id)
+    return keep_view(front, tell(front.view, command)[0], command), reply
 
+
+def test_a_search_sees_that_a_segment_was_sealed_before_the_same_call_deleted_it():
+    name = "expire-remembered-raft"
+    rules = replace(rules_of(name), record_fence=record_and_remove)
+    model = judged_by(
+        build_model(name, settings_named(name), rules), {"only_sealed_segments_are_removed"}
+    )
+
+    report = search(model, max_states=300)
+
+    assert report.trace is None
+    assert report.laws[0].met
+
+
+def test_a_run_sees_that_a_segment_was_sealed_before_the_same_call_deleted_it():
     scope = "run:steps=1: f1 produces a0 at once; 2: f1 rolls at once"
     rules = replace(rules_of(scope), record_fence=record_and_remove)
 

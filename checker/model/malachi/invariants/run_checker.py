@@ -10,10 +10,8 @@ refresh is one event, as `Recorder` makes it. The work for a step depends on wha
 not on the length of the run.
 """
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
-from copy import copy
+from collections.abc import Collection, Iterable, Mapping
 from functools import cache, partial
-from itertools import pairwise
 from typing import NamedTuple
 
 from malachi_model.checker.model.malachi.calls.calls import Mode
@@ -31,8 +29,7 @@ from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.malachi.invariants.queries import Need
 from malachi_model.checker.model.malachi.invariants.run_history import Instant, RunLog
 from malachi_model.checker.model.malachi.invariants.run_state import RunState
-from malachi_model.checker.model.malachi.invariants.subjects import StepEvents, Subject
-from malachi_model.reference.vnodes import View
+from malachi_model.checker.model.malachi.invariants.subjects import StepEvents
 from malachi_model.spec.maps import Map
 from malachi_model.spec.premises import Judgement, is_tempting, premise_of
 from malachi_model.spec.vocabulary import PolicyName, TopicPolicy
@@ -154,22 +151,6 @@ def _binding_sort_key(binding: Binding) -> tuple[bool, bool, int]:
     )
 
 
-def _subjects_of(binding: Binding, step: StepEvents, planes: Sequence[View]) -> Sequence[Subject]:
-    """Return the items on which an invariant is checked in a step that passes through `planes`.
-
-    The control plane changes once for each command. A call that seals a segment and then deletes it
-    would look like the deletion of an active segment, if only its two ends were compared.
-    """
-    if not planes or binding.subject_kind != "change" or binding.needs != ("control",):
-        return step[binding.select]
-    states = [step.before]
-    for plane in (*planes, step.after.plane):
-        states.append(copy(step.after))
-        states[-1].plane = plane
-    changes = (StepEvents((), before, after) for before, after in pairwise(states))
-    return [subject for change in changes for subject in binding.select(change)]
-
-
 class RunChecker:
     """Checks the invariants on the events of one run, in order, and reports each at most once."""
 
@@ -224,9 +205,7 @@ class RunChecker:
         earlier = RunState(self.history, before, event, before, is_made_up=bool(made_up))
         step, found = StepEvents(events, earlier, state), list[RunViolation]()
         for binding, holds in self._asked(state.changed_kinds, *[kind for kind, _ in step.events]):
-            if binding.invariant in self.broken:
-                continue
-            for subject in _subjects_of(binding, step, after.on_the_way):
+            for subject in () if binding.invariant in self.broken else step[binding.select]:
                 if self.met is not None and _precondition_of(binding)(subject):
                     self.met.add(binding.invariant.__name__)
                 if binding.invariant not in self.broken and not holds(subject):

@@ -63,8 +63,6 @@ class Instant(NamedTuple):
     """Each broker's copy of a segment."""
     logs: Mapping[SegmentId, Log] = Map()
     """For each segment whose replicas the run does not show separately, its one log."""
-    on_the_way: tuple[View, ...] = ()
-    """If a call has sent several commands to get here, the control plane between them."""
 
     def log(self, segment_id: SegmentId, broker: Broker | None = None) -> Log | None:
         """Return a broker's copy of a segment, by default the primary's, or None if it has none."""

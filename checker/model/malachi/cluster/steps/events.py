@@ -68,8 +68,6 @@ class Traced(Cluster):
         self._depth = 0
         """The nesting depth of the calls and decisions that are under way."""
         self._commands: list[EffectDone] = []
-        self._planes: list[View] = []
-        """The control plane after each command since the last event."""
         self._inner: list[Copied] = []
         """The changes that stores made to their copies during the current call."""
         self._decided: list[tuple[str, Arguments]] = []
@@ -104,8 +102,7 @@ class Traced(Cluster):
     def _record_event(self, event: AnyEvent, also: Sequence[AnyEvent] = ()) -> None:
         """Record an event together with the current control plane and disks."""
         if self._moment.plane is not self.control or self._moment.copies is not self.disks:
-            self._moment = Instant(self.control, self.disks, on_the_way=tuple(self._planes[:-1]))
-        self._planes = []
+            self._moment = Instant(self.control, self.disks)
         self._events.append(Happened(event, self._moment, also))
 
     def _record_pending_append(self) -> None:
@@ -249,7 +246,6 @@ class Traced(Cluster):
         """Update the control plane after a command. Outside a frontend's call, record an event."""
         self._record_pending_append()
         super().adopt_applied(applied)
-        self._planes.append(self.control)
         if not self._depth:
             event = OuterEvent("authority_command", {"command": applied.command}, applied.reply)
             self._record_event(event)

@@ -1,0 +1,51 @@
+"""Splits a step's change of the control plane into one change for each of its commands.
+
+A call that seals a segment and then deletes it would look like the deletion of an active segment,
+if an invariant compared only the two ends of the step. Events do not show the states in between, so
+the commands are applied again. If that does not lead to the step's end, it stays one change.
+"""
+
+from collections.abc import Iterable, Sequence
+from itertools import pairwise
+
+from malachi_model.checker.model.malachi.invariants.queries import Queries
+from malachi_model.checker.model.malachi.invariants.subjects import StepEvents, commands_in
+from malachi_model.reference import vnodes
+from malachi_model.reference.vnodes import View
+from malachi_model.spec.commands import Command, RegisterSegment
+from malachi_model.spec.vocabulary import Millis, RangeId, TopicName
+
+
+class _Between(Queries):
+    """The control plane between two commands of a step, with the items that the step affects."""
+
+    def __init__(self, plane: View, end: Queries) -> None:
+        self.plane, self.replaced, self._end = plane, end.replaced, end
+
+    def topics(self) -> Iterable[TopicName]:
+        return self._end.topics()
+
+    def ranges(self) -> Iterable[RangeId]:
+        return self._end.ranges()
+
+
+def changes_in(step: StepEvents) -> Sequence[StepEvents]:
+    """Return the changes of the control plane in a step, in order."""
+    commands = [command for _, event in step.events for command, _ in commands_in(event)]
+    if not commands[1:]:
+        return [step]
+    planes, end = [step.before.plane], step.after.plane
+    for command in commands:
+        planes.append(vnodes.command(planes[-1], command, _time_of(command, end))[0])
+    if planes[-1] != end:
+        return [step]
+    states = (_Between(plane, step.after) for plane in planes)
+    return [StepEvents((), before, after) for before, after in pairwise(states)]
+
+
+def _time_of(command: Command, later: View) -> Millis | None:
+    """Return when a command was applied. Only a registration depends on that."""
+    if not isinstance(command, RegisterSegment):
+        return None
+    segment = vnodes.metadata_of(later, command.range_id.topic).segments.get(command.segment_id)
+    return None if segment is None else segment.opened_at
