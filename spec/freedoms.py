@@ -27,17 +27,24 @@ READS = Freedom(
     "A reader asks any replica of a segment, as often and for as many records as it likes, as long"
     " as its reply is the right one; an end or a failure that one replica answers may be checked"
     " with another before it is believed. A page may end at the frontend's own counter, where the"
-    " next read answers `eof`. The cursor of a full page may also pass an ancestor's records of"
-    " other keys.",
+    " next read answers `eof`. A page may have any size up to the limit, if it holds exactly what"
+    " lies between its two cursors and makes progress; an empty page of `read_consume` means that"
+    " the consumer has caught up.",
     frozenset({"read", "read_consume", "stream_history", "read_history"}),
-    ("RDG-1", "RDG-6", "RDG-7", "RDG-8", "RDG-9", "RDG-26"),
+    ("RDG-1", "RDG-6", "RDG-7", "RDG-8", "RDG-9", "RDG-11", "RDG-17", "RDG-26", "RDG-29"),
 )
 ORDER = Freedom(
     "order",
     "What is done for one range does not wait for what is done for another: a produce, a plan or a"
     " heal may take them in any order.",
     frozenset({"produce", "produce_plan", "apply_heal", "apply_heal_reply"}),
-    ("PRD-4", "PRD-17", "PRD-20", "HEA-1", "HEA-6"),
+    ("PRD-4", "PRD-7", "PRD-17", "PRD-20", "HEA-1", "HEA-6"),
+)
+LISTS = Freedom(
+    "lists",
+    "Active ranges and pending rolls may be listed in any order.",
+    frozenset({"active_range_ids", "due_rolls", "fences_to_send"}),
+    ("RNG-38", "ROL-14", "ROL-17"),
 )
 TYPES = Freedom(
     "types",
@@ -106,7 +113,20 @@ EXPIRED = Freedom(
     frozenset({"read_consume"}),
     ("RDG-20", "RDG-21", "RDG-22"),
 )
-FREEDOMS = (READS, ORDER, TYPES, PLANS, REFUSED, FENCES, LATE, SEATING, STALE, WAITING, EXPIRED)
+FREEDOMS = (
+    READS,
+    ORDER,
+    TYPES,
+    PLANS,
+    REFUSED,
+    FENCES,
+    LATE,
+    SEATING,
+    STALE,
+    WAITING,
+    EXPIRED,
+    LISTS,
+)
 
 LEAST: Mapping[str, Mapping[str, int]] = MappingProxyType(
     {

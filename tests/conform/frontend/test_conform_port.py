@@ -39,7 +39,7 @@ def test_the_port_passes_the_walks_with_inputs_of_real_size_and_shape():
     assert conform_port("--only", "walk-selected-*-*") == Exit.OK
 
 
-CAUGHT_BY = {"M04": "rolls-1", "M08": "topics-2"} | dict(
+CAUGHT_BY = {"M02": "ranges-4", "M04": "rolls-1", "M08": "topics-2"} | dict(
     re.findall(r'(?m)^  (W\d+): .*"(\S+)"\],$', (PORT / "value_mistakes.js").read_text("utf-8"))
 )
 

@@ -36,12 +36,10 @@ from malachi_model.checker.conform.frontend.scenarios.selected_walks import (
 from malachi_model.checker.conform.frontend.scenarios.walks import walks
 from malachi_model.checker.conform.frontend.stand_ins.serving import (
     ReferenceAdapter,
-    reference_adapter,
 )
 from malachi_model.checker.conform.transport.channel import InProcess
 from malachi_model.checker.conform.transport.messages import Limits
 from malachi_model.checker.model.malachi.calls.calls import PROFILES
-from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
 from malachi_model.checker.model.malachi.counterexamples.catalogue import counterexample_named
 from malachi_model.checker.support.exits import Exit
 from tests.support.adapters.production_broker import READS, newest
@@ -111,45 +109,6 @@ def test_no_failure_names_only_how_much_a_store_was_asked_for(played) -> None:
 
     assert mismatches
     assert not [each for each in mismatches if each.signature.endswith(" effect.max")]
-
-
-@pytest.mark.slow
-def test_only_the_bug_that_the_production_like_broker_fixed_is_reported_as_closed(played) -> None:
-    bugs = {name: is_closed for each in played.values() for name, is_closed in each.bugs.items()}
-
-    assert {name for name, is_closed in bugs.items() if is_closed} == {"F23"}
-    assert {"F6", "F49"} <= bugs.keys()
-
-
-@pytest.mark.parametrize("level", ["L1", "L2", "L3"])
-@pytest.mark.parametrize(
-    ("name", "scenario"),
-    [
-        ("F12", "history-a-merged-range-reads-each-ancestor-once"),
-        ("F23", "heal-a-refused-move-still-moves-the-head"),
-        ("F28", "cross-acknowledged-records-are-read-back"),
-        ("F49", "roll-a-second-seal-behind-an-open-head"),
-        ("F50", "cross-a-refused-frontend-tries-again"),
-    ],
-)
-def test_a_counterexample_is_accepted_as_documented_and_with_its_remedy(
-    name: str, scenario: str, level: str
-) -> None:
-    calls = {
-        op: each.operation
-        for op, several in remedied_calls().items()
-        for each in several
-        if name in each.counterexamples
-    }
-    mended = reference_adapter({**OPERATIONS, **calls})
-    played_run = next(each for each in shipped_scenarios() if each.id == scenario)
-
-    before = bench_of(reference_adapter()).play(played_run, played_run.steps, level)
-    after = bench_of(mended).play(played_run, played_run.steps, level)
-
-    # Neither run has a mismatch. `bugs` says whether the frontend showed the fix.
-    assert (before.mismatch, before.bugs[name]) == (None, False)
-    assert (after.mismatch, after.bugs[name]) == (None, True)
 
 
 def test_each_counterexample_that_a_frontend_can_close_has_a_fix() -> None:

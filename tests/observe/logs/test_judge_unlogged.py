@@ -9,9 +9,11 @@ from random import Random
 
 import pytest
 
-from malachi_model.checker.conform.frontend.checking.behaviours import alternative_calls
+from malachi_model.checker.conform.frontend.checking.behaviours import with_rules
+from malachi_model.checker.conform.frontend.checking.trial_fixes import trial_fixes
 from malachi_model.checker.conform.frontend.stand_ins.defective import FaultyBroker
 from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
+from malachi_model.checker.model.malachi.mechanisms.freedoms import alternative_sets
 from malachi_model.checker.observe.logs.calls.continuity import SETS
 from malachi_model.checker.observe.logs.formats.log_format import KINDS, RECOMMENDED
 from malachi_model.checker.observe.simulation.event_log import event_log_lines
@@ -89,7 +91,10 @@ def test_views_of_one_index_are_compared_without_the_replicated_log():
 @pytest.mark.parametrize("seed", range(3))
 def test_unlogged_calls_may_use_any_allowed_alternative_to_the_reference(seed):
     def call(random, op, front, *rest):
-        others = [each.operation for each in alternative_calls(op, front) if not each.bring]
+        fixes = [(fix.rules[op],) for fix in trial_fixes() if op in fix.rules]
+        others = [
+            with_rules(OPERATIONS[op], *one) for one in (*fixes, *alternative_sets(op, front))
+        ]
         return random.choice([OPERATIONS[op], *others]).run(front, *rest)
 
     free = FaultyBroker("free", "", {op: partial(call, Random(seed), op) for op in OPERATIONS})

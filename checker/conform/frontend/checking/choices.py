@@ -15,7 +15,7 @@ from malachi_model.checker.conform.frontend.checking.behaviours import (
     CallInput,
     Foresee,
     PossibleState,
-    with_free_choices,
+    with_rules,
 )
 from malachi_model.checker.model.malachi.calls.environment import Backend
 from malachi_model.checker.model.malachi.mechanisms.freedoms import READINGS, alternative_sets
@@ -41,7 +41,7 @@ def consistent_behaviours(
             continue
         ends = [(False, predict(call, state.front, backend).front)]
         for followed in alternative_sets(op, state.front):
-            other = call._replace(operation=with_free_choices(op, followed).operation)
+            other = call._replace(operation=with_rules(call.operation, *followed))
             ends.append((reading.function in followed, predict(other, state.front, backend).front))
         chosen = [_with_choice(each, reading.function, ends) for each in behaviours]
         # The dict is smaller than the set if a reading is both followed and not followed.

@@ -305,3 +305,31 @@ def read_to_own_horizon(
 
     seen = replace(frontend, offsets=frontend.offsets.set(range_id, end))
     return read(seen, range_id, *arguments[:-1], read_below_horizon)
+
+
+def read_believing_empty_answers(
+    read: Function,
+    frontend: Frontend,
+    range_id: RangeId,
+    *arguments: Any,  # noqa: ANN401 - the other arguments of `read`
+) -> object:
+    """[REP-9] Ask the replicas in turn, but believe an empty list, and an active segment's `eof`.
+
+    This is Malachi's own form of the repair.
+    """
+
+    def in_turn(*request: object) -> ReadReply:
+        answers: list[ReadReply] = []
+
+        def ask(*sent: object) -> ReadReply:
+            answers.append(arguments[-1](*sent))
+            return answers[-1]
+
+        reply: ReadReply = repairs.read_from_any_replica(
+            lambda _frontend, _range, stores: stores(*request), frontend, range_id, ask
+        )
+        if reply == repairs.UNREADABLE and replies.Records(()) in answers:
+            return replies.Records(())
+        return answers[0] if reply == repairs.SHORT_COPY else reply
+
+    return read(frontend, range_id, *arguments[:-1], in_turn)

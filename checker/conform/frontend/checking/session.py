@@ -14,7 +14,7 @@ also the frontend's requests, and L3 also its state. An adapter with its own has
 the reference asks it for key positions and broker rankings.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -28,6 +28,7 @@ from malachi_model.checker.conform.frontend.checking.behaviours import (
     PossibleState,
     allowed_behaviours,
     planned_ranges,
+    predict_once,
 )
 from malachi_model.checker.conform.frontend.checking.choices import consistent_behaviours
 from malachi_model.checker.conform.frontend.checking.known_bugs import suspected_bugs
@@ -39,6 +40,8 @@ from malachi_model.checker.conform.frontend.checking.oracles import (
     Question,
     UnaskedError,
 )
+from malachi_model.checker.conform.frontend.checking.orders import calls_by_range, reordered_calls
+from malachi_model.checker.conform.frontend.checking.pages import next_page_args
 from malachi_model.checker.conform.frontend.checking.state_comparison import StateComparison
 from malachi_model.checker.conform.frontend.checking.steps import (
     BrokerCall,
@@ -52,7 +55,6 @@ from malachi_model.checker.conform.frontend.checking.steps import (
 from malachi_model.checker.conform.frontend.checking.turns import (
     CallChecker,
     check_message_id,
-    reordered_behaviours,
 )
 from malachi_model.checker.conform.frontend.checking.variants import NONE, Repairs
 from malachi_model.checker.conform.frontend.checking.violations import with_specific_spec_rule
@@ -62,7 +64,7 @@ from malachi_model.checker.conform.transport.messages import Level, Limits, Mess
 from malachi_model.checker.conform.transport.reported_state import encode_state, encode_state_text
 from malachi_model.checker.model.common.terms import MalformedError, Term
 from malachi_model.checker.model.common.wire_codecs import Codec, Memoized
-from malachi_model.checker.model.malachi.calls.environment import Backend
+from malachi_model.checker.model.malachi.calls.environment import Backend, Effect
 from malachi_model.checker.model.malachi.calls.event_recorder import OuterEvent
 from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
 from malachi_model.checker.model.malachi.calls.wire_values import codec_of
@@ -113,8 +115,8 @@ class AdapterSession:
         """The states in which each frontend may be."""
         self._planned: dict[str, frozenset[RangeId]] = {}
         """For each frontend, the ranges whose next offset it knows only from `produce_plan`."""
-        self.bugs: dict[str, bool] = {}
-        """For each counterexample that this run has tested, whether the frontend has its fix."""
+        self._usual_reply: object = None
+        """The reference's own reply to the latest call."""
         self._oracle_answers = {} if knowledge is None else knowledge
         self._comparison = StateComparison(welcome.capabilities)
         self._message_id = 0
@@ -174,7 +176,7 @@ class AdapterSession:
         """Play one step, and return its mismatch or None."""
         match step:
             case BrokerCall():
-                return self._play_call(step)
+                return self._play_call(step) or self._finish_page(step)
             case Load():
                 return self._play_load(step)
             case Fork():
@@ -206,6 +208,18 @@ class AdapterSession:
             self._possible_states[step.broker] = self._possible_states[step.source]
         return None
 
+    def _finish_page(self, step: BrokerCall) -> CallMismatch | None:
+        """After a short page, read on as a client would, up to the end of the reference's page.
+
+        A frontend that is stuck at a gap returns a correct prefix. Only its next page is wrong.
+        """
+        full = self._usual_reply
+        while args := next_page_args(step.args, self._replies.get(self._step_index), full):
+            if mismatch := self._play_call(replace(step, args=args, faults=())):
+                start = args["offset"] if "offset" in args else tuple(args["cursor"])
+                return replace(mismatch, text=f"{mismatch.text}, in its next page, from {start}")
+        return None
+
     def _play_call(self, step: BrokerCall) -> CallMismatch | None:
         """Make and check one call, unless the frontend's state is unknown; return any mismatch."""
         operation = self._comparison.mask_operation(OPERATIONS[step.op])
@@ -228,6 +242,7 @@ class AdapterSession:
         received = self._channel.exchange(message, checker.answer_request, checker.expected_message)
         ended = self._finish_call(checker, received)
         self.calls += 1
+        self._usual_reply = checker.usual_reply
         self._environment.backend = checker.backend
         if checker.replies:
             self._replies[self._step_index] = checker.replies[0]
@@ -257,7 +272,6 @@ class AdapterSession:
         else:
             state_mismatch = None if is_open_refused else self._judge_state(step.broker, step.op)
         if state_mismatch is None:
-            self._record_bugs(step.broker)
             return None
         return with_specific_spec_rule(
             state_mismatch, states[0].front, reference_args, *checker.replies
@@ -280,21 +294,6 @@ class AdapterSession:
         made = [each.choices for each in self._possible_states.get(broker, ())] or [frozenset()]
         return PossibleState(self._oracles.blank, choices=frozenset.intersection(*made))
 
-    def _record_bugs(self, broker: str) -> None:
-        """Record each bug as open or closed once all possible states of a frontend agree on it.
-
-        The states then stop tracking that bug. A bug that was once seen open stays open.
-        """
-        states = self._possible_states.get(broker, ())
-        if not any(each.bugs for each in states):
-            return
-        agreed = frozenset.intersection(*(each.bugs for each in states))
-        for name, is_closed in agreed:
-            self.bugs[name] = is_closed and self.bugs.get(name, True)
-        self._possible_states[broker] = tuple(
-            each._replace(bugs=each.bugs - agreed) for each in states
-        )
-
     def _new_call_checker(
         self, call: CallInput, states: tuple[PossibleState, ...], broker: str
     ) -> CallChecker:
@@ -313,15 +312,15 @@ class AdapterSession:
                 behaviours += consistent_behaviours(allowed, call, state, backend, predict)
             if call.operation.name == UNLEARNED.name:
                 behaviours += self._unknown_end_behaviours(call, states, broker)
-            reordered = reordered_behaviours(
-                call, tuple(state.front for state in states), behaviours, backend, repairs
-            )
+            if self._welcome.capabilities.placement == "oracle":
+                for state in states:
+                    self._ask_for_all_rankings(call, state.front)
         finally:
             self._oracles.ask = None
         return CallChecker(
             call,
             behaviours,
-            reordered,
+            partial(self._reordered_behaviours, call, states),
             backend,
             self._level,
             self._next_id(),
@@ -330,6 +329,32 @@ class AdapterSession:
             partial(self._expected_reply, broker),
             repairs,
         )
+
+    def _ask_for_all_rankings(self, call: CallInput, frontend: Frontend) -> None:
+        """Ask for the rankings that a produce needs in any order, while the adapter is idle."""
+        backend, parts = self._environment.backend, calls_by_range(call, frontend)
+        if len(parts) <= 1:
+            return
+        # A range has its turn before or after another one's command has brought a new view.
+        for view in (frontend.view, backend.authority):
+            state = PossibleState(replace(frontend, view=view))
+            for alone in parts.values():
+                list(allowed_behaviours(alone, state, backend, predict_once, self._repairs))
+
+    def _reordered_behaviours(
+        self,
+        call: CallInput,
+        states: tuple[PossibleState, ...],
+        requests: Sequence[Effect],
+        reply: object,
+    ) -> Iterator[Behaviour]:
+        """Yield the allowed behaviours of a call in the order that its messages show."""
+        backend = self._environment.backend
+        for state in states:
+            for ordered in reordered_calls(call, state.front, backend, requests, reply):
+                allowed = allowed_behaviours(ordered, state, backend, predict_once, self._repairs)
+                with suppress(UnaskedError):
+                    yield from (each._replace(choices=state.choices) for each in allowed)
 
     def _unknown_end_behaviours(
         self, call: CallInput, states: tuple[PossibleState, ...], broker: str
@@ -344,7 +369,7 @@ class AdapterSession:
         other = call._replace(operation=UNLEARNED)
         backend = self._environment.backend
         return [
-            self._oracles.predict(other, each.front, backend)._replace(bugs=each.bugs)
+            self._oracles.predict(other, each.front, backend)._replace(choices=each.choices)
             for each in states
         ]
 

@@ -14,7 +14,8 @@ also the frontend's requests, and L3 also its state. For speed, the next message
 arrives, the channel returns the predicted object itself, so `is` recognises it without decoding.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from typing import Any, NamedTuple
 
 from malachi_model.checker.conform.frontend.checking import mismatches
@@ -22,13 +23,16 @@ from malachi_model.checker.conform.frontend.checking.behaviours import (
     Behaviour,
     CallInput,
     PossibleState,
-    StoreRead,
-    allowed_read_results,
-    behaviours_in_other_orders,
-    is_read_allowed,
 )
 from malachi_model.checker.conform.frontend.checking.logged_views import command_log
 from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch, Outcome
+from malachi_model.checker.conform.frontend.checking.pages import (
+    ReplayingStores,
+    SeenPage,
+    StoreRead,
+    allowed_pages,
+    is_read_allowed,
+)
 from malachi_model.checker.conform.frontend.checking.variants import Repairs
 from malachi_model.checker.conform.transport import messages
 from malachi_model.checker.conform.transport.channel import ChannelError, ExpectedMessage
@@ -49,7 +53,7 @@ from malachi_model.checker.model.malachi.calls.environment import (
 from malachi_model.checker.model.malachi.calls.wire_values import INVALID_ARGUMENT, as_transmitted
 from malachi_model.reference.frontend import Frontend
 from malachi_model.spec.freedoms import READS, is_documented
-from malachi_model.spec.replies import Failed, ReadReply, Refusal
+from malachi_model.spec.replies import Failed, ReadReply
 
 LastFun = Callable[[messages.Message, Frontend, environment.Backend], ExpectedMessage | None]
 """A function that builds the message with which the adapter should end a call.
@@ -57,6 +61,8 @@ LastFun = Callable[[messages.Message, Frontend, environment.Backend], ExpectedMe
 It takes the expected reply and the resulting state. It returns None if the message cannot be
 predicted.
 """
+Reorder = Callable[[Sequence[Effect], object], Iterator[Behaviour]]
+"""A function that yields a call's behaviours in the order of some requests, and a reply or None."""
 OVER = Failed("the run is over")
 """The error with which every request of the adapter is answered after the first mismatch."""
 
@@ -78,7 +84,7 @@ class CallChecker:
         self,
         asked: CallInput,
         behaviours: list[Behaviour],
-        others: Iterator[Behaviour],
+        reorder: Reorder,
         backend: environment.Backend,
         level: messages.Level,
         number: int,
@@ -98,8 +104,11 @@ class CallChecker:
         self._build_last_message = last
         self._candidates = behaviours
         """The allowed behaviours that match all messages so far."""
-        self._reordered = others
-        """The behaviours with another order of ranges, until they are needed as candidates."""
+        self._before_read = {id(each.front): each for each in behaviours}.values()
+        """In a read, one behaviour for each possible state. Its requests rule none of them out."""
+        self.usual_reply = behaviours[0].reply
+        """The reply of a frontend that makes the reference's choices."""
+        self._reorder = reorder
         self._requests: list[Effect] = []
         self._faults = environment.FaultSchedule(asked.faults)
         self._prediction: Prediction | None = None
@@ -236,7 +245,7 @@ class CallChecker:
         """
         if self._narrow(self._sending(effect)):
             return True
-        self._allow_other_orders()
+        self._allow_other_orders([*self._requests, effect])
         return self._narrow(self._sending(effect))
 
     def _sending(self, effect: Effect) -> list[Behaviour]:
@@ -254,15 +263,15 @@ class CallChecker:
             self._candidates = matching
         return bool(matching)
 
-    def _allow_other_orders(self) -> None:
-        """Also allow the call to handle its ranges in another order than the reference.
+    def _allow_other_orders(self, requests: Sequence[Effect], reply: object = None) -> None:
+        """Also allow the call to handle its ranges in the order that these messages show.
 
         Only orders that match the adapter's requests so far are added.
         """
         seen = len(self._requests)
         self._candidates += [
             each
-            for each in self._reordered
+            for each in self._reorder(requests, reply)
             if [behaviour.effect for behaviour in each.exchanges[:seen]] == self._requests
         ]
 
@@ -278,9 +287,7 @@ class CallChecker:
                 self._check_reply(self._candidates[0].reply)
         else:
             self._check_last_message(message)
-        states = tuple(
-            PossibleState(state.front, state.bugs, state.choices) for state in self._candidates
-        )
+        states = tuple(PossibleState(state.front, state.choices) for state in self._candidates)
         if len(states) <= 1:
             # Mostly there is only one, and hashing a frontend takes longer than a call.
             return states
@@ -289,8 +296,7 @@ class CallChecker:
         by_frontend: dict[Frontend, PossibleState] = {}
         for state in states:
             same = by_frontend.get(state.front, state)
-            bugs, choices = same.bugs | state.bugs, same.choices & state.choices
-            by_frontend[state.front] = PossibleState(same.front, bugs, choices)
+            by_frontend[state.front] = PossibleState(same.front, same.choices & state.choices)
         return tuple(by_frontend.values())
 
     def _check_last_message(self, message: messages.Message) -> None:
@@ -328,7 +334,7 @@ class CallChecker:
         if self._accept_reply(observed):
             return
         # The alternatives that cost more to compute are tried only now.
-        self._allow_other_orders()
+        self._allow_other_orders(self._requests, observed)
         is_accepted = self._accept_reply(observed) or self._accept_read_reply(observed)
         if is_accepted or self._accept_invalid_input():
             return
@@ -355,11 +361,15 @@ class CallChecker:
         """
         if self._call.operation.name not in READS.calls:
             return False
-        frontends = list({id(each.front): each.front for each in self._candidates}.values())
-        found = allowed_read_results(
-            self._call, frontends, self.backend, self._store_reads, self._repairs
-        )
-        return self._narrow([each for each in found if each.reply == observed])
+        seen = SeenPage(getattr(observed, "records", ()), getattr(observed, "cursor", None))
+        reads = self._store_reads
+        stores = partial(ReplayingStores, self.backend, reads)
+
+        def explains(frontend: Frontend) -> bool:
+            pages = allowed_pages(self._call, frontend, self._repairs, seen, reads, stores)
+            return any(page.reply == observed for page in pages)
+
+        return self._narrow([state for state in self._before_read if explains(state.front)])
 
     def _accept_invalid_input(self) -> bool:
         """Accept any reply if an argument has an undocumented type; return whether one has.
@@ -385,7 +395,6 @@ class CallChecker:
 
     def _record_mismatch(self, outcome: Outcome, observed: object, reason: str) -> None:
         """Record a mismatch, with the allowed messages and the rule that it breaks."""
-        self._allow_other_orders()
         index = len(self._requests)
         is_effect = outcome == "fail/effect"
         predicted = (
@@ -414,31 +423,6 @@ class CallChecker:
         view, backend = value.view.view, self.backend
         log = backend.as_log if view is backend.authority else command_log(view)
         return CommandAnswer(value.reply, Installed(log))
-
-
-def reordered_behaviours(
-    call: CallInput,
-    frontends: tuple[Frontend, ...],
-    behaviours: list[Behaviour],
-    backend: environment.Backend,
-    repairs: Repairs,
-) -> Iterator[Behaviour]:
-    """Return the allowed behaviours of a call that handles its ranges in another order.
-
-    There are none if the order does not matter. The result is usually computed lazily.
-    But a call that was refused may not have needed all key positions and broker rankings, so its
-    result is computed now, while the adapter can still be asked for them.
-    """
-    if call.operation.grouped is None:
-        return iter(())
-    others = (
-        each
-        for frontend in frontends
-        for each in behaviours_in_other_orders(call, frontend, backend, repairs)
-    )
-    is_never_refused = not any(isinstance(each.reply, Refusal) for each in behaviours)
-    may_need_hashes = call.operation.grouped.is_hashed and not is_never_refused
-    return iter(list(others)) if may_need_hashes else others
 
 
 def check_message_id(message: messages.Message, number: int) -> None:

@@ -4,8 +4,8 @@ A repair is a wrapper around the call, so it combines with a fix, a seeded defec
 that the specification leaves open.
 
 A *repair* is one of our fixes for the known bugs of Malachi's protocol. A user's frontend may have
-only some repairs, and may implement them differently. For example, if the optional repairs A and B
-change a call, it may run with both, with either, or with neither.
+only some repairs, and may implement them differently. For example, it may fetch a command's topic,
+or that topic's whole vnode.
 
 - `FETCH` updates the frontend's view (its cached metadata) from the control plane after a command.
 - `HORIZON` stops reads at the high-water mark, and `STEADY` keeps that mark from falling.
@@ -20,6 +20,7 @@ from itertools import combinations, islice, product
 from typing import NamedTuple, cast
 
 from malachi_model.checker.conform.frontend.checking import forms_of_repairs as forms
+from malachi_model.checker.conform.frontend.checking.trial_fixes import TrialFix
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS
 from malachi_model.checker.model.malachi.calls.calls import CALLS, Arguments
 from malachi_model.checker.model.malachi.calls.environment import Backend, ReadEffect
@@ -39,6 +40,7 @@ from malachi_model.spec.replies import CommandReply
 from malachi_model.spec.vocabulary import Millis, TopicName
 
 FETCH, HORIZON, STEADY = "fetch-topic", "read-horizon", "steady-horizon"
+OF_HORIZON = (HORIZON, STEADY)
 AT_EDGE, PAST_CLOSED = "open-at-edge", "pass-closed"
 OF_FRONTENDS = frozenset(name for name, each in REPAIRS.items() if CALLS.keys() & each.changes)
 """The repairs that change a call of a frontend."""
@@ -120,10 +122,17 @@ class Repairs:
     """The repairs that a tested frontend may have, and those that it must have."""
 
     allowed: frozenset[str] = frozenset()
-    """The repairs that the frontend was seen to have. A call may follow each of them or not."""
+    """The repairs that the frontend was seen to have, at least in part."""
     demanded: frozenset[str] = frozenset()
     """The repairs that every call must follow."""
     fixes: LocalFixes = ()
+    trials: tuple[TrialFix, ...] | None = None
+    """The experimental fixes that every call must follow.
+
+    None if they are unknown, as for a log. Each call may then follow any one of them.
+    """
+    certain: frozenset[str] = frozenset()
+    """The allowed repairs that every call must follow, though it may be in Malachi's own form."""
 
     def __bool__(self) -> bool:
         """Return whether any repair or fix is allowed or demanded."""
@@ -136,7 +145,7 @@ class Repairs:
 
     @property
     def optional(self) -> frozenset[str]:
-        """The repairs that are allowed but not demanded: a call may follow them or not."""
+        """The repairs that are allowed but not demanded."""
         return self.allowed - self.demanded
 
     @property
@@ -146,7 +155,8 @@ class Repairs:
 
     def with_optional(self, names: Collection[str]) -> "Repairs":
         """Return a copy in which the named repairs are optional instead of required."""
-        return replace(self, allowed=self.all_names, demanded=self.demanded.difference(names))
+        demanded, certain = self.demanded.difference(names), self.certain.difference(names)
+        return replace(self, allowed=self.all_names, demanded=demanded, certain=certain)
 
 
 NONE = Repairs()
@@ -158,7 +168,8 @@ def missing_repair(repairs: Repairs, op: str, passes: Callable[[Repairs], bool])
     `passes` replays the call with another set of required repairs. The result is None if the call
     fails even when no repair is required.
     """
-    names = [each for each in REPAIRS if each in repairs.demanded and _changes_call(each, op)]
+    required = repairs.demanded | repairs.certain
+    names = [each for each in REPAIRS if each in required and _changes_call(each, op)]
     if not names or not passes(repairs.with_optional(names)):
         return None
     # Blame the first repair that makes the call fail when only that one is required.
@@ -193,8 +204,18 @@ def call_variants(
 
     The way with all repairs comes first. `reads` are the frontend's store reads in this call.
     """
-    for variant in _repaired_variants(op, repairs, frontend, args, backend, reads):
+    variants = list(_repaired_variants(op, repairs, frontend, args, backend, reads))
+    if op in READS and "any-replica" in repairs.optional:
+        variants += [_with_malachis_replicas(variant) for variant in variants]
+    for variant in dict.fromkeys(variants):
         yield from _with_fixes(op, variant, repairs.fixes) if repairs.fixes else (variant,)
+
+
+@cache
+def _with_malachis_replicas(variant: Variant) -> Variant:
+    """Return a variant of a read with Malachi's own form of the repair `any-replica`."""
+    ours, theirs = reference.read_from_any_replica, forms.read_believing_empty_answers
+    return Variant(tuple(theirs if wrapper is ours else wrapper for wrapper in variant.changes))
 
 
 @cache
@@ -255,7 +276,9 @@ def _repair_combinations(op: str, repairs: Repairs) -> tuple[Variant, ...]:
 
     The call may have all the repairs, all but one optional repair, or only the required ones.
     """
-    optional = [each for each in REPAIRS if each in repairs.optional and _changes_call(each, op)]
+    # Malachi's own horizon bounds only its consumers (TDY-5).
+    free = repairs.optional - repairs.certain.difference(() if op == "read_consume" else OF_HORIZON)
+    optional = [each for each in REPAIRS if each in free and _changes_call(each, op)]
     if op not in {*READS, "seed_unrecovered_range"} and HORIZON in optional:
         optional.remove(HORIZON)  # there it only keeps its marks
     outermost: tuple[Function, ...] = ()

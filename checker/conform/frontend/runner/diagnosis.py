@@ -12,11 +12,12 @@ from dataclasses import dataclass
 from malachi_model.checker.conform.frontend.checking.known_bugs import SYMPTOMS
 from malachi_model.checker.conform.frontend.checking.mismatches import CauseKey
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, Step
+from malachi_model.checker.conform.frontend.checking.trial_fixes import trial_fix_for
 from malachi_model.checker.conform.frontend.runner import suite_run
 from malachi_model.checker.conform.frontend.runner.known_failures import Mistakes, SharedDefect
 from malachi_model.checker.conform.frontend.runner.suite_run import Bench
+from malachi_model.checker.conform.frontend.scenarios.probes import ProbeResults
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
-from malachi_model.checker.conform.frontend.scenarios.shrinking import StepShrinker
 from malachi_model.checker.conform.frontend.stand_ins.defective import FAULTY_BROKERS, FaultyBroker
 from malachi_model.checker.conform.transport.channel import InProcess
 from malachi_model.checker.conform.transport.messages import LEVELS, Level, Limits
@@ -121,37 +122,27 @@ def earliest_catch(broker: FaultyBroker, scenarios: Iterable[Scenario]) -> Catch
 
     The lowest level wins, and then the fewest calls.
     """
-    adapter = broker.adapter()
-    bench = Bench(lambda: InProcess(adapter), Limits())
+    bench = catching_bench(broker)
     relevant = {each.id: each for each in scenarios if each.ops & broker.calls.keys()}
     for level in LEVELS[1:]:
         played = {name: bench.play(each, each.steps, level) for name, each in relevant.items()}
-        if catches := [(run.calls, name) for name, run in played.items() if is_caught(broker, run)]:
+        if catches := [(run.calls, name) for name, run in played.items() if run.mismatch]:
             calls, name = min(catches)
-            shrunk = shrunk_call_count(broker, bench, relevant[name], level)
+            shrunk = shrunk_call_count(bench, relevant[name], level)
             return CatchingScenario(level, name, calls, shrunk)
     return None
 
 
-def is_caught(broker: FaultyBroker, played: suite_run.PlayResult) -> bool:
-    """Return whether a run detects the defect of a faulty frontend.
-
-    Usually that means that the run fails. If the frontend only leaves a bug of the protocol open,
-    the run must report that bug as open.
-    """
-    if broker.protocol_bug:
-        return played.bugs.get(broker.protocol_bug) is False
-    return played.mismatch is not None
+def catching_bench(broker: FaultyBroker) -> Bench:
+    """Return a bench for a defective frontend. If it only leaves a bug open, require the fix."""
+    adapter = broker.adapter()
+    trials = (trial_fix_for(broker.protocol_bug),) if broker.protocol_bug else ()
+    return Bench(lambda: InProcess(adapter), Limits(), found=ProbeResults({}, trials))
 
 
-def shrunk_call_count(broker: FaultyBroker, bench: Bench, scenario: Scenario, level: Level) -> int:
+def shrunk_call_count(bench: Bench, scenario: Scenario, level: Level) -> int:
     """Shrink a scenario that catches a defective frontend, and return the number of calls left."""
-    if broker.protocol_bug:
-        steps = StepShrinker[Step](
-            lambda some: is_caught(broker, bench.play(scenario, some, level))
-        ).shrink(scenario.steps)
-    else:
-        mismatch = bench.play(scenario, scenario.steps, level).mismatch
-        assert mismatch is not None
-        steps = suite_run.shrink_scenario(bench, scenario, mismatch, level)
+    mismatch = bench.play(scenario, scenario.steps, level).mismatch
+    assert mismatch is not None
+    steps = suite_run.shrink_scenario(bench, scenario, mismatch, level)
     return sum(isinstance(step, BrokerCall) for step in steps)

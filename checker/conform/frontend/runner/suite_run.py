@@ -14,7 +14,7 @@ mismatch is its outcome, call and wrong field.
 """
 
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cache, partial
@@ -32,11 +32,13 @@ from malachi_model.checker.conform.frontend.checking.variants import (
     Repairs,
     missing_repair,
 )
+from malachi_model.checker.conform.frontend.runner.detection import with_protocol
 from malachi_model.checker.conform.frontend.scenarios.defensive import realistic_scenario
 from malachi_model.checker.conform.frontend.scenarios.probes import (
     ProbeResults,
     RepairProbe,
     Seen,
+    fix_probes,
     probes,
     run_probes,
 )
@@ -127,7 +129,6 @@ class PlayResult:
     calls: int
     complaints: bytes = b""
     lines: tuple[Line, ...] = ()
-    bugs: Mapping[str, bool] = field(default_factory=dict)
 
 
 @dataclass(slots=True)
@@ -172,15 +173,25 @@ class Bench:
     def detect_repairs(self, level: Level) -> ProbeResults:
         """Play the probes, only the first time, and return which repairs the frontend has.
 
-        Scenarios that are played afterwards allow these repairs.
+        Scenarios that are played afterwards require these repairs, and any fixes that were found.
         """
+        breakdown: CallMismatch | None = None
 
         def play(scenario: Scenario, repairs: Repairs) -> CallMismatch | None:
-            """Play a probe at level L1 or higher, and return its mismatch or None."""
-            return self.play(scenario, scenario.steps, max(level, "L1"), repairs).mismatch
+            """Play a probe at level L1 or higher, unless the adapter has broken down in one."""
+            nonlocal breakdown
+            if breakdown is not None:
+                return breakdown
+            mismatch = self.play(scenario, scenario.steps, max(level, "L1"), repairs).mismatch
+            if mismatch is not None and mismatch.outcome.startswith("error/"):
+                breakdown = mismatch
+            return mismatch
 
         if self.found is None:
-            self.found = run_probes(partial(why_unplayable, self.welcome()), play)
+            welcome = self.welcome()
+            found = run_probes(partial(why_unplayable, welcome), play)
+            playable = [probe for probe in fix_probes() if not missing_features(welcome, probe)]
+            self.found = with_protocol(found, playable, lambda *given: play(*given) is None)
         return self.found
 
     def cause_of_bug(self, name: str, level: Level) -> CauseKey | None:
@@ -202,8 +213,9 @@ class Bench:
         return mismatch.key if mismatch is not None and bug in mismatch.suspects else None
 
     def repairs(self, demanded: frozenset[str]) -> Repairs:
-        """Return a `Repairs` that allows the repairs detected so far, and requires `demanded`."""
-        return repairs_of(self.found.repairs if self.found else frozenset(), demanded)
+        """Return the protocol of the frontend: what was detected so far, and `demanded`."""
+        found = self.found or ProbeResults({})
+        return repairs_of(found.repairs, demanded, (), found.trials, found.certain)
 
     def play(
         self,
@@ -222,7 +234,9 @@ class Bench:
         if self.fixes:
             unseen = welcome.capabilities.unseen
             fixes = tuple(fix for fix in self.fixes if not fix.is_imitated(unseen))
-            repairs = repairs_of(repairs.allowed, repairs.demanded, fixes)
+            repairs = repairs_of(
+                repairs.allowed, repairs.demanded, fixes, repairs.trials, repairs.certain
+            )
         recorder = RecordingChannel(channel) if self.keep_lines else None
         session = AdapterSession(
             recorder or channel, welcome, scenario.backend, level, self._oracle_answers, repairs
@@ -232,7 +246,7 @@ class Bench:
             self.close()
         stderr = b"" if mismatch is None else self.stderr_tail()
         lines = tuple(recorder.lines if recorder else ())
-        return PlayResult(mismatch, session.calls, stderr, lines, session.bugs)
+        return PlayResult(mismatch, session.calls, stderr, lines)
 
     def stderr_tail(self) -> bytes:
         """Return the end of the adapter's standard error, even if the adapter has exited."""
@@ -348,7 +362,7 @@ class Trial:
             return ScenarioResult(
                 scenario, "unsupported", None, 0, lacks=lacks, missing=missing, note=lack
             )
-        first = self._play_allowing_repairs()
+        first = self._play_in_its_protocol()
         result = ScenarioResult(
             scenario,
             "inconclusive",
@@ -372,16 +386,18 @@ class Trial:
             # It did start before, so this scenario's failure is still worth reporting.
             return replace(result, note=f"the adapter could not be started again: {error}")
 
-    def _play_allowing_repairs(self) -> PlayResult:
-        """Play the scenario, and play it again if its failure may be due to a repair.
+    def _play_in_its_protocol(self) -> PlayResult:
+        """Play the scenario, and require the repairs and fixes that the frontend has.
 
-        At the frontend's first failure, a few short scenarios find out which repairs it has. If it
-        has any, the second run accepts their behaviour.
+        The probes for them wait until the adapter has got through one scenario. That one is played
+        again if they find any.
         """
         first = self._play(self.scenario.steps)
-        is_wrong = first.mismatch is not None and first.mismatch.outcome in LOWER
-        if is_wrong and self.bench.found is None and self.bench.detect_repairs(self.level).repairs:
-            return self._play(self.scenario.steps)
+        is_working = first.mismatch is None or first.mismatch.outcome.startswith("fail/")
+        if is_working and self.bench.found is None:
+            found = self.bench.detect_repairs(self.level)
+            if found.repairs or found.trials:
+                return self._play(self.scenario.steps)
         return first
 
     def _with_repair_spec_rule(

@@ -1,7 +1,7 @@
 """Probes: short scenarios that a frontend answers differently with and without a repair.
 
-They show which repairs a frontend has. The other scenarios then allow those repairs, and the report
-says which bugs they close.
+They show which repairs and experimental fixes a frontend has. Every other scenario then holds it to
+that one protocol, and the report says which bugs the repairs close.
 
 A *repair* is one of our fixes for the known bugs of Malachi's protocol. For example, the probe for
 `commit-upward` commits offset 2 and then offset 1. Only a frontend with that repair still shows 2.
@@ -23,6 +23,7 @@ from malachi_model.checker.conform.frontend.checking.steps import (
     foreign_step,
     outer_event,
 )
+from malachi_model.checker.conform.frontend.checking.trial_fixes import TrialFix
 from malachi_model.checker.conform.frontend.checking.variants import FETCH, OF_FRONTENDS, Repairs
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
 from malachi_model.checker.model.malachi.calls.calls import Mode, plain_options
@@ -182,6 +183,49 @@ def probes() -> tuple[RepairProbe, ...]:
     return (*_control_plane_probes(), *_view_probes(), *_call_probes())
 
 
+def _view_fix_steps() -> Iterator[tuple[Step, ...]]:
+    """Yield runs in which the control plane's reply and the frontend's own view disagree or not."""
+    split = _call_step("split_range", range=ROOT)
+    halves = foreign_step(commands.SplitRange(ROOT))
+    deleted = foreign_step(commands.DeleteTopic(TOPIC))
+    yield OPEN, split, LISTED
+    yield halves, OPEN, _call_step("merge_ranges", first=LEFT, second=RIGHT), LISTED
+    other = foreign_step(commands.SplitRange(LEFT))
+    yield halves, OPEN, other, _call_step("split_range", range=RIGHT), LISTED
+    yield OPEN, _register_step((B2,)), PRODUCE, LISTED
+    yield OPEN, deleted, _commit_step(1), LISTED
+    yield OPEN, deleted, _call_step("bind_topic_policy", topic=TOPIC, policy="p"), LISTED
+    yield OPEN, _call_step("journal"), _register_step((B2,)), PRODUCE, _call_step("take_journal")
+
+
+def _call_fix_steps() -> Iterator[tuple[Step, ...]]:
+    """Yield a run for each experimental fix of a single call."""
+    retired = (*SEALED, foreign_step(commands.SplitRange(ROOT)), OPEN)
+    too_high = _call_step("seed_range_state", range=ROOT, next_offset=2, min_seq=1)
+    yield *retired, too_high, _call_step("read_consume", range=LEFT, cursor=START, max=5)
+    yield OPEN, PRODUCE, RECORD_SEAL, PRODUCE, RECORD_SEAL, PLAN
+    yield *SEALED, OPEN, _call_step("read", range=ROOT, offset=0, max=5)
+    yield _register_step((B1,)), OPEN, CONSUME
+    lost, seal = Injected("command", 0, Failed("timeout")), _seal_command(FIRST, 1)
+    yield OPEN, PRODUCE, _call_step("apply_heal_reply", lost, commands=(seal, seal)), LISTED
+    fenced = outer_event("store_fence", segment=FIRST, start_offset=0)
+    yield OPEN, PRODUCE, fenced, PRODUCE, LISTED
+    yield (
+        OPEN,
+        PRODUCE,
+        _call_step("forget_sealed", range=ROOT, segment=FIRST, end_offset=1),
+        LISTED,
+    )
+    yield _register_step((B1,)), OPEN, RECORD_SEAL, PLAN
+
+
+@cache
+def fix_probes() -> tuple[Scenario, ...]:
+    """Return scenarios that together tell the experimental fixes from each other and from none."""
+    runs = (*_view_fix_steps(), *_call_fix_steps())
+    return tuple(Scenario("fix", new_backend("raft"), (CREATED, *steps)) for steps in runs)
+
+
 Seen = Literal["repaired", "documented", "neither", "unsupported", "unseen"]
 """The result of a probe, a scenario that detects whether a frontend has a repair.
 
@@ -195,6 +239,10 @@ class ProbeResults:
 
     seen: Mapping[str, Seen]
     """The result of each probe by its id; missing if the adapter broke down before that probe."""
+    trials: tuple[TrialFix, ...] = ()
+    """The experimental fixes that the frontend has."""
+    certain: frozenset[str] = frozenset()
+    """The repairs that it has in whole, and that no fix or free choice could be mistaken for."""
 
     @property
     def repairs(self) -> frozenset[str]:

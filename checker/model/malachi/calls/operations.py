@@ -1,6 +1,6 @@
 """Describes each call of a frontend for the conformance protocol, with its JSON codecs."""
 
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from types import MappingProxyType
@@ -39,6 +39,7 @@ from malachi_model.reference.producing import Groups
 from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command, DeleteSegment, SealSegment, SetSegmentReplicas
+from malachi_model.spec.freedoms import LISTS
 from malachi_model.spec.replies import CommandReply, Ok, Planned, Produced, Refusal
 from malachi_model.spec.values import replace
 
@@ -62,11 +63,6 @@ class CallGroups:
     """Other allowed implementations of the call, which order its requests differently.
 
     For example, a produce may open the segments of all ranges before it sends the first batch.
-    """
-    is_hashed: bool = True
-    """Whether the hash of the record keys decides how the call splits into groups.
-
-    If so, an adapter with its own hash must be asked for the keys' positions.
     """
 
 
@@ -122,6 +118,11 @@ def in_range_order(reply: object) -> object:
             return reply
 
 
+def sorted_by_range(listed: Any) -> object:  # noqa: ANN401 - the reply of a call in `LISTS`
+    """Sort a list of ranges or of rolls by range."""
+    return tuple(sorted(listed, key=lambda item: getattr(item, "range_id", item)))
+
+
 def group_by_segment(_front: Frontend, args: Arguments) -> list[tuple[Command, ...]]:
     """Group heal commands by segment. If any command is not about a segment, return one group."""
     groups: dict[SegmentId, tuple[Command, ...]] = {}
@@ -132,23 +133,9 @@ def group_by_segment(_front: Frontend, args: Arguments) -> list[tuple[Command, .
     return list(groups.values())
 
 
-def heal_runner(name: str) -> GroupsRun:
-    """Return a function that runs the heal call `name` on groups of commands, in their order."""
-
-    def run(front: Frontend, groups: Iterable[tuple[Command, ...]], effects: Effects) -> Answered:
-        commands = tuple(each for group in groups for each in group)
-        return CALLS[name].run(front, {"commands": commands}, effects)
-
-    return run
-
-
 GROUPED: Mapping[str, CallGroups] = {
     "produce": CallGroups(group_by_range, produce_groups, (produce_after_opening,)),
     "produce_plan": CallGroups(group_by_range, plan_groups),
-    **{
-        name: CallGroups(group_by_segment, heal_runner(name), is_hashed=False)
-        for name in ("apply_heal", "apply_heal_reply")
-    },
 }
 """The calls that split into independent groups, such as one per range, by name.
 
@@ -234,6 +221,7 @@ def operation_of(call: Call, other: Callable[..., Any] | None = None) -> Operati
         GROUPED.get(call.name) if other is None else None,
         call.is_query,
         call.later,
+        sorted_by_range if call.name in LISTS.calls else in_range_order,
     )
 
 
@@ -301,6 +289,31 @@ def wrap_operation(operation: Operation, changes: tuple[Function, ...]) -> Opera
         return after, Ok() if operation.name in ALIKE else as_transmitted(reply)
 
     return replace(operation, run=run)
+
+
+def with_rules(operation: Operation, *rules: Function) -> Operation:
+    """Return the operation wrapped in rules of the kind that `operation_with` takes."""
+    if not rules:
+        return operation
+    call = CALLS[ALIKE.get(operation.name, operation.name)]
+    if operation.name in ALIKE:  # The rules need the reply that this call drops.
+        operation = replace(operation, run=OPERATIONS[call.name].run)
+    if len(call.callbacks) > 1:
+        rules = tuple(partial(_with_one_callback, call, rule) for rule in rules)
+    return wrap_operation(operation, rules)
+
+
+def _with_one_callback(
+    call: Call, rule: Function, inner: Function, front: Frontend, *given: object
+) -> object:
+    """Run a rule that takes only the callback for the first kind of request of its call."""
+    count, kind = len(call.arguments), call.effects[0]
+    callbacks = dict(zip((kind for _, kind in call.callbacks), given[count:], strict=True))
+
+    def original(seen: Frontend, *passed: object) -> object:
+        return inner(seen, *passed[:count], *(callbacks | {kind: passed[count]}).values())
+
+    return rule(original, front, *given[:count], callbacks[kind])
 
 
 def with_repair_changes(operation: Operation, repairs: Collection[str]) -> Operation:

@@ -15,12 +15,13 @@ from functools import partial
 from itertools import zip_longest
 from typing import Any, NamedTuple
 
-from malachi_model.checker.conform.frontend.checking import behaviours, mismatches
+from malachi_model.checker.conform.frontend.checking import behaviours, mismatches, pages
 from malachi_model.checker.conform.frontend.checking.behaviours import (
     PossibleState,
-    cut_at_known_end,
+    predict_once,
     remedied_calls,
 )
+from malachi_model.checker.conform.frontend.checking.orders import reordered_calls
 from malachi_model.checker.conform.frontend.checking.steps import EPOCH
 from malachi_model.checker.conform.frontend.checking.variants import NONE, Repairs
 from malachi_model.checker.model.common.terms import Term
@@ -48,7 +49,7 @@ from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View
 from malachi_model.spec import vocabulary
 from malachi_model.spec.commands import Command, SealSegment
-from malachi_model.spec.freedoms import FREEDOMS, READS
+from malachi_model.spec.freedoms import FREEDOMS, LISTS, READS
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Eof, Failed, Ok, ReadReply, Records, Refusal
 from malachi_model.spec.values import replace
@@ -281,14 +282,16 @@ def allowed_behaviours(frontend: Frontend, logged: LoggedCall) -> Iterator[behav
     repairs = logged.repairs
     state = PossibleState(frontend)
     if logged.op not in READS.calls:
-        yield from behaviours.allowed_behaviours(
-            asked,
-            state,
-            backend,
-            lambda one, *rest: behaviours.run_on_reference(*one, *rest),
-            repairs,
+        usual = behaviours.allowed_behaviours(asked, state, backend, predict_once, repairs)
+        requests = [effect for effect, _ in logged.effects]
+        reordered = (
+            behaviour
+            for call in reordered_calls(asked, frontend, backend, requests, logged.reply)
+            for behaviour in behaviours.allowed_behaviours(
+                call, state, backend, predict_once, repairs
+            )
         )
-        yield from behaviours.behaviours_in_other_orders(asked, frontend, backend, repairs)
+        yield from with_fallback(usual, reordered, logged)
         if logged.op == behaviours.UNLEARNED.name and logged.args["range"] in logged.planned & {
             *frontend.offsets
         }:
@@ -296,18 +299,45 @@ def allowed_behaviours(frontend: Frontend, logged: LoggedCall) -> Iterator[behav
                 *asked._replace(operation=behaviours.UNLEARNED), frontend, backend
             )
         return
-    # A read call is free in how it asks the stores, so only their answers are replayed. It may or
-    # may not stop at the end that the frontend knows, and it may pass on a store's refusal.
-    reads = [(one, answer) for one, answer in logged.effects if isinstance(one, ReadEffect)]
-    made = [one for one, _ in reads]
-    for bounding_frontend in (None, frontend):
-        predict = partial(replay_read, reads, bounding_frontend)
-        yield from behaviours.allowed_behaviours(asked, state, backend, predict, repairs, made)
-    yield from (
-        behaviours.Behaviour((), answer, frontend)
-        for _, answer in reads
-        if isinstance(answer, Refusal)
-    )
+    # A read call is free in how it asks the stores, so only their answers are replayed.
+    reads = [
+        pages.StoreRead(one, got) for one, got in logged.effects if isinstance(one, ReadEffect)
+    ]
+    made = [read.effect for read in reads]
+    predict = partial(replay_read, reads)
+    usual = behaviours.allowed_behaviours(asked, state, backend, predict, repairs, made)
+    stores = partial(LoggedStores, backend, reads)
+    resized = pages.allowed_pages(asked, frontend, repairs, seen_page(logged), reads, stores)
+    yield from with_fallback(usual, resized, logged)
+
+
+def with_fallback(
+    usual: Iterable[behaviours.Behaviour],
+    others: Iterable[behaviours.Behaviour],
+    logged: LoggedCall,
+) -> Iterator[behaviours.Behaviour]:
+    """Yield the usual behaviours, and the others too unless one has the logged messages."""
+    is_explained = False
+    for behaviour in usual:
+        yield behaviour
+        is_explained = is_explained or not (
+            effects_mismatch(behaviour, logged) or reply_mismatch(behaviour.reply, logged)
+        )
+    if not is_explained:
+        yield from others
+
+
+def seen_page(logged: LoggedCall) -> pages.SeenPage:
+    """Return where the page of a logged read ends."""
+    match logged.reply:
+        case {"ok": [list() as records, [int(source), int(offset)], *_]}:
+            return pages.SeenPage(records, vocabulary.Cursor(source, Offset(offset)))
+        case {"ok": [list() as records, vocabulary.DONE]}:
+            return pages.SeenPage(records, vocabulary.DONE)
+        case {"ok": list() as records}:
+            return pages.SeenPage(records)
+        case _:
+            return pages.SeenPage()
 
 
 def injected_answers(logged: LoggedCall) -> Iterator[environment.Injected]:
@@ -327,18 +357,17 @@ def injected_answers(logged: LoggedCall) -> Iterator[environment.Injected]:
         yield environment.Injected(kind, None, UNANSWERED)
 
 
-Reads = Sequence[tuple[ReadEffect, ReadReply]]
+Reads = Sequence[pages.StoreRead]
 
 
 def replay_read(
     reads: Reads,
-    bounding_frontend: Frontend | None,
     asked: behaviours.CallInput,
     frontend: Frontend,
     backend: Backend,
 ) -> behaviours.Behaviour:
     """Run a read call on stores that hold only what the logged `reads` returned."""
-    stores = LoggedStores(backend, reads, bounding_frontend)
+    stores = LoggedStores(backend, reads)
     return stores.behaviour(asked.operation, *asked.operation.run(frontend, asked.args, stores))
 
 
@@ -348,11 +377,9 @@ class LoggedStores(behaviours.PredictionEffects):
     A read that they cannot answer is added to `exchanges`.
     """
 
-    def __init__(self, backend: Backend, reads: Reads, bounding_frontend: Frontend | None) -> None:
+    def __init__(self, backend: Backend, reads: Reads) -> None:
         super().__init__(backend)
         self._reads = reads
-        self._bounding_frontend = bounding_frontend
-        """If set, reads of an active segment stop at this frontend's offset counter."""
 
     def read(
         self, broker: Broker, segment_id: vocabulary.SegmentId, offset: Offset, max_records: Count
@@ -362,16 +389,13 @@ class LoggedStores(behaviours.PredictionEffects):
         Records take precedence over an `eof` or a failure.
         """
         found: ReadReply | None = None
-        for effect, answer in self._reads:
+        for effect, answer, _ in self._reads:
             if effect.segment != segment_id or effect.offset > offset:
                 continue
             records = answer.records if isinstance(answer, Records) else ()
             above = tuple(each for each in records if (each.offset or 0) >= offset)
             if above:
-                some = Records(above[:max_records])
-                if self._bounding_frontend is None:
-                    return some
-                return cut_at_known_end(self._bounding_frontend, segment_id, some)
+                return Records(above[:max_records])
             if effect.offset == offset:
                 found = answer if found is None or effect.primary == broker else found
             elif records and len(records) < effect.max:
@@ -388,9 +412,7 @@ def effects_mismatch(behaviour: behaviours.Behaviour, logged: LoggedCall) -> Mis
     expected: list[Effect | None] = [each.effect for each in behaviour.exchanges]
     actual: list[Effect | None] = [effect for effect, _ in logged.effects]
     if logged.op in READS.calls:
-        is_free = partial(
-            behaviours.is_read_allowed, behaviour.front, logged.op, logged.args["range"]
-        )
+        is_free = partial(pages.is_read_allowed, behaviour.front, logged.op, logged.args["range"])
         actual = [each for each in actual if not (isinstance(each, ReadEffect) and is_free(each))]
     for due, made in zip_longest(expected, actual):
         if due == made:
@@ -424,8 +446,8 @@ def reply_mismatch(reply: object, logged: LoggedCall) -> Mismatch | None:
     if mismatch is None or logged.reply == UNSAID:
         return None
     path = mismatch.path
-    # A produce may list its ranges in any order.
-    if logged.op in {"produce", "produce_plan"} and in_range_order(logged.reply) != logged.reply:
+    has_any_order = logged.op in {"produce", "produce_plan", *LISTS.calls}
+    if has_any_order and in_range_order(logged.reply) != logged.reply:
         return reply_mismatch(reply, replace(logged, reply=in_range_order(logged.reply)))
     # The rest names the field that differs, and finds the most specific rule to cite.
     parts = mismatches.REPLY_PARTS.get(
@@ -449,17 +471,21 @@ def reply_mismatch(reply: object, logged: LoggedCall) -> Mismatch | None:
 
 
 def in_range_order(reply: Term) -> Term:
-    """Return an encoded produce reply with its placements and dispatches sorted by range."""
+    """Return an encoded reply with its placements, dispatches, rolls or ranges sorted by range."""
 
     def sort_key(one: Term) -> tuple[str, int]:
-        """Return the topic and the range number of a placement or a dispatch."""
+        """Return the topic and the range number of an item of the reply."""
         match one:
             case [[str(topic), int(number)], _] | {"range_id": [str(topic), int(number)]}:
+                return topic, number
+            case [str(topic), int(number)]:
                 return topic, number
             case _:
                 return "", 0
 
     match reply:
+        case list():
+            return sorted(reply, key=sort_key)
         case {"ok": [list() as placements, [dict(), *_] as dispatches]}:
             return {"ok": [sorted(placements, key=sort_key), sorted(dispatches, key=sort_key)]}
         case {"ok": list() as placements}:
