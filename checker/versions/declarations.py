@@ -15,6 +15,7 @@ class with two fields.
 
 import ast
 import re
+from difflib import SequenceMatcher
 from types import GenericAlias, UnionType
 from typing import NamedTuple
 
@@ -22,6 +23,9 @@ from malachi_model.checker.versions.definitions import Change, Definition, form_
 from malachi_model.checker.versions.rule_copies import RuleCopy
 
 _ADDRESS = re.compile(r" at 0x\w+")
+
+LONG_TABLE = 300
+"""The most characters of a declaration that a report shows in full."""
 
 
 class Copies(NamedTuple):
@@ -109,6 +113,20 @@ def text_of(name: str, definition: Definition | None) -> str:
         return "nothing"
     is_special = isinstance(definition.node, ast.FunctionDef) and is_shared(name, definition)
     return ast.unparse(definition.node) if is_special else definition.declared
+
+
+def without_equal_rows(before: str, after: str) -> tuple[str, str]:
+    """Shorten two versions of a long table to the rows that differ, and one on either side."""
+    if before == after or min(len(before), len(after)) <= LONG_TABLE:
+        return before, after
+    old, new = before.split(", "), after.split(", ")
+    groups = list(SequenceMatcher(None, old, new, autojunk=False).get_grouped_opcodes(1))
+    old_parts, new_parts = [], []
+    for group in groups:
+        (_, old_start, _, new_start, _), (_, _, old_end, _, new_end) = group[0], group[-1]
+        old_parts.append(", ".join(old[old_start:old_end]))
+        new_parts.append(", ".join(new[new_start:new_end]))
+    return f"... {' ... '.join(old_parts)} ...", f"... {' ... '.join(new_parts)} ..."
 
 
 def _only_gains_fields(old: Definition, new: Definition) -> bool:

@@ -25,6 +25,7 @@ from malachi_model.checker.versions.declarations import (
     is_shared,
     is_silent_change,
     text_of,
+    without_equal_rows,
 )
 from malachi_model.checker.versions.definitions import (
     Change,
@@ -200,7 +201,8 @@ class RuleEdit:
             is_in_both = owner in self._old.definitions and owner in self._new.definitions
             change = Change(edit.name, old, new)
             if is_silent_change(change, self._copies(edit.path), is_owner_in_both=is_in_both):
-                found.append(Declaration(edit, text_of(edit.name, old), text_of(edit.name, new)))
+                texts = without_equal_rows(text_of(edit.name, old), text_of(edit.name, new))
+                found.append(Declaration(edit, *texts))
         return found or list(self._computed_constants())
 
     def _computed_constants(self) -> Iterator[Declaration]:

@@ -19,6 +19,7 @@ from malachi_model.checker.model.malachi.fixes.fix_results import FixResult, Har
 from malachi_model.checker.model.malachi.random.shrinking import script_of
 from malachi_model.checker.model.malachi.scopes.naming import name_of_run
 from malachi_model.checker.search.report import collector_paused
+from malachi_model.checker.support.checkouts import MACHINE
 from malachi_model.checker.versions.definitions import form_of, hash_of_text, parse_stripped
 from malachi_model.checker.versions.recorded_rules import TARGET, current_sources
 from malachi_model.reference.repair_table import REPAIRS
@@ -109,8 +110,11 @@ def rules_hash(step: FixStep) -> str:
     """
     in_force = todays_rules_with(step.after).repairs
     later = {repair.rule_id for repair in REPAIRS.values() if repair.name not in in_force}
+    unused_folders = TARGET, MACHINE.removeprefix("reference/")
     sources = [
-        text.decode() for path, text in current_sources().items() if not path.startswith(TARGET)
+        text.decode()
+        for path, text in current_sources().items()
+        if not path.startswith(unused_folders)
     ]
     forms = [name_of(step.before), step.name]
     for source in sources:

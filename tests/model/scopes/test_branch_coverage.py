@@ -9,6 +9,7 @@ from fnmatch import fnmatchcase
 import pytest
 
 from malachi_model.checker.model.common.scope_levels import Level
+from malachi_model.checker.model.malachi.bugs.plan import FIX_ORDER
 from malachi_model.checker.model.malachi.cluster.registry import ACTS, TASKS
 from malachi_model.checker.model.malachi.cluster.settings import UNRELIABLE
 from malachi_model.checker.model.malachi.random import drawing
@@ -28,6 +29,7 @@ SEEDS = range(850)
 """The first random runs of `check --deep` add the faults and the third acts."""
 FEW_SEEDS = range(40)
 """Enough for a failover, the only step that a repair changes just for today's callers."""
+ALL_FIXED = frozenset({*REPAIRS, *FIX_ORDER[-1].after})
 RARE_MIXES = (
     ((), ("restart", "produce", "reshape", "refresh_view", "consume"), {"recoveries"}),
     ((), ("move_segment", "produce", "refresh", "reshape"), set()),
@@ -88,7 +90,7 @@ def test_each_branch_is_reached_by_a_search_or_listed(tmp_path):
             assert search(scope_named(fewer).build()).verdict == "holds"
         assert Sample(frozenset(REPAIRS), SEEDS).play().failing is None
         assert Sample(frozenset(), SEEDS, callers="today").play().failing is None
-        assert Sample(frozenset(REPAIRS), FEW_SEEDS, callers="today").play().failing is None
+        assert Sample(ALL_FIXED, FEW_SEEDS, callers="today").play().failing is None
 
 
 @pytest.mark.long
@@ -105,7 +107,7 @@ def test_random_runs_alone_reach_each_branch(tmp_path, monkeypatch):
         repaired = Sample(frozenset(REPAIRS), SEEDS).play()
         documented = Sample(frozenset(), SEEDS).play()
         assert Sample(frozenset(), SEEDS, callers="today").play().failing is None
-        assert Sample(frozenset(REPAIRS), FEW_SEEDS, callers="today").play().failing is None
+        assert Sample(ALL_FIXED, FEW_SEEDS, callers="today").play().failing is None
         for repairs, names, faults in RARE_MIXES:
             mix = {"acts": [ACTS[it] for it in names], "faults": faults, "fault_rate": 0.5}
             mix["troubled"] = {ACTS[names[0]].kind}
