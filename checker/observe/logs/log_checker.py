@@ -14,6 +14,7 @@ is the state that a frontend logs with a call.
 
 from collections import OrderedDict, deque
 from collections.abc import Callable, Iterable
+from math import inf
 
 from malachi_model.checker.model.common.terms import MalformedError, count, field, text, wrong_value
 from malachi_model.checker.model.malachi.calls.environment import (
@@ -27,6 +28,7 @@ from malachi_model.checker.observe.logs.calls import stamped
 from malachi_model.checker.observe.logs.calls.effects import parse_call
 from malachi_model.checker.observe.logs.calls.logged_calls import LoggedCall, Mismatch
 from malachi_model.checker.observe.logs.calls.stamped import INSTALLS, PRODUCES, StampedCall
+from malachi_model.checker.observe.logs.checks.batch_spans import planned_batches
 from malachi_model.checker.observe.logs.checks.controlplane import CommandLog
 from malachi_model.checker.observe.logs.checks.delivery import (
     PAGES,
@@ -76,6 +78,8 @@ class EventLogChecker:
         self._stores: OrderedDict[str, StoreChecker] = OrderedDict()
         self._frontends: OrderedDict[str, FrontendLog] = OrderedDict()
         self._waiting: dict[str, deque[tuple[LogEvent, Indexes]]] = {}
+        self._forgotten = -inf
+        """When the checker last dropped what it knew of some frontend."""
         self._views = Views(report)
         self.segments = Segments(report, self._stores)
 
@@ -114,6 +118,7 @@ class EventLogChecker:
         except (MalformedError, RecursionError) as error:
             self.report.add_flaw("malformed", Exit.USAGE, f"{event.place} cannot be read: {error}")
             self._frontends.pop(event.node, None)
+            self._forgotten = max(self._forgotten, event.until)
             if event.node in self._stores:
                 self._stores[event.node].note_gap(event)
 
@@ -193,12 +198,8 @@ class EventLogChecker:
 
     def _judge_call(self, event: LogEvent) -> None:
         """Judge a frontend's call and note what it shows; skip it if its arguments are missing."""
-        node, op = event.node, event.name
-        frontend = self._frontends.get(node)
-        if frontend is None:
-            frontend = self._frontends[node] = FrontendLog(self.report)
-            if len(self._frontends) > NODES:
-                self._frontends.popitem(last=False)
+        op, frontend = event.name, self._frontend_of(event)
+        self._note_plans(event, frontend)
         if "args" not in event.fields and ARGUMENTS[op]:
             frontend.skip_call(event, "an event does not give the arguments of its call")
             frontend.duties = Duties()  # the call may be a restart
@@ -221,7 +222,31 @@ class EventLogChecker:
         if logged.effects:
             self._compare_replies(event)
         if logged.effects or "segment" in logged.args or "roll" in logged.args:
-            self._collect_answers(event, logged, frontend.duties)
+            self._collect_answers(event, logged, frontend)
+
+    def _frontend_of(self, event: LogEvent) -> FrontendLog:
+        """Return the checker of an event's frontend. Adding a new one may evict an old one."""
+        frontend = self._frontends.get(event.node)
+        if frontend is None:
+            frontend = self._frontends[event.node] = FrontendLog(self.report)
+            since = event.place.time if event.header.since is None else event.header.since
+            frontend.plans_since = max(since, self._forgotten)
+            if len(self._frontends) > NODES:
+                self._frontends.popitem(last=False)
+                self._forgotten = max(self._forgotten, event.until)
+        return frontend
+
+    def _note_plans(self, event: LogEvent, frontend: FrontendLog) -> None:
+        """Note the batches that a call plans, or that the log may lack some plans."""
+        # A restart may lose the last lines too, but their batches are then never acknowledged.
+        is_lacking = event.is_behind_gap and event.fields.get("n") != 1
+        if event.name == "produce_plan":
+            batches = [*planned_batches(event.fields.get("reply"))]
+            is_lacking |= None in batches or "produce" not in event.header.kinds
+            for segment_id, count in filter(None, batches):
+                self.segments.note_planned(event, segment_id, count)
+        if is_lacking:
+            frontend.plans_since = event.until
 
     def _note_duties(self, event: LogEvent, logged: LoggedCall, frontend: FrontendLog) -> None:
         """Note which records a frontend must know of after a refresh or a recovery."""
@@ -294,7 +319,7 @@ class EventLogChecker:
                     LogViolation(event.place, "replies", "RNG-43", message, (version.place,), about)
                 )
 
-    def _collect_answers(self, event: LogEvent, logged: LoggedCall, duties: Duties) -> None:
+    def _collect_answers(self, event: LogEvent, logged: LoggedCall, frontend: FrontendLog) -> None:
         """Record the answers that a call got from stores and the control plane, by segment.
 
         `Segments` compares them with what those nodes logged themselves.
@@ -305,7 +330,7 @@ class EventLogChecker:
                 segments.note_command(event, effect.command, answer.reply)
             elif isinstance(effect, ReplicateEffect) and isinstance(answer, Appended):
                 segments.note_acknowledged(
-                    event, duties, effect.segment, answer.last, len(effect.records)
+                    event, frontend.duties, effect.segment, answer.last, len(effect.records)
                 )
             elif isinstance(effect, ReplicateEffect) and isinstance(answer, Sealed):
                 segments.add_claim(event, effect.segment, "refused", answer.end_offset)
@@ -319,7 +344,10 @@ class EventLogChecker:
             ):
                 segments.note_read(event, effect, answer.records)
         if logged.op == "adopt_offsets":
-            segments.note_acknowledged(event, duties, args["segment"], args["last"])
+            count = segments.take_planned(
+                event, args["segment"], args["last"], frontend.plans_since
+            )
+            segments.note_acknowledged(event, frontend.duties, args["segment"], args["last"], count)
         elif logged.op == "forget_sealed":
             segments.add_claim(event, args["segment"], "refused", args["end_offset"])
         elif KIND_OF[logged.op] == "seal":

@@ -100,6 +100,8 @@ class FrontendLog:
         self.duties = Duties()
         self.time = -inf
         """The time of the frontend's previous event."""
+        self.plans_since = -inf
+        """The time after which the log shows every batch that the frontend has planned."""
         self.forget_state()
 
     def forget_state(self) -> None:

@@ -7,6 +7,7 @@ registration was refused, the loss is *provisional*, because a later registratio
 `margin` is the most by which two nodes' clocks differ. A *page* is the reply to a consumer's read.
 """
 
+from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from itertools import product
@@ -129,6 +130,8 @@ class SegmentFacts:
     """The last known end offset of each store's copy."""
     dropped: dict[str, EventPlace] = field(default_factory=dict)
     """The stores whose last action was to drop their copy of the segment, with that event."""
+    in_flight: dict[str, Counter[int]] = field(default_factory=dict)
+    """For each frontend, the sizes of the batches that it has planned and not yet acknowledged."""
     lowest: LoggedOffset | None = None
     """The lowest acknowledged offset in the segment, with its event."""
     acknowledged: LoggedOffset | None = None

@@ -12,7 +12,7 @@ Lost records (see `segment_facts`) are reported with the same caution: only if n
 command could explain them. `margin` is the most by which two nodes' clocks differ.
 """
 
-from collections import OrderedDict, deque
+from collections import Counter, OrderedDict, deque
 from collections.abc import Mapping
 from itertools import chain
 from math import inf
@@ -21,6 +21,7 @@ from typing import Literal, NamedTuple
 from malachi_model.checker.model.common.wire_codecs import key_text
 from malachi_model.checker.model.malachi.calls.environment import ReadEffect
 from malachi_model.checker.observe.logs.checks import delivery
+from malachi_model.checker.observe.logs.checks.batch_spans import AcknowledgedSpans, take_least_size
 from malachi_model.checker.observe.logs.checks.consumers import Consumers, Top
 from malachi_model.checker.observe.logs.checks.delivery import DeliveryChecker, Duties
 from malachi_model.checker.observe.logs.checks.segment_facts import (
@@ -125,6 +126,7 @@ class Segments:
         """The latest log entry of each vnode (shard of the control plane)."""
         self._batches: OrderedDict[tuple[SegmentId, int], LoggedBatch] = OrderedDict()
         """The appends and acknowledgements of each batch, by its segment and last offset."""
+        self._spans = AcknowledgedSpans(CLAIMS)
         self._suspects: set[SegmentId] = set()
         """The segments that seem to have lost records, but are not reported yet.
 
@@ -302,8 +304,25 @@ class Segments:
             facts.latches.setdefault((copy.end, place.node), place)
         self.decide_claims()
 
+    def note_planned(self, event: LogEvent, segment_id: SegmentId, count: int) -> None:
+        """Record that a frontend sends a batch of `count` records to a segment."""
+        facts = self.facts_of(segment_id, event.until)
+        facts.in_flight.setdefault(event.node, Counter())[count] += 1
+
+    def take_planned(self, event: LogEvent, segment_id: SegmentId, last: int, since: float) -> int:
+        """Return the least number of records in the planned batch that is answered with `last`.
+
+        The log has all of the frontend's plans after the time `since`. In an older segment, the
+        answer may be for a plan that it lacks.
+        """
+        facts = self.facts_of(segment_id, event.until)
+        is_repeat = self._batch_ending_at(segment_id, last).acknowledged is not None
+        if is_repeat or not max(since, self._forgotten) < facts.opened - self._report.margin < inf:
+            return 1
+        return take_least_size(facts.in_flight.get(event.node, Counter()))
+
     def note_acknowledged(
-        self, event: LogEvent, duties: Duties, segment_id: SegmentId, last: int, count: int = 1
+        self, event: LogEvent, duties: Duties, segment_id: SegmentId, last: int, count: int
     ) -> None:
         """Record that a frontend acknowledged a batch ending at `last`, and check it for losses."""
         facts, place = self.facts_of(segment_id, event.until), event.place
@@ -313,21 +332,27 @@ class Segments:
         if facts.lowest is None or last - count + 1 < facts.lowest.offset:
             facts.lowest = LoggedOffset(last - count + 1, place)
         batch = self._batch_ending_at(segment_id, last)
-        first_ack = batch.acknowledged = batch.acknowledged or place
+        batch.acknowledged = batch.acknowledged or place
         batch.latest = max(batch.latest, event.until)
         self._note_confirmed(facts, last, batch)
-        # One frontend may be handed the same answer twice.
-        is_other_batch = first_ack.node != place.node or (
-            place.name == "produce" and first_ack.time != place.time
-        )
-        if is_other_batch and not facts.overwritten and first_ack.time > self._forgotten:
-            earlier, later = sorted((first_ack, place))
-            facts.overwritten = Loss(last, earlier, "and once more for another batch", later)
+        self._note_overlap(segment_id, facts, OffsetSpan(last + 1 - max(count, 1), last + 1, place))
         top = Top(last, place, facts)
         self.consumers.note_acknowledged(segment_id.range_id, top)
         self.delivery.note_acknowledged(segment_id, top)
         duties.note_acknowledged(segment_id.range_id, top)
         self.add_claim(event, segment_id, "stored", last + 1)
+
+    def _note_overlap(self, segment_id: SegmentId, facts: SegmentFacts, new: OffsetSpan) -> None:
+        """Note a loss if another acknowledged batch has some of the offsets of this one."""
+        old = self._spans.add(segment_id, new)
+        if old is None or facts.overwritten or old.place.time <= self._forgotten:
+            return
+        # One frontend may be handed the same answer twice.
+        is_other_call = new.place.name == "produce" and old.place.time != new.place.time
+        if old.end != new.end or old.place.node != new.place.node or is_other_call:
+            earlier, later = sorted((old.place, new.place))
+            shared = min(old.end, new.end) - 1
+            facts.overwritten = Loss(shared, earlier, "and once more for another batch", later)
 
     def note_eof(self, event: LogEvent, read: ReadEffect) -> None:
         """Record a segment's first `eof` from its primary for an offset that it should hold.
