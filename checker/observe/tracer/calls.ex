@@ -23,15 +23,22 @@ defmodule MalachiModel.Tracer.Calls do
   @returns [{:exception_trace}]
   @always [{:_, [], @returns}]
 
+  # A server seeds every range each second, and each traced call copies the whole view twice. So
+  # seeds that bring nothing new are traced for only as many ranges as keep a round to about this
+  # many segments. If such a seed does change the frontend, the range's next stamp shows that.
+  @segments_per_round 15_000
+
   @doc "Sets the trace patterns. Returns the kinds of which every event will be seen."
   def attach(session, broker) do
     frontend = {Broker, Call.functions() ++ @readers ++ @openers}
+    quiet = quiet_ranges(broker)
 
     for {module, names} <- [frontend, {MetadataMachine, [:apply]} | @effects],
         Code.ensure_loaded?(module),
         {name, arity} <- module.module_info(:exports),
         name in names,
-        do: :trace.function(session, {module, name, arity}, @always, [:global])
+        skipped = untraced({name, arity}, broker, quiet),
+        do: :trace.function(session, {module, name, arity}, skipped ++ @always, [:global])
 
     # A control plane that the frontend holds in its memory has no replicated log.
     replicated? =
@@ -41,6 +48,38 @@ defmodule MalachiModel.Tracer.Calls do
     stores = if Code.ensure_loaded?(ReplicationServer), do: attach_store(session), else: []
     @frontend_kinds ++ commands ++ stores
   end
+
+  defp quiet_ranges(broker) do
+    traced = div(@segments_per_round, map_size(Broker.metadata(broker).segments) + 1)
+    broker.offsets |> Enum.sort() |> Enum.drop(max(traced, 1)) |> Map.new()
+  end
+
+  # Returns match clauses for the calls that are not traced. $1 is the frontend, and $2 the range.
+  defp untraced({:seed_range_state, 4}, broker, quiet) do
+    known = [at_least(:offsets, :"$3"), at_least(:segment_seq, :"$4"), recovered(broker)]
+    silent([:"$3", :"$4"], quiet, known)
+  end
+
+  defp untraced({:seed_unrecovered_range, 3}, _broker, quiet),
+    do: silent([:"$3"], quiet, [at_least(:offsets, 0), at_least(:segment_seq, :"$3")])
+
+  defp untraced({:unrecovered?, 2}, _broker, quiet), do: silent([], quiet, [])
+  defp untraced(_function, _broker, _quiet), do: []
+
+  defp silent(args, quiet, guards) do
+    quiet? = {:is_map_key, :"$2", {:const, quiet}}
+    [{[:"$1", :"$2" | args], [quiet? | guards], [{:message, false}]}]
+  end
+
+  # A missing entry fails the guard, so that call is traced.
+  defp at_least(name, bound), do: {:>=, {:map_get, :"$2", field(name)}, bound}
+
+  defp recovered(%{unrecovered: %MapSet{}}), do: lacks({:map_get, :map, field(:unrecovered)})
+  defp recovered(%{unrecovered: _}), do: lacks(field(:unrecovered))
+  defp recovered(_without_marks), do: true
+
+  defp lacks(map), do: {:not, {:is_map_key, :"$2", map}}
+  defp field(name), do: {:map_get, name, :"$1"}
 
   defp attach_store(session) do
     has? = &Keyword.has_key?(ReplicationServer.module_info(:exports), &1)

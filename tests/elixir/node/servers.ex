@@ -148,6 +148,40 @@ defmodule Work do
     end)
   end
 
+  @doc "Gives the frontend a view of 100 ranges with 50 segments each."
+  def grow do
+    parts =
+      for {topic, _} = range <- many_ranges() do
+        rolls =
+          for at <- 0..49 do
+            register = {:register_segment, range, {range, at}, [{:store, node()}], at}
+            [register, {:seal_segment, {range, at}, 1, 1, 1}]
+          end
+
+        [{:create_topic, topic, 8} | List.flatten(rolls)]
+        |> Enum.reduce(Malachi.Metadata.new(), &elem(Malachi.Metadata.apply(&2, &1), 0))
+      end
+
+    view = DSRSM.merged_metadata(%{vnodes: Enum.with_index(parts, &{&2, &1})})
+    call(&Broker.put_cache(&1, DSRSM.single(view), []))
+    idle()
+  end
+
+  @doc "What the server of that frontend does each second, while nothing is written."
+  def idle do
+    call(&Broker.drop_stale_active_segments(Broker.put_cache(&1, &1.dsrsm, [])))
+
+    for range <- many_ranges() do
+      call(&Broker.seed_range_state(&1, range, 50, 50))
+      call(&Broker.seed_unrecovered_range(&1, range, 50))
+      ask(&Broker.unrecovered?(&1, range))
+    end
+
+    :ok
+  end
+
+  defp many_ranges, do: for(n <- 1..100, do: {"t#{n}", 0})
+
   def consume(range) do
     read = &ReplicationServer.read/4
     {:ok, [_ | _], _, _} = ask(&Broker.read_consume(&1, range, :start, 20, read))

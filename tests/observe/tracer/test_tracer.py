@@ -242,6 +242,30 @@ def test_a_timed_run_ends_by_itself_and_an_idle_node_is_no_evidence(node, enviro
 
 
 @pytest.mark.slow
+def test_the_tracer_stays_on_a_large_idle_node_and_sees_each_seed_that_changes_it(
+    otp, environment, modules, tmp_path
+):
+    path = tmp_path / "events.jsonl"
+    seed = 'Work.call(&Malachi.Broker.seed_range_state(&1, {{"{}", 0}}, {}, {}))'.format
+    with started("large@127.0.0.1", otp, environment, modules) as large:
+        large.value_of("Work.start()")
+        large.value_of("Work.grow()")
+        large.value_of('Work.call(&%{&1 | unrecovered: MapSet.new([{"t97", 0}])})')
+        with tracing(large, environment, path) as tracer:
+            for work in ("Work.idle()", seed("t98", 51, 50), seed("t99", 50, 51), "Work.idle()"):
+                large.value_of(work)
+            tracer.send_signal(signal.SIGINT)
+            assert tracer.wait(60) == Exit.OK, tracer.stderr.read()
+
+    lines = lines_in(path.read_text())
+    seeds = [line for line in lines if line.get("event") == "seed_range_state"]
+    assert [line["args"]["range"][0] for line in seeds if "after" in line] == ["t97", "t98", "t99"]
+    assert len(seeds) < 10
+    report = judged(lines)
+    assert report.exit(["recover", "continuity"]) == Exit.OK, "\n".join(report.report_lines())
+
+
+@pytest.mark.slow
 def test_the_tracer_detaches_when_the_command_is_killed(node, environment, tmp_path):
     node.wait_until_clean()
     with tracing(node, environment, tmp_path / "events.jsonl") as tracer:
