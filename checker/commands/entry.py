@@ -21,6 +21,15 @@ def buffer_stdout() -> None:
         sys.stdout = io.TextIOWrapper(buffered, stream.encoding, stream.errors, line_buffering=True)
 
 
+def unfinished(reason: str) -> int:
+    """Say why the command ends early, and return its exit code."""
+    # Not by `complain`: importing that may be just what has failed.
+    if sys.stderr is not None:
+        with suppress(OSError):
+            sys.stderr.write(f"malachi-model: {reason}\n")
+    return UNFINISHED
+
+
 def main() -> None:
     """Run the command line, and exit with its exit code."""
     if not hasattr(os, "fork"):
@@ -40,10 +49,8 @@ def main() -> None:
 
         code = run(sys.argv[1:])
     except KeyboardInterrupt:
-        # Not by `complain`: what brings it may be just what was interrupted.
-        if sys.stderr is not None:
-            with suppress(OSError):
-                sys.stderr.write("malachi-model: interrupted before there was anything to report\n")
-        code = UNFINISHED
+        code = unfinished("interrupted before there was anything to report")
+    except MemoryError:
+        code = unfinished("out of memory: give it more")
     gc.freeze()  # Python would look for cycles once more, in memory that is given back anyway
     sys.exit(code)

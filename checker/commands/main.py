@@ -1,5 +1,6 @@
 """`malachi-model`: the command line."""
 
+import gc
 import os
 import sys
 from collections.abc import Sequence
@@ -10,7 +11,7 @@ import click
 
 from malachi_model.checker.commands.options import ALL_COMMANDS, LazyGroup
 from malachi_model.checker.support.checkouts import INSTALLED, ignored_edited_file
-from malachi_model.checker.support.exits import PROGRAM, CommandError, Exit, worst
+from malachi_model.checker.support.exits import PROGRAM, CommandError, Exit, error_line, worst
 from malachi_model.checker.support.output import complain, flush_streams
 from malachi_model.checker.support.processes import REQUEST
 from malachi_model.checker.support.report_files import ReportFiles, configuration_with_fixes
@@ -214,6 +215,8 @@ def run_command(arguments: Sequence[str]) -> Exit:
             return Exit(cli.invoke(context) or Exit.OK)
     except click.exceptions.Exit as end:
         return Exit(end.exit_code)
+    except MemoryError:
+        pass  # its traceback holds on to all that filled the memory, until this block ends
     except BaseException as error:  # also SystemExit: a rule must not choose the exit code
         from malachi_model.checker.commands.error_reports import error_report, show_error  # noqa: PLC0415 - slow to import
 
@@ -226,3 +229,9 @@ def run_command(arguments: Sequence[str]) -> Exit:
             raise
         show_error(report)
         return report.code
+    gc.unfreeze()
+    gc.collect()
+    line, code = error_line(MemoryError())
+    reports.record_error(line, may_create="check" in arguments[:1])
+    complain(line)
+    return code

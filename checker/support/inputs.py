@@ -11,6 +11,7 @@ duplicate keys is refused, since parsers disagree on its meaning.
 import codecs
 import io
 import json
+import mmap
 import os
 import re
 from collections import Counter
@@ -35,6 +36,8 @@ CHUNK = 1 << 16
 UTF_16 = re.compile(rb"\xff\xfe|\xfe\xff|[\t-~]\0|\0[\t-~]")
 """Matches the first bytes of a UTF-16 file: a byte order mark, or ASCII with a zero byte."""
 LONE_RETURN = re.compile(rb"\r[^\r\n]")
+SPARE_BYTES, PARSED_PER_BYTE = 4 << 20, 12
+"""The memory that has to be free before lines are parsed: a fixed part, and a part per byte."""
 
 
 class UnreadableError(Exception):
@@ -152,6 +155,7 @@ def read_batches(
             while lines[0]:
                 if len(lines[0]) > longest:
                     raise UnreadableError(f"longer than {longest >> 20} MiB", number)
+                require_room_to_parse(sum(map(len, lines)))
                 yield [each for each in enumerate(lines, number) if not each[1].isspace()]
                 number += len(lines)
                 ready = source.read(source.peek().rfind(b"\n", 0, longest) + 1)
@@ -160,6 +164,17 @@ def read_batches(
         raise UnreadableError(error.strerror or str(error)) from None
     except UnicodeDecodeError as error:
         raise decoding_error("utf-16", error, number) from None
+
+
+def require_room_to_parse(size: int) -> None:
+    """Raise MemoryError unless there is memory left to parse `size` bytes of JSON.
+
+    If an allocation fails inside orjson, the process dies by a signal.
+    """
+    try:
+        mmap.mmap(-1, SPARE_BYTES + PARSED_PER_BYTE * size, flags=mmap.MAP_PRIVATE).close()
+    except OSError:
+        raise MemoryError from None
 
 
 def open_as_utf8(file: io.BufferedReader, longest: int) -> tuple[io.BufferedReader, bytes]:

@@ -34,6 +34,10 @@ class WorkerError(Exception):
     """A worker has failed, and no rule is to blame. A note has the traceback, if there is one."""
 
 
+class WorkerMemoryError(WorkerError, MemoryError):
+    """A worker has run out of memory, which is no bug."""
+
+
 def unless_error(answer: Any) -> Any:  # noqa: ANN401 - whatever the work returns
     """Return a worker's answer, or raise it if it is an exception."""
     if isinstance(answer, BaseException):
@@ -137,6 +141,9 @@ def run_worker() -> None:
     with suppress(BrokenPipeError), tasks, answers:
         try:
             pickle.load(tasks)(serve)  # noqa: S301 - from the parent
+        except MemoryError as error:
+            error.__traceback__ = None  # it holds on to all that filled the memory
+            send(WorkerMemoryError("out of memory"), answers)
         except BaseException as error:  # noqa: BLE001 - the parent reports it
             failure = WorkerError(f"{type(error).__name__}: {error}")
             failure.add_note(traceback.format_exc())
