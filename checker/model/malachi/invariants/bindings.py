@@ -1,8 +1,8 @@
 """Works out from `table` when each invariant is checked, and with which arguments."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
-from functools import cache
+from dataclasses import dataclass, replace
+from functools import cache, partial
 from importlib import import_module
 from inspect import signature
 from operator import itemgetter
@@ -11,7 +11,7 @@ from typing import Any, Literal, get_type_hints
 from malachi_model.checker.model.malachi.calls.event_recorder import AnyEvent
 from malachi_model.checker.model.malachi.invariants import subjects
 from malachi_model.checker.model.malachi.invariants.queries import Need, NoValueError, Queries
-from malachi_model.checker.model.malachi.invariants.single_commands import changes_in
+from malachi_model.checker.model.malachi.invariants.single_commands import items_by_command
 from malachi_model.checker.model.malachi.invariants.subjects import Selection, StepEvents, Subject
 from malachi_model.checker.model.malachi.invariants.table import (
     EXCEPTIONS,
@@ -148,26 +148,21 @@ def _make_binding(
     if each is None or not all(key in VALUES for key in computed):
         return None
     needs = (*each.needs, *(need for key in computed for need in VALUES[key].needs))
-    if triggers:
-        select = _event_selector(each.subjects, triggers)
-    elif subject_kind == "change" and set(needs) == {"control"}:
-        select = _command_selector(each.subjects)
-    else:
-        select = _state_selector(each.subjects)
+    select = (
+        _event_selector(each.subjects, triggers) if triggers else _state_selector(each.subjects)
+    )
     calls = frozenset[str]().union(*(one.calls for one in triggers))
-    return Binding(invariant, subject_kind, keys, tuple(dict.fromkeys(needs)), select, calls)
+    binding = Binding(invariant, subject_kind, keys, tuple(dict.fromkeys(needs)), select, calls)
+    if subject_kind == "change" and binding.needs == ("control",):
+        holds = binding.as_predicate(invariant, otherwise=True)
+        return replace(binding, select=partial(items_by_command, select, holds))
+    return binding
 
 
 @cache
 def _state_selector(each: Callable[..., Any]) -> Selection:
     """Return a function that lists the items which `each` yields for a step's state."""
     return lambda step: [*each(step)]
-
-
-@cache
-def _command_selector(each: Callable[..., Any]) -> Selection:
-    """Return a function that lists the items which `each` yields for each command of a step."""
-    return lambda step: [subject for change in changes_in(step) for subject in each(change)]
 
 
 @cache

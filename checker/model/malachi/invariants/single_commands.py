@@ -5,11 +5,16 @@ if an invariant compared only the two ends of the step. Events do not show the s
 the commands are applied again. If that does not lead to the step's end, it stays one change.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from itertools import pairwise
 
 from malachi_model.checker.model.malachi.invariants.queries import Queries
-from malachi_model.checker.model.malachi.invariants.subjects import StepEvents, commands_in
+from malachi_model.checker.model.malachi.invariants.subjects import (
+    Selection,
+    StepEvents,
+    Subject,
+    commands_in,
+)
 from malachi_model.reference import vnodes
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command, RegisterSegment
@@ -29,11 +34,17 @@ class _Between(Queries):
         return self._end.ranges()
 
 
-def changes_in(step: StepEvents) -> Sequence[StepEvents]:
-    """Return the changes of the control plane in a step, in order."""
+def items_by_command(
+    select: Selection, holds: Callable[[Subject], bool], step: StepEvents
+) -> Sequence[Subject]:
+    """Return the items of a step, or those of each command if the whole looks like a violation."""
     commands = [command for _, event in step.events for command, _ in commands_in(event)]
-    if not commands[1:]:
-        return [step]
+    if not commands[1:] or all(map(holds, step[select])):
+        return step[select]
+    return [item for change in _changes_in(step, commands) for item in select(change)]
+
+
+def _changes_in(step: StepEvents, commands: Sequence[Command]) -> Sequence[StepEvents]:
     planes, end = [step.before.plane], step.after.plane
     for command in commands:
         planes.append(vnodes.command(planes[-1], command, _time_of(command, end))[0])
