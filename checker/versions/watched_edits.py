@@ -12,7 +12,7 @@ from contextlib import AbstractContextManager, nullcontext
 from importlib import import_module
 from pathlib import PurePath
 
-from malachi_model.checker.support.checkouts import module_name
+from malachi_model.checker.support.checkouts import MACHINE, module_name
 from malachi_model.checker.support.verdicts import Untested
 from malachi_model.checker.support.wording import listed
 from malachi_model.checker.versions.branches import OUTCOMES, edited_branches
@@ -63,8 +63,8 @@ def _untested(edit: Edit, reason: str) -> Untested:
 class WatchedEdits:
     """The edits since the rules were recorded, with probes if the command `can_probe` its runs."""
 
-    def __init__(self, *, can_probe: bool = True) -> None:
-        self._edits = _edits_of_behaviour()
+    def __init__(self, *, can_probe: bool = True, folder: str = "") -> None:
+        self._edits = [edit for edit in _edits_of_behaviour() if edit.path.startswith(folder)]
         self._texts = differing_texts() if self._edits else {}
         paths = dict.fromkeys(edit.path for edit in self._edits if can_probe)
         probed = ProbedModules(map(import_module, map(module_name, paths)), self._choose)
@@ -93,6 +93,8 @@ class WatchedEdits:
     def untested(self, evidence: Evidence) -> Iterator[Untested]:
         """Yield each edit that is not known to have run in full."""
         unseen = [edit for edit in self._edits if edit not in self._probes]
+        # The machine's lists act only through their functions, and a whole check shows no more.
+        unseen = [it for it in unseen if not (it.path.startswith(MACHINE) and it.name.isupper())]
         if unseen:
             names = listed([_title(edit) for edit in unseen])
             reason = "only a whole `malachi-model check` shows that"
@@ -101,6 +103,7 @@ class WatchedEdits:
             missed = unexercised(probes, evidence)
             if missed and missed[0].within is None:
                 yield _untested(edit, "no run called it")
-            elif missed:
+            # An invariant that holds never gets to the lines that describe a violation.
+            elif missed and edit.path != f"{MACHINE}invariants.py":
                 reason = f"{edit.path}:{missed[0].line}: {missed[0].missing}"
                 yield Untested(f"part of the edit of {_title(edit)}", reason, is_optional=True)

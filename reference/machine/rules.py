@@ -6,7 +6,6 @@ function of a frontend in this way. Only the type checker needs it to be listed 
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping
-from dataclasses import dataclass
 from typing import Protocol
 
 from malachi_model.reference.calling import Candidates, Commanded, Ends, Healing, PendingRead
@@ -51,7 +50,6 @@ Brokers = tuple[Broker, ...]
 Copies = Map[Broker, Log]
 
 
-@dataclass(frozen=True)
 class Rules(Protocol):
     """The functions of one protocol, grouped by their files in `reference/`."""
 

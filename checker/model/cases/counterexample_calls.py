@@ -13,6 +13,7 @@ from malachi_model.checker.model.cases.transcripts import RecordingError, RunSte
 from malachi_model.checker.model.malachi.calls.calls import Mode
 from malachi_model.checker.model.malachi.cluster.search import model as system
 from malachi_model.checker.model.malachi.invariants.subjects import commands_in
+from malachi_model.checker.model.malachi.machine.model import is_machine
 from malachi_model.checker.model.malachi.mechanisms.stepping import events_in
 from malachi_model.checker.model.malachi.scopes.naming import is_scripted, mode_of
 from malachi_model.checker.search.model import Model, Parts
@@ -34,6 +35,8 @@ def transcript_of(
     reproduces more of the trace. Raises RecordingError if no calls can reach the trace's initial
     state.
     """
+    if is_machine(trace.initial):
+        raise RecordingError("the machine does not record its calls")
     if not _frontends_in(trace.initial) or not isinstance(trace.initial.get("control"), View):
         raise RecordingError("this scope has no frontends that could be called")
     first, *played = _with_real_names([*_run_steps(model, trace)])

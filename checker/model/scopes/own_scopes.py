@@ -26,7 +26,7 @@ from malachi_model.checker.model.malachi.scopes.building import (
 from malachi_model.checker.model.malachi.scopes.idle_faults import idle_faults
 from malachi_model.checker.model.malachi.scopes.malachi_settings import malachi_mistakes
 from malachi_model.checker.model.malachi.scopes.naming import rules_for
-from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.model.scopes.scope_types import MachineSettings, Scope
 from malachi_model.checker.model.scopes.scopes import formatter_of, scope_named
 from malachi_model.checker.model.scopes.target_scopes import bounds_of, target_model, target_scope
 from malachi_model.checker.model.target.scopes.bounds import Bounds
@@ -44,7 +44,7 @@ class Definition(NamedTuple):
     """A scope, with all that is needed to build its model from other rules or invariants."""
 
     scope: Scope
-    settings: ScopeSettings | Bounds
+    settings: ScopeSettings | MachineSettings | Bounds
     tolerated: tuple[str, ...] = ()
 
 

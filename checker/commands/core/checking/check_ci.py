@@ -99,7 +99,8 @@ def junit_report(run: CheckState, conclusion: Conclusion, edited: str) -> str:
         suites[kind] = []
         for each in searched.caught:
             name, title = each.record.name, each.record.title
-            skipped = _expected_failure([name]) if bugs_behind([name]) else None
+            causes = [each.record.bug or name]
+            skipped = _expected_failure(causes) if bugs_behind(causes) else None
             suites[kind].append(Case(f"{name} {title}", kind, changed(each.problem), skipped))
     for protocol, bugs in _bugs_of_runs(run):
         name = f"no run of the {protocol} protocol violates an invariant"

@@ -8,10 +8,12 @@ from malachi_model.checker.commands.core.shared.protocols import chosen_protocol
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.malachi.scopes import naming
 from malachi_model.checker.model.malachi.scopes.naming import is_scripted
+from malachi_model.checker.model.scopes.machine_scopes import MACHINE
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import (
     ALL_SCOPES,
     IN_FILE,
+    MACHINE_SCOPES,
     no_such_scope,
     repaired_scope,
     scope_named,
@@ -66,6 +68,8 @@ def _scopes_meant_by(name: str, *, reads_files: bool) -> list[Scope]:
         from malachi_model.checker.model.scopes.own_scopes import definitions_in  # noqa: PLC0415 - slow to import
 
         return [each.scope for each in definitions_in(*in_file.groups())]
+    if name == MACHINE:
+        return [scope for scope in MACHINE_SCOPES if scope.level is Level.QUICK]
     scope = scope_named(name)
     if scope is None:
         raise CommandError(no_such_scope(name))
@@ -77,7 +81,7 @@ def with_repairs(
 ) -> tuple[Scope, ...]:
     """Return the scopes with the given repairs, and warn where a repair must be left out.
 
-    If the user named no scopes, keep only the scopes that run a script of acts.
+    If the user named no scopes, keep those with a script, and the machine's with these repairs.
     """
     names = []
     for scope in scopes:
@@ -86,6 +90,8 @@ def with_repairs(
             names.append(scope.argument_for(name))
             if refusing:
                 complain(f"{scope.name} asks for what {refusing} refuses: searched without it")
+        elif scope.machine and scope.machine.repairs == {*repairs}:
+            names.append(scope.name)
     return scopes_named(names, reads_files=True)
 
 

@@ -96,7 +96,7 @@ class CheckState:
     edit_check: "EditCheck | None" = None
     """The check of the edit, if the rules differ from the recorded ones."""
     watched_edits: WatchedEdits | None = None
-    """The edits, if there are any and `edit_check` does not try them."""
+    """The edits that `edit_check` does not try, if the rules are edited."""
     can_probe: bool = True
     """Whether all searches run the rules on concrete values, here and from their beginning."""
     untaken: list[Probe] | None = None
@@ -249,7 +249,7 @@ class CheckState:
         found = {"scopes": [scope.name for scope in self.skipped]}
         done = {each.record.name for each in self.caught}
         left = [each for each in self.records() if each.name not in done]
-        for kind in ("defect", "finding"):
+        for kind in ("defect", "finding", "budget"):
             found[f"{kind}s"] = [each.name for each in left if each.kind == kind]
         found["random runs"] = self.campaigns.unplayed()
         return {kind: names for kind, names in found.items() if names}

@@ -113,7 +113,7 @@ def _result_of_other_checks(run: CheckState, protocol: Protocol) -> str | None:
         return UNDECIDED
     if protocol == TARGET and any(each.problem for each in run.target_defects):
         return CHANGED
-    if protocol == DOCUMENTED and any(each.problem for each in run.caught):
+    if any(each.problem for each in run.caught if each.record.protocol == protocol.name):
         return CHANGED
     return None
 
@@ -122,7 +122,7 @@ def _loss_result(
     run: CheckState, protocol: Protocol, searched: Searched, bugs_in_runs: set[str]
 ) -> str | None:
     """Return a protocol's result if its known bugs have lost a record, and otherwise None."""
-    expected = run.expected if protocol.has_expected_searches else None
+    expected = run.expected if protocol == DOCUMENTED else None
     violations = check_summary.known_violations(searched, expected)
     if not check_summary.losses(violations):
         return None

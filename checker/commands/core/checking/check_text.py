@@ -60,7 +60,7 @@ def _detail_lines(run: CheckState, conclusion: Conclusion) -> Iterator[str]:
         yield from _warning_lines(run)
     yield from (f"{scope.name}: not searched" for scope in skipped if has_rows)
     told = {"scopes"} if has_rows else set()
-    told |= {"defects", "findings"} if is_cut_short else set()
+    told |= {"defects", "findings", "budgets"} if is_cut_short else set()
     yield from check_summary.not_searched_lines(
         {kind: unsearched[kind] for kind in unsearched if kind not in told}
     )

@@ -204,6 +204,9 @@ def recorded_change_lines(
         yield names_line(f"{counted(len(names), 'scope')} changed; -v says how in: ", names)
     for kind, found in expected.items():
         problems = [each.problem for each in found.caught if each.problem is not None]
+        if kind == "budgets":  # they are few, and have no command of their own
+            yield from (wrap_sentence(f"changed: {each}") for each in problems if not is_broken)
+            continue
         if problems and is_broken:
             yield wrap_sentence(
                 f"{len(problems)} of {len(found.caught)} {kind} differ from their recorded"

@@ -11,9 +11,11 @@ from malachi_model.checker.model.malachi.bugs.repair_order import (
     in_plan_order,
     repairs_needed_by,
 )
+from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
 from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.support.inputs import shipped_toml
 from malachi_model.reference.repair_table import REPAIRS
+from malachi_model.reference.variants import CHANGES
 from malachi_model.spec.clauses import sentence_of
 
 Likelihood = Literal["likely", "possible", "unlikely", "not in production"]
@@ -79,3 +81,9 @@ def open_bugs(repairs: Collection[str]) -> list[ProtocolBug]:
 def bugs_left_in(rules: Rules) -> tuple[str, ...]:
     """Return the names of the bugs that some rules have: of the protocol, and of Malachi's code."""
     return (*(bug.name for bug in open_bugs(rules.repairs)), *sorted(rules.code_bugs))
+
+
+def fixes_of(bug: str) -> frozenset[str]:
+    """Return the changes of the rules that close a bug: its repairs, or else its local fix."""
+    repairs = [repair for known in PROTOCOL_BUGS if known.name == bug for repair in known.repairs]
+    return frozenset(with_dependencies(repairs) or CHANGES & {bug})

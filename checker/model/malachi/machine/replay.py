@@ -106,7 +106,7 @@ class Replay:
         elif name in TASKS:
             self._deliver(step, after)
         elif name == "produce":
-            request = Request(TOPIC, (Record(step.arguments[0], f"m{after.produced}".encode()),))
+            request = Request(TOPIC, (Record(step.arguments[0], f"rec-{after.produced}".encode()),))
             self._perform(
                 Task("plan_at_the_leader" if after.is_today else "plan", step.frontend, (request,))
             )

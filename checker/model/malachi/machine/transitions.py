@@ -1,7 +1,9 @@
 """Takes the steps of a counterexample again, to learn what the search has not kept of them."""
 
+from collections.abc import Iterable
 from typing import NamedTuple, Self
 
+from malachi_model.checker.model.malachi.machine.labels import call_text
 from malachi_model.checker.model.malachi.machine.model import FAILED, Acting, Settling, harm_in
 from malachi_model.checker.model.malachi.machine.variables import state_of, values_of
 from malachi_model.checker.search import model as search
@@ -11,6 +13,8 @@ from malachi_model.reference.machine.state import State, Step
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command
 from malachi_model.spec.replies import CommandReply
+
+INVARIANTS = {it.__name__: it for it in (*invariants.ALWAYS, *invariants.AT_REST)}
 
 
 class Transition(NamedTuple):
@@ -70,7 +74,7 @@ def transitions_in(
     failed = after[FAILED]
     assert isinstance(failed, tuple)
     name = invariant if invariant in failed else failed[0]
-    next(it for it in invariants.AT_REST if it.__name__ == name)(invariants.settled(state))
+    _harm_by_name(state, name)
     path = state.begun[-1].path
     is_disabled = actions.take(path[-1].before, path[-1].after.step) is None
     return path[:-1] if is_disabled else path
@@ -91,9 +95,20 @@ def harm_at_end(model: search.Model, trace: Trace) -> str | None:
     rule = model.steps[-1].rule
     assert isinstance(rule, Settling), "it is a model of the machine"
     state = state_of(rule.start, trace.moves[-1].parts if trace.moves else trace.initial)
-    for invariant in (*invariants.ALWAYS, *invariants.AT_REST):
-        if invariant.__name__ == trace.law.name:
-            return harm_in(
-                state if invariant in invariants.ALWAYS else invariants.settled(state), invariant
-            )
-    return None
+    return _harm_by_name(state, trace.law.name) if trace.law.name in INVARIANTS else None
+
+
+def is_kept_after(state: State, steps: Iterable[Step], invariant: str) -> bool:
+    """Take the steps of a run of other rules, as far as possible, and evaluate an invariant."""
+    for step in steps:
+        found = list(actions.outcomes(state, step.action, step.frontend))
+        same = [after for after in found if call_text(after.step) == call_text(step)]
+        state = min(same or found, key=lambda after: str(after.step), default=state)
+    return invariant in INVARIANTS and _harm_by_name(state, invariant) is None
+
+
+def _harm_by_name(state: State, name: str) -> str | None:
+    invariant = INVARIANTS[name]
+    return harm_in(
+        state if invariant in invariants.ALWAYS else invariants.settled(state), invariant
+    )

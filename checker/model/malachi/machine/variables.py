@@ -61,10 +61,5 @@ def values_of(state: State, names: Iterable[str] = VARIABLES) -> dict[str, Hasha
         else:
             values[name] = state.frontends[name] if name in FRONTENDS else frozenset[Step]()
     for message in state.network:
-        if message.action not in MESSAGES:
-            name = message.action.__name__
-            raise ValueError(
-                f"{name} is sent, but not listed: add it to TO_BROKERS or TO_FRONTENDS"
-            )
         values[inbox_of(message.frontend, message.action)] |= {message}
     return values

@@ -2,8 +2,9 @@
 and compares each result with the recorded one.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Protocol, TypeVar
 
@@ -14,17 +15,20 @@ from malachi_model.checker.model.malachi.counterexamples.catalogue import (
     KnownCounterexample,
 )
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS, defect_named
-from malachi_model.checker.model.malachi.defects.seeding import Defect
+from malachi_model.checker.model.malachi.defects.seeding import Defect, judged_by
 from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
+from malachi_model.checker.model.malachi.scopes.naming import scope_entries
 from malachi_model.checker.model.parallel.parallel_searches import Job, Searches
-from malachi_model.checker.model.scopes.scope_types import Scope
-from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.model.scopes.machine_scopes import model_of
+from malachi_model.checker.model.scopes.scope_types import MachineSettings, Scope
+from malachi_model.checker.model.scopes.scopes import MACHINE_SCOPES, scope_named
 from malachi_model.checker.report.common.endings import DOCUMENTED, interrupted_items, recorded_item
 from malachi_model.checker.report.malachi.bugs.explanations import (
     counterexample_facts,
     step_justifications,
 )
 from malachi_model.checker.report.malachi.runs import counterexamples
+from malachi_model.checker.report.malachi.runs.machine_steps import known_bugs_in
 from malachi_model.checker.report.malachi.runs.malachi_stories import RunStory, story_of
 from malachi_model.checker.report.malachi.runs.marked_steps import defect_in
 from malachi_model.checker.report.malachi.runs.state_texts import is_cluster
@@ -64,7 +68,7 @@ class ExpectedSearch:
     """A defect, counterexample or assumption to search, with the result that is recorded for it."""
 
     kind: str
-    """`defect`, `finding` or `assumption`."""
+    """`defect`, `finding`, `assumption`, or a `budget` of the machine that a known bug breaks."""
     name: str
     title: str
     words: str
@@ -83,6 +87,9 @@ class ExpectedSearch:
     """The command-line options that are needed to reproduce this result."""
     seen_as: str = ""
     """What users see of a counterexample."""
+    bug: str = ""
+    """For a budget, the bug that its counterexample has to trigger in the cluster model."""
+    protocol: str = "documented"
 
     @property
     def job(self) -> Job:
@@ -176,6 +183,9 @@ class RecordResult:
         if self.trace is None:
             return f"{record.name} is not caught: no invariant of {record.scope} breaks"
         if (self.caught_by, self.steps) == (record.invariant, record.steps):
+            settings = scope_of(record).machine if record.bug else None
+            if settings and record.bug not in known_bugs_in(settings, record.build(), self.trace):
+                return f"in the cluster model, the run of {record.name} does not show {record.bug}"
             return None
         return (
             f"{record.name} is pinned to {record.invariant} after {record.steps} steps,"
@@ -317,12 +327,35 @@ def save_counterexamples(caught: Sequence[RecordResult], folder: Path | None) ->
 
 
 ResultsByKind = Mapping[str, RecordResults]
-"""The results of a check's `defects` and `findings`, by these keys of JSON and JUnit reports."""
+"""The results of a check's `defects`, `findings` and `budgets`, as JSON and JUnit call them."""
 
 
 def expected_records() -> list[ExpectedSearch]:
     """Return the searches of all known counterexamples, which are slower, and then of defects."""
-    return [*map(expectation_of, COUNTEREXAMPLES), *map(expectation_of, DEFECTS)]
+    return [*map(expectation_of, COUNTEREXAMPLES), *broken_budgets(), *map(expectation_of, DEFECTS)]
+
+
+def broken_budgets() -> Iterator[ExpectedSearch]:
+    """Yield a search for each listed scope of the machine that a known bug breaks."""
+    for scope in MACHINE_SCOPES:
+        if scope.machine and (shown := scope_entries()[scope.name].get("shows")):
+            # A user's new action or invariant must not displace the recorded counterexample.
+            settings = replace(scope.machine, added=())
+            build = partial(_budget_model, scope.name, settings, shown["invariant"])
+            yield ExpectedSearch(
+                "budget",
+                scope.name,
+                shown["bug"].upper(),
+                scope.sentence,
+                scope=scope.name,
+                build=build,
+                protocol=settings.callers,
+                **shown,
+            )
+
+
+def _budget_model(name: str, settings: MachineSettings, invariant: str) -> Model:
+    return judged_by(model_of(name, settings), {invariant})
 
 
 def split_results(records: Sequence[ExpectedSearch], ends: Mapping[int, Report]) -> ResultsByKind:
@@ -331,5 +364,5 @@ def split_results(records: Sequence[ExpectedSearch], ends: Mapping[int, Report])
         f"{kind}s": _pair_with_reports(
             {at: each for at, each in enumerate(records) if each.kind == kind}, ends
         )
-        for kind in ("defect", "finding")
+        for kind in dict.fromkeys(("defect", "finding", *(each.kind for each in records)))
     }

@@ -45,8 +45,9 @@ def may_be_known(scope: Scope) -> bool:
     """Return whether a violation in a scope may be a known counterexample.
 
     It is new if the scope is recorded to hold, or if each bug is repaired or tolerated in it.
+    A run of the machine needs no such guess, because its replay names its bugs.
     """
-    if scope.size or scope.is_target:
+    if scope.size or scope.is_target or scope.machine:
         return False
     tolerated = tolerated_counterexamples(scope.name)
     return any(bug.name not in tolerated for bug in open_bugs(parse_name(scope.name).repairs))

@@ -12,6 +12,7 @@ from itertools import pairwise
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import ProtocolBug
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
+from malachi_model.checker.model.malachi.machine.transitions import harm_at_end
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.common.edited_code import edited_code_lines
 from malachi_model.checker.report.common.severity import STAKES, severity_of
@@ -22,6 +23,7 @@ from malachi_model.checker.report.common.story_parts import (
 )
 from malachi_model.checker.report.malachi.runs.answer_harm import worst_harms
 from malachi_model.checker.report.malachi.runs.known_causes import explaining_bug
+from malachi_model.checker.report.malachi.runs.machine_steps import known_bugs_in
 from malachi_model.checker.report.malachi.runs.marked_steps import (
     Change,
     MarkedRun,
@@ -79,6 +81,9 @@ class RunStory:
             for number, phrase in worst_harms(self.model, trace):
                 yield f"{_capitalised(phrase)} (step {number})."
             return
+        if self.scope.machine and (said := harm_at_end(self.model, trace)):
+            yield f"{_capitalised(said)}."
+            return
         if harm.startswith(NO_HARM):  # which would read as good news at the start
             harm = ""
         if harm:
@@ -100,6 +105,10 @@ class RunStory:
             yield f"{words.name.capitalize()} first {words.verb} in step {first}, which is marked."
         for number, step in enumerate(self.run.steps, 1):
             yield from (f"Step {number} triggers the known bug {bug.name}." for bug in step.bugs)
+        # Where an edit has mattered, or in a scope that used to hold, no known bug is the news.
+        if self.scope.machine and not (self.run.numbers or self.scope.size):
+            for name, number in known_bugs_in(self.scope.machine, self.model, self.trace).items():
+                yield f"Step {number} triggers the known bug {name}."
 
     def legend(self, lines: Sequence[str]) -> str:
         """Return the sentences on the cluster, and on the notation that occurs in some lines."""
@@ -107,6 +116,8 @@ class RunStory:
             return ""
         text = "\n".join(lines)
         sentences = list(_cluster_sentences(self.trace.initial))
+        if self.scope.machine:
+            sentences.append("`f1: x()` is the action x of reference/machine, on behalf of f1.")
         if self.scope.script:
             sentences += _setting_sentences(self.scope.script, text)
         return " ".join([*sentences, *legend_sentences(TEXT_TERMS, text)])

@@ -17,6 +17,7 @@ from malachi_model.checker.model.malachi.calls.events import Event
 from malachi_model.checker.model.malachi.cluster.search.checked_model import JudgedRule
 from malachi_model.checker.model.malachi.cluster.search.model import tasks_in
 from malachi_model.checker.model.malachi.cluster.state import Task
+from malachi_model.checker.model.malachi.machine.model import is_machine
 from malachi_model.checker.model.malachi.mechanisms.stepping import events_in
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.common.story_parts import DEFECT, EDIT, Mark, Words, mark_lines
@@ -108,8 +109,8 @@ def marked_run(
     run = _marked(model, list(_actions(model, trace, steps)), steps, show, change)
     if run.numbers or not steps or trace.law.verdict != "broken" or is_cluster(trace.initial):
         return run
-    if change.is_target:
-        return run  # The target's invariants call no rule, and their arguments cannot be compared.
+    if change.is_target or is_machine(trace.initial):
+        return run  # Their invariants call no rule, and their arguments cannot be compared.
     # An invariant of a small model may call a rule itself, or require that some step is possible.
     ending = Action(len(steps) - 1, partial(_look_at_end, trace))
     return _marked(model, [ending], steps, show, change)

@@ -34,7 +34,10 @@ from malachi_model.checker.model.malachi.invariants.subjects import (
     effects_of,
     is_unanswered,
 )
+from malachi_model.checker.model.malachi.machine.model import is_machine
+from malachi_model.checker.model.malachi.machine.transitions import run_of, transitions_in
 from malachi_model.checker.model.malachi.mechanisms.stepping import events_in
+from malachi_model.checker.report.malachi.runs.machine_steps import shown_move
 from malachi_model.checker.report.malachi.runs.notation import script_text
 from malachi_model.checker.report.malachi.runs.reporting_cluster import ReportingCluster
 from malachi_model.checker.report.malachi.runs.shown_steps import (
@@ -86,6 +89,8 @@ def replay_steps(
 
     No other protocol bug is marked: a new bug can trigger the detector of a known bug.
     """
+    if is_machine(trace.initial):
+        return tuple(map(shown_move, (move.label for move in trace.moves), run_of(model, trace)))
     steps, before, shown = {each.name: each for each in model.steps}, trace.initial, list[Any]()
     for move in trace.moves:
         shown.append(replay_step(steps[move.step], before, move, shown))
@@ -108,6 +113,8 @@ def keep_relevant_bugs(
 
 def replay_step(step: Step, before: Parts, move: Move, earlier: Sequence[ShownStep]) -> ShownStep:
     """Return a step with its messages, and with the bugs that it is the first to trigger."""
+    if is_machine(before):
+        return shown_move(move.label, transitions_in(step, before, move.parts))
     log = _MessageLog(earlier, (before, move.parts))
     label = label_text(move.label, before)
     if isinstance(step.rule, JudgedRule):

@@ -69,6 +69,8 @@ TERMS = {
     "in vain": "A request that is made `in vain` has to be refused.",
     "things settle": "When `things settle`, time passes until every unanswered fence is due again,"
     " and each frontend sends its fences and refreshes.",
+    "comes to rest": "When the cluster `comes to rest`, each timer runs without a further fault,"
+    " and then a client tries it.",
     "the audit": "The audit ends the faults, lets the cluster recover, and tests it as a client.",
 }
 """The sentences of a legend, each by the pattern of what it explains."""

@@ -3,11 +3,14 @@
 Saved cases and JSON have the texts of `Scope.show` instead, which must not change.
 """
 
-from collections.abc import Callable, Hashable, Iterable, Iterator
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 from dataclasses import fields
+from typing import Any
 
 from malachi_model.checker.model.malachi.cluster.reporting import error_of
 from malachi_model.checker.model.malachi.cluster.state import Disks, Surroundings
+from malachi_model.checker.model.malachi.machine.model import is_machine
+from malachi_model.checker.model.malachi.machine.variables import FIELDS
 from malachi_model.checker.model.malachi.mechanisms import fencecore
 from malachi_model.checker.report.malachi.runs.notation import (
     range_text,
@@ -19,6 +22,7 @@ from malachi_model.checker.report.malachi.runs.notation import (
 from malachi_model.checker.search.model import Parts
 from malachi_model.checker.support.wording import counted
 from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.machine.state import FRONTENDS
 from malachi_model.reference.repairs import horizon
 from malachi_model.reference.vnodes import View, merged
 from malachi_model.spec import commands, replies
@@ -28,6 +32,8 @@ from malachi_model.spec.vocabulary import Cursor, RangeId, Record, Roll, Segment
 
 Show = Callable[[Parts], Parts]
 Entries = Iterator[tuple[str, Hashable]]
+UNTOLD = ("control", "restarts", "holders", "produced", "ordered", "expired", "withheld")
+"""The variables of the machine that a story does not show under their own names."""
 
 
 def is_cluster(state: Parts) -> bool:
@@ -44,6 +50,8 @@ def label_text(label: str, state: Parts) -> str:
     """Translate a label of the model that has this state. Those of other models stay as is."""
     if is_cluster(state):
         return script_text(label)
+    if is_machine(state):
+        return label
     return small_model_text(label) if is_of_malachi(state) else label
 
 
@@ -51,12 +59,28 @@ def state_text(state: Parts, show: Show = dict) -> Parts:
     """Return a state in words. `show` is its scope's function, which a cluster does not need."""
     if is_cluster(state):
         return dict(entry for name, value in state.items() for entry in _entries(name, value))
+    if is_machine(state):
+        return machine_text(state)
     if not is_of_malachi(state):
         return show(state)
     return {
         small_model_text(name): small_model_text(value) if isinstance(value, str) else value
         for name, value in show(state).items()
     }
+
+
+def machine_text(state: Mapping[str, Any]) -> Parts:
+    """Return a state of the machine in words, without what its steps already tell."""
+    words = dict(
+        entry for name in (*FRONTENDS, "control", "disks") for entry in _entries(name, state[name])
+    )
+    acks = sorted(state["acknowledged"])
+    words["acknowledged"] = _joined(f"{it.value.decode()} at {it.offset}" for it in acks)
+    words["delivered"] = _joined(value.decode() for value in state["delivered"])
+    words["cursors"] = brief(state["cursors"]) or "none"
+    words["live"] = brief(state["live"])
+    # What remains are the variables that a user has added.
+    return words | {name: state[name] for name in FIELDS if name not in {*words, *UNTOLD}}
 
 
 def _entries(name: str, value: Hashable) -> Entries:

@@ -1,0 +1,104 @@
+"""A reader extends the machine in a copy of the checkout, and edits nothing but the machine."""
+
+import json
+import os
+import subprocess
+import sys
+from contextlib import contextmanager
+
+import pytest
+
+from testbed.checkouts import Checkout
+from tests.support.outputs.schemas import validator
+
+pytestmark = pytest.mark.slow
+SCOPE = "machine-stop:callers=today"
+SMALL_CHECK = f"""
+import sys
+from malachi_model.checker.commands.core.checking import check_selection
+from malachi_model.checker.commands.core.shared import protocols
+from malachi_model.checker.commands.main import run
+check_selection.SCOPES = [check_selection.scope_named("{SCOPE}")]
+protocols.RUNS[protocols.Level.QUICK] = 1
+sys.exit(run(["check", "--protocol", "today", "--jobs", "1", "--no-cache", *sys.argv[1:]]))
+"""
+COME_BACK = '''
+def come_back(state, broker):
+    """A broker starts again."""
+    require(broker not in state.live)
+    state.live = BROKERS
+    state.returns += 1
+    if state.returns > 9:
+        state.returns = 9
+'''
+INVARIANT = '''
+def few_returns(state):
+    """Few brokers come back."""
+    if state.returns > {most}:
+        return "too many brokers came back"
+    return None
+'''
+
+
+@pytest.fixture(scope="module")
+def copy(tmp_path_factory):
+    return Checkout(tmp_path_factory.mktemp("machine"))
+
+
+def edit(copy, module, line, *, above="", below=""):
+    """Add some text around the line that begins with `line`, for the time of a `with` block."""
+    name = f"reference/machine/{module}.py"
+    text = (copy.root / name).read_text("utf-8")
+    (whole,) = (it for it in text.splitlines(keepends=True) if it.startswith(line))
+    return copy.edited(name, text.replace(whole, f"{above}{whole}{below}"))
+
+
+@contextmanager
+def extended(copy, most):
+    invariant = INVARIANT.format(most=most)
+    with (
+        edit(copy, "state", "    produced:", above="    returns: int = 0\n"),
+        edit(copy, "actions", "SPONTANEOUS:", above=COME_BACK, below="    come_back: [(B2,)],\n"),
+        edit(copy, "invariants", "ALWAYS =", above=invariant, below="    few_returns,\n"),
+    ):
+        yield
+
+
+def whole_check(copy, *options):
+    command = [sys.executable, "-c", SMALL_CHECK, *options]
+    variables = os.environ | copy.variables
+    return subprocess.run(
+        command, cwd=copy.root, env=variables, capture_output=True, text=True, check=False
+    )
+
+
+def test_check_finds_the_run_in_which_a_new_action_violates_a_new_invariant(copy):
+    with extended(copy, most=0):
+        done = whole_check(copy)
+
+    assert done.returncode == 1
+    assert " 2. come_back(broker=b2)" in done.stdout
+    assert "Harm: too many brokers came back." in done.stdout
+    assert "FAIL (broken)" in done.stdout
+    assert "before your edit" not in done.stdout
+
+
+def test_a_harmless_extension_is_a_change_and_its_unreached_lines_are_named(copy):
+    with extended(copy, most=1):
+        report = json.loads(whole_check(copy, "--format", "json").stdout)
+
+    validator("check").validate(report)
+    assert report["edit"]["outcome"] == "changed"
+    assert report["edit"]["protocols"] == []
+    assert "part of the edit of actions.come_back" in str(report["conclusion"])
+    assert "few_returns" not in str(report["conclusion"])
+    assert [budget["problem"] for budget in report["budgets"]] == [None] * 5
+
+
+def test_a_message_that_is_not_listed_gets_one_clear_line(copy):
+    with edit(copy, "actions", "    state.produced += 1", below="    state.send(send_fences)\n"):
+        done = copy.run("check", SCOPE, "--no-cache")
+
+    assert "internal error" not in done.stderr
+    assert "add send_fences to TO_BROKERS or TO_FRONTENDS" in done.stderr
+    assert "Traceback" not in done.stderr
