@@ -17,6 +17,7 @@ from subprocess import run
 import networkx as nx
 import pydot
 
+from malachi_model.checker.model.malachi.machine.footprints import mentioned_by
 from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
 from malachi_model.checker.model.malachi.mechanisms.variables import Copies
 from malachi_model.checker.model.scopes.scopes import scope_named
@@ -27,6 +28,7 @@ from malachi_model.checker.support.exits import CommandError
 from malachi_model.reference import controlplane
 from malachi_model.reference.controlplane import Metadata, ranges_of, segments_of
 from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.machine import actions
 from malachi_model.reference.store import Log
 from malachi_model.reference.vnodes import View, metadata_of
 from malachi_model.spec.commands import CreateTopic, MergeRanges, SplitRange
@@ -198,6 +200,7 @@ class GraphDrawing:
 
 def drawings() -> Iterator[GraphDrawing]:
     """Yield every generated graph."""
+    yield draw_machine()
     yield draw_imports()
     yield draw_split_and_merge()
     yield draw_states()
@@ -229,6 +232,25 @@ def draw_arrows(
     said = [f"{a} to {b}" + (f" by {t}" if t else "") for (a, b), t in sorted(arrows.items())]
     text = "; ".join(said).replace("\n", ", ") + "."
     return GraphDrawing(name, title, text, made.to_string())
+
+
+def draw_machine() -> GraphDrawing:
+    """Return the drawing of the machine's actions, with an arrow to each message that one sends."""
+    # A variant's message would add arrows from nearly every action.
+    shown = [action for action in actions.ACTIONS if action.__module__ == actions.__name__]
+    made = empty_graph("machine")
+    made.set("rankdir", "LR")
+    made.set("nodesep", "0.08")
+    sentences = []
+    for action in reversed(shown):  # the layout puts the first node at the bottom
+        name = action.__name__
+        style = "rounded" if action in actions.MESSAGES else "bold"
+        made.add_node(pydot.Node(quoted(name), style=style, height="0.3"))
+        for message in shown:
+            if f"send {message.__name__}" in mentioned_by(action):
+                made.add_edge(pydot.Edge(quoted(name), quoted(message.__name__)))
+                sentences.append(f"{name} sends {message.__name__}.")
+    return GraphDrawing("machine", "The machine's actions", " ".join(sentences), made.to_string())
 
 
 def draw_imports(root: Path = ROOT) -> GraphDrawing:

@@ -29,6 +29,7 @@ ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
 TARGET = [ROOT / "spec/target.md", *sorted((ROOT / "spec/target").glob("*.md"))]
 PAGES = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted(DOCS.rglob("*.md")), *TARGET]
+PAGES.append(ROOT / "spec/machine.md")
 LONG_PAGES = ("guides/change-a-rule", "guides/try-a-design-change")
 """These check several edits, which takes too long for CI."""
 SOURCES = ("spec", "reference", "checker", "src")

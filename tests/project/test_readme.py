@@ -1,5 +1,6 @@
 """The README's examples work, and its numbers and those of the bugs' page are the program's."""
 
+import inspect
 import os
 import re
 import subprocess
@@ -17,6 +18,7 @@ from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTE
 from malachi_model.checker.model.scopes import counts
 from malachi_model.checker.report.lookup.guarantees import recorded_table
 from malachi_model.checker.support.exits import Exit
+from malachi_model.reference.machine import actions, invariants
 from malachi_model.reference.repair_table import REPAIRS
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -54,6 +56,11 @@ def test_the_readme_installs_the_command(tmp_path: Path) -> None:
 
     assert done.returncode == 0, done.stderr
     assert done.stdout.splitlines()[-1].startswith(str(tmp_path / "malachi-env"))
+
+
+def test_the_readme_quotes_the_machine_as_it_is() -> None:
+    assert inspect.getsource(actions.seal) in README
+    assert inspect.getsource(invariants.acknowledged_is_durable) in README
 
 
 def test_the_command_for_reading_leads_to_the_code_and_the_rules(capsys) -> None:

@@ -51,17 +51,19 @@ def made() -> tuple[GraphDrawing, ...]:
 
 
 @pytest.mark.slow
-def test_the_graph_of_the_manual_is_not_stale_and_told_in_words(
+@pytest.mark.parametrize("name", ["life-of-segment", "machine"])
+def test_a_graph_of_the_manual_is_not_stale_and_told_in_words(
+    name: str,
     made: tuple[GraphDrawing, ...],
 ) -> None:
-    """Run `malachi-model draw --graphs`, and commit what it writes of `life-of-segment`.
+    """Run `malachi-model draw --graphs`, and commit what it writes.
 
     Programs lay graphs out differently, so the picture's mark is compared and not its bytes.
     """
-    (graph,) = (each for each in made if each.name == "life-of-segment")
-    root = ET.fromstring(committed("life-of-segment.svg"))  # noqa: S314 - our own
+    (graph,) = (each for each in made if each.name == name)
+    root = ET.fromstring(committed(f"{name}.svg"))  # noqa: S314 - our own
 
-    assert committed("life-of-segment.dot") == graph.dot
+    assert committed(f"{name}.dot") == graph.dot
     assert root.get("data-drawn") == graph.content_hash
     assert root.findtext(f"{SVG}title") == graph.title
     assert root.findtext(f"{SVG}desc") == graph.description

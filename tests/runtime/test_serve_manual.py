@@ -1,4 +1,4 @@
-"""The lines of the README and of the guide run a real cluster, from an installed wheel."""
+"""The lines of the manual run a real cluster, from an installed wheel."""
 
 import re
 import subprocess
@@ -40,12 +40,12 @@ def shell(tmp_path, tmp_path_factory):
     return run
 
 
-def test_the_record_of_the_readme_survives_a_kill_of_all_nodes_and_a_restart(shell):
+def test_a_record_survives_a_kill_of_all_nodes_and_a_restart(shell):
     """Each call of `shell` starts the cluster on the same folder.
 
     The second only repeats the read.
     """
-    script = script_of("README.md")
+    script = script_of("docs/reference/serve.md")
 
     assert shell(script) == "b'paid'\n"
     assert shell(script[script.rindex("python -c") :]) == "b'paid'\n"

@@ -25,7 +25,7 @@ from malachi_model.spec.clauses import (
     pages_of,
 )
 
-PAGES = ("index", *CHAPTERS, "properties")
+PAGES = ("index", "machine", *CHAPTERS, "properties")
 """The pages of the specification, in reading order."""
 _PROPERTY = re.compile(r"^\| ([SP]\d+) \| (.+?) \|$", re.MULTILINE)
 
