@@ -8,12 +8,14 @@ records in one of them becomes a single record, which may make another step need
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
+from math import ceil
 from typing import Any, Generic, TypeVar
 
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, Step
 from malachi_model.checker.model.common.wire_codecs import Memoized
 from malachi_model.checker.model.malachi.calls.event_recorder import OuterEvent
 from malachi_model.checker.support.shrinking import Shrinker, best_effort
+from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import Record
 
 Item = TypeVar("Item")
@@ -21,6 +23,8 @@ Fails = Callable[[tuple[Item, ...]], bool]
 """A predicate that says whether a run fails in the same way as the original."""
 TRIALS = 2_000
 """The maximum number of candidate runs that are tried."""
+PARTS = 16
+"""A list with more items is shortened by whole parts, because each trial of it takes long."""
 
 
 class StepShrinker(Generic[Item]):
@@ -95,11 +99,14 @@ def simpler_steps(step: Step) -> Iterator[Step]:
 def simpler_values(value: Any) -> Iterator[Any]:  # noqa: ANN401 # any argument
     """Yield simpler replacements for a value: fewer items, shorter data or lower numbers."""
     match value:
-        case tuple((Record(), *_)):
+        case tuple((Record(), *_)) if len(value) <= PARTS:
             yield from simpler_records(value)
         case tuple() if not hasattr(value, "_fields") and len(value) > 1:
-            for index in range(len(value)):
-                yield (*value[:index], *value[index + 1 :])
+            size = ceil(len(value) / PARTS)
+            for index in range(0, len(value), size):
+                yield (*value[:index], *value[index + size :])
+        case Map():
+            yield from map(Map, simpler_values(tuple(sorted(value.items()))))
         case bool():
             return
         case int() if value > 0:
