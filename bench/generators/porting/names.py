@@ -112,6 +112,8 @@ def _roll_beside(tour: Tour, range_id: RangeId, namesake: SegmentId) -> None:
         "forget_fence", roll=Roll(old.range_id, namesake, old.replica_set[0], old.start_offset)
     )
     tour.call("range_awaiting_fence", topic=range_id.topic, now=0, window=1)
+    tour.call("range_awaiting_fence", topic=range_id.topic, now=2**32, window=1)
+    tour.call("awaiting_fence", range=range_id, segment=batch.segment_id, now=2**32, window=1)
 
 
 def _end_topics(tour: Tour, ranges: list[RangeId]) -> None:

@@ -77,6 +77,8 @@ def _maintain_all(tour: Tour) -> Tour:
     tour.call("apply_heal_reply", commands=tuple(map(tour.fence_head, every[:4])))
     positions = Map[RangeId, Cursor]({each: Cursor(0, Offset(0)) for each in every})
     tour.call("commit_offset", group="g", topic="t", positions=positions)
+    for policy in ("p", None, "p"):  # a journal keeps equal commands
+        tour.call("bind_topic_policy", topic="t", policy=policy)
     taken = tour.call("take_journal")
     tour.call("put_cache", view=ViewOf("earlier"), unreachable=())
     tour.call("replay_journal", commands=taken)
@@ -163,10 +165,10 @@ def lineage(chance: Random) -> Iterator[Tour]:
     tour.produce(range_id)
     tour.call("read_history", range=range_id)
     tour.call("read_consume", range=range_id, cursor=START, max=100)
-    for source in (2, 9, 10):
+    for index in (2, 9, 10):
         for op in ("read_consume", "stream_history"):
-            tour.call(op, range=range_id, cursor=Cursor(source, Offset(3)), max=3)
-    positions = [Map({range_id: Cursor(source, Offset(12 - source))}) for source in (9, 10, 9)]
+            tour.call(op, range=range_id, cursor=Cursor(index, Offset(3)), max=3)
+    positions = [Map[RangeId, Cursor]({range_id: Cursor(at, Offset(12 - at))}) for at in (9, 10, 9)]
     commits = [commands.CommitOffset(Group("g"), range_id.topic, each) for each in positions]
     tour.call("replay_journal", commands=tuple(commits))
     tour.call("committed_offsets", group="g", topic=range_id.topic)
