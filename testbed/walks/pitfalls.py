@@ -80,7 +80,7 @@ class Observer:
         self.matched.update((other, self._held[place]) for other in value)
         return value
 
-    def maybe(self, _place: str, value: Value) -> Value:
+    def maybe(self, _place: str, value: object) -> object:
         """Note a value that may be none."""
         if type(value) is int:
             self.optional.add(value)
@@ -140,6 +140,8 @@ def _operands(node: ast.AST) -> Iterator[tuple[ast.expr, str]]:
             yield items, "group"
         case ast.Call(ast.Attribute(held, "get" | "setdefault"), [key, *_]):
             yield from ((held, "hold"), (key, "key"), (node, "maybe"))
+        case _:
+            return
 
 
 def _watched(name: str) -> ast.Module:

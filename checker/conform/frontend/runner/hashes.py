@@ -114,7 +114,8 @@ def _placement_probe(brokers: int) -> Scenario:
     names = ("b1", "malachi@10.0.0.10", "zürich", "東京")[:brokers]
     options = {**probes.OPEN.args, "brokers": names, "replication_factor": brokers}
     created = (foreign_step(CreateTopic(topic, 1)) for topic in TOPICS)
-    steps = (*created, replace(probes.OPEN, args=options), *map(_produce, TOPICS), probes.LISTED)
+    opened = replace(probes.OPEN, args=options)
+    steps: tuple[Step, ...] = (*created, opened, *map(_produce, TOPICS), probes.LISTED)
     return Scenario(PLACEMENT.name, new_backend("raft"), steps)
 
 
@@ -123,7 +124,8 @@ def _position_probe(ranges: int) -> Scenario:
     steps: list[Step] = []
     for topic, bits in zip(TOPICS, (8, 16, 32), strict=False):
         parents = (RangeId(topic, vocabulary.Sequence(number)) for number in range(ranges - 1))
-        steps += map(foreign_step, (CreateTopic(topic, bits), *map(SplitRange, parents)))
+        steps.append(foreign_step(CreateTopic(topic, bits)))
+        steps += (foreign_step(SplitRange(parent)) for parent in parents)
         steps += (probes.OPEN, *(_produce(topic, key) for key in KEYS))
     return Scenario(POSITION.name, new_backend("raft"), tuple(steps))
 
