@@ -91,7 +91,8 @@ def failure_lines(failure: Report, command: str) -> Iterator[str]:
 
 def cluster_checklist(report: Report, problems: Sequence[Item], *, is_strict: bool) -> Checklist:
     """Return the checklist of a JSON report, with the `problems` that arose outside its runs."""
-    failures = [*report["departures"], *(report["holes"] if is_strict else ())]
+    bugs = [harm for harm in report["holes"] if is_strict or not harm["holes"]]
+    failures = [*report["departures"], *bugs]
     items: list[Item] = [*map(_failed, failures), *problems]
     items += (
         Untested("the runs", reason.removeprefix("undecided: ")) for reason in report["unjudged"]

@@ -242,6 +242,9 @@ def _unexplained(run: Script, rules: Rules, fixed: Iterable[str]) -> frozenset[H
     """Return the harm of a run's first violation, unless it is a cost or that of an open bug."""
     tolerance = tolerance_for(set(bugs_left_in(rules)).difference(fixed), rules, is_today=True)
     player = Player(run, rules).play_script()
-    triggered = player.history.holes
-    broken = [name for name in player.broken if not tolerance.protocol_bug_of(name, triggered)]
+    broken = [
+        violation.invariant
+        for violation, bugs in player.violations.items()
+        if not tolerance.protocol_bug_of(violation.invariant, bugs)
+    ]
     return harms_of(broken, is_audit=player.is_audited) & UNSAFE

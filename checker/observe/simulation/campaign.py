@@ -310,7 +310,13 @@ class Campaign:
         elif run.reported and not run.known:
             self.runs_with_bugs += 1
             for kind, harm in run.reported.items():
-                self.bugs.setdefault(kind, SeedFailure(run, harm, 0)).seeds += 1
+                self._add_bug(kind, SeedFailure(run, harm))
+
+    def _add_bug(self, kind: str, found: SeedFailure) -> None:
+        """Count a kind of harm. Keep its first run, but prefer one that no known bug explains."""
+        first = self.bugs.get(kind, SeedFailure(found.run, found.harm, 0))
+        kept = min(first, found, key=lambda failure: bool(failure.harm and failure.harm.holes))
+        self.bugs[kind] = SeedFailure(kept.run, kept.harm, first.seeds + found.seeds)
 
     def add(self, later: "Campaign") -> None:
         """Merge the counts, coverage and failures of a later range of seeds into these results."""
@@ -328,7 +334,7 @@ class Campaign:
             worse = max(known, found, key=lambda each: each.damage)
             self.mismatches[cause] = SeedFailure(worse.run, worse.harm, known.seeds + found.seeds)
         for kind, found in later.bugs.items():
-            self.bugs.setdefault(kind, SeedFailure(found.run, found.harm, 0)).seeds += found.seeds
+            self._add_bug(kind, found)
 
     def shrink(
         self, failure: SeedFailure, show: Callable[[str], None] | None = None

@@ -46,6 +46,8 @@ from malachi_model.checker.model.malachi.guarantees.facts import (
 )
 from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS, broken_invariants
 from malachi_model.checker.model.malachi.guarantees.internal_events import Applied
+from malachi_model.checker.model.malachi.guarantees.notes import bugs_in
+from malachi_model.checker.model.malachi.guarantees.observer import Observer
 from malachi_model.checker.model.malachi.invariants.known_counterexamples import Tolerance
 from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS, repair_verdicts
 from malachi_model.checker.model.malachi.random.dice import Dice
@@ -60,7 +62,6 @@ from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.variants import add_repairs
 from malachi_model.reference.vnodes import View
-from malachi_model.spec.answers import Answer
 from malachi_model.spec.commands import EndMigration
 from malachi_model.spec.premises import clause_cited, in_words
 from malachi_model.spec.replies import Ok
@@ -419,7 +420,7 @@ class Simulation(ObservedCluster, Traced):
         self.run.judged["answers"] += len(answers)
         broken = broken_invariants(answers)
         for name in filter(broken.__contains__, INVARIANTS if broken else ()):
-            self._add_harm(name, answers, ": ".join(filter(None, (words, "; ".join(phrases)))))
+            self._add_harm(name, observer, ": ".join(filter(None, (words, "; ".join(phrases)))))
 
     def _add_repair_violation(self, name: str, text: str) -> None:
         """Record that an invariant of a repair broke, unless it already did in this run."""
@@ -428,17 +429,22 @@ class Simulation(ObservedCluster, Traced):
             self.run.harm.append(ClientHarm(name, clause_cited(OF_REPAIRS[name]), said, name, ()))
             self.note(f"this breaks {name}")
 
-    def _add_harm(self, invariant: str, answers: Sequence[Answer], words: str) -> None:
+    def _add_harm(self, invariant: str, observer: Observer, words: str) -> None:
         """Record the first violation of a guarantee, with the known bugs that explain it.
 
-        One of `answers` breaks it, in the step that `words` describes.
+        One of the observer's answers breaks it, in the step that `words` describes.
         """
-        triggered = self.history.holes
+        wrong = [
+            (answer, bugs_in(self.history.triggers, topic))
+            for answer, topic in zip(observer.answers, observer.topics, strict=True)
+            if invariant in broken_invariants([answer])
+        ]
+        # An answer that no bug of its topic explains comes first.
+        answer, triggered = min(wrong, key=lambda it: bool(KNOWN.protocol_bug_of(invariant, it[1])))
         harms = self.run.isolated if KNOWN.is_isolated(invariant, triggered) else self.run.harm
         if all(each.invariant != invariant for each in harms):
             kind = KINDS.get(invariant, "wrong answer")
             rule_id = clause_cited(INVARIANTS[invariant])
-            answer = next(each for each in answers if invariant in broken_invariants([each]))
             text = describe_answer(answer, invariant) + (words and f' (in the step "{words}")')
             bugs = KNOWN.protocol_bugs_of(invariant, triggered)
             harms.append(ClientHarm(kind, rule_id, text, invariant, bugs))

@@ -32,7 +32,7 @@ from malachi_model.checker.tools.compare.versions import Pair, SpecVersion, inva
 
 ONE_CORE = Options(workers=1)
 """Search options with one worker, because the other cores are busy with other scopes."""
-BOOKKEEPING = ("Frontend", "History.holes")
+BOOKKEEPING = ("Frontend", "History.holes", "History.triggers")
 """The classes and fields that are ignored when comparing documented and repaired protocol.
 
 They differ by design, so only their effects on the rest of the state are compared.

@@ -127,7 +127,7 @@ def test_a_bug_that_only_malachis_code_has_does_its_harm_and_gets_the_blame(bug,
     blamed = {sampler.tolerance.protocol_bug_of(it, player.history.holes) for it in player.broken}
     assert blamed == {bug}
     assert run(["check", name]) == Exit.OK
-    assert f"known violation by {bug}" in capsys.readouterr().out
+    assert re.search(rf"known violations? by [-\w, ]*{bug}", capsys.readouterr().out)
     assert not fixed.broken
     assert bug not in fixed.history.holes
 

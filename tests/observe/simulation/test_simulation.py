@@ -33,7 +33,10 @@ from malachi_model.checker.conform.transport.messages import Limits
 from malachi_model.checker.model.malachi.cluster.acts import consuming, producing
 from malachi_model.checker.model.malachi.cluster.control_plane import TIMEOUT
 from malachi_model.checker.model.malachi.cluster.registry import ACTS
-from malachi_model.checker.model.malachi.invariants.known_counterexamples import Tolerance
+from malachi_model.checker.model.malachi.invariants.known_counterexamples import (
+    RECOGNISERS,
+    Tolerance,
+)
 from malachi_model.checker.observe.simulation import simulator
 from malachi_model.checker.observe.simulation.campaign import (
     WORSE_SERVICE,
@@ -47,6 +50,7 @@ from malachi_model.checker.observe.simulation.detailed import DetailedSimulation
 from malachi_model.checker.observe.simulation.event_log import event_log_lines
 from malachi_model.checker.observe.simulation.implementations import AdapterMember, LocalMember
 from malachi_model.checker.observe.simulation.monitor import check_invariants, violations_in
+from malachi_model.checker.observe.simulation.run_types import SeedRun
 from malachi_model.checker.observe.simulation.schedule import (
     OF_ACTS,
     SeedSettings,
@@ -532,6 +536,8 @@ def test_the_summary_says_how_much_was_judged(capsys, golden):
     [(producing, "_deliver_batch"), (consuming, "read_copy")],
 )
 def test_runs_in_which_no_record_arrives_are_undecided(module, name, monkeypatch, capsys, golden):
+    # No known bug explains what this violates, and that failure would come first.
+    monkeypatch.setattr(SeedRun, "reported", {})
     monkeypatch.setattr(module, name, lambda *_: TIMEOUT)
 
     code, report = reported(capsys, "--runs", 2, "--actions", 10)
@@ -602,3 +608,16 @@ def test_steering_mutates_seeds_reproducibly_and_lists_the_rules_never_reached()
 def test_a_wrong_command_line_gets_one_line(given, capsys, golden):
     assert run(["cluster", *given.split()]) == Exit.USAGE
     golden("cluster", capsys.readouterr().err)
+
+
+@pytest.mark.slow
+def test_a_violation_passes_only_if_a_known_bug_explains_it(capsys, monkeypatch):
+    """In this run, f1 writes to the primary that its refused registration has proposed."""
+    invariant = "an_acknowledged_record_stands_where_it_was_placed"
+
+    code, report = reported(capsys, "--seed", "29.5735")
+    assert (code, [*bug_in(report, invariant)["holes"]]) == (Exit.OK, ["refused-command"])
+
+    monkeypatch.delitem(RECOGNISERS, invariant)
+    code, report = reported(capsys, "--seed", "29.5735")
+    assert (code, bug_in(report, invariant)["holes"]) == (Exit.BROKEN, {})

@@ -163,10 +163,10 @@ def _experiment_lines(scope: Scope, invariant: str) -> Iterator[str]:
     """Yield why a known bug does not excuse a run in which it is open, if that is the case."""
     if not scope.is_one_run:
         return
-    from malachi_model.checker.model.scopes.excused_runs import unexcused_invariants  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.model.scopes.excused_runs import refuted_excuse  # noqa: PLC0415 - slow to import
 
-    if invariant in unexcused_invariants(scope):
-        yield "  This bug is new: in this run, the invariant is violated only with your edit."
+    if reason := refuted_excuse(scope, invariant):
+        yield wrap_sentence(reason)
 
 
 def first_violation_lines(scope: Scope, report: Report) -> Iterator[str]:

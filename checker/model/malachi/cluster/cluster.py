@@ -67,6 +67,7 @@ class Cluster(ControlPlane):
         self.switch_to(task.front)
         self.monitors.begin_step()
         self._endangered = []
+        self._topic = None
         self.has_sender_restarted = task.incarnation is not None and not calling.is_heard(
             task.incarnation, self.incarnation
         )
@@ -89,7 +90,7 @@ class Cluster(ControlPlane):
     def emit(self, happening: Happening) -> None:
         """Pass a happening to the bug detectors and the monitors, and report what they find."""
         unless_heard = happening.range_id if isinstance(happening, Unanswered) else None
-        for bug in triggered_bugs(self, happening):
-            self.report(facts.BugTriggered(bug, unless_heard))
+        for bug, topic in triggered_bugs(self, happening):
+            self.report(facts.BugTriggered(bug, topic, unless_heard))
         for result in self.monitors.check(self, happening):
             self.report(result)

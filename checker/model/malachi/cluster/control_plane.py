@@ -46,6 +46,7 @@ class ControlPlane(Stores):
         # before and after, and whether a proper answer arrived.
         tag, failure = command.tag, None
         segment_id = segment_in([command])
+        self._topic = vnodes.topic_of(command)
         if self.injects_fault("commands", f"{tag} is lost", segment_id):
             failure = Failed("lost")
         elif self.injects_fault("replies", f"{tag} gets no answer", segment_id):

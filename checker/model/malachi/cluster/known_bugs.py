@@ -1,8 +1,8 @@
 """Detects the moment at which a run triggers a bug: a known flaw of the documented protocol.
 
 Each detector looks at one kind of internal event, and returns whether a repair would have prevented
-it. A violation is attributed to a bug only if the bug was triggered earlier in the run, and that
-repair is off.
+it. If the event spans several topics, it returns those for which that is so. A bug is suspected
+of a violation only if it was triggered earlier in the same topic, and that repair is off.
 
 The event is called `it`. In a `Replied`, `held` is the sender's view before the command and `came`
 its view after the reply. In an `Applied`, `before` and `after` are the control plane, and `caller`
@@ -10,7 +10,7 @@ is empty if nobody waits. In a `Turned`, they are the frontend around a call. In
 refresh has turned the view `before` into `view`. A segment whose `length` is None is active.
 """
 
-from collections.abc import Callable, Hashable, Iterator
+from collections.abc import Callable, Hashable, Iterable, Iterator
 from functools import cache
 from typing import Any, NamedTuple, Protocol, TypeVar, get_type_hints
 
@@ -53,7 +53,8 @@ from malachi_model.spec.replies import (
 from malachi_model.spec.truth import edge_of
 from malachi_model.spec.vocabulary import Broker, RangeId, Segment, SegmentId, TopicName
 
-Notices = TypeVar("Notices", bound=Callable[..., bool])
+Topics = Iterable[TopicName]
+Notices = TypeVar("Notices", bound=Callable[..., bool | Topics])
 RESHAPES = (commands.SplitRange, commands.MergeRanges)
 
 
@@ -97,7 +98,7 @@ class Opening(NamedTuple):
     protocol_bug: str
     repair: str | None
     """The repair that prevents this trigger or makes it harmless; None for a bug of the code."""
-    notices: Callable[[Any, Cluster], bool]
+    notices: Callable[[Any, Cluster], bool | Topics]
 
 
 OPENINGS: list[tuple[type, Opening]] = []
@@ -132,13 +133,14 @@ def _active_detectors(
     return found
 
 
-def triggered_bugs(cluster: Cluster, happening: object) -> Iterator[str]:
-    """Yield the names of the known bugs that an internal event of the cluster triggers."""
+def triggered_bugs(cluster: Cluster, happening: object) -> Iterator[tuple[str, TopicName]]:
+    """Yield each known bug that an internal event triggers, with the topic that it touches."""
     rules = cluster.rules
     detectors = _active_detectors(rules.repairs, rules.code_bugs, cluster.setup.bugs)
     for opening in detectors.get(type(happening), ()):
-        if opening.notices(happening, cluster):
-            yield opening.protocol_bug
+        if found := opening.notices(happening, cluster):
+            topics = _topics_of(happening) if found is True else found
+            yield from ((opening.protocol_bug, topic) for topic in sorted(set(topics)))
 
 
 # Bugs of Malachi's code that its protocol does not have
@@ -193,14 +195,15 @@ def rolled_segment_has_expired(it: Replied, cluster: Cluster) -> bool:
 
 
 @detects("stale-head")
-def expired_head_stays_cached(it: Installed, cluster: Cluster) -> bool:
-    """Return whether a refresh kept a cached head that the view lacks, beside a later segment."""
-    return any(
-        listed > head.id
+def expired_head_stays_cached(it: Installed, cluster: Cluster) -> Topics:
+    """Return where a refresh kept a cached head that the view lacks, beside a later segment."""
+    return [
+        range_id.topic
         for range_id, head in cluster.front.heads.items()
         if _listed_segment(it.view, head.id) is None
         for listed, *_ in _segment_layout(it.view, range_id)
-    )
+        if listed > head.id
+    ]
 
 
 @detects("first-source")
@@ -300,29 +303,35 @@ def view_lacks_the_topic(it: Replied, _cluster: Cluster) -> bool:
 
 
 @detects("stale-replay", "no-replay")
-def replay_yields_false_state(it: Installed, cluster: Cluster) -> bool:
-    """Return whether a refresh produced metadata for a topic that matches no real state.
+def replay_yields_false_state(it: Installed, cluster: Cluster) -> Topics:
+    """Return the topics for which a refresh produced metadata that matches no real state.
 
     A refresh reads the control plane, and replays the frontend's own commands on the result. Here
     the outcome matches neither that read nor the control plane.
     """
-    topics = {vnodes.topic_of(each) for each in it.replayed}
-    return any(
-        not _agree_on_topic(it.view, it.read, each)
-        and not _agree_on_topic(it.view, cluster.control, each)
-        for each in topics
-    )
+    return [
+        topic
+        for topic in _topics_of_commands(it.replayed)
+        if not _agree_on_topic(it.view, it.read, topic)
+        and not _agree_on_topic(it.view, cluster.control, topic)
+    ]
 
 
 @detects("stale-replay", "no-replay")
 def topic_command_is_not_journaled(it: Replied, cluster: Cluster) -> bool:
     """Return whether a topic was bound or sealed during a refresh without changing the view.
 
-    A refresh replays only the commands that changed the frontend's view, so it loses this one.
+    A refresh replays only the commands that changed the frontend's view, so it loses this one. That
+    matters for a seal only if the view lacks the topic, and not if it shows the topic as sealed.
     """
-    kinds = commands.BindTopicPolicy | commands.SealTopic
-    is_silent = isinstance(it.command, kinds) and it.came == it.held
-    return is_silent and it.reply == Ok() and cluster.name in cluster.callers.refreshes
+    match it.command:
+        case commands.SealTopic(topic) if topic in metadata_of(it.held, topic).topics:
+            return False
+        case commands.SealTopic() | commands.BindTopicPolicy():
+            is_silent = it.came == it.held and it.reply == Ok()
+            return is_silent and cluster.name in cluster.callers.refreshes
+        case _:
+            return False
 
 
 @detects("stale-replay", "no-replay")
@@ -338,46 +347,49 @@ def commit_is_not_journaled(it: Replied, cluster: Cluster) -> bool:
 
 
 @detects("older-read", "no-replay")
-def refresh_reverts_topic(it: Installed, cluster: Cluster) -> bool:
-    """Return whether a refresh replaced a topic's up-to-date metadata by an older version.
+def refresh_reverts_topic(it: Installed, cluster: Cluster) -> Topics:
+    """Return the topics whose up-to-date metadata a refresh replaced by an older version.
 
     Only topics to which the frontend sent a command during the refresh count.
     """
-    return any(
-        _agree_on_topic(it.before, cluster.control, each)
-        and not _agree_on_topic(it.view, it.before, each)
-        for each in {vnodes.topic_of(each) for each in it.replayed}
-    )
+    return [
+        topic
+        for topic in _topics_of_commands(it.replayed)
+        if _agree_on_topic(it.before, cluster.control, topic)
+        and not _agree_on_topic(it.view, it.before, topic)
+    ]
 
 
 @detects("older-read", "no-replay")
-def refresh_forgets_own_segment(it: Installed, cluster: Cluster) -> bool:
-    """Return whether a refresh dropped a listed segment that the frontend registered meanwhile."""
+def refresh_forgets_own_segment(it: Installed, cluster: Cluster) -> Topics:
+    """Return where a refresh dropped a listed segment that the frontend registered meanwhile."""
     own = (each.segment_id for each in it.replayed if isinstance(each, commands.RegisterSegment))
-    return any(
-        _listed_segment(it.before, each)
+    return [
+        each.range_id.topic
+        for each in own
+        if _listed_segment(it.before, each)
         and _listed_segment(cluster.control, each)
         and not _listed_segment(it.view, each)
-        for each in own
-    )
+    ]
 
 
 @detects("unread-vnode", "keep-topics")
-def topic_is_lost(it: Installed, cluster: Cluster) -> bool:
-    """Return whether a refresh dropped a topic that the control plane still has."""
+def topic_is_lost(it: Installed, cluster: Cluster) -> Topics:
+    """Return the topics that a refresh dropped, and that the control plane still has."""
     held = vnodes.merged(it.before).topics
     lost = (each for each in held if each not in metadata_of(it.view, each).topics)
-    return any(each in vnodes.merged(cluster.control).topics for each in lost)
+    return [each for each in lost if each in vnodes.merged(cluster.control).topics]
 
 
 @detects("unread-vnode", "keep-topics")
-def moved_topic_is_kept(it: Installed, _cluster: Cluster) -> bool:
-    """Return whether a refresh kept a silent vnode's copy of a topic that has moved away."""
-    return any(
-        vnodes.route(it.view, topic) != vnode
+def moved_topic_is_kept(it: Installed, _cluster: Cluster) -> Topics:
+    """Return the topics that have moved away from a silent vnode, whose copy a refresh kept."""
+    return [
+        topic
         for vnode in it.unread
         for topic in it.view.vnodes[vnode].topics
-    )
+        if vnodes.route(it.view, topic) != vnode
+    ]
 
 
 # Counters and heads
@@ -407,28 +419,32 @@ def registration_misses_the_edge(it: Replied, _cluster: Cluster) -> bool:
 
 
 @detects("late-message", "steady-horizon")
-def counter_moves_back(it: Turned, cluster: Cluster) -> bool:
-    """Return whether an offset counter moved back, to or below the start of a nonempty segment."""
+def counter_moves_back(it: Turned, cluster: Cluster) -> Topics:
+    """Return where an offset counter moved back, to or below the start of a nonempty segment."""
     if it.after.offsets is it.before.offsets:
-        return False
-    return any(
-        end <= start and any(each.records for each in cluster.copies(segment_id).values())
+        return ()
+    return [
+        range_id.topic
         for range_id, end in it.after.offsets.items()
         if end < it.before.offsets.get(range_id, 0)
         for segment_id, start, _, _ in _segment_layout(cluster.control, range_id)
-    )
+        if end <= start and any(each.records for each in cluster.copies(segment_id).values())
+    ]
 
 
 @detects("moved-head", "listed-replicas")
-def cached_replicas_diverge(it: Turned, cluster: Cluster) -> bool:
-    """Return whether a cached head got new replicas, but is listed with others or as sealed."""
-    return it.after.heads is not it.before.heads and any(
-        listed.replica_set != head.replica_set or listed.length is not None
+def cached_replicas_diverge(it: Turned, cluster: Cluster) -> Topics:
+    """Return where a cached head got new replicas, but is listed with others or as sealed."""
+    if it.after.heads is it.before.heads:
+        return ()
+    return [
+        range_id.topic
         for range_id, head in it.after.heads.items()
         if (old := it.before.heads.get(range_id)) and old.id == head.id
         if old.replica_set != head.replica_set
         and (listed := _listed_segment(cluster.control, head.id))
-    )
+        if listed.replica_set != head.replica_set or listed.length is not None
+    ]
 
 
 @detects("moved-head", "fetch-topic")
@@ -463,9 +479,13 @@ def end_is_not_known(it: Paged, cluster: Cluster) -> bool:
 
 
 @detects("stale-end", "steady-horizon")
-def counter_stays_behind(it: Promised, cluster: Cluster) -> bool:
-    """Return whether a frontend acknowledges a record at or above its own offset counter."""
-    return any(cluster.front.offsets.get(each.range_id, 0) <= each.last for each in it.placements)
+def counter_stays_behind(it: Promised, cluster: Cluster) -> Topics:
+    """Return where a frontend acknowledges a record at or above its own offset counter."""
+    return [
+        each.range_id.topic
+        for each in it.placements
+        if cluster.front.offsets.get(each.range_id, 0) <= each.last
+    ]
 
 
 @detects("stale-end", "steady-horizon")
@@ -522,8 +542,12 @@ def missing_head_answers_eof(it: Served, cluster: Cluster) -> bool:
 
 
 @detects("missing-copy", "any-replica")
+@detects("missing-copy", "read-horizon")
 def damaged_head_is_believed(it: Served, cluster: Cluster) -> bool:
-    """Return whether a primary answers `eof` for an active segment because its copy is damaged."""
+    """Return whether a primary answers `eof` for an active segment because its copy is damaged.
+
+    `any-replica` doubts that answer only below the mark that `read-horizon` keeps.
+    """
     listed = _listed_segment(cluster.front.view, it.segment_id)
     if isinstance(it.reply, Refusal | Records) or listed is None or listed.length is not None:
         return False
@@ -700,23 +724,35 @@ def deleted_copy_is_recreated(it: Copied, cluster: Cluster) -> bool:
 
 
 @detects("returning-primary", "fence-primary")
-def fenced_follower_is_overlooked(it: Passed, cluster: Cluster) -> bool:
-    """Return whether the coordinator leaves a segment open although a follower is fenced."""
-    return any(
-        broker in copies and copies[broker].fenced
+def fenced_follower_is_overlooked(it: Passed, cluster: Cluster) -> Topics:
+    """Return where the coordinator leaves a segment open although a follower is fenced."""
+    return [
+        segment_id.range_id.topic
         for segment_id, segment in _active_segments(it.view)
-        for copies in [cluster.copies(segment_id)]
-        for broker in segment.replica_set[1:]
-    )
+        for broker, log in cluster.copies(segment_id).items()
+        if log.fenced and broker in segment.replica_set[1:]
+    ]
 
 
 @detects("no-majority", "enough-fences")
-def open_with_half_down(it: Passed, cluster: Cluster) -> bool:
-    """Return whether the coordinator leaves a segment open with half of its replicas down."""
-    return any(
-        2 * sum(map(cluster.is_up, segment.replica_set)) == len(segment.replica_set)
-        for _, segment in _active_segments(it.view)
-    )
+def open_with_half_down(it: Passed, cluster: Cluster) -> Topics:
+    """Return where the coordinator leaves a segment open with half of its replicas down."""
+    return [
+        segment_id.range_id.topic
+        for segment_id, segment in _active_segments(it.view)
+        if 2 * sum(map(cluster.is_up, segment.replica_set)) == len(segment.replica_set)
+    ]
+
+
+def _topics_of(happening: Any) -> Topics:  # noqa: ANN401 - any event with one of these fields
+    """Return the topic of an event that is about one command, segment or range."""
+    if isinstance(happening, Applied | Replied):
+        return _topics_of_commands([happening.command])
+    return [getattr(happening, "segment_id", happening).range_id.topic]
+
+
+def _topics_of_commands(sent: Iterable[commands.Command]) -> Topics:
+    return {topic for topic in map(vnodes.topic_of, sent) if topic is not None}
 
 
 def _active_segments(view: View) -> Iterator[tuple[SegmentId, Segment]]:

@@ -97,5 +97,5 @@ class Network(Faults):
             return True
         self.detail(f"{broker} never gets the order to {what}")
         self.report_disruption()
-        self.emit(Missed(broker))
+        self.emit(Missed(segment_id, broker))
         return False

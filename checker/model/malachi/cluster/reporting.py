@@ -12,6 +12,7 @@ from malachi_model.checker.model.malachi.guarantees.facts import Fact
 from malachi_model.spec.replies import Failed, Refusal, Unexpected
 from malachi_model.spec.vocabulary import (
     Record,
+    TopicName,
 )
 
 
@@ -21,6 +22,8 @@ class Reporting(Variables):
     def __init__(self, setup: Setup, rules: Rules, variables: Sequence[Hashable]) -> None:
         super().__init__(setup, rules, variables)
         self.facts: list[Fact] = []
+        self._topic: TopicName | None = None
+        """The topic of the last command that the current task has sent."""
 
     def report(self, fact: Fact) -> None:
         """Report a fact to the observer, which tracks what clients were told."""
@@ -49,7 +52,7 @@ class Reporting(Variables):
     def report_reply(self, reply: object, *, is_overlapped: bool = False, what: str = "it") -> bool:
         """Report the reply to the request `what` to the observer; return whether it succeeded."""
         error = error_of(reply)
-        self.report(facts.Responded(what, error, is_overlapped))
+        self.report(facts.Responded(what, error, is_overlapped, self._topic))
         if error:
             self.say(f"{what} fails with {error}")
         return not error

@@ -18,19 +18,18 @@ from malachi_model.checker.model.malachi.cluster.acts.auditing import demand_ser
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.cluster.state import Task, range_name
 from malachi_model.checker.model.malachi.fixes.fix_results import Harm, Harms
-from malachi_model.checker.model.malachi.guarantees.facts import OnDisks
-from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS, broken_invariants
+from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
 from malachi_model.checker.model.malachi.guarantees.internal_events import Happening
-from malachi_model.checker.model.malachi.guarantees.records import holdings_in
+from malachi_model.checker.model.malachi.guarantees.violations import by_subject
 from malachi_model.checker.model.malachi.random.dice import Dice
 from malachi_model.checker.model.malachi.random.drawing import Drawer
 from malachi_model.checker.model.malachi.random.mixes import draw_cluster
 from malachi_model.checker.model.malachi.random.player import Player, play_as
-from malachi_model.spec.answers import Answer, Consumed, Holding
+from malachi_model.spec.answers import Answer, Consumed, Holding, Written
+from malachi_model.spec.vocabulary import RangeId
 
 MOST_NODES = 3
 """The largest cluster of a random run. Each further node makes the audit much longer."""
-STUCK = "a_consumer_is_never_stuck"
 KINDS = {
     "no_acknowledged_record_is_lost": Harm.LOSS,
     "no_acknowledged_record_is_hidden": Harm.LOSS,
@@ -68,36 +67,25 @@ class Damage(NamedTuple):
 
 def damage_in(answer: Answer, *, is_audit: bool) -> Iterator[Damage]:
     """Yield the harm in one answer to a client, record by record."""
-    broken = broken_invariants([answer])
-    if not broken:
-        return
-    for subject, invariants in _by_subject(answer, broken):
+    for subject, invariants in _subjects_in_words(answer):
         for harm in harms_of(invariants, is_audit=is_audit):
             yield Damage(harm, subject)
 
 
-def _by_subject(answer: Answer, broken: frozenset[str]) -> Iterator[tuple[str, Iterable[str]]]:
+def _subjects_in_words(answer: Answer) -> Iterator[tuple[str, Iterable[str]]]:
     """Yield each subject of an answer, with the invariants that are violated for it."""
-    if isinstance(answer, Holding):
-        yield f"the copies of rec-{answer.value.decode()}", broken
-        return
-    if isinstance(answer, Consumed):
-        # The invariants themselves say which record is missed, if they are shown one at a time.
-        bare = replace(answer, due=frozenset(), promised=frozenset())
-        of_records = broken - broken_invariants([bare])
-        for record in answer.due | answer.promised if of_records else ():
-            one = replace(answer, due=answer.due & {record}, promised=answer.promised & {record})
-            missed = broken_invariants([one]) & of_records
-            if missed and record in answer.expired:
-                missed |= {"every_loss_is_told"}
-            yield f"the delivery of rec-{record.value.decode()}", missed
-        broken -= of_records
-        for stream in answer.streams:
-            stuck = broken_invariants([replace(bare, streams=(stream,))]) & {STUCK}
-            yield f"reads of {range_name(stream.range_id)}", stuck
-        broken -= {STUCK}
-    for invariant in broken:
-        yield invariant, [invariant]
+    for subject, broken in by_subject(answer):
+        match subject:
+            case Holding(value=value):
+                yield f"the copies of rec-{value.decode()}", broken
+            case Written(value=value):
+                has_expired = isinstance(answer, Consumed) and subject in answer.expired
+                missed = broken | {"every_loss_is_told"} if broken and has_expired else broken
+                yield f"the delivery of rec-{value.decode()}", missed
+            case RangeId():
+                yield f"reads of {range_name(subject)}", broken
+            case _:
+                yield from ((invariant, [invariant]) for invariant in broken)
 
 
 class Logged(NamedTuple):
@@ -132,17 +120,10 @@ class HarmPlayer(Player):
         self.log.append(Logged(self.current, said, self.broken))
         self._is_liveness_required |= self.is_audited or task.name == demand_service.__name__
         if self.broken:
-            for answer in self._all_answers():
+            for answer in self.answers:
                 self.damage.update(damage_in(answer, is_audit=self._is_liveness_required))
         self.broken = frozenset()
         return sent
-
-    def _all_answers(self) -> Iterator[Answer]:
-        """Yield the last step's answers. The observer counts only the worst record's copies."""
-        yield from self.answers
-        disks = [fact for fact in self.facts if isinstance(fact, OnDisks)]
-        if disks and "no_acknowledged_record_is_lost" in self.broken:
-            yield from holdings_in(disks[-1], self.history, self.script.replicas)
 
 
 def with_todays_nodes(cluster: Script) -> Script:

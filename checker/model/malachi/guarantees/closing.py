@@ -61,13 +61,14 @@ def on_fence_sent(observer: Observation, fact: facts.FenceSent) -> None:
     for each in history.produce_waits:
         if (each.frontend, each.segment_id) == (observer.name, fact.segment_id):
             observer.update(produce_waits=history.produce_waits.delete(each))
-    observer.answers.append(Closure(fact.segment_id in history.closed_by, is_failing=False))
+    closure = Closure(fact.segment_id in history.closed_by, is_failing=False)
+    observer.answer(closure, fact.segment_id.range_id.topic)
     observer.update(fencing=history.fencing | {(observer.name, fact.segment_id)})
 
 
 def on_failover_began(observer: Observation, fact: facts.FailoverBegan) -> None:
     """Tell the invariants that a failover began, and whether the segment was really failing."""
-    observer.answers.append(Closure(is_due=False, is_failing=fact.is_failing))
+    observer.answer(Closure(is_due=False, is_failing=fact.is_failing))
 
 
 def on_fenced(observer: Observation, fact: facts.Fenced) -> None:
@@ -136,7 +137,7 @@ def on_retaining(observer: Observation, fact: facts.Retaining) -> None:
         is_due = retained.is_beyond(retained.age + skew)
         if retained.is_removed and not is_due and _is_removed_again(observer, stored[segment_id]):
             continue
-        observer.answers.append(retained)
+        observer.answer(retained, segment_id.range_id.topic)
         if fact.is_removing and is_due:
             covered |= {each.value for each in stored[segment_id]}
     observer.update(covered=covered)

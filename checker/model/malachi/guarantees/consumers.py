@@ -35,7 +35,7 @@ def on_consuming(observer: Observation, fact: facts.Consuming) -> None:
         due = frozenset(each for each in due if each.range_id in active)
         promised = frozenset(each for each in promised if each.range_id in active)
     longest = max((len(page.records) for each in fact.ranges for page in each.pages), default=0)
-    observer.answers.append(
+    observer.answer(
         Consumed(
             streams,
             due,
@@ -47,7 +47,8 @@ def on_consuming(observer: Observation, fact: facts.Consuming) -> None:
             promised,
             deleted_records(observer, fact),
             history.acknowledged,
-        )
+        ),
+        fact.topic,
     )
 
 
@@ -59,8 +60,9 @@ def on_redirected_for_ever(observer: Observation, fact: facts.RedirectedForEver)
     observer.phrases.append(f"r{fact.range_id.seq} is redirected for ever, from {path}")
     stream = Stream(fact.range_id, positions=range(0), records=(), skips=(), ended="error")
     none = frozenset[Written]()
-    observer.answers.append(
-        Consumed((stream,), none, none, none, order=frozenset(), budget=0, longest_page=0)
+    observer.answer(
+        Consumed((stream,), none, none, none, order=frozenset(), budget=0, longest_page=0),
+        fact.range_id.topic,
     )
 
 

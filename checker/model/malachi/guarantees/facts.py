@@ -178,6 +178,8 @@ class Refused:
     """The topic for which the frontend found no place for a new segment, if that is the error."""
     circle: tuple[str, ...] = ()
     """The frontends that redirect the client to each other, if that is the error."""
+    sent_to: TopicName | None = None
+    """The topic of the produce."""
 
 
 class Copies(NamedTuple):
@@ -206,6 +208,8 @@ class Responded:
     error: str
     is_overlapped: bool = False
     """Whether other acts may have come between its steps."""
+    topic: TopicName | None = None
+    """The topic of the request's command, if it got as far as to send one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -513,6 +517,7 @@ class BugTriggered:
     """The run has just triggered the named bug, a known flaw of the documented protocol."""
 
     name: str
+    topic: TopicName
     unless_heard: RangeId | None = None
     """The bug stays closed if an answer has told the frontend where this range ends."""
 

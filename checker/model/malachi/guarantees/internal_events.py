@@ -186,12 +186,14 @@ class OrphansChosen(NamedTuple):
 class Missed(NamedTuple):
     """An order, such as to delete a copy, has not reached its broker."""
 
+    segment_id: SegmentId
     broker: Broker
 
 
 class Measured(NamedTuple):
     """A recovery has chosen a head's end. `answers` says where each live replica ends."""
 
+    segment_id: SegmentId
     segment: Segment
     answers: Mapping[Broker, Offset]
     end: Offset | None
@@ -202,6 +204,7 @@ class Measured(NamedTuple):
 class SourceMissing(NamedTuple):
     """Healing has found no copy to give to the spare. `answers` has those of the live replicas."""
 
+    segment_id: SegmentId
     segment: Segment
     answers: Mapping[Broker, Log | None]
 

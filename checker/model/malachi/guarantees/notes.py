@@ -162,6 +162,13 @@ class History:
 
     Offsets below that never held a record, so a page that skips them reports no loss.
     """
+    triggers: frozenset[tuple[str, TopicName]] = frozenset()
+    """Each bug of `holes` with each topic in which it was triggered."""
+
+
+def bugs_in(triggers: Iterable[tuple[str, TopicName]], topic: TopicName | None) -> frozenset[str]:
+    """Return the bugs that have touched a topic; for None, those that have touched any."""
+    return frozenset(bug for bug, its_topic in triggers if topic in {its_topic, None})
 
 
 def initial_history(

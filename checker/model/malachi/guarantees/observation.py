@@ -5,6 +5,7 @@ from typing import Any
 
 from malachi_model.checker.model.malachi.guarantees.notes import Configuration, Exposure, History
 from malachi_model.spec.answers import Answer, Written
+from malachi_model.spec.vocabulary import TopicName
 
 DUPLICATE = b"'"
 """A suffix added to the value of a record that the network duplicated, to tell the two apart."""
@@ -31,12 +32,19 @@ class Observation:
         self.name = ""
         self.has_failed = False
         self.answers: list[Answer] = []
+        self.topics: list[TopicName | None] = []
+        """For each answer, the topic that it is about, if it names one."""
         self.phrases: list[str] = []
 
     @property
     def exposure(self) -> Exposure:
         """The record of what this step's frontend has been told."""
         return self.exposures[self.name]
+
+    def answer(self, answer: Answer, topic: TopicName | None = None) -> None:
+        """Give the invariants an answer. Only a bug that has touched `topic` can explain it."""
+        self.answers.append(answer)
+        self.topics.append(topic)
 
     def update(self, **changes: Any) -> None:  # noqa: ANN401 - fields of any type
         """Update the given fields of the observer's history."""

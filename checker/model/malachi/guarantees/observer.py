@@ -81,8 +81,9 @@ def on_bug_triggered(observer: Observation, fact: facts.BugTriggered) -> None:
         and fact.unless_heard in observer.exposure.ends | observer.exposure.old_ends
     ):
         return
-    if fact.name not in observer.history.holes:
-        observer.update(holes=observer.history.holes | {fact.name})
+    history = observer.history
+    if (trigger := (fact.name, fact.topic)) not in history.triggers:
+        observer.update(holes=history.holes | {fact.name}, triggers=history.triggers | {trigger})
 
 
 def on_checked(_observer: Observation, _: facts.Checked) -> None:
@@ -96,7 +97,7 @@ def on_phrase(observer: Observation, fact: str) -> None:
 
 def pass_to_invariants(observer: Observation, answer: Answer) -> None:
     """Give the invariants an answer that an act has reported itself, and that needs no history."""
-    observer.answers.append(answer)
+    observer.answer(answer)
 
 
 SUBJECTS = (excuses, requests, closing, freshness, records, consumers)

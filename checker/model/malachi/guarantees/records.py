@@ -5,9 +5,12 @@ may add answers. `on_disks`, for example, turns the fact `OnDisks` into the answ
 goes to each promise whose parameter has this type: here, `no_acknowledged_record_is_lost`.
 """
 
+from itertools import takewhile
+
 from malachi_model.checker.model.malachi.guarantees import facts
 from malachi_model.checker.model.malachi.guarantees.excuses import excuse_pending, may_fail
 from malachi_model.checker.model.malachi.guarantees.freshness import defer_records, due_without_end
+from malachi_model.checker.model.malachi.guarantees.harm import broken_invariants
 from malachi_model.checker.model.malachi.guarantees.notes import History
 from malachi_model.checker.model.malachi.guarantees.observation import DUPLICATE, Observation
 from malachi_model.checker.model.malachi.guarantees.requests import is_placement_impossible, on_set
@@ -56,8 +59,9 @@ def on_stored(observer: Observation, fact: facts.Stored) -> None:
 
 def on_acknowledged(observer: Observation, fact: facts.Acknowledged) -> None:
     """Note that records are now promised and due, and give the invariants the producer's answer."""
+    topic = next((placement.range_id.topic for placement in fact.placements), None)
     # The empty string means no error. `told` is what this frontend has heard so far.
-    observer.answers.append(Response("", may_fail(observer), observer.is_wrong))
+    observer.answer(Response("", may_fail(observer), observer.is_wrong), topic)
     history, told = observer.history, observer.exposure
     values = {each.value for each in fact.records}
     observer.expose(observer.name, unexcused=told.unexcused - values)
@@ -91,17 +95,23 @@ def on_acknowledged(observer: Observation, fact: facts.Acknowledged) -> None:
         for offset in range(each.first, min(each.last, each.first + len(values)) + 1)
     )
     receipt = Receipt(reported, frozenset((each.range_id, each.offset) for each in stored))
-    observer.answers.append(receipt)
+    observer.answer(receipt, topic)
 
 
 def on_disks(observer: Observation, fact: facts.OnDisks) -> None:
-    """Queue for the invariants the copy count of the acknowledged record that is most at risk."""
+    """Give the invariants the copy count of each lost record, or else of the one most at risk."""
     most = observer.configuration.options.replication_factor
-    if holdings := holdings_in(fact, observer.history, most):
-        observer.answers.append(min(holdings, key=_majority_margin))
+    holdings = sorted(_holdings_in(fact, observer.history, most), key=_majority_margin)
+    lost = list(takewhile(lambda holding: broken_invariants([holding]), holdings))
+    if lost:
+        topics = {record.value: record.range_id.topic for record in observer.history.written}
+        for holding in lost:
+            observer.answer(holding, topics.get(holding.value))
+    elif holdings:
+        observer.answer(holdings[0])
 
 
-def holdings_in(fact: facts.OnDisks, history: History, most: int) -> list[Holding]:
+def _holdings_in(fact: facts.OnDisks, history: History, most: int) -> list[Holding]:
     """Return the copy count of each acknowledged record, with at `most` so many replicas.
 
     A copy that an operator's move has named counts as if it were still there.

@@ -24,7 +24,7 @@ def on_still_held(observer: Observation, fact: facts.StillHeld) -> None:
     """Tell the invariants how many produces still wait after the fence's timeout."""
     waits = waits_within(observer.history.produce_waits, fact.held, fact.step, fact.window)
     observer.update(produce_waits=waits)
-    observer.answers.append(Timeout(sum(each not in waits for each in fact.held)))
+    observer.answer(Timeout(sum(each not in waits for each in fact.held)))
 
 
 def on_turned_away(observer: Observation, fact: facts.TurnedAway) -> None:
@@ -35,7 +35,7 @@ def on_turned_away(observer: Observation, fact: facts.TurnedAway) -> None:
 def on_aimed(observer: Observation, fact: facts.Aimed) -> None:
     """Tell the invariants whether a batch goes back to a sealed segment that has refused one."""
     if refusing := observer.exposure.refusing:
-        observer.answers.append(Retry(fact.segment_id in refusing))
+        observer.answer(Retry(fact.segment_id in refusing), fact.segment_id.range_id.topic)
 
 
 def on_refused(observer: Observation, fact: facts.Refused) -> None:
@@ -51,14 +51,14 @@ def on_refused(observer: Observation, fact: facts.Refused) -> None:
     if fact.topic is not None:
         policies = known_policies(observer, fact.topic)
         is_excused |= any(_leaves_no_place(policy_placement(observer, it)) for it in policies)
-    observer.answers.append(Response(fact.error, is_excused, observer.is_wrong))
+    observer.answer(Response(fact.error, is_excused, observer.is_wrong), fact.sent_to)
     observer.expose(observer.name, unexcused=unexcused - values)
 
 
 def on_responded(observer: Observation, fact: facts.Responded) -> None:
     """Tell the invariants a request's response, and whether the request was allowed to fail."""
     response = Response(fact.error, fact.is_overlapped or may_fail(observer), observer.is_wrong)
-    observer.answers.append(response)
+    observer.answer(response, fact.topic)
 
 
 def on_set(observer: Observation, fact: facts.Set) -> None:
@@ -95,7 +95,7 @@ def on_shown(observer: Observation, fact: facts.Shown) -> None:
         values = observer.history.settings.get(key, (None,))
         allowed = values[oldest:]
         subject = f"{key[1]} of {key[0]}"
-        observer.answers.append(Lookup(answer, allowed, subject, is_made_up=answer not in values))
+        observer.answer(Lookup(answer, allowed, subject, is_made_up=answer not in values), key[0])
         if answer in allowed[1:]:
             versions = versions.set(key, oldest + allowed.index(answer))
         if allowed != (None,) or answer is not None:
@@ -107,7 +107,8 @@ def on_shown(observer: Observation, fact: facts.Shown) -> None:
 
 def on_pruned(observer: Observation, fact: facts.Pruned) -> None:
     """[RNG-25] Require that a commit leaves its group no position in a split or merged range."""
-    observer.answers.append(Lookup(fact.left, (frozenset(),), "retired ranges with a position"))
+    topic = next((range_id.topic for range_id in fact.left), None)
+    observer.answer(Lookup(fact.left, (frozenset(),), "retired ranges with a position"), topic)
 
 
 def on_counted(observer: Observation, fact: facts.Counted) -> None:
@@ -121,7 +122,7 @@ def on_counted(observer: Observation, fact: facts.Counted) -> None:
     wish = placement_rules(observer, options.spread_by)
     least = wish.min_domains or 0
     thin = Counter(topic for topic, held in fact.placed if domains_of(held, wish) < least)
-    observer.answers.append(Lookup(fact.thin, (Map(thin),), "thin segments"))
+    observer.answer(Lookup(fact.thin, (Map(thin),), "thin segments"))
     if options.spread_by:
         observer.phrases.append(f"thin segments: {sum(fact.thin.values())}")
 
@@ -187,11 +188,12 @@ def on_opened(observer: Observation, fact: facts.Opened) -> None:
     observer.update(opened_at=observer.history.opened_at.set(fact.segment_id, fact.now))
     if fact.replica_set is not None and len(known_policies(observer, topic)) == 1:
         spread = Spread(tuple(sorted(fact.replica_set)), topic_placement(observer, topic))
-        observer.answers.append(spread)
+        observer.answer(spread, topic)
 
 
 def on_healed(observer: Observation, fact: facts.Healed) -> None:
     """Give a healed segment's replicas to the invariants, unless this step had a fault."""
     if not observer.has_failed:
         wish = replace(placement_rules(observer, None), brokers=fact.live, min_domains=None)
-        observer.answers.append(Spread(fact.holders, replace(wish, replication_factor=fact.wanted)))
+        spread = Spread(fact.holders, replace(wish, replication_factor=fact.wanted))
+        observer.answer(spread, fact.segment_id.range_id.topic)

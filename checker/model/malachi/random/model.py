@@ -15,22 +15,26 @@ from itertools import takewhile
 
 from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.cluster.search.checked_model import cluster_model
-from malachi_model.checker.model.malachi.cluster.search.ordered import OrderedSpace, parse_step
+from malachi_model.checker.model.malachi.cluster.search.ordered import (
+    OrderedSpace,
+    TaskVerdict,
+    parse_step,
+)
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.cluster.state import segment_name
 from malachi_model.checker.model.malachi.cluster.steps.stepping import Stepper
 from malachi_model.checker.model.malachi.invariants.bindings import all_invariants
 from malachi_model.checker.model.malachi.invariants.known_counterexamples import Tolerance
-from malachi_model.checker.model.malachi.random.experiments import unexcused_in
+from malachi_model.checker.model.malachi.random.experiments import causes_in
 from malachi_model.checker.model.malachi.random.player import Player
 from malachi_model.checker.model.malachi.random.rule_invariants import (
+    VerdictPlayer,
     invariants_in_force,
-    rule_verdicts,
 )
 from malachi_model.checker.search.model import Model
 from malachi_model.reference.vnodes import merged
 
-_CACHE_IGNORES = ("unexcused_in",)  # the verdict of a single run is never cached
+_CACHE_IGNORES = ("causes_in",)  # the verdict of a single run is never cached
 
 
 def model_of_run(
@@ -40,16 +44,13 @@ def model_of_run(
 
     `rules` are the protocol's functions, with the repairs that are switched on. `tolerance` pairs
     each known bug with the invariants that a run may violate once it has hit that bug.
-    Any known bug excuses the invariants of single rules too, unless it is `forbidden`.
+    Any known bug may explain the invariants of single rules too, unless it is `forbidden`.
     """
     known_bugs = frozenset(bug for bug, _invariants in tolerance.bugs)
     stepper = Stepper(replace(script.setup, bugs=known_bugs), rules)
-    space = OrderedSpace(script, stepper)
-    # If the user has edited the rules, a known bug must not excuse what that edit has caused.
-    # `unexcused` names the invariants for which this run would get such a wrong excuse.
-    unexcused = unexcused_in(script, rules, tolerance)
-    space.add_verdicts(partial(rule_verdicts, script, rules, unexcused, forbidden=forbidden))
-    tolerance = tolerance.not_tolerating(unexcused)
+    space = OrderedSpace(
+        script, stepper, partial(_verdicts_of, script, rules, tolerance, forbidden)
+    )
     # Every cluster model checks for harm to clients. A run also checks each rule's own invariants.
     in_force = invariants_in_force(rules.repairs)
     of_rules = {name: all_invariants()[name] for name in sorted(in_force)}
@@ -57,11 +58,28 @@ def model_of_run(
     return cluster_model(name, space, space.steps, bounds, tolerance, of_rules)
 
 
+def _verdicts_of(
+    script: Script,
+    rules: Rules,
+    tolerance: Tolerance,
+    forbidden: frozenset[str],
+    without: frozenset[str],
+) -> list[TaskVerdict]:
+    """Play a run, and return its verdicts with the excuses that the experiments confirm."""
+    new_player = partial(VerdictPlayer, script, rules, without, tolerance, forbidden)
+    player = new_player().play_script()
+    if causes := causes_in(player):
+        player = new_player()
+        player.causes = causes
+        player.play_script()
+    return player.verdicts
+
+
 def impossible_steps(
-    script: Script, rules: Rules, without: Collection[str] = ()
+    script: Script, rules: Rules, without: Collection[str], tolerance: Tolerance
 ) -> Iterator[tuple[str, str]]:
     """Yield each of a script's `steps` whose message or fault cannot happen, with the reason."""
-    player = Player(script, rules, without)
+    player = Player(script, rules, without, tolerance)
     for line in script.steps:
         if not player.broken:
             player.play(parse_step(line))
@@ -71,12 +89,12 @@ def impossible_steps(
         yield str(step), f"{str(step)!r} does not come about: {why}"
 
 
-def fatal_damage(script: Script, rules: Rules) -> Iterator[tuple[str, str]]:
+def fatal_damage(script: Script, rules: Rules, tolerance: Tolerance) -> Iterator[tuple[str, str]]:
     """Yield each step that damages a majority of a segment's copies, with a message for the user.
 
     No protocol can recover from that, so the audit could not require liveness.
     """
-    player = Player(script, rules)
+    player = Player(script, rules, (), tolerance)
     for line in takewhile(lambda _: not player.broken, script.steps):
         before = player.surroundings.damaged
         player.play(parse_step(line))

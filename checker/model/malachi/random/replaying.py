@@ -6,12 +6,13 @@ enough. A child process therefore imports the recorded rules in the place of tod
 imports the checker.
 
 For example, the parent sends a call that plays a `Replay`, and the child answers with a `Replayed`
-that names the violated invariants.
+that has the violations.
 """
 
 import atexit
 import os
 import pickle
+import re
 from collections.abc import Callable
 from contextlib import suppress
 from functools import cache, partial
@@ -19,7 +20,11 @@ from typing import NamedTuple, TypeVar
 
 from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.calls.todays_rules import rules_for_callers
+from malachi_model.checker.model.malachi.cluster.search.ordered import RunStep, parse_step
 from malachi_model.checker.model.malachi.cluster.settings import Script
+from malachi_model.checker.model.malachi.cluster.state import TOPIC
+from malachi_model.checker.model.malachi.guarantees.violations import Violation
+from malachi_model.checker.model.malachi.invariants.bindings import all_invariants
 from malachi_model.checker.model.malachi.random.footprints import PartialProduces, partial_produces
 from malachi_model.checker.model.malachi.random.player import Player
 from malachi_model.checker.model.malachi.random.rule_invariants import TracedPlayer
@@ -27,8 +32,10 @@ from malachi_model.checker.support.output import complain
 from malachi_model.checker.support.pool import NewPython, make_calls
 from malachi_model.checker.versions import recorded_rules
 from malachi_model.reference.today_table import OF_TODAY
+from malachi_model.reference.vnodes import View, merged
 
 Answer = TypeVar("Answer")
+RANGE_NAME = re.compile(r"\br(?P<number>\d+)\b(?=(?:\.s\d+)?(?: of (?P<topic>\w)\b)?)")
 
 
 class Replay(NamedTuple):
@@ -39,14 +46,34 @@ class Replay(NamedTuple):
     """With today's callers, only the repairs that Malachi has not adopted."""
     is_traced: bool
     """Whether the invariants of the rules are checked too."""
-    without: frozenset[str] = frozenset()
-    """The invariants whose violation does not end the run."""
+    fixes: frozenset[str] = frozenset()
+    """Further repairs and local fixes, which the rules lacked when the script was written."""
 
     def play(self) -> Player:
-        """Play the run on the rules that this process has imported."""
-        rules = rules_for_callers(self.script.callers, self.repairs)
+        """Play the whole run, whatever it violates, on the rules that this process has."""
+        rules = rules_for_callers(self.script.callers, self.repairs | self.fixes)
         player_type = TracedPlayer if self.is_traced else Player
-        return player_type(self.script, rules, self.without).play_script()
+        player = player_type(self.script, rules, without=all_invariants())
+        has_new_ids = "new-range-ids" in self.fixes - self.repairs
+        for step in map(parse_step, self.script.steps):
+            player.requests.setdefault(step.act, step.line)
+            player.play(_with_new_ids(step, player.control) if has_new_ids else step)
+        player.finish()
+        return player
+
+
+def _with_new_ids(step: RunStep, control: View) -> RunStep:
+    """[REP-11] Count a step's ranges from their topic's first, which is no longer always r0."""
+
+    def renamed(found: re.Match[str]) -> str:
+        topic = found["topic"] or TOPIC
+        first = min((it.seq for it in merged(control).ranges if it.topic == topic), default=0)
+        return f"r{first + int(found['number'])}"
+
+    rename = partial(RANGE_NAME.sub, renamed)
+    line = step.line if " produces " in step.line else rename(step.line)  # r0 may be a record
+    faults = tuple(map(rename, step.faults))
+    return step._replace(line=line, faults=faults, segment=rename(step.segment))
 
 
 def replay_of(script: Script, rules: Rules, *, is_traced: bool) -> Replay:
@@ -56,10 +83,9 @@ def replay_of(script: Script, rules: Rules, *, is_traced: bool) -> Replay:
 
 
 class Replayed(NamedTuple):
-    """How a run has ended when it was played again."""
+    """What a run has violated when it was played again."""
 
-    broken: frozenset[str]
-    doubted: frozenset[str]
+    violations: frozenset[Violation]
     is_same_run: bool
     """Whether each message and each fault of the script came about."""
     partial_produces: PartialProduces
@@ -114,8 +140,7 @@ def _try_call(call: bytes) -> object:
 def _replayed(replay: Replay) -> Replayed:
     player = replay.play()
     return Replayed(
-        player.broken,
-        player.doubted,
+        frozenset(player.violations),
         is_same_run=not player.unmet,
         partial_produces=partial_produces(player.footprints),
     )

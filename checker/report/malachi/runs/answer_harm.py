@@ -4,7 +4,11 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 
-from malachi_model.checker.model.malachi.cluster.search.model import answers_in
+from malachi_model.checker.model.malachi.cluster.search.model import (
+    answers_by_task,
+    answers_in,
+    excused_by,
+)
 from malachi_model.checker.model.malachi.guarantees.harm import broken_invariants
 from malachi_model.checker.model.malachi.random.paths import transitions_of
 from malachi_model.checker.report.malachi.runs.notation import (
@@ -41,9 +45,15 @@ WORST = tuple(
 
 def describe_last_answer(model: Model, trace: Trace) -> str:
     """Return a phrase that says how the last step of a counterexample breaks its promise."""
-    *_, last = transitions_of(model, trace)
-    answer = next(each for each in answers_in(*last) if trace.law.name in broken_invariants([each]))
-    return describe_answer(answer, trace.law.name)
+    invariant = trace.law.name
+    by_task = (
+        [describe_answer(it, invariant) for it in given if invariant in broken_invariants([it])]
+        for transition in transitions_of(model, trace)
+        for given in answers_by_task(*transition)
+    )
+    *earlier, last = filter(None, by_task)
+    # A run goes on after a known harm, which may show again beside the new one.
+    return min(last, key=lambda phrase: any(phrase in phrases for phrases in earlier))
 
 
 def worst_harms(model: Model, trace: Trace) -> list[tuple[int, str]]:
@@ -52,14 +62,18 @@ def worst_harms(model: Model, trace: Trace) -> list[tuple[int, str]]:
     Each harm comes with the number of its step. A search may check only some of the promises.
     """
     found: dict[str, tuple[int, str]] = {}
+    last_step = 0
     for number, transition in enumerate(transitions_of(model, trace), 1):
+        excused = excused_by(*transition)
         for answer in answers_in(*transition):
             for invariant in broken_invariants([answer]):
                 # Keep each invariant's first violation, but the last for the one that ends the run.
-                if invariant not in found or (
-                    invariant == trace.law.name and found[invariant][0] < number
-                ):
+                if invariant == trace.law.name:
+                    last_step = number
+                elif invariant not in found and invariant not in excused:
                     found[invariant] = number, describe_answer(answer, invariant)
+    if last_step:
+        found[trace.law.name] = last_step, describe_last_answer(model, trace)
     worst = next((invariant for invariant in WORST if invariant in found), trace.law.name)
     return list(
         dict.fromkeys(

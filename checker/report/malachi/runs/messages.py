@@ -255,7 +255,7 @@ def _bugs_of_event(event: AnyEvent, before: View, after: View) -> Iterator[str]:
     cluster = Cluster(setup, REFERENCE, (front, after, Map(), Surroundings(), Callers()))
     cluster.name = caller
     for each in seen:
-        yield from triggered_bugs(cluster, each)
+        yield from (bug for bug, _ in triggered_bugs(cluster, each))
 
 
 class _MessageLog:

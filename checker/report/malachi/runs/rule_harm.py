@@ -82,10 +82,11 @@ def _harm_later_in_the_run(scope: Scope, run: Script) -> str:
     rule = scope.build().steps[0].rule
     assert isinstance(rule, JudgedRule), "a run is a model of the cluster"
     rules = rule.space.stepper.rules
-    player = Player(run, rules, without={*OF_REPAIRS, *scope.without})
-    call_model_function(f"going on with the run in {scope.name}", player.play_script)
     sampler = ClusterSampler(parse_name(scope.name).repairs, run.callers)
-    if not (harm := _broken_promise(player, sampler.new_violations(player))):
+    player = Player(run, rules, {*OF_REPAIRS, *scope.without}, sampler.tolerance)
+    call_model_function(f"going on with the run in {scope.name}", player.play_script)
+    player = sampler.at_new_violation(player)
+    if not (harm := _broken_promise(player, player.broken)):
         return ""
     if player.is_audited:
         act = script_text(player.current.partition(": ")[2])
@@ -103,8 +104,8 @@ def _harm_in_a_random_run(scope: Scope) -> str:
     # Leave out the multiples of `TRACED`: their runs check the rules too.
     seeds = (each for each in SEEDS if each % TRACED)  # the others end at the broken rule
     for seed, (option, protocol) in product(seeds, protocols.items()):
-        player = protocol.play(seed)
-        if harm := _broken_promise(player, protocol.new_violations(player)):
+        player = protocol.at_new_violation(protocol.play(seed))
+        if harm := _broken_promise(player, player.broken):
             command = f"malachi-model simulate{option} --seed {seed} --runs 1"
             return f"in a random run, {harm} ({command})."
     return ""

@@ -52,21 +52,28 @@ def _shrunk_script(scope: Scope, run: Script, invariant: str) -> Script | None:
     rules, protocol = rules_of(name_of_run(run, repairs)), ClusterSampler(repairs, run.callers)
     # Only a traced player checks the invariants of single rules, beside the promises to clients.
     kind = TracedPlayer if invariant in invariants_of_rules() else Player
-    new_player = partial(kind, rules=rules, without=scope.without)
+    new_player = partial(kind, rules=rules, without=scope.without, tolerance=protocol.tolerance)
 
     failed = _played(run, new_player)
     # For a larger scope, the report looks for the harm in all of that scope.
     keeps_harm = scope.is_one_run and protocol.harms_a_client(failed)
 
     def fails(player: Player) -> bool:
-        if not (invariant in player.broken and invariant in protocol.new_violations(player)):
+        if invariant not in player.broken.union(it.invariant for it in player.excused):
+            return False
+        if invariant not in protocol.new_violations(player):
             return False
         return not keeps_harm or protocol.harms_a_client(player)
+
+    def fails_before_audit(player: Player) -> bool:
+        if player.broken and player.is_audited:
+            return False
+        return fails(player) and not protocol.at_new_violation(player).is_audited
 
     if not fails(failed):
         return None
     # A few steps say more than the final audit, unless they need all of its recovery.
-    failed = PathShrinker(failed, new_player, lambda it: not it.is_audited and fails(it)).shrink()
+    failed = PathShrinker(failed, new_player, fails_before_audit).shrink()
     if has_audit_acts(failed):
         failed = PathShrinker(failed, new_player, fails).shrink()
     return script_of(failed)

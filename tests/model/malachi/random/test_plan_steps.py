@@ -13,6 +13,7 @@ from malachi_model.checker.model.malachi.bugs.plan import PLAN, repairs_after
 from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
 from malachi_model.checker.model.malachi.cluster.search.ordered import parse_step
 from malachi_model.checker.model.malachi.cluster.settings import Script
+from malachi_model.checker.model.malachi.guarantees.violations import Violation
 from malachi_model.checker.model.malachi.random.rule_invariants import exemptions
 from malachi_model.checker.model.parallel.campaign import ClusterSampler
 from malachi_model.reference import calling, producing, rolling
@@ -45,6 +46,7 @@ SWEPT_EMPTY = (
     "1: f1 produces a0 at once, but the batch is lost; 2: f1 rolls at once;"
     " 3: f1 expires what is older than 99 at once"
 )
+LOSS = Violation("no_acknowledged_record_is_lost", "t", b"b0")
 WIPED_NAMESAKE = (
     "1: f2 produces a0 and waits; 2: f1 rolls at once; 3: f2 deletes t and creates it again;"
     " 4: f1 deletes t and creates it again at once; 5: f3 produces b0 and waits; 3: goes on"
@@ -135,14 +137,14 @@ def test_a_wipe_that_hits_the_next_topic_s_segment_is_a_known_bug(repairs):
     player, alarms = played(WIPED_NAMESAKE, repairs)
 
     assert alarms == set()
-    assert "no_acknowledged_record_is_lost" not in player.broken or (
-        "late-wipe" in player.history.holes
-    )
+    assert LOSS not in player.violations or "late-wipe" in player.excused[LOSS]
 
 
 def test_new_range_ids_end_that_loss():
     """If a recreated topic gets new range ids, a late wipe of the old one
     cannot hit its segments.
     """
-    assert played(WIPED_NAMESAKE, ["fetch-topic"])[0].broken == {"no_acknowledged_record_is_lost"}
-    assert played(WIPED_NAMESAKE, ["new-range-ids"])[0].broken == set()
+    assert LOSS in played(WIPED_NAMESAKE, ["fetch-topic"])[0].violations
+    repaired, alarms = played(WIPED_NAMESAKE, ["new-range-ids"])
+    assert not alarms
+    assert LOSS not in repaired.violations

@@ -23,12 +23,13 @@ from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
 from malachi_model.checker.model.malachi.cluster.registry import ACTS
 from malachi_model.checker.model.malachi.cluster.search.ordered import RunStep, parse_step
 from malachi_model.checker.model.malachi.cluster.settings import Script
+from malachi_model.checker.model.malachi.invariants.known_counterexamples import STRICT
 from malachi_model.checker.model.malachi.invariants.run_checker import invariants_of_rules
 from malachi_model.checker.model.malachi.random.player import Player
 from malachi_model.checker.model.malachi.random.rule_invariants import (
     REPLACED,
+    TracedPlayer,
     invariants_in_force,
-    rule_verdicts,
 )
 from malachi_model.checker.model.malachi.random.shrinking import script_of
 from malachi_model.checker.model.malachi.scopes.naming import (
@@ -58,7 +59,9 @@ def searched(steps, repairs=ALL, **settings):
 @pytest.mark.parametrize("seed", range(1, 21))
 @pytest.mark.parametrize("repairs", [ALL, frozenset()], ids=["repaired", "documented"])
 def test_the_search_of_a_run_s_script_gives_the_run_s_verdict(repairs, seed):
-    player = ClusterSampler(repairs).play(seed)
+    sampler = ClusterSampler(repairs)
+    vars(sampler)["tolerance"] = STRICT
+    player = sampler.play(seed)
     script = script_of(player)
     name = name_of_run(script, repairs)
 
@@ -284,13 +287,13 @@ def test_the_deletion_of_a_topic_excuses_no_change_to_the_ranges_of_another(monk
     """The seeded defect also deletes t when u is deleted. The loss of t's range must be noticed."""
     delete = controlplane.delete_topic
     script = Script(vnodes=1, steps=("1: f1 creates u at once", "2: f1 deletes u at once"))
-    assert not rule_verdicts(script, ClusterSampler(ALL).rules).broken
+    assert not TracedPlayer(script, ClusterSampler(ALL).rules).play_script().broken
 
     def delete_both(metadata, command):
         return delete(delete(metadata, replace(command, topic="t"))[0], command)
 
     monkeypatch.setattr(controlplane, "delete_topic", delete_both)
-    broken = rule_verdicts(script, ClusterSampler(ALL).rules).broken
+    broken = TracedPlayer(script, ClusterSampler(ALL).rules).play_script().broken
 
     assert "a_range_that_was_listed_keeps_its_block" in broken
 
@@ -305,7 +308,9 @@ def test_a_split_that_is_replayed_on_an_older_read_belongs_to_stale_replay():
 
     report = searched(steps, frozenset({"fetch-topic", "known-ends"}))
 
-    assert (report.verdict, report.but_for) == ("holds", ("stale-replay",))
+    causes = {invariant.name: invariant.but_for for invariant in report.laws}
+    assert report.verdict == "holds"
+    assert causes["no_acknowledged_record_is_hidden"] == ("stale-replay",)
 
 
 @pytest.mark.parametrize("vnode", ["new", "new first"])

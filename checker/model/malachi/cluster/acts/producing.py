@@ -481,5 +481,8 @@ def _fail_produce(
         listed = ranges_of(metadata_of(cluster.control, request.topic), request.topic)
         is_overlapped |= not any(block.state is State.ACTIVE for _, block in listed)
     unplaced = request.topic if isinstance(reply, InsufficientDomains) else None
-    cluster.report(facts.Refused(request.records, error_of(reply), is_overlapped, unplaced, circle))
-    cluster.say(f"{what or records_text(request.records)} fails with {error_of(reply)}")
+    error = error_of(reply)
+    cluster.report(
+        facts.Refused(request.records, error, is_overlapped, unplaced, circle, request.topic)
+    )
+    cluster.say(f"{what or records_text(request.records)} fails with {error}")

@@ -322,7 +322,7 @@ def _durable_marks(cluster: Cluster) -> Ends:
     for segment_id, segment in cluster.rules.heads_to_measure(cluster.front, acting_node(cluster)):
         answers = _replica_ends(cluster, segment_id, segment)
         mark = cluster.rules.durable_mark(segment, answers)
-        cluster.emit(Measured(segment, answers, mark))
+        cluster.emit(Measured(segment_id, segment, answers, mark))
         found.append((segment_id, mark))
     return tuple(found)
 
@@ -360,7 +360,7 @@ def _ask_for_ends(cluster: Cluster, *, are_primaries_slow: bool = False) -> Hear
             answers = _replica_ends(cluster, segment_id, segment)
             end, own = cluster.rules.recovered_end(segment, answers), answers[replicas[0]]
             asks_followers = cluster.rules.recovered_end is not calling.recovered_end
-            cluster.emit(Measured(segment, answers, end, asks_followers))
+            cluster.emit(Measured(segment_id, segment, answers, end, asks_followers))
             holders = sum(each >= own for each in answers.values())
             if len(answers) < len(replicas) and 2 * holders <= len(replicas):
                 unconfirmed[segment_id] = own

@@ -113,12 +113,12 @@ class _InvariantChecker:
         """Return a verdict as `Verdicts`, with violations that a bug explains moved to `known`."""
         if verdict not in self._known:
             bugs = {
-                name: self._tolerance.protocol_bug_of(name, verdict.bugs)
+                name: self._tolerance.bug_in_all(name, verdict.suspects_of(name))
                 for name in sorted(verdict.broken)
             }
             known = tuple((name, bug) for name, bug in bugs.items() if bug is not None)
             broken = verdict.broken.difference(dict(known))
-            self._known[verdict] = Verdicts(broken, verdict.met, known)
+            self._known[verdict] = Verdicts(broken, verdict.met, known + verdict.known)
         return self._known[verdict]
 
     def _verdicts_between(self, step: Step, before: Parts, after: Parts) -> list[Verdicts]:
@@ -197,9 +197,10 @@ class _OwnSearch:
 def go_on_after(model: Model, skipped: Collection[str]) -> None:
     """Let the runs of a new cluster model go on after they break one of these invariants.
 
-    A violation that a known bug explains still ends its run. Other models stay as they are.
+    Other models stay as they are. In a search, a violation that a known bug explains still ends
+    its run.
     """
     if isinstance(own := model.own_search, _OwnSearch):
-        own.space.stepper.is_skipped = lambda name, bugs: (
-            name in skipped and own.tolerance.protocol_bug_of(name, bugs) is None
+        own.space.stepper.is_skipped = lambda name, suspects: (
+            name in skipped and own.tolerance.bug_in_all(name, suspects) is None
         )

@@ -17,11 +17,9 @@ from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.cluster.state import Task
 from malachi_model.checker.model.malachi.cluster.steps.events import Happened, Traced
 from malachi_model.checker.model.malachi.cluster.steps.stepping import Parts, Sent, Stepper
-from malachi_model.checker.model.malachi.invariants.known_counterexamples import Tolerance
+from malachi_model.checker.model.malachi.invariants.known_counterexamples import STRICT, Tolerance
 from malachi_model.checker.search.model import Guard, Model, Step
 from malachi_model.spec.answers import Answer
-
-STRICT = Tolerance()
 
 
 def scripted_model(
@@ -117,14 +115,28 @@ def _find_move_by_label(
 
 def answers_in(step: Step, before: Mapping[str, Hashable], label: str) -> Iterator[Answer]:
     """Yield the answers that clients get in the step's outcome that has the given label."""
+    for answers in answers_by_task(step, before, label):
+        yield from answers
+
+
+def answers_by_task(
+    step: Step, before: Mapping[str, Hashable], label: str
+) -> Iterator[Sequence[Answer]]:
+    """Yield those answers for each task apart. Only an audit has several tasks."""
     space, state, move = _find_move_by_label(step, before, label)
     stepper, (_, node, notes) = space.stepper, state
     for task, fault_at in space.tasks_of_move(state, move):
         work = stepper.intern_work(task, is_faulty=fault_at is not None)
         # There is one result for each point of a fault, counted from 1, or one without a fault.
         node, done = stepper.run_task(node, work)[(fault_at or 1) - 1]
-        yield from stepper.answers(notes, done)
+        yield stepper.answers(notes, done)
         notes, _ = stepper.judge_facts(notes, done.told)
+
+
+def excused_by(step: Step, before: Mapping[str, Hashable], label: str) -> dict[str, str]:
+    """Return the invariants that known bugs violate in an outcome of a single run, with the bug."""
+    _, _, (_, _, verdict, _, _) = _find_move_by_label(step, before, label)
+    return dict(verdict.known)
 
 
 def tasks_in(

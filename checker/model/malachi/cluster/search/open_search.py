@@ -9,6 +9,7 @@ history. A move is (step index, next state, verdict, chosen option, its result).
 """
 
 from collections.abc import Callable, Hashable, Iterator, Sequence
+from dataclasses import replace
 from functools import partial
 from operator import itemgetter
 from typing import NamedTuple
@@ -84,6 +85,16 @@ class Audit(NamedTuple):
     """
 
 
+class AuditAct(NamedTuple):
+    """One act of an audit, with the state after it."""
+
+    task: Task
+    label: Callable[[], str]
+    node: Node
+    notes: Notes
+    verdict: Verdict
+
+
 def _has_fixed_acts_left(_messages: Tasks, budget: Budget | None) -> bool:
     return budget is not None and bool(budget.start)
 
@@ -109,6 +120,8 @@ class OpenSpace(Space):
     Besides the cluster, a state holds the messages in transit and a `Budget` of acts and faults.
     The budget is None once an invariant is broken.
     """
+
+    ended: Agenda
 
     def __init__(self, script: Script, faults: int, stepper: Stepper) -> None:
         start = tuple(parse_task(line, is_atomic=True) for line in script.first)
@@ -231,7 +244,7 @@ class OpenSpace(Space):
         found = super().moves(state, step)
         if not agenda.variables[0] and _may_audit(*agenda.variables) and step in {None, AUDIT}:
             node, notes, verdict = self._run_audit(self._audit_for_state(node), node, notes)
-            after = (self.ended, node, notes) if verdict.broken and self.ended else state
+            after = (self.ended, node, notes) if verdict.broken else state
             found.insert(0, (AUDIT, after, verdict, None, None))
         return found
 
@@ -267,31 +280,39 @@ class OpenSpace(Space):
                 after, noted, later = found = self._run_audit(audit.rest, after, noted)
                 if not verdict.met <= later.met:
                     met = verdict.met | later.met
-                    found = after, noted, self.stepper.intern_verdict(later.broken, met, noted)
+                    found = after, noted, self.stepper.intern_verdict(replace(later, met=met))
             audit.found[node, notes] = found
         return found
 
-    def _steps_of_audit(self, state: State) -> Iterator[tuple[Task, str]]:
-        """Yield each task of the audit with its label, ending at one that breaks an invariant."""
+    def _acts_of_audit(self, state: State) -> Iterator[AuditAct]:
+        """Run and yield the acts of the audit one by one, whatever they violate."""
         _, node, notes = state
         audit: Audit | None = self._audit_for_state(node)
         while audit is not None:
             ((node, done),) = self.stepper.run_task(node, audit.work)
-            yield audit.work.task, self.stepper.label(audit.work.task, notes, done)
+            label = partial(self.stepper.label, audit.work.task, notes, done)
             notes, verdict = self.stepper.judge_facts(notes, done.told)
-            audit = None if verdict.broken else audit.rest
+            yield AuditAct(audit.work.task, label, node, notes, verdict)
+            audit = audit.rest
+
+    def _shown_of_audit(self, state: State) -> Iterator[AuditAct]:
+        """Yield the acts of the audit that a trace shows: those up to the first violation."""
+        for act in self._acts_of_audit(state):
+            yield act
+            if act.verdict.broken:
+                return
 
     def label(self, state: State, move: Move) -> str:
         """Return the description of a transition for a trace."""
         if move[0] != AUDIT:
             return super().label(state, move)
-        if not move[2].broken:
+        if move[1] == state:
             return "the audit finds nothing"
-        *earlier, last = (label for _, label in self._steps_of_audit(state))
+        *earlier, last = (act.label() for act in self._shown_of_audit(state))
         return "the audit: " + " / ".join([*(each for each in earlier if ": " in each), last])
 
     def tasks_of_move(self, state: State, move: Move) -> Sequence[Doing]:
         """Return the tasks that a transition runs. An audit that finds nothing has none."""
         if move[0] != AUDIT:
             return super().tasks_of_move(state, move)
-        return [(task, None) for task, _ in self._steps_of_audit(state)] if move[2].broken else []
+        return [(act.task, None) for act in self._shown_of_audit(state)] if move[1] != state else []

@@ -10,8 +10,9 @@ After the last step, the remaining messages arrive in the order of their sending
 search's audit ends the run.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import lru_cache, partial
+from itertools import islice
 from typing import Any, NamedTuple
 
 from malachi_model.checker.model.malachi.cluster.acts.auditing import audit_lines
@@ -22,6 +23,7 @@ from malachi_model.checker.model.malachi.cluster.search.open_search import (
     AUDIT,
     MESSAGE,
     Audit,
+    AuditAct,
     Budget,
     OpenSpace,
     Tasks,
@@ -30,22 +32,32 @@ from malachi_model.checker.model.malachi.cluster.search.space import Move, Optio
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.cluster.situation import Situation, Used
 from malachi_model.checker.model.malachi.cluster.state import Task, segment_in, segment_name
-from malachi_model.checker.model.malachi.cluster.steps.stepping import Node, Parts, Sent, Stepper
+from malachi_model.checker.model.malachi.cluster.steps.stepping import (
+    Node,
+    Parts,
+    Sent,
+    Stepper,
+    Verdict,
+)
 from malachi_model.checker.search.model import Guard
 
 
-class RuleVerdicts(NamedTuple):
-    """What the invariants of single rules say about a run. The `Stepper` does not check those."""
+class TaskVerdict(NamedTuple):
+    """What a player says about one step of a run, or about one act of its audit.
 
-    met: tuple[frozenset[str], ...]
-    """For each transition, the invariants whose precondition it meets."""
-    broken: frozenset[str]
-    """The invariants that the last transition violates."""
-    harms: frozenset[str]
-    """The invariants of the `Stepper` that it violates. These have ended the run too."""
+    Unlike the `Stepper`, a player checks the invariants of single rules, and knows the result of
+    the experiments on known bugs.
+    """
+
+    met: frozenset[str] = frozenset()
+    """The invariants of the rules whose precondition is met."""
+    broken: frozenset[str] = frozenset()
+    """The violated invariants that no known bug explains. They end the run."""
+    known: tuple[tuple[str, str], ...] = ()
+    """The other violated invariants, each with its bug."""
 
 
-FindVerdicts = Callable[[frozenset[str]], RuleVerdicts]
+FindVerdicts = Callable[[frozenset[str]], Sequence[TaskVerdict]]
 """Plays the run, and lets it go on after a violation of one of the given invariants."""
 
 
@@ -133,53 +145,83 @@ def nothing_arrives(cluster: Cluster) -> None:
 class OrderedSpace(OpenSpace):
     """The states of a script with `steps`. Each has one successor."""
 
-    def __init__(self, script: Script, stepper: Stepper) -> None:
+    def __init__(self, script: Script, stepper: Stepper, find: FindVerdicts) -> None:
         super().__init__(script, 0, stepper)
         audit, _, may_audit = self.steps[AUDIT]
         going_on = Guard(may_audit.reads, _may_go_on)
         self.steps = ((audit, "run", may_audit), ("the run goes on", "run", going_on))
-        self._also_met: dict[State, frozenset[str]] = {}
-        self._last, self._also_broken = self.first, frozenset[str]()
-        self._find: FindVerdicts | None = None
-        self._without, self._harms = frozenset[str](), frozenset[str]()
+        self._find, self._without = find, frozenset[str]()
+        self._follow_the_run()
 
-    def add_verdicts(self, find: FindVerdicts, without: frozenset[str] = frozenset()) -> None:
-        """Add the verdicts that `find` returns to those of the run's transitions."""
-        met, self._also_broken, self._harms = find(without)
-        self._find, self._without = find, without
-        # Follow the run. A state has one move, whose second item is the next state.
-        states = [self.first]
-        while len(states) < len(met) and (found := super().moves(states[-1])):
-            states.append(found[0][1])
-        if without and len(states) < len(met):
-            # A known bug explains a skipped violation, so the run ends there after all.
-            self._also_broken = frozenset()
-        assert len(states) == len(met) or not self._also_broken, "the violation has a transition"
-        self._also_met, self._last = dict(zip(states, met, strict=False)), states[-1]
+    def _follow_the_run(self) -> None:
+        """Play the run, and note for each state how many of its tasks come before."""
+        self._played = self._find(self._without)
+        self._positions: dict[State, int] = {}
+        state = self.first
+        for position in range(len(self._played)):
+            self._positions[state] = position
+            if not _may_go_on(*state[0].variables):
+                break
+            state = self._next_step(state)[1]
 
     def moves(self, state: State, step: int | None = None) -> list[Move]:
-        """Return the transition out of a state. A violation from `add_verdicts` ends the run."""
-        while self._find and (skipped := self._skipped_violations()):
-            self.add_verdicts(self._find, self._without | skipped)
-        found = super().moves(state, step)
-        if not found or state not in self._also_met:
-            return found
-        ((number, after, verdict, option, done),) = found
-        _, node, notes = after
-        broken, met = verdict.broken, verdict.met | self._also_met[state]
-        if state == self._last and self._also_broken and self.ended:
-            broken, met = broken | self._also_broken, met | self._also_broken
-            after = self.ended, node, notes
-        return [(number, after, self.stepper.intern_verdict(broken, met, notes), option, done)]
+        """Return the transition out of a state. Only an unexplained violation ends the run."""
+        while skipped := self._skipped_violations():
+            self._without |= skipped
+            self._follow_the_run()
+        if state[0] is self.ended:
+            return []
+        if _may_go_on(*state[0].variables):
+            return [] if step == AUDIT else [self._next_step(state)]
+        return [self._whole_audit(state)[0]] if step in {None, AUDIT} else []
 
     def _skipped_violations(self) -> frozenset[str]:
-        """Return the violations at which `find` has stopped, but after which the run goes on."""
+        """Return the violations at which the player stopped, but after which the run goes on."""
         is_skipped = self.stepper.is_skipped
         return frozenset(
-            it
-            for it in self._also_broken | self._harms
-            if is_skipped and is_skipped(it, frozenset())
+            name for name in self._played[-1].broken if is_skipped and is_skipped(name, ())
         )
+
+    def _with_player(self, verdict: Verdict, state: State, later: int = 0) -> Verdict:
+        """Add the player's verdict to the stepper's, for the task `later` ones after a state."""
+        position = self._positions.get(state, len(self._played)) + later
+        if position >= len(self._played):  # a rule was replaced after the run had been played
+            return verdict
+        met, broken, known = self._played[position]
+        broken |= verdict.broken.difference(dict(known))
+        met = met.union(verdict.met, broken, dict(known))
+        return self.stepper.intern_verdict(Verdict(broken, met, known=known))
+
+    def _next_step(self, state: State) -> Move:
+        """Return the transition of the script's next step, or of the oldest message."""
+        agenda, node, notes = state
+        (option,) = self.options(agenda, node)
+        ((node, done),) = self.stepper.run_task(node, option.work)
+        notes, verdict = self.stepper.judge_facts(notes, done.told)
+        verdict = self._with_player(verdict, state)
+        left = self.ended if verdict.broken else self._agenda_after(option, done.sent)
+        return MESSAGE, (left, node, notes), verdict, option, done
+
+    def _whole_audit(self, state: State) -> tuple[Move, int]:
+        """Return the audit's transition, and how many of its acts a trace shows.
+
+        All acts are judged, up to an unexplained violation. The transition ends after the last one
+        that shows something new.
+        """
+        whole, end, shown = Verdict(frozenset(), frozenset()), state, 0
+        for index, act in enumerate(self._acts_of_audit(state)):
+            verdict = self._with_player(act.verdict, state, index)
+            known = tuple(dict.fromkeys(whole.known + verdict.known))
+            if verdict.broken or known != whole.known:
+                end, shown = (self.ended, act.node, act.notes), index + 1
+            whole = Verdict(verdict.broken, whole.met | verdict.met, verdict.suspects, known)
+            if verdict.broken:
+                break
+        whole.known = tuple(pair for pair in whole.known if pair[0] not in whole.broken)
+        return (AUDIT, end, self.stepper.intern_verdict(whole), None, None), shown
+
+    def _shown_of_audit(self, state: State) -> Iterator[AuditAct]:
+        return islice(self._acts_of_audit(state), self._whole_audit(state)[1])
 
     def options_of(self, variables: Parts) -> Sequence[Option]:
         """Return the next step of the script; after the last, the oldest message."""
