@@ -121,7 +121,8 @@ def function_facts(function: DocumentedFunction) -> Iterator[tuple[str, str]]:
     yield "in Malachi", f"Malachi.Broker.{function.signature}"
     yield "code", function.place().text()
     yield from (("rule", f"{each.id}: {each.sentence}") for each in function.spec_rules())
-    yield from (("invariant", name) for name in function.invariants())
+    places = (place_of(all_invariants()[name]) for name in function.invariants())
+    yield from (("invariant", place.text()) for place in places if place)
     yield from (("race", f"`malachi-model check {scope}`") for scope in function.races())
     if defects := function.defects():
         yield "defects", ", ".join(defect.name for defect in defects)
