@@ -121,6 +121,7 @@ def play_selected(
         bad_endings=tuple(bench.bad_endings),
         unmet=unmet,
         fixed=asked.adapter.fixed,
+        detected=bench.found.required if bench.found else (),
     )
     if isinstance(trouble, WorkerError):
         summary = replace(summary, errors=(Untested("a worker", str(trouble), Exit.INTERNAL),))

@@ -72,6 +72,8 @@ class Streams:
         self._errors_from = errors_from
         self._buffer = bytearray()
         self._errors = bytearray()
+        self._new_errors = 0
+        """How many bytes have come on standard error since the last call of `new_stderr`."""
         self._poll = select.poll()
         self._poll.register(read_from, select.POLLIN)
         if errors_from is not None:
@@ -89,6 +91,12 @@ class Streams:
         """Return the end of what the adapter wrote on standard error."""
         self._drain_stderr()
         return bytes(self._errors)
+
+    def new_stderr(self) -> bytes:
+        """Return the end of what the adapter wrote on standard error since the last such call."""
+        tail = self.stderr_tail()
+        count, self._new_errors = self._new_errors, 0
+        return tail[-count:] if count else b""
 
     def wait_for_exit(self, deadline: float) -> int | None:
         """Wait at most until this monotonic time. Return the exit code, or None if it runs on."""
@@ -217,6 +225,7 @@ class Streams:
             self._poll.unregister(self._errors_from)
             self._errors_from = None
         self._errors += chunk
+        self._new_errors += len(chunk)
         del self._errors[: -self._limits.stderr_bytes]
 
     def _drain_stderr(self) -> None:

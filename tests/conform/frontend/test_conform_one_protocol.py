@@ -5,6 +5,9 @@ from dataclasses import replace
 import pytest
 
 from malachi_model.checker.conform.frontend.checking.behaviours import WITHIN_A_FREEDOM
+from malachi_model.checker.conform.frontend.checking.forms_of_repairs import (
+    read_believing_empty_answers,
+)
 from malachi_model.checker.conform.frontend.checking.trial_fixes import trial_fix_for, trial_fixes
 from malachi_model.checker.conform.frontend.checking.variants import LocalFix, with_repairs
 from malachi_model.checker.conform.frontend.runner.suite_run import run_scenario
@@ -13,10 +16,13 @@ from malachi_model.checker.conform.frontend.scenarios.scenarios import (
     shipped_scenarios,
 )
 from malachi_model.checker.conform.frontend.scenarios.walks import walk
+from malachi_model.checker.conform.frontend.stand_ins.defective import faulty_broker_named
 from malachi_model.checker.conform.frontend.stand_ins.serving import reference_adapter
 from malachi_model.checker.model.malachi.calls.operations import OPERATIONS, with_rules
 from malachi_model.checker.support.exits import Exit
+from malachi_model.reference import today
 from malachi_model.reference.repair_table import READS
+from malachi_model.spec.replies import Refusal
 from testbed.javascript_port import SCENARIOS
 from tests.conform.frontend.test_conform_repairs import bench_of
 from tests.conform.frontend.test_conform_selected_walks import read_below_the_counter
@@ -59,6 +65,40 @@ def test_a_frontend_passes_with_fixes_that_it_does_not_declare(names):
     results = [run_scenario(bench, one, "L3", shrink=False) for one in shipped_scenarios()]
 
     assert [result.scenario.id for result in results if result.outcome != "pass"] == []
+
+
+@pytest.mark.slow
+def test_the_fixes_of_todays_malachi_are_detected_in_its_own_form():
+    reads = {op: with_rules(OPERATIONS[op], read_believing_empty_answers) for op in READS}
+    views = LocalFix("", {"bring": today.keep_view_if_refused}, is_demanded=True)
+    bench = bench_of(reference_adapter({**OPERATIONS, **reads}, fixes=(views,)))
+
+    result = run_scenario(bench, shipped_scenario("history-an-empty-read-leaves-an-ancestor"), "L3")
+
+    assert result.outcome == "pass"
+    assert bench.found.required == ("any-replica", "the fix of TDY-14")
+
+
+@pytest.mark.slow
+def test_a_counter_that_never_falls_is_not_taken_for_a_fix():
+    assert bench_of(faulty_broker_named("D09").adapter()).detect_repairs("L3").required == ()
+
+
+@pytest.mark.slow
+def test_a_frontend_with_few_calls_that_never_adopts_a_segment_is_not_taken_to_have_a_fix():
+    """Like Malachi v0.7.8, it gives up after a refused registration, and keeps its old view."""
+
+    def giving_up(produce, front, topic, records, send):
+        def command(view, request):
+            after, reply = send(view, request)
+            return view if isinstance(reply, Refusal) else after, reply
+
+        return produce(front, topic, records, command)
+
+    calls = {op: call for op, call in OPERATIONS.items() if call.profile == "core"}
+    calls["produce"] = with_rules(calls["produce"], giving_up)
+
+    assert bench_of(reference_adapter(calls)).detect_repairs("L1").required == ()
 
 
 class Wavering:

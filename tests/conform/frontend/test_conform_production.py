@@ -127,7 +127,7 @@ def test_each_counterexample_that_a_frontend_can_close_has_a_fix() -> None:
 
 @pytest.mark.slow
 def test_a_run_tells_of_open_bugs_and_does_not_fail_for_them(capsys, golden) -> None:
-    code = run(["conform", "run", "--reference", "--profile", "plan", "--walks", "0"])
+    code = run(["conform", "run", "--reference", "--profile", "plan", "--walks", "0", "-v"])
 
     said = capsys.readouterr().out
     assert code == Exit.OK

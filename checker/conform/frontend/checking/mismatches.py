@@ -99,6 +99,13 @@ class CallMismatch:
     """The first of these whose own scenarios the frontend fails too; empty if there is none."""
     same_as: CauseKey | None = field(default=None, compare=False)
     """In a walk, the cause with which the frontend fails the first scenario of `bug`."""
+    earlier: "CallMismatch | None" = field(default=None, compare=False)
+    """What had gone wrong before, in a request or a state that the run's level does not check."""
+
+    @property
+    def first(self) -> "CallMismatch":
+        """The first thing that went wrong in the run, which reports lead with."""
+        return self.earlier or self
 
     @property
     def key(self) -> CauseKey:
@@ -149,6 +156,10 @@ class CallMismatch:
 
     def lines(self) -> Iterator[str]:
         """Yield the lines that describe the mismatch, listing at most `PLACES` differences."""
+        if self.earlier is not None:
+            yield from self.earlier.lines()
+            yield f"this level notices it at step {self.step + 1}, {summarise(self)}"
+            return
         where = self.op or "the conversation"
         yield f"{self.outcome} at step {self.step + 1}, {where}: {self.text}"
         if self.rule_id:

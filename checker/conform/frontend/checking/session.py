@@ -125,6 +125,8 @@ class AdapterSession:
         self._replies: dict[int, object] = {}
         self._step_index = 0
         self.calls = 0
+        self.other_choices: set[str] = set()
+        """The calls in which the frontend's reply or requests were not the reference's."""
 
     def run(self, steps: Sequence[Step]) -> CallMismatch | None:
         """Play steps from an empty state; return the first mismatch, or None."""
@@ -242,7 +244,9 @@ class AdapterSession:
         received = self._channel.exchange(message, checker.answer_request, checker.expected_message)
         ended = self._finish_call(checker, received)
         self.calls += 1
-        self._usual_reply = checker.usual_reply
+        self._usual_reply = checker.usual.reply
+        if checker.has_made_other_choices():
+            self.other_choices.add(step.op)
         self._environment.backend = checker.backend
         if checker.replies:
             self._replies[self._step_index] = checker.replies[0]

@@ -52,7 +52,7 @@ from malachi_model.checker.model.malachi.calls.environment import (
 )
 from malachi_model.checker.model.malachi.calls.wire_values import INVALID_ARGUMENT, as_transmitted
 from malachi_model.reference.frontend import Frontend
-from malachi_model.spec.freedoms import READS, is_documented
+from malachi_model.spec.freedoms import LISTS, READS, is_documented
 from malachi_model.spec.replies import Failed, ReadReply
 
 LastFun = Callable[[messages.Message, Frontend, environment.Backend], ExpectedMessage | None]
@@ -106,8 +106,10 @@ class CallChecker:
         """The allowed behaviours that match all messages so far."""
         self._before_read = {id(each.front): each for each in behaviours}.values()
         """In a read, one behaviour for each possible state. Its requests rule none of them out."""
-        self.usual_reply = behaviours[0].reply
-        """The reply of a frontend that makes the reference's choices."""
+        self.usual = behaviours[0]
+        """What a frontend does if it makes the reference's choices."""
+        self._has_own_order = False
+        """Whether the reply is a list in another order than the reference's."""
         self._reorder = reorder
         self._requests: list[Effect] = []
         self._faults = environment.FaultSchedule(asked.faults)
@@ -299,6 +301,15 @@ class CallChecker:
             by_frontend[state.front] = PossibleState(same.front, same.choices & state.choices)
         return tuple(by_frontend.values())
 
+    def has_made_other_choices(self) -> bool:
+        """Return whether a finished call differs from the reference's in its reply or requests."""
+        if not self._has_valid_arguments or not self.replies:
+            return False
+        usual = [exchange.effect for exchange in self.usual.exchanges]
+        return (
+            self._has_own_order or self.usual.reply not in self.replies or usual != self._requests
+        )
+
     def _check_last_message(self, message: messages.Message) -> None:
         """Decode and check a reply or a crash that differs from the predicted message."""
         kind = messages.type_of(message)
@@ -316,6 +327,7 @@ class CallChecker:
                 observed = operation.reply.decode(message["value"], "reply")
                 # In one process, a codec may return the very value that it encoded last.
                 self.replies = (operation.settle(as_transmitted(observed)),)
+                self._has_own_order = operation.name in LISTS.calls and observed not in self.replies
                 self._check_reply(*self.replies)
 
     def _check_crash(self, message: messages.Message) -> None:

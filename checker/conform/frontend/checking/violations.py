@@ -13,7 +13,11 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from typing import Any, NamedTuple
 
-from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch, first_diff_path
+from malachi_model.checker.conform.frontend.checking.mismatches import (
+    CallMismatch,
+    first_diff_path,
+    rule_id_of_refusal,
+)
 from malachi_model.checker.model.malachi.calls.calls import Arguments
 from malachi_model.checker.model.malachi.calls.environment import CommandEffect
 from malachi_model.checker.model.malachi.invariants.queries import as_cursor
@@ -21,7 +25,7 @@ from malachi_model.checker.support.differences import ABSENT
 from malachi_model.reference import rolling, vnodes
 from malachi_model.reference.controlplane import Metadata, active_segment, segments_of
 from malachi_model.reference.frontend import Frontend
-from malachi_model.spec.commands import SealSegment
+from malachi_model.spec.commands import RegisterSegment, SealSegment
 from malachi_model.spec.replies import Produced, Refusal
 from malachi_model.spec.truth import edge_of
 from malachi_model.spec.vocabulary import DONE, Head, Record, Segment, Skip, State
@@ -71,7 +75,7 @@ def with_specific_spec_rule(
 def _general_rule_ids(context: MismatchContext) -> RuleIds:
     """Yield the rules that a mismatch may break whichever call it occurs in."""
     sealing = {"record_fence", "record_seal", "apply_heal", "apply_heal_reply"}
-    sent = context.actual
+    sent = context.mismatch.observed
     is_seal = isinstance(sent, CommandEffect) and isinstance(sent.command, SealSegment)
     if is_seal and context.mismatch.op not in sealing:
         # Only a fence's answer gives the length for a seal, and this call has none.
@@ -84,6 +88,13 @@ def _general_rule_ids(context: MismatchContext) -> RuleIds:
 def _produce_rule_ids(context: MismatchContext) -> RuleIds:
     """Yield the ids of the rules that a mismatch in a produce may break, the best first."""
     options = context.before.options
+    sent = getattr(context.actual, "command", None)
+    if isinstance(sent, RegisterSegment) and active_segment(context.metadata, sent.range_id):
+        # It opens a segment, although it has one in its cache or its view.
+        yield "PRD-8" if sent.range_id in context.before.heads else "PRD-9"
+    if context.place == "effect" and isinstance(context.actual, Refusal):
+        # It gave up where it should have gone on, so the rule of its error was misapplied.
+        yield from filter(None, [rule_id_of_refusal(context.mismatch.op, [context.actual])])
     if context.place == "effect.command.replica_set" and isinstance(
         context.mismatch.observed, CommandEffect
     ):

@@ -11,6 +11,7 @@ from malachi_model.checker.conform.frontend.reports.summary import (
     counts_line,
 )
 from malachi_model.checker.conform.frontend.reports.terminal import ending_lines, untested_lines
+from malachi_model.checker.conform.frontend.reports.tested import lines_on_tested_code
 from malachi_model.checker.support import ci_formats
 from malachi_model.checker.support.ci_formats import ANNOTATIONS, escape, github_annotation
 
@@ -20,7 +21,8 @@ def markdown_report(summary: Summary) -> str:
     conclusion = conclusion_of(summary)
     heading = f"Conformance: {escape(summary.implementation)}, {conclusion.verdict}"
     above = ci_formats.markdown_page(heading, conclusion, _lines_above_rows(summary))
-    below = "".join(f"\n{escape(line)}.\n" for line in untested_lines(summary))
+    notes = (*lines_on_tested_code(summary, is_verbose=False), *untested_lines(summary))
+    below = "".join(f"\n{escape(line)}.\n" for line in notes)
     rows = [f"{cause_row(each, summary.rerun)}\n" for each in summary.causes]
     shown = ci_formats.count_fitting(rows, beside=above + below)
     left_out = len(rows) - shown

@@ -122,8 +122,8 @@ def _probes_of(repair: str, bug: ProtocolBug) -> list[RepairProbe]:
     return [each for each in every if each.protocol_bug == bug.name] or every
 
 
-def bug_lines(results: ProbeResults) -> Iterator[str]:
-    """Yield a line of totals, then a line per bug that says whether the frontend closed it.
+def bug_lines(results: ProbeResults, *, is_verbose: bool) -> Iterator[str]:
+    """Yield a line of totals, and if `is_verbose`, whether the frontend has closed each bug.
 
     Yield a single line if none of the scenarios that detect repairs could be played.
     """
@@ -133,10 +133,14 @@ def bug_lines(results: ProbeResults) -> Iterator[str]:
         return
     every = bug_verdicts(results)
     counts = Counter(each.status for each in every)
-    yield (
+    totals = (
         f"design flaws of the documented protocol: {counts['open']} open,"
         f" {counts['closed']} closed, {counts['not visible']} not visible from here"
     )
+    if not is_verbose:
+        yield f"{totals} (-v lists them)"
+        return
+    yield totals
     width = max(len(each.protocol_bug) for each in every)
     unreachable = next(
         (each for each in RANKED_PROTOCOL_BUGS if not status_of(each).is_reachable), None

@@ -13,6 +13,7 @@ from malachi_model.checker.conform.frontend.reports.summary import (
     causes_line,
     counts_line,
 )
+from malachi_model.checker.conform.frontend.reports.tested import lines_on_tested_code
 from malachi_model.checker.conform.transport.channel import Line
 from malachi_model.checker.model.malachi.calls.calls import PROFILES
 from malachi_model.checker.support.wording import escape_text
@@ -63,6 +64,7 @@ def html_report(summary: Summary) -> str:
         counted=counts_line(summary),
         causes=causes_line(summary),
         lacking=terminal.untested_lines(summary),
+        tested=lines_on_tested_code(summary),
         profiles=PROFILES,
         arrows=message_arrows,
         brief=format_truncated,

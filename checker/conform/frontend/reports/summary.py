@@ -27,7 +27,12 @@ from malachi_model.checker.conform.frontend.checking.mismatches import (
 )
 from malachi_model.checker.conform.frontend.runner import known_failures
 from malachi_model.checker.conform.frontend.runner.diagnosis import find_shared_defects
-from malachi_model.checker.conform.frontend.runner.hashes import causes_of_hashes
+from malachi_model.checker.conform.frontend.runner.hashes import (
+    PLACEMENT,
+    POSITION,
+    RING,
+    causes_of_hashes,
+)
 from malachi_model.checker.conform.frontend.runner.known_failures import (
     CheckedResult,
     Mistakes,
@@ -221,14 +226,14 @@ class FailureGroup:
     @property
     def mismatch(self) -> CallMismatch | None:
         """The mismatch in the failing scenario with the fewest steps, or None."""
-        return None if self.first.failure is None else self.first.failure.mismatch
+        return None if self.first.failure is None else self.first.failure.mismatch.first
 
     @property
     def rule_id(self) -> str:
         """The rule of the known mistake, else the one that most failures break, else empty."""
         if self.mistake is not None and self.mistake.rule_id:
             return self.mistake.rule_id
-        named = Counter(each.failure.mismatch.rule_id for each in self.shown if each.failure)
+        named = Counter(each.failure.mismatch.first.rule_id for each in self.shown if each.failure)
         return max(named, key=named.__getitem__, default="")
 
     @property
@@ -282,8 +287,7 @@ def group_by_cause(checked: Iterable[CheckedResult], defects: Mistakes) -> tuple
                 entry = None if result.known is None else result.known.key
                 key: object = entry
                 if failure is not None:
-                    cause = failure.mismatch.key
-                    key = defects.get(cause, cause)
+                    key = _cause_of(failure.mismatch, defects)
                 complaint = "" if is_ordinary_failure(result) else result.complaint
                 by_key.setdefault((key, complaint), []).append(FailingScenario(result, failure))
     groups = []
@@ -299,6 +303,14 @@ def group_by_cause(checked: Iterable[CheckedResult], defects: Mistakes) -> tuple
     return tuple(sorted(groups, key=lambda result: -len(result.shown)))
 
 
+def _cause_of(mismatch: CallMismatch, defects: Mistakes) -> object:
+    """Return the defect that explains a mismatch, or else the key of the first wrong call."""
+    defect = defects.get(mismatch.key)
+    # A seeded defect is only a guess from the late symptom, whereas a wrong hash was measured.
+    is_outweighed = mismatch.earlier is not None and defect not in {PLACEMENT, POSITION, RING}
+    return mismatch.first.key if defect is None or is_outweighed else defect
+
+
 def is_ordinary_failure(checked: CheckedResult) -> bool:
     """Return whether a result is an ordinary failure: neither listed as known nor flaky."""
     return checked.complaint in OUTCOMES and checked.result.outcome != "flaky"
@@ -311,7 +323,7 @@ def result_title(checked: CheckedResult, failure: ShrunkFailure | None) -> str:
         return (
             f"{checked.result.scenario.id} {checked.complaint}" if is_known else checked.complaint
         )
-    text = mismatches.summarise(failure.mismatch)
+    text = mismatches.summarise(failure.mismatch.first)
     return text if is_ordinary_failure(checked) else f"{text} ({checked.complaint})"
 
 
@@ -359,6 +371,8 @@ class Summary:
     The declared fixes that the run could not see come last.
     """
     fixed: DeclaredFixes = NO_FIXES
+    detected: tuple[str, ...] = ()
+    """The repairs and fixes that the frontend showed, and so had to follow in every scenario."""
 
     @cached_property
     def shared_defects(self) -> Mistakes:
@@ -370,7 +384,9 @@ class Summary:
     @cached_property
     def causes(self) -> tuple[FailureGroup, ...]:
         """The unexpected failures, grouped by cause. All reports begin with them."""
-        return group_by_cause(self.weighed, self.shared_defects)
+        groups = group_by_cause(self.weighed, self.shared_defects)
+        # A wrong hash can cause any other failure, so it has to be fixed first.
+        return tuple(sorted(groups, key=lambda group: group.mistake not in self.hashes))
 
     @property
     def failed(self) -> tuple[CheckedResult, ...]:

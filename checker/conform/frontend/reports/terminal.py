@@ -23,6 +23,7 @@ from malachi_model.checker.conform.frontend.reports.summary import (
     profile_levels,
     profile_lines,
 )
+from malachi_model.checker.conform.frontend.reports.tested import lines_on_tested_code
 from malachi_model.checker.conform.frontend.runner.known_failures import (
     CheckedResult,
     unscoped_warning,
@@ -108,8 +109,11 @@ def overview_lines(summary: Summary, *, is_verbose: bool) -> Iterator[str]:
         )
     if summary.interruption:
         yield summary.interruption
+    yield from lines_on_tested_code(summary, is_verbose=is_verbose)
     if summary.probed is not None:
-        yield from bug_lines(summary.probed)
+        yield from bug_lines(summary.probed, is_verbose=is_verbose)
+    if undeclared := [name for name in summary.detected if name not in summary.repairs]:
+        yield f"detected, and so required in every scenario: {', '.join(undeclared)}"
     yield from required_repair_lines(summary.repairs)
     yield from low_level_lines(summary)
     yield f"level reached: {summary.level_reached}"
@@ -196,7 +200,9 @@ def failure_lines(checked: CheckedResult) -> Iterator[str]:
         yield f"  {result.note}"
     if result.mismatch is not None:
         yield from (f"  {line}" for line in result.mismatch.lines())
-        spec_rule_lines = tested_spec_rule_lines(result.scenario.rule_ids, result.mismatch.rule_id)
+        spec_rule_lines = tested_spec_rule_lines(
+            result.scenario.rule_ids, result.mismatch.first.rule_id
+        )
         yield from (f"  {line}" for line in spec_rule_lines)
         yield from (f"  {line}" for line in failing_run_lines(result.mismatch, result.steps))
     for each in result.behind:
@@ -236,4 +242,4 @@ def tested_spec_rule_lines(rule_ids: Sequence[str], found: str) -> Iterator[str]
 
 def failing_run_lines(mismatch: CallMismatch, steps: Sequence[Step]) -> Iterator[str]:
     """Yield a line for each step of a failing run, with the failing step marked."""
-    return step_lines(steps, mismatch.replies, mismatch.step)
+    return step_lines(steps, mismatch.replies, mismatch.first.step)

@@ -29,9 +29,14 @@ def with_protocol(
     trials = _fixes_that_explain(fix_probes, found.repairs, passes)
 
     def is_certain(repair: str) -> bool:
+        own = [probe.scenario for probe in probes() if probe.repair == repair]
+        with_it = Repairs(found.repairs, trials=trials, certain=frozenset({repair}))
         without = Repairs(found.repairs - {repair}, trials=trials)
-        own = (probe.scenario for probe in probes() if probe.repair == repair)
-        return found.has_repair(repair) and not all(passes(probe, without) for probe in own)
+        return (
+            found.has_repair(repair)
+            and all(passes(probe, with_it) for probe in own)
+            and not all(passes(probe, without) for probe in own)
+        )
 
     return replace(
         found, trials=trials, certain=frozenset(filter(is_certain, sorted(found.repairs)))

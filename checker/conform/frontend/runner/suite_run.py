@@ -33,6 +33,7 @@ from malachi_model.checker.conform.frontend.checking.variants import (
     missing_repair,
 )
 from malachi_model.checker.conform.frontend.runner.detection import with_protocol
+from malachi_model.checker.conform.frontend.runner.first_wrong_call import first_wrong_call
 from malachi_model.checker.conform.frontend.scenarios.defensive import realistic_scenario
 from malachi_model.checker.conform.frontend.scenarios.probes import (
     ProbeResults,
@@ -101,13 +102,15 @@ class ScenarioResult:
     note: str = ""
     """Why the scenario is unsupported or inconclusive, or how it is flaky."""
     complaints: bytes = b""
-    """The end of the adapter's standard error, if the adapter exited."""
+    """The end of what the adapter wrote on standard error during the failing run."""
     lines: tuple[Line, ...] = ()
     """The messages exchanged, if recording them was requested."""
     seconds: float = field(default=0.0, compare=False)
     """The time taken in seconds, including the runs for shrinking."""
     behind: tuple[ShrunkFailure, ...] = ()
     """Further failures of a random scenario, found after removing the steps that failed."""
+    other_choices: frozenset[str] = frozenset()
+    """The calls that passed with other replies or requests than the reference's."""
 
     @property
     def failures(self) -> tuple[ShrunkFailure, ...]:
@@ -129,6 +132,7 @@ class PlayResult:
     calls: int
     complaints: bytes = b""
     lines: tuple[Line, ...] = ()
+    other_choices: frozenset[str] = frozenset()
 
 
 @dataclass(slots=True)
@@ -242,11 +246,12 @@ class Bench:
             recorder or channel, welcome, scenario.backend, level, self._oracle_answers, repairs
         )
         mismatch = session.run(steps)
+        written = channel.new_stderr() if isinstance(channel, Program) else b""
         if mismatch is not None and mismatch.outcome.startswith("error/"):
             self.close()
-        stderr = b"" if mismatch is None else self.stderr_tail()
+        stderr = b"" if mismatch is None else written
         lines = tuple(recorder.lines if recorder else ())
-        return PlayResult(mismatch, session.calls, stderr, lines)
+        return PlayResult(mismatch, session.calls, stderr, lines, frozenset(session.other_choices))
 
     def stderr_tail(self) -> bytes:
         """Return the end of the adapter's standard error, even if the adapter has exited."""
@@ -375,7 +380,9 @@ class Trial:
         if mismatch is None and not first.calls:
             return replace(result, note="it makes no call of an open broker")
         if mismatch is None:
-            return replace(result, outcome="pass", level=self.level)
+            return replace(
+                result, outcome="pass", level=self.level, other_choices=first.other_choices
+            )
         steps = scenario.steps[: mismatch.step + 1]
         result = replace(result, outcome=mismatch.outcome, mismatch=mismatch, steps=steps)
         if mismatch.signature in bench.fatal:
@@ -425,6 +432,20 @@ class Trial:
                 return replace(mismatch, bug=name, same_as=cause if is_walk else None)
         return mismatch
 
+    def _with_first_wrong_call(
+        self, mismatch: CallMismatch, steps: tuple[Step, ...]
+    ) -> CallMismatch:
+        """Return the mismatch, with any earlier one that this trial's level does not check."""
+        is_explained = mismatch.bug or mismatch.rule_id.startswith("REP-")
+        if self.level == "L3" or is_explained or not mismatch.outcome.startswith("fail/"):
+            return mismatch
+
+        def play(watched: tuple[Step, ...], level: Level) -> CallMismatch | None:
+            return self.bench.play(self.scenario, watched, level).mismatch
+
+        welcome, mode = self.bench.welcome(), self.scenario.backend.mode
+        return replace(mismatch, earlier=first_wrong_call(steps, mismatch, welcome, mode, play))
+
     def _without_repeated_bugs(
         self, further: tuple[ShrunkFailure, ...], first: CallMismatch
     ) -> tuple[ShrunkFailure, ...]:
@@ -434,7 +455,8 @@ class Trial:
         for each in further:
             mismatch = self._with_known_bug(each.mismatch)
             if not mismatch.bug or mismatch.bug not in seen:
-                kept.append(replace(each, mismatch=mismatch))
+                traced = self._with_first_wrong_call(mismatch, each.steps)
+                kept.append(replace(each, mismatch=traced))
             seen.add(mismatch.bug)
         return tuple(kept)
 
@@ -457,7 +479,7 @@ class Trial:
         mismatch = replace(
             self._with_repair_spec_rule(replayed.mismatch or mismatch, shrunk), near=near
         )
-        mismatch = self._with_known_bug(mismatch)
+        mismatch = self._with_first_wrong_call(self._with_known_bug(mismatch), shrunk)
         return replace(
             first,
             outcome=mismatch.outcome,

@@ -24,7 +24,12 @@ from malachi_model.checker.conform.frontend.checking.steps import (
     outer_event,
 )
 from malachi_model.checker.conform.frontend.checking.trial_fixes import TrialFix
-from malachi_model.checker.conform.frontend.checking.variants import FETCH, OF_FRONTENDS, Repairs
+from malachi_model.checker.conform.frontend.checking.variants import (
+    FETCH,
+    HORIZON,
+    OF_FRONTENDS,
+    Repairs,
+)
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
 from malachi_model.checker.model.malachi.calls.calls import Mode, plain_options
 from malachi_model.checker.model.malachi.calls.environment import Injected, new_backend
@@ -187,14 +192,16 @@ def _view_fix_steps() -> Iterator[tuple[Step, ...]]:
     """Yield runs in which the control plane's reply and the frontend's own view disagree or not."""
     split = _call_step("split_range", range=ROOT)
     halves = foreign_step(commands.SplitRange(ROOT))
-    deleted = foreign_step(commands.DeleteTopic(TOPIC))
+    moving = foreign_step(commands.BeginMigration(TOPIC))
     yield OPEN, split, LISTED
     yield halves, OPEN, _call_step("merge_ranges", first=LEFT, second=RIGHT), LISTED
     other = foreign_step(commands.SplitRange(LEFT))
     yield halves, OPEN, other, _call_step("split_range", range=RIGHT), LISTED
     yield OPEN, _register_step((B2,)), PRODUCE, LISTED
-    yield OPEN, deleted, _commit_step(1), LISTED
-    yield OPEN, deleted, _call_step("bind_topic_policy", topic=TOPIC, policy="p"), LISTED
+    twice = commands.CreateTopic(vocabulary.TopicName("u"), 2)
+    yield OPEN, foreign_step(twice), _call_step("create_topic", topic=twice.topic, bits=2), LISTED
+    yield OPEN, moving, _commit_step(1), LISTED
+    yield OPEN, moving, _call_step("bind_topic_policy", topic=TOPIC, policy="p"), LISTED
     yield OPEN, _call_step("journal"), _register_step((B2,)), PRODUCE, _call_step("take_journal")
 
 
@@ -203,7 +210,8 @@ def _call_fix_steps() -> Iterator[tuple[Step, ...]]:
     retired = (*SEALED, foreign_step(commands.SplitRange(ROOT)), OPEN)
     too_high = _call_step("seed_range_state", range=ROOT, next_offset=2, min_seq=1)
     yield *retired, too_high, _call_step("read_consume", range=LEFT, cursor=START, max=5)
-    yield OPEN, PRODUCE, RECORD_SEAL, PRODUCE, RECORD_SEAL, PLAN
+    # The first seal has to lower the counter: never to do so is a mistake, and not this fix.
+    yield OPEN, PRODUCE, PLAN, RECORD_SEAL, PRODUCE, RECORD_SEAL, PLAN
     yield *SEALED, OPEN, _call_step("read", range=ROOT, offset=0, max=5)
     yield _register_step((B1,)), OPEN, CONSUME
     lost, seal = Injected("command", 0, Failed("timeout")), _seal_command(FIRST, 1)
@@ -250,6 +258,13 @@ class ProbeResults:
         found = {each.repair for each in probes() if self.result_of(each) == "repaired"}
         # A broker that replays nothing and fetches nothing just forgets its own commands.
         return frozenset(found if FETCH in found else found - {"no-replay"})
+
+    @property
+    def required(self) -> tuple[str, ...]:
+        """The names of the repairs and fixes that every scenario requires of this frontend."""
+        # A frontend's own horizon is hidden, so too little of that repair is checked to name it.
+        repairs = sorted(self.certain - {HORIZON})
+        return *repairs, *(f"the fix of {fix.names[0]}" for fix in self.trials)
 
     def result_of(self, probe: RepairProbe) -> Seen | None:
         """Return the result of a probe scenario, or None if it was not played."""

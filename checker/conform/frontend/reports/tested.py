@@ -1,0 +1,48 @@
+"""Says what a run has shown about the user's code: which functions and rules, and which not.
+
+A function counts as tested if a passing scenario calls it, and a rule if a passing scenario was
+written for it. Random scenarios name no rules.
+"""
+
+from collections.abc import Collection, Iterator, Sequence
+
+from malachi_model.checker.conform.frontend.checking.mismatches import unobserved_spec_rules
+from malachi_model.checker.conform.frontend.reports.summary import Summary
+from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
+from malachi_model.spec.clauses import TARGET, TODAY, clauses
+
+NAMED = 10
+"""The most names that a short report lists in one place."""
+
+
+def lines_on_tested_code(summary: Summary, *, is_verbose: bool = True) -> Iterator[str]:
+    """Yield the functions and rules that were tested, and how the frontend differs from ours."""
+    passed = [checked.result for checked in summary.weighed if checked.result.outcome == "pass"]
+    if not passed or summary.failed or summary.level == "L0":
+        return
+    called = {op for result in passed for op in result.scenario.ops}
+    yield _tested_line("functions", sorted(OPERATIONS), called, is_verbose=is_verbose)
+    cited = {rule_id for result in passed for rule_id in result.scenario.rule_ids}
+    rules = [rule.id for rule in clauses() if rule.chapter not in {TODAY, TARGET}]
+    rules = [rule_id for rule_id in rules if rule_id in cited or not rule_id.startswith("REP-")]
+    outside = [rule_id for rule_id in rules if rule_id in unobserved_spec_rules().keys() - cited]
+    inside = [rule_id for rule_id in rules if rule_id not in outside]
+    yield _tested_line("rules", inside, cited, is_verbose=is_verbose)
+    names = ", ".join(outside) if is_verbose else f"{len(outside)} more (-v lists all rules)"
+    yield f"rules that an adapter cannot show: {names}"
+    if other := sorted({op for result in passed for op in result.other_choices}):
+        yield f"passed with other replies or requests than the reference's: {', '.join(other)}"
+
+
+def _tested_line(
+    kind: str, every: Sequence[str], seen: Collection[str], *, is_verbose: bool
+) -> str:
+    """Return a line such as `functions tested: 42 of 43; not tested: record_fence`."""
+    tested = [name for name in every if name in seen]
+    untested = [name for name in every if name not in seen]
+    line = f"{kind} tested: {len(tested)} of {len(every)}"
+    if tested and (is_verbose or len(tested) <= NAMED):
+        line += f" ({', '.join(tested)})"
+    if untested and (is_verbose or len(untested) <= NAMED):
+        line += f"; not tested: {', '.join(untested)}"
+    return line

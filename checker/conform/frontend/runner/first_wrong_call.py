@@ -1,0 +1,57 @@
+"""Finds the call that went wrong first, where a low conformance level sees only its consequence.
+
+For example, `put_cache` forgets a topic and replies `ok`. At L1 the run fails three calls later, in
+a query that is correct. So the failing run is played again, with all that the adapter can show.
+"""
+
+from collections.abc import Callable
+from dataclasses import replace
+
+from malachi_model.checker.conform.frontend.checking.mismatches import (
+    CallMismatch,
+    rule_id_of_state,
+)
+from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, Step
+from malachi_model.checker.conform.transport.messages import Level, Welcome
+from malachi_model.checker.model.malachi.calls.calls import CALLS, Mode
+
+Play = Callable[[tuple[Step, ...], Level], CallMismatch | None]
+
+
+def first_wrong_call(
+    steps: tuple[Step, ...], mismatch: CallMismatch, welcome: Welcome, mode: Mode, play: Play
+) -> CallMismatch | None:
+    """Return a mismatch in a request or a state that comes before `mismatch`, if there is one."""
+    # An adapter that shows no state still shows its view, as the reply to `metadata`.
+    asks_for_views = welcome.level != "L3" and "metadata" in welcome.ops
+    watched: list[tuple[int, Step]] = []
+    for index, step in enumerate(steps[: mismatch.step + 1]):
+        watched.append((index, step))
+        if asks_for_views and isinstance(step, BrokerCall) and not CALLS[step.op].is_query:
+            watched.append((index, BrokerCall(step.broker, "metadata")))
+    first = play(tuple(step for _, step in watched), max(welcome.level, "L2"))
+    if first is None or first.outcome not in {"fail/effect", "fail/reply", "fail/state"}:
+        return None
+    index, played = watched[first.step]
+    step = steps[index]
+    if played is not step and isinstance(step, BrokerCall):
+        first = _as_wrong_view(first, step.op, mode)
+    if (index, first.outcome) == (mismatch.step, mismatch.outcome):
+        return None
+    return replace(first, step=index, replies=mismatch.replies)
+
+
+def _as_wrong_view(mismatch: CallMismatch, op: str, mode: Mode) -> CallMismatch:
+    """Turn a wrong reply to `metadata` into a wrong state after the call `op` before it."""
+    places = tuple(
+        place._replace(path=place.path.replace("reply", "state.view", 1))
+        for place in mismatch.places
+    )
+    return replace(
+        mismatch,
+        outcome="fail/state",
+        op=op,
+        text="leaves a view that is not allowed, as `metadata` shows it",
+        rule_id=rule_id_of_state(op, "state.view", mode),
+        places=places,
+    )
