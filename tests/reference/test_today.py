@@ -336,7 +336,7 @@ def test_a_refusal_raises_the_mark_over_a_record_that_only_the_primary_has():
         ([], False),
     ],
 )
-def test_only_a_seal_by_another_node_leaves_a_range_waiting_for_its_mark(later, waits):
+def test_a_seal_by_another_node_leaves_a_range_waiting_for_its_mark(later, waits):
     """[TDY-13]"""
     restart = (WRITE, "b2 stops", "b3 stops", "f1 restarts at once", "all brokers come back")
 

@@ -2,7 +2,6 @@
 
 import pytest
 
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS
 from malachi_model.checker.model.malachi.calls.calls import CALL_OF_RULE
 from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
 from malachi_model.checker.model.malachi.calls.todays_rules import todays_rules_with
@@ -13,9 +12,13 @@ from malachi_model.spec.replies import Ok
 
 
 @pytest.mark.parametrize("repair", REPAIRS)
-def test_a_repair_removes_only_the_bugs_whose_reports_name_it(repair):
+def test_a_repair_removes_only_the_bugs_in_the_code_that_it_replaces(repair):
     names = set(with_dependencies([repair]))
-    left = {bug for bug in CODE_BUGS if names.isdisjoint(BUGS[bug].repairs)}
+    replaced = {
+        "known-ends": {"mute-ancestor"},
+        "read-horizon": {"refusal-horizon", "horizon-wait"},
+    }
+    left = set(CODE_BUGS).difference(*(replaced.get(name, ()) for name in names))
 
     assert todays_rules_with(names).code_bugs == left
     assert rules_of(f"client-retry:callers=today,repairs={'+'.join(names)}").code_bugs == left
