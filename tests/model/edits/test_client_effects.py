@@ -1,12 +1,18 @@
 """A `changed` edit says what clients notice: the first answer of each run that differs."""
 
+import shlex
+from io import StringIO
+
 import pytest
 
 from malachi_model.checker.commands.core.checking.check_campaigns import Campaign
 from malachi_model.checker.commands.core.checking.check_edit import EditCheck
+from malachi_model.checker.commands.core.checking.check_effects import Example
 from malachi_model.checker.commands.core.shared.protocols import REPAIRED
+from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.edits.client_effects import (
     Effect,
+    Noticed,
     Seen,
     effect_of,
     first_difference,
@@ -97,3 +103,12 @@ def test_the_report_warns_of_a_worse_answer_with_a_run_that_has_it(expiring):
     assert "Warning: in this run, retention removes records earlier:" in check.lines()
     assert "retention removes records earlier" in next(check.items()).reason
     assert noticed_in(report["example"]["scope"], expiring).effect == Effect.EARLIER_REMOVAL
+
+
+@pytest.mark.slow
+def test_the_command_of_the_report_replays_its_run(monkeypatch, capsys):
+    *_, line = Example(Noticed(Effect.EARLIER_REMOVAL), (), EXPIRY).lines()
+    monkeypatch.setattr("sys.stdin", StringIO("1\n1\n1\nq\n"))
+
+    assert run([*shlex.split(line.partition("malachi-model ")[2]), "--terminal"]) == 0
+    assert "3: f1 expires" in capsys.readouterr().out

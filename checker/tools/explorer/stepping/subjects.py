@@ -33,7 +33,7 @@ from malachi_model.checker.model.malachi.counterexamples.catalogue import (
 )
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS, defect_named
 from malachi_model.checker.model.malachi.defects.seeding import Defect
-from malachi_model.checker.model.malachi.scopes.naming import is_scripted, parse_name, rules_of
+from malachi_model.checker.model.malachi.scopes.naming import RUN, is_scripted, parse_name, rules_of
 from malachi_model.checker.model.scopes import scopes
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import (
@@ -289,6 +289,8 @@ def open_subject(name: str, packed_case: str = "") -> ExplorerSubject:
     )
     if found is not None:
         return evidence_subject(found)
+    if name.startswith(f"{RUN}:"):
+        return ExplorerSubject("One run", "Its steps are fixed.", require_scope(name).name)
     if scope_named(name.partition(":")[0]) is None:
         names = [each.name for each in catalog()]
         kind = "scope, lesson, bug, defect or counterexample"
