@@ -1,5 +1,6 @@
 """A report states what has happened in its run: no more, and no less."""
 
+import re
 from dataclasses import replace
 
 import pytest
@@ -134,3 +135,15 @@ def test_a_position_that_nobody_has_committed_is_not_called_forgotten():
     )
 
     assert "which no request has set" in " ".join(str(result).split())
+
+
+def test_a_pass_names_the_known_bug_that_has_violated_the_invariant_of_a_rule(check):
+    scope = (
+        "run:callers=today,messages=apart,steps=1: f2 produces a1 b5 at once, but register_segment"
+        " gets no answer; 2: b1 stops; 3: f2 refreshes at once"
+    )
+
+    said = check("-v", scope, code=Exit.OK)
+
+    assert re.search(r"known violation by [a-z-]+ \[\S+\] an_unknown_end_is_admitted", said)
+    assert "no invariant was violated" not in said
