@@ -21,6 +21,7 @@ Event = Literal[
     "any change",  # of what is listed or stored
     "a plan",  # a batch gets its offsets, and a segment where it needs one
     "a failed plan",
+    "a failed produce",
     "a stored batch",  # or one that its store refuses
     "an answer",  # a frontend hears what became of a batch
     "an acknowledged record",

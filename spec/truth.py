@@ -307,3 +307,9 @@ def edge_shown(listing: Listing, segment_id: SegmentId) -> Offset | None:
     if segment is not None:
         return edge_of(segment)
     return next((each.start_offset for other, each in listing if other > segment_id), None)
+
+
+def segments_named(seen: Seen) -> list[SegmentId]:
+    """Return the segment that a frontend writes to, and the one whose roll it owes."""
+    cached = [seen.head.id] if seen.head else []
+    return [*cached, seen.owed.segment_id] if seen.owed else cached

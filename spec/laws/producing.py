@@ -31,7 +31,9 @@ from malachi_model.spec.truth import (
     Stored,
     edge_of,
     entry_of,
+    segments_named,
 )
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Count, Millis, Position, Range, Record, State
 
 
@@ -194,6 +196,27 @@ def a_failed_batch_gives_no_offsets_back(before: Seen, after: Seen) -> bool:
 def a_plan_that_fails_changes_nothing(before: Seen, after: Seen) -> bool:
     """[PRD-17] A plan that returns an error leaves the frontend unchanged. (S11)"""
     return before == after
+
+
+@after("a failed produce")
+@everywhere
+def a_produce_keeps_only_the_batches_that_were_stored(
+    before: Seen, replicated: Heard | None, after: Seen
+) -> bool:
+    """[PRD-20] A produce keeps what its stored batches did, and undoes a failed one. (S11)
+
+    `replicated` is the reply to this range's batch, or None if none was sent. The view is not
+    compared, since the batch of another range may have brought a newer one.
+    """
+    match replicated:
+        case Heard(reply=Appended(last)):
+            return is_head(after, replicated) and after.next_offset > last and after.is_recovered
+        case Heard(segment_id, reply=Sealed(end)) if segment_id in segments_named(before):
+            # The refusal tells where the segment ends, and the frontend continues there (ROL-29).
+            is_forgotten = segment_id not in segments_named(after)
+            return is_forgotten and (after.counter, after.sequence) == (end, before.sequence)
+        case _:
+            return replace(after, listing=(), journal=()) == replace(before, listing=(), journal=())
 
 
 def is_answer(heard: Heard) -> bool:

@@ -22,8 +22,9 @@ is kept to show a known bug.
 from collections.abc import Iterable
 
 from malachi_model.spec.premises import after, everywhere, tempting, where
-from malachi_model.spec.replies import Sealed
+from malachi_model.spec.replies import AlreadySealed, NoSuchSegment, Ok, Sealed
 from malachi_model.spec.truth import (
+    Asked,
     Closing,
     Copy,
     Heard,
@@ -33,6 +34,7 @@ from malachi_model.spec.truth import (
     edge_shown,
     entry_of,
     is_sealed_in,
+    segments_named,
 )
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Fencing, Millis, Roll, SegmentId, State
@@ -343,6 +345,38 @@ def the_head_to_fence_is_the_listed_one(seen: Seen, roll: Roll | None) -> bool:
     return not heads or (roll is not None and roll.segment_id == heads[0])
 
 
+@after("a recorded seal")
+@everywhere
+def a_seal_is_recorded_whole_or_not_at_all(
+    before: Seen, closing: Closing, asked: Asked, after: Seen
+) -> bool:
+    """[ROL-5] A seal drops its segment's head and roll together. A refused one keeps both. (S12)
+
+    The roll of a segment that the control plane no longer lists may be dropped (ROL-27).
+    """
+    match asked.heard:
+        case [(_, Ok() | AlreadySealed())] if isinstance(asked.reply, Ok):
+            return not names(after, closing.segment_id)
+        case [(_, NoSuchSegment())]:
+            return (after.head, after.counter) == (before.head, before.counter)
+        case [_]:
+            kept = before.head, before.owed, before.counter
+            return (after.head, after.owed, after.counter) == kept
+        case _:
+            return True
+
+
+@after("a recorded seal")
+@everywhere
+def a_recorded_seal_ends_the_wait_for_its_fence(
+    before: Seen, closing: Closing, asked: Asked, after: Seen
+) -> bool:
+    """[ROL-20] A frontend awaits a fence until it has recorded that segment's seal. (S26)"""
+    if not isinstance(asked.reply, Ok):
+        return after.awaited == before.awaited
+    return not asked.heard or after.awaited == cleared(before, closing.segment_id).awaited
+
+
 def calls_sealed(seen: Seen, closing: Closing) -> bool:
     """Whether a frontend's view says that the segment is sealed."""
     return is_sealed_in(seen.listing, closing.segment_id)
@@ -364,9 +398,7 @@ def heads_in(listing: Listing) -> list[SegmentId]:
 
 def names(seen: Seen, segment_id: SegmentId) -> bool:
     """Whether a frontend writes to a segment or owes its roll."""
-    cached = {seen.head.id} if seen.head else set()
-    rolling = {seen.owed.segment_id} if seen.owed else set()
-    return segment_id in cached | rolling
+    return segment_id in segments_named(seen)
 
 
 def has_another(seen: Seen, segment_id: SegmentId) -> bool:

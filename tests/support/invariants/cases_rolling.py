@@ -18,8 +18,8 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from malachi_model.spec.laws import producing, rolling
-from malachi_model.spec.replies import Appended, Sealed
-from malachi_model.spec.truth import Acknowledged, Closing, Copy, Heard
+from malachi_model.spec.replies import Appended, Failed, NoSuchSegment, Ok, Sealed
+from malachi_model.spec.truth import Acknowledged, Asked, Closing, Copy, Heard
 from malachi_model.spec.vocabulary import (
     ByteSize,
     Count,
@@ -358,7 +358,49 @@ def of_waits() -> Iterator[Case]:
     yield replace(never, broken="not held")
 
 
+def sealing(reply) -> Asked:
+    """A call whose one command got this reply."""
+    return Asked(((None, reply),), reply, ())
+
+
+def of_whole_calls() -> Iterator[Case]:
+    """Cases for what a seal and a failed produce leave behind."""
+    fencing = replace(WRITING, owed=ROLL, awaited=Fencing(FIRST, NOW))
+    done, failed, gone = sealing(Ok()), sealing(Failed("down")), sealing(NoSuchSegment())
+    unsent = Asked((), Ok(), ())
+    yield from tell(
+        # Arguments: before, closing, asked, after
+        rolling.a_seal_is_recorded_whole_or_not_at_all,
+        holds=[(fencing, CLOSING, done, SEEN), (fencing, CLOSING, gone, WRITING)],
+        broken=[
+            (fencing, CLOSING, done, WRITING),
+            (fencing, CLOSING, failed, WRITING),
+            (fencing, CLOSING, gone, SEEN),
+        ],
+    )
+    yield from tell(
+        rolling.a_recorded_seal_ends_the_wait_for_its_fence,
+        holds=[(fencing, CLOSING, done, SEEN), (fencing, CLOSING, unsent, fencing)],
+        broken=[(fencing, CLOSING, done, fencing), (fencing, CLOSING, failed, SEEN)],
+    )
+    stored = replace(WRITING, counter=Offset(5))
+    yield from tell(
+        # Arguments: before, replicated, after
+        producing.a_produce_keeps_only_the_batches_that_were_stored,
+        holds=[(SEEN, HEARD, stored), (stored, REFUSED, SEEN), (SEEN, None, SEEN)],
+        broken=[
+            (SEEN, HEARD, WRITING),
+            (SEEN, HEARD, replace(stored, head=None)),
+            (SEEN, HEARD, replace(stored, is_recovered=False)),
+            (stored, REFUSED, WRITING),
+            (stored, REFUSED, replace(stored, head=None)),
+            (SEEN, REFUSED, WRITING),
+        ],
+    )
+
+
 CASES = (
+    *of_whole_calls(),
     *of_counters(),
     *of_batches(),
     *of_fences(),

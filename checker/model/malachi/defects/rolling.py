@@ -469,3 +469,20 @@ def held_for_ever(_: object, _is_waiting: bool, _is_recorded: bool) -> bool:
     """A caller holds a refused batch until the fence's answer comes, without any timeout."""
     # `is_let_go` decides whether to stop waiting, and fail the batch.
     return False
+
+
+@change(rule="record_fence", scope="recovery", invariant="a_seal_is_recorded_whole_or_not_at_all")
+def sealed_roll_still_owed(original: Recording, front: Frontend, *given: object) -> Recorded:
+    """[ROL-5] A frontend records a seal, but keeps the segment's pending roll."""
+    recorded, reply = original(front, *given)
+    is_new = recorded.view != front.view
+    return (replace(recorded, rolling=front.rolling) if is_new else recorded), reply
+
+
+@change(
+    rule="record_fence", scope="recovery", invariant="a_recorded_seal_ends_the_wait_for_its_fence"
+)
+def recorded_fence_still_awaited(original: Recording, front: Frontend, *given: object) -> Recorded:
+    """[ROL-20] A frontend records a seal, but keeps waiting for the answer to its fence."""
+    recorded, reply = original(front, *given)
+    return replace(recorded, fencing=front.fencing), reply

@@ -168,6 +168,7 @@ Invariants that compare a copy before and after a step skip these events.
 TRIGGERS: Mapping[Event, Trigger] = {
     "a plan": on("produce_plan", when=lambda it: isinstance(it.event.reply, replies.Planned)),
     "a failed plan": on(*with_unanswered("produce_plan"), when=_is_refused),
+    "a failed produce": on(*with_unanswered("produce"), when=_is_refused),
     "a stored batch": on("store_append"),
     "an answer": on(
         *HEARING, when=lambda it: it.event.call != "give_up" or "answer" in it.event.args
@@ -346,6 +347,15 @@ def _batch_reply(it: Subject) -> Heard:
     elif it.event.call == "forget_sealed":
         reply = replies.Sealed(args["end_offset"])
     return Heard(args["segment"], args.get("records", ()), args.get("answer", reply))
+
+
+def _replicated_batch(it: Subject) -> Heard | None:
+    """Return the reply to the batch that a `produce` sent to the checked range, if it sent one."""
+    for effect in effects_of(it.event, "replicate"):
+        (sent,) = effect.asked
+        if sent.range_id == it.range_id:
+            return Heard(sent.segment_id, sent.records, effect.answer)
+    return None
 
 
 def _fence_reply(it: Subject) -> Closing:
@@ -544,6 +554,7 @@ VALUES: Mapping[str, ArgumentSource] = {
         )
     ),
     "heard": of_call(_batch_reply),
+    "replicated": of_range(_replicated_batch),
     "closing": of_range(_fence_reply),
     "asked: Asked": of_call(_commands_and_reply),
     "request": of_call(_requested_command),

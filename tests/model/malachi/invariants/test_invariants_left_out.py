@@ -43,6 +43,9 @@ OF_TURNS = (
 NOT_IN_CHECK = {
     "`prove` judges it": OF_TURNS,
     "no step of a deep scope is one page of a history": ("a_page_of_a_history_is_further_on",),
+    "only random runs check the rules after the blocking `produce`": (
+        "a_produce_keeps_only_the_batches_that_were_stored",
+    ),
     "every page of a deep scope asks for one record or more": ("an_empty_budget_is_refused",),
 }
 NOT_IN_STREAMS = {
