@@ -24,6 +24,8 @@ from malachi_model.checker.model.parallel.parallel_searches import Job, Searches
 from malachi_model.checker.model.scopes.counts import recorded_counts
 from malachi_model.checker.model.scopes.scope_types import SMALL_STATES
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES, BEYOND, OPEN, scope_named
+from malachi_model.checker.prove.contracts.claims import CLAIMS
+from malachi_model.checker.prove.contracts.record import recorded_claims
 from malachi_model.checker.prove.target.last_proof import LastProof
 from malachi_model.checker.support.atomic_files import locked
 from malachi_model.checker.support.output import write_file
@@ -180,7 +182,10 @@ def record_sizes(limit: int | None) -> int:
 
 
 def record_proof() -> None:
-    """Prove the target again and record that, unless the recorded proof is of these very rules."""
+    """Prove again, and record, whatever is stale of the contracts and of the target's proof."""
+    for protocol in CLAIMS:
+        if recorded_claims(protocol) is None:
+            run_command("prove", f"--protocol={protocol}", "--contracts", "--edited", "--record")
     if LastProof().edited:
         run_command("prove", "--protocol", "target", "--record")
 

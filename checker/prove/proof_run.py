@@ -29,7 +29,6 @@ from malachi_model.checker.prove.documented.proving import (
     replay_refuted,
     violated_invariants,
 )
-from malachi_model.checker.prove.documented.readers import LazyText
 from malachi_model.checker.prove.documented.refuting import rules_of
 from malachi_model.checker.prove.engine.edited_branches import (
     EXERCISED,
@@ -143,12 +142,8 @@ def counterexample_json(stage: Obligation, refuted: StepCounterexample, invarian
 
 def brief_state(variables: Parts) -> dict[str, object]:
     """Return a short form of a proof state for display, by variable name."""
-    # A proof about reading brings its own texts (`LazyText`). Any other state is formatted here.
-    told: dict[str, object] = {
-        name: value.words() for name, value in variables.items() if isinstance(value, LazyText)
-    }
     known = {name: _brief_copies(value) for name, value in variables.items() if name != "faults"}
-    return told or dict(format_one_range(known))
+    return dict(format_one_range(known))
 
 
 def state_lines(state: Mapping[str, object]) -> list[str]:
@@ -212,8 +207,10 @@ def _results(pool: Pool, names: list[str]) -> Iterator[Plain]:
             name = left.pop(index)
             if isinstance(answer, RuleError):
                 raise RuleError(*rule_error_json(answer, name))
+            if isinstance(answer, MemoryError):
+                raise answer
             if isinstance(answer, WorkerError):
-                # One that was killed, or ran out of memory, has left no traceback.
+                # One that was killed has left no traceback.
                 for traceback in getattr(answer, "__notes__", ()):
                     complain(f"the proof of `{name}` has crashed", traceback.splitlines())
                 yield crashed_result(name)

@@ -385,6 +385,27 @@ def no_old_head_takes_a_batch_once_its_name_is_used_again(
     return 2 * len({*replicas} - fenced) <= len(replicas)
 
 
+@after("a step of a repair")
+@everywhere
+def a_view_is_as_the_proof_of_pages_assumes(
+    listing: Listing, is_ancestor: bool, counter: Offset | None
+) -> bool:
+    """[REP-8] A view lists a range's segments in order, and an ancestor's are all sealed.
+
+    An ancestor that lists no segment has never had one, so its counter has not moved.
+    """
+    end: int | None = 0
+    for _, segment in listing:
+        if end is None or segment.start_offset < end:
+            return False
+        end = edge_of(segment)
+        if end is not None and end < segment.start_offset:
+            return False
+    if not is_ancestor:
+        return True
+    return end is not None if listing else not counter
+
+
 def _last_edge(listing: Listing) -> Offset | None:
     """Return the end of the last listed segment, or None if it is active or there is none."""
     return edge_of(listing[-1][1]) if listing else None

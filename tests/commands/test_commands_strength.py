@@ -73,7 +73,7 @@ def test_a_defect_of_pages_is_refuted_in_the_obligation_that_is_named() -> None:
 
     The result would be None if the recorded step held.
     """
-    assert strength.confirm_refutation("D59") == strength.KNOWN["D59"]
+    assert strength.refutation_of("D59") == strength.KNOWN["D59"]
 
 
 @pytest.mark.slow

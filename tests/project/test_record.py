@@ -73,13 +73,15 @@ def test_sizes_that_a_failing_check_has_written_are_taken_back(tmp_path, monkeyp
 
 
 @pytest.mark.parametrize(("edited", "times"), [(set(), 0), ({"target.store.append"}, 1)])
-def test_the_target_is_proved_again_only_after_an_edit(edited, times, monkeypatch):
+def test_only_a_stale_proof_is_repeated(edited, times, monkeypatch):
     commands = []
+    monkeypatch.setattr(record, "recorded_claims", lambda protocol: protocol != "today" or None)
     monkeypatch.setattr(record, "LastProof", lambda: SimpleNamespace(edited=edited))
     monkeypatch.setattr(record, "run_command", lambda *words: commands.append(" ".join(words)))
 
     record.record_proof()
 
+    assert commands.pop(0) == "prove --protocol=today --contracts --edited --record"
     assert commands == ["prove --protocol target --record"] * times
 
 

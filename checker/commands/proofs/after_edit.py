@@ -1,9 +1,12 @@
-"""The part of the target's proof that `check` runs after an edit in which it found no harm."""
+"""The part of a proof that `check` runs after an edit in which it found no harm."""
 
 from typing import Any, Literal, NamedTuple
 
 from malachi_model.checker.commands.proofs import target
+from malachi_model.checker.commands.proofs.contracts import ContractProof, refutation_in_words
 from malachi_model.checker.commands.proofs.reaching import TOO_NARROW
+from malachi_model.checker.prove.contracts.claims import CLAIMS
+from malachi_model.checker.prove.contracts.record import Record
 from malachi_model.checker.prove.proof_run import ProofSetup
 from malachi_model.checker.prove.target.bounds.sampling import Sample, names_of
 from malachi_model.checker.prove.target.guards import (
@@ -15,6 +18,7 @@ from malachi_model.checker.prove.target.guards import (
 from malachi_model.checker.prove.target.induction.obligations import obligations
 from malachi_model.checker.prove.target.last_proof import PROVER, RULES, TYPES, LastProof
 from malachi_model.checker.support.errors import RuleError
+from malachi_model.checker.support.output import complain
 from malachi_model.checker.support.wording import counted
 
 LIMIT = 60.0
@@ -84,3 +88,39 @@ def proof_after_edit(jobs: int, limit: float = LIMIT) -> ProofNews:
     lines = [f"The proof is undecided. It holds for {len(held)} of the {touched}."]
     lines += [f"  {doubt.subject}: {doubt.why}" for doubt in open_points]
     return ProofNews("unknown", [*lines, f"Without a limit: {COMMAND}"], held, left)
+
+
+def contracts_after_edit(
+    protocol: str, repairs: tuple[str, ...], jobs: int, limit: float = LIMIT / 2
+) -> ProofNews:
+    """Prove the contracts that run edited code, up to a refutation or a limit."""
+    proof = ContractProof(CLAIMS[protocol], ProofSetup(timeout=limit, repairs=repairs))
+    record, title = Record(proof.claims), f"The proof of contracts ({protocol})"
+    names = record.running_edits()
+    if names:
+        complain(f"proving the contracts ({protocol}), which --no-proof or Ctrl-C leaves out")
+    try:
+        proof.run(names, jobs, limit)
+    except RuleError as error:
+        return ProofNews("unknown", [f"{title} is undecided: {error}"], [], names)
+    left = [name for name in names if all(it["step"] != name for it in proof.results)]
+    others = (name for name in record.obligations if name not in names or name in left)
+    due = sorted({*proof.claims.invariants}.difference(*map(record.proved_in, others)))
+    outcome = proof.outcome(record, due if names else (), is_uniform=bool(left))
+    failed = {step for step, _ in (*outcome.refuted, *outcome.unknown)}
+    held = [name for name in names if name not in left and name not in failed]
+    again = f"For the details: {proof.command} --edited"
+    for step, verdict in outcome.refuted:
+        lines = [
+            f"{title} is refuted:",
+            f"  {refutation_in_words(proof.claims, step, verdict)}",
+            again,
+        ]
+        return ProofNews("refuted", lines, held, left)
+    points = [f"  {what}: {why}" for what, why in outcome.unknown[:MOST_NAMED]]
+    if left:
+        points.append(f"  not tried in {limit:g} CPU s: {counted(len(left), 'obligation')}")
+    if points:
+        return ProofNews("unknown", [f"{title} is undecided:", *points, again], held, left)
+    touched = f"the {counted(len(names), 'obligation')} that the edit touches"
+    return ProofNews("proved", [f"{title} still holds for {touched}."] if names else [], held, left)

@@ -4,11 +4,13 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME, defect_named
+from malachi_model.checker.prove.contracts.claims import CLAIMS, READING
 from malachi_model.checker.prove.documented import refuting
 from malachi_model.checker.prove.documented.obligations import (
     invariant_names,
 )
 from malachi_model.checker.prove.documented.start_states import TAKEN_OUT
+from malachi_model.checker.report.lookup.spec_lookup import properties
 from malachi_model.checker.report.malachi.bugs.explanations import (
     searched_invariants as known_invariants,
 )
@@ -16,6 +18,29 @@ from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import CommandError, unknown_name
 from malachi_model.checker.support.wording import unknown
 from malachi_model.reference.repair_table import REPAIRS
+
+
+def _is_contract(name: str) -> bool:
+    return (
+        name == READING or name.upper() in properties() or name in CLAIMS["documented"].invariants
+    )
+
+
+def selects_contracts(names: Sequence[str], defect: str | None, *, is_plain: bool) -> bool:
+    """Whether a command asks for the contracts. It `is_plain` if no option names another proof."""
+    if not all(map(_is_contract, names)):
+        return False
+    is_of_pages = defect is not None and exact_defect_name(defect) in refuting.REFUTED_OF_PAGES
+    return is_plain or is_of_pages or any(name not in invariant_names() for name in names)
+
+
+def contract_named(name: str) -> str:
+    """Return the exact name of a property or an invariant. Raises CommandError if there is none."""
+    if name.upper() in properties():
+        return name.upper()
+    if not (_is_contract(name) or name in invariant_names() or name in known_invariants()):
+        raise CommandError(not_proved_message(name))
+    return name
 
 
 def repairs_without(repairs: Sequence[str], without: Sequence[str]) -> tuple[str, ...]:
@@ -62,6 +87,10 @@ def not_proved_message(name: str) -> str:
 
     The invariant may be checked only by searches, or may not exist.
     """
+    if _is_contract(name):
+        return (
+            f"{name} belongs to the proof of contracts: run `malachi-model prove {name}` by itself"
+        )
     invariant = known_invariants().get(name)
     if invariant is None:
         return unknown("invariant", name, known_invariants(), "malachi-model prove --list")

@@ -5,7 +5,7 @@ from typing import Any
 
 from malachi_model.checker.commands.options import Format
 from malachi_model.checker.commands.proofs.arguments import not_proved_message
-from malachi_model.checker.prove.documented.obligations import (
+from malachi_model.checker.prove.contracts.names import (
     invariant_names,
     invariant_rule_id,
 )

@@ -4,7 +4,6 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from malachi_model.checker.prove.documented.exact_pages import INVARIANT_NAMES
 from malachi_model.checker.prove.documented.refuting import Reach
 from malachi_model.checker.prove.proof_run import Plain, ProofSetup
 from malachi_model.checker.support.output import write_json
@@ -76,7 +75,7 @@ class ProofOutcome:
 
         `everything` is the result for all invariants, including those that were not requested.
         """
-        others = sorted(everything.rows.keys() - self.rows.keys() - INVARIANT_NAMES)
+        others = sorted(everything.rows.keys() - self.rows.keys())
         failed = [everything.rows[invariant] for invariant in others]
         failed = [row for row in failed if row.verdict != "proved"]
         for row in self.rows.values():

@@ -11,7 +11,6 @@ from malachi_model.checker.commands.proofs.checklists import raft_checklist
 from malachi_model.checker.commands.proofs.outcome import ProofOutcome
 from malachi_model.checker.model.malachi.mechanisms.formatting import format_one_range
 from malachi_model.checker.prove.documented.closure import SHAPE
-from malachi_model.checker.prove.documented.exact_pages import INVARIANT_NAMES
 from malachi_model.checker.prove.documented.obligations import (
     CUT,
 )
@@ -107,9 +106,6 @@ def print_refutation(step: str, invariant: Mapping[str, Any], reach: Reach) -> N
     say(f"  {told['label']}:")
     for line in told["changes"] or ["nothing changes"]:
         say(f"    {line}")
-    if invariant["law"] in INVARIANT_NAMES:
-        say("  whoever reads this with that budget is answered so")
-        return
     if invariant["law"] == SHAPE:
         say("  no step is proved from the state after it, so the induction is not closed")
         return

@@ -5,7 +5,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Literal
 
-from malachi_model.checker.prove.documented.refuting import KNOWN, Refutation, confirm_refutation
+from malachi_model.checker.prove.contracts.worker import is_refuted, rules_of
+from malachi_model.checker.prove.documented.refuting import (
+    KNOWN,
+    REFUTED_OF_PAGES,
+    Refutation,
+    confirm_refutation,
+)
 from malachi_model.checker.report.malachi.bugs.expectations import RecordResult, RecordResults
 from malachi_model.checker.support.output import say
 from malachi_model.checker.support.wording import counted
@@ -64,8 +70,15 @@ def print_comparisons(compared: Sequence[DefectComparison]) -> None:
     say(f"{counted(len(compared), 'defect')}: {said}")
 
 
+def refutation_of(defect: str) -> Refutation | None:
+    """Return where a proof is recorded to refute a defect, if it still does."""
+    known = REFUTED_OF_PAGES.get(defect)
+    if known is None:
+        return confirm_refutation(defect)
+    rules = rules_of("documented", defect=defect)
+    return known if is_refuted(known.step, known.invariant, rules) else None
+
+
 def compare_with_prover(searched: RecordResults) -> list[DefectComparison]:
     """Run the prover on each searched defect, and pair its result with that of the search."""
-    return [
-        DefectComparison(each, confirm_refutation(each.record.name)) for each in searched.caught
-    ]
+    return [DefectComparison(each, refutation_of(each.record.name)) for each in searched.caught]

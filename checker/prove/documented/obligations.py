@@ -36,7 +36,7 @@ from malachi_model.checker.model.malachi.mechanisms.variables import (
     stored_in,
     topic_listing,
 )
-from malachi_model.checker.prove.documented import exact_pages, replicas, start_states
+from malachi_model.checker.prove.documented import replicas, start_states
 from malachi_model.checker.prove.documented.proving import (
     FRONT_INVARIANTS,
     LISTING_INVARIANTS,
@@ -70,11 +70,9 @@ CUT: Mapping[str, str] = {
     "a journal is replayed": "F1, F3 and F5 show what it breaks; only that it stands is proved",
     "a segment expires": "the range lists its segments from the first on",
     "a range is split or merged": "one range, which stays active",
-    "a page over more segments": "one is read of two, and turn by turn of one in each source",
-    "a longer history": "one is read of a range with one segment, whose ancestor has one",
-    "a reader lags": "its view is the control plane's, and its counter has reached the range's end",
     "other settings": "three replicas, the default placement, and segments opened and sealed at 0",
     "other records": "a batch has no keys, headers or timestamps",
+    "a consumer reads": "the proof of contracts has the invariants of pages",
     "a frontend restarts": "no frontend forgets what it knew",
     "a command is applied to the caller's view": "the mode raft: F6 to F8 show what it breaks",
 }
@@ -102,13 +100,8 @@ def obligations(
         "three copies take a batch": replicas.quorum_obligation(rules),
         "three copies fail over": replicas.failover_obligation(rules),
         "f1 refreshes with a journal": replay_obligation(rules, new_drawer),
-        **exact_pages.reading_obligations(rules, segments),
-        "read_consume goes on": exact_pages.iteration_obligation(
-            min(segments, exact_pages.MOST), is_child=segments > 1
-        ),
     }
     weights = {step.name: _WEIGHTS.get(step.rule_name, 1) for step in steps_to_prove(model)}
-    weights |= {"read_consume": 6, "read_consume goes on": 6, "read": 3}
     return dict(sorted(found.items(), key=lambda pair: -weights.get(pair[0], 1)))
 
 
@@ -330,7 +323,6 @@ INVARIANTS: tuple[Judgement, ...] = (
     *LISTING_INVARIANTS,
     *FRONT_INVARIANTS,
     *invariants_in(supporting),
-    *exact_pages.INVARIANTS,
     producing.acknowledged_records_lie_below_the_edge,
     rolling.a_fence_is_awaited_only_inside_its_window,
     rolling.a_sealed_length_is_what_closing_answered,

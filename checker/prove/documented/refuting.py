@@ -20,7 +20,6 @@ from malachi_model.checker.model.malachi.mechanisms.variables import Sent
 from malachi_model.checker.model.malachi.scopes.building import build_model
 from malachi_model.checker.model.malachi.scopes.naming import settings_by_name, settings_named
 from malachi_model.checker.prove.documented import proving
-from malachi_model.checker.prove.documented.exact_pages import PAGES
 from malachi_model.checker.prove.documented.obligations import invariant_rule_id, obligations
 from malachi_model.checker.prove.documented.symbolic_search import search_all_integers
 from malachi_model.checker.prove.engine.integers import NotSymbolicError
@@ -32,6 +31,9 @@ from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.producing import encoded_size
 from malachi_model.spec.premises import in_words
 from malachi_model.spec.vocabulary import ByteSize
+
+PAGES = ("read", "read_consume", "stream_history")
+"""The rules whose defects the proof of contracts refutes."""
 
 
 def rules_of(defect: str | None) -> Rules:
@@ -79,7 +81,7 @@ def confirm_refutation(defect: str) -> Refutation | None:
 
     Return None if the step no longer fails, or if none is recorded.
     """
-    known = KNOWN.get(defect)
+    known = REFUTED.get(defect)
     if known is None:
         return None
     stage = obligations(rules_of(defect), known.segments)[known.step]

@@ -13,6 +13,7 @@ from malachi_model.checker.model.malachi.counterexamples.catalogue import (
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS, defect_named
 from malachi_model.checker.model.scopes.defect_harms import HARMS, witness_defects
 from malachi_model.checker.model.scopes.vacuity import why_vacuous
+from malachi_model.checker.prove.contracts.claims import CLAIMS
 from malachi_model.checker.report.lookup.citations import spec_invariant_names
 from malachi_model.checker.report.lookup.guarantees import verdict_facts
 from malachi_model.checker.report.malachi.bugs import explanations
@@ -130,8 +131,10 @@ def precondition_facts(invariant: KnownInvariant) -> Iterator[tuple[str, str]]:
 
 def proof_fact(invariant: str) -> tuple[str, str]:
     """Return a (label, text) pair that says whether an invariant is proved, or only searched."""
-    from malachi_model.checker.prove.documented.obligations import invariant_names  # noqa: PLC0415 - the solver is slow to import
+    from malachi_model.checker.prove.contracts.names import invariant_names  # noqa: PLC0415 - the solver is slow to import
 
+    if invariant in CLAIMS["documented"].conditional:
+        return "proved", f"where no known bug of reading occurs: malachi-model prove {invariant}"
     if invariant in invariant_names():
         return "proved", f"for every integer: malachi-model prove {invariant}"
     return "not proved", "it is only searched, within the limits of these scopes"
@@ -140,7 +143,7 @@ def proof_fact(invariant: str) -> tuple[str, str]:
 @cache
 def proved_only_invariants() -> Mapping[str, KnownInvariant]:
     """Return the invariants that the prover checks but no search does, by name."""
-    from malachi_model.checker.prove.documented.obligations import (  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.prove.contracts.names import (  # noqa: PLC0415 - slow to import
         invariant_names,
         invariant_rule_id,
     )

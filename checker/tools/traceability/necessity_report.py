@@ -8,7 +8,7 @@ from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTE
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
 from malachi_model.checker.model.malachi.defects.seeding import Defect
 from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS
-from malachi_model.checker.prove.documented.obligations import invariant_names
+from malachi_model.checker.prove.contracts.names import invariant_names
 from malachi_model.checker.report.common.endings import (
     DOCUMENTED,
     end_with_json,

@@ -1,8 +1,8 @@
 """Each symbolic stand-in of the provers does what the real value does, or refuses.
 
-A `World` gives each unknown a random value. A *pair* is a stand-in and the real value that it has
-in that world. Random expressions are evaluated on both. A stand-in may explore several answers, and
-then the real one has to be among them. To test a new stand-in, add a function with `@pair`.
+A `Valuation` gives each unknown a random value. A *pair* is a stand-in and the real value that it
+has then. Random expressions are evaluated on both. A stand-in may explore several answers, and then
+the real one has to be among them. To test a new stand-in, add a function with `@pair`.
 """
 
 # ruff: noqa: SLF001 - private stand-ins are tested too
@@ -22,6 +22,7 @@ import z3
 from malachi_model.checker import prove
 from malachi_model.checker.model.malachi.invariants.projection import listing_in, seen_by
 from malachi_model.checker.model.malachi.mechanisms.variables import BROKERS, RANGE, TOPIC
+from malachi_model.checker.prove.contracts import arbitrary, streams
 from malachi_model.checker.prove.documented import start_states, unknown_batches
 from malachi_model.checker.prove.engine import integers, stand_ins
 from malachi_model.checker.prove.engine.paths import Draw, ExcludedError, using_draw
@@ -45,7 +46,7 @@ OTHER = RangeId(TOPIC, 1)
 SEGMENT = SegmentId(RANGE, 0)
 
 
-class World(Draw):
+class Valuation(Draw):
     """Takes the one execution path that its values lead to."""
 
     def __init__(self, seed):
@@ -53,7 +54,7 @@ class World(Draw):
         self.dice = random.Random(seed)
         self.values, self.picks = {}, {}
         self.free = 0
-        """Its bits make the choices that the world leaves open."""
+        """Its bits make the choices that the valuation leaves open."""
 
     def number(self, name, low=-3, high=6):
         """Return a new unknown, and its value."""
@@ -76,7 +77,7 @@ class World(Draw):
         return options[taken]
 
     def decide(self, atom):
-        """Return whether a comparison holds for this world's values."""
+        """Return whether a comparison holds for this valuation's values."""
         terms = {name: self.term(name[1:]) for name, _ in atom.parts if name[0] == integers.TERM}
         return atom.is_true(self.values | terms)
 
@@ -142,135 +143,165 @@ def pair(*operations, **constants):
 
 
 @pair(*NUMBERS, *HASHED)
-def number(world, name):
-    return world.number(name)
+def number(valuation, name):
+    return valuation.number(name)
 
 
 @pair(*NUMBERS, *HASHED, "A > 100", "A <= 5")
-def few(world, _name):
-    length = world.dice.randrange(5)
+def few(valuation, _name):
+    length = valuation.dice.randrange(5)
     return lazy.Few(length), length
 
 
 @pair(*MAPS, *LOOPS)
-def lazy_map(world, name):
-    unknown, value = world.number(name)
-    has_entry = world.flag(name)
+def late_map(valuation, name):
+    unknown, value = valuation.number(name)
+    keys = [RANGE] * valuation.flag(name)
+    stand_in = arbitrary.late(Map, name, lambda: Map(dict.fromkeys(keys, unknown)))
+    return stand_in, Map(dict.fromkeys(keys, value))
+
+
+@pair(*SLICES, *LOOPS, *HASHED)
+def late_tuple(valuation, name):
+    real = tuple(valuation.dice.sample(BROKERS, valuation.dice.randrange(4)))
+    return arbitrary.late(tuple, name, lambda: real), real
+
+
+@pair(*SETS, *LOOPS, *HASHED, "A - {member}", member=RANGE, stranger=OTHER)
+def late_set(valuation, name):
+    real = frozenset([RANGE] * valuation.flag(name))
+    return arbitrary.late(frozenset, name, lambda: real), real
+
+
+@pair(*SLICES)
+def read_reply(valuation, name):
+    (first, start), (count, length) = (
+        valuation.number(name),
+        valuation.number(f"{name}.count", 1, 4),
+    )
+    run = stand_ins.AnyRun(None, b"", offset=first, count=count)
+    return streams._Reply([run]), tuple(numbered(start, length))
+
+
+@pair(*MAPS, *LOOPS)
+def lazy_map(valuation, name):
+    unknown, value = valuation.number(name)
+    has_entry = valuation.flag(name)
     stand_in = stand_ins.lazy_map(name, RANGE, lambda _: unknown if has_entry else None)
     return stand_in, Map({RANGE: value} if has_entry else {})
 
 
 @pair(*MAPS, *LOOPS)
-def counter(world, name):
+def counter(valuation, name):
     # Without an entry, the unknown is 0, which is the first default that `MAPS` asks for.
-    has_entry = world.flag(f"it has {name}")
-    real = Map({RANGE: world.number(name)[1]} if has_entry else {})
+    has_entry = valuation.flag(f"it has {name}")
+    real = Map({RANGE: valuation.number(name)[1]} if has_entry else {})
     return lemma.any_value("offsets", name), real
 
 
 @pair(*MAPS, *LOOPS)
-def maybe_forgotten(world, name):
-    unknown, value = world.number(name)
-    real = Map({} if world.flag(name) else {RANGE: value})
+def maybe_forgotten(valuation, name):
+    unknown, value = valuation.number(name)
+    real = Map({} if valuation.flag(name) else {RANGE: value})
     return lemma.MaybeForgotten(name, Map({RANGE: unknown})), real
 
 
 @pair(*LOOPS, "Map(A)", "A.update(b)")
-def view_of_a_reply(world, name):
-    view = start_states.view_with_segments([Segment(RANGE, BROKERS, world.flag(name))])
+def view_of_a_reply(valuation, name):
+    view = start_states.view_with_segments([Segment(RANGE, BROKERS, valuation.flag(name))])
     scene = SimpleNamespace(view=lambda _: view)
     return frontend_steps._LazyReplyView(scene, name, start_states.FIRST_VIEW), view.vnodes
 
 
 @pair(*SLICES, *LOOPS, *HASHED, "A.index('b1')")
-def lazy_tuple(world, name):
-    options = [tuple(world.dice.sample(BROKERS, world.dice.randrange(4))) for _ in range(2)]
-    return stand_ins.lazy_tuple(name, options), options[world.flag(name)]
+def lazy_tuple(valuation, name):
+    options = [tuple(valuation.dice.sample(BROKERS, valuation.dice.randrange(4))) for _ in range(2)]
+    return stand_ins.lazy_tuple(name, options), options[valuation.flag(name)]
 
 
 @pair(*SETS, *LOOPS, *HASHED, member=RANGE, stranger=OTHER)
-def lazy_ranges(world, name):
-    has_range = world.number(name, 0, 1)[1]
+def lazy_ranges(valuation, name):
+    has_range = valuation.number(name, 0, 1)[1]
     return stand_ins.lazy_ranges(name), frozenset([RANGE] * has_range)
 
 
 @pair(*SETS, *LOOPS, member=OTHER, stranger=RANGE)
-def marks_of_any_range(world, name):
-    world.values[str(lemma.RANGE.seq)] = OTHER.seq
-    has_range = world.number(name, 0, 1)[1]
+def marks_of_any_range(valuation, name):
+    valuation.values[str(lemma.RANGE.seq)] = OTHER.seq
+    has_range = valuation.number(name, 0, 1)[1]
     return lemma.any_value("guessed", name), frozenset([OTHER] * has_range)
 
 
 @pair(*SETS, *LOOPS, *HASHED, member=1, stranger=9)
-def any_set(world, name):
-    members = (broker for broker in (1, 2) if world.flag(f"{name} has b{broker}"))
+def any_set(valuation, name):
+    members = (broker for broker in (1, 2) if valuation.flag(f"{name} has b{broker}"))
     return lazy.AnySet(name, (1, 2)), frozenset(members)
 
 
 @pair(*SETS, *LOOPS, member=1, stranger=9)
-def reiterable(world, _name):
-    members = frozenset(world.dice.sample((1, 2), world.dice.randrange(3)))
+def reiterable(valuation, _name):
+    members = frozenset(valuation.dice.sample((1, 2), valuation.dice.randrange(3)))
     return coordinator_steps._Reiterable(members.__iter__), members
 
 
 @pair(*LOOPS, "[broker in A for broker in sorted(a)]", "len(set(A) - set(a))")
-def any_subset(world, name):
+def any_subset(valuation, name):
     brokers = tuple(symbols.AnyBroker(name, place) for place in (1, 2))
-    members = (f"b{place}" for place in (1, 2) if world.flag(f"{name} {place}"))
-    scene = SimpleNamespace(draw=world, may=world.flag)
+    members = (f"b{place}" for place in (1, 2) if valuation.flag(f"{name} {place}"))
+    scene = SimpleNamespace(draw=valuation, may=valuation.flag)
     return scenes.AnySubset(scene, name, brokers), frozenset(members)
 
 
 @pair(*TEXTS, "A == 'b1'", "len({A, a})")
-def any_broker(world, name):
-    unknown, value = world.number(name, 1, 3)
+def any_broker(valuation, name):
+    unknown, value = valuation.number(name, 1, 3)
     return symbols.AnyBroker(name, unknown), f"b{value}"
 
 
 @pair(*TEXTS, *HASHED)
-def any_string(world, name):
+def any_string(valuation, name):
     texts = ("", "a", "b", "ab", b"", b"a")
-    real = world.dice.choice(texts)
-    world.values[name] = names.code_of(real)
+    real = valuation.dice.choice(texts)
+    valuation.values[name] = names.code_of(real)
     return names.AnyString(integers.unknown(name), texts, type(real)), real
 
 
 @pair(*TEXTS, *HASHED)
-def name_of_a_topic(world, _name):
-    real = world.dice.choice("abt")
+def name_of_a_topic(valuation, _name):
+    real = valuation.dice.choice("abt")
     return names.Name(real), real
 
 
 @pair(*TEXTS, *HASHED)
-def blob(world, name):
-    unknown, size = world.number(name, 0, 2)
+def blob(valuation, name):
+    unknown, size = valuation.number(name, 0, 2)
     return stand_ins.Blob(unknown), name.encode() * size
 
 
 @pair(*TEXTS)
-def batch_bytes(world, name):
-    unknown, size = world.number(name, 1, 2)
+def batch_bytes(valuation, name):
+    unknown, size = valuation.number(name, 1, 2)
     stand_in = unknown_batches.BatchBytes(unknown)
     stand_in.name = name
     return stand_in, name.encode() * size
 
 
 @pair(*HASHED, "A.fence_sent_at", "replace(A, start_offset=i)", "replace(A, fence_sent_at=None)")
-def lazy_roll(world, name):
-    unknown, value = world.number(name, 0, 1)
+def lazy_roll(valuation, name):
+    unknown, value = valuation.number(name, 0, 1)
     roll = Roll(RANGE, SEGMENT, "b1", 0, value)
     return stand_ins.lazy_roll(roll, name, lambda _: unknown), roll
 
 
 @pair(*HASHED, "A.end", "copy(A, end=i)", "copy(A, size=1)", copy=lazy.lazy_replace)
-def lazy_dataclass(world, name):
-    unknown, value = world.number(name, 0, 1)
+def lazy_dataclass(valuation, name):
+    unknown, value = valuation.number(name, 0, 1)
     return lazy.Lazy(Latch, {"end": lambda: unknown}, {"byte_size": 1}), Latch(value, 1)
 
 
 @pair("A.end", "A.latch", "A.fenced", "replace(A, start=i)")
-def lazy_log(world, name):
-    real = Log(0, latch=Latch(0, 0) if world.flag(name) else None)
+def lazy_log(valuation, name):
+    real = Log(0, latch=Latch(0, 0) if valuation.flag(name) else None)
     return symbols.LazyLog(Log(0), lambda: real), real
 
 
@@ -278,11 +309,11 @@ def lazy_log(world, name):
     *templates("A.next_offset; copy(A, counter=i); copy(A, is_retired=True); copy(A, size=1)"),
     copy=stand_ins.lazy_replace,
 )
-def lazy_seen(world, name):
-    dice = world.dice
+def lazy_seen(valuation, name):
+    dice = valuation.dice
     front = replace(
         frontend.open(brokers=BROKERS),
-        offsets=Map({RANGE: world.flag(name)}),
+        offsets=Map({RANGE: valuation.flag(name)}),
         journal=(DeleteSegment(SegmentId(dice.choice((RANGE, OTHER)), 0)),),
         unrecovered=frozenset([dice.choice((RANGE, OTHER))]),
     )
@@ -291,10 +322,10 @@ def lazy_seen(world, name):
 
 
 @pair("replace(A, migrating=frozenset('t')) == A")
-def any_metadata(world, name):
-    world.made["scene"] = SimpleNamespace(assumed=[])
-    segments = Map({SEGMENT: Segment(RANGE, BROKERS, world.dice.randrange(2))})
-    given = {"segments": segments} if world.flag(name) else {}
+def any_metadata(valuation, name):
+    valuation.made["scene"] = SimpleNamespace(assumed=[])
+    segments = Map({SEGMENT: Segment(RANGE, BROKERS, valuation.dice.randrange(2))})
+    given = {"segments": segments} if valuation.flag(name) else {}
     return symbols.AnyMetadata(**given), Metadata(**given)
 
 
@@ -303,11 +334,11 @@ def numbered(first, count):
     return tuple(Record(None, b"", offset=offset) for offset in range(first, first + count))
 
 
-def stretches(world, name, least=0):
+def stretches(valuation, name, least=0):
     """Return up to two runs, each as its first offset and unknown length, and their records."""
     runs, real = [], ()
-    for place in range(world.dice.randint(1, 2)):
-        unknown, count = world.number(f"{name}{place}", least, 3)
+    for place in range(valuation.dice.randint(1, 2)):
+        unknown, count = valuation.number(f"{name}{place}", least, 3)
         first = 20 * "ab".index(name) + 10 * place
         runs.append((first, unknown))
         real += numbered(first, count)
@@ -315,15 +346,15 @@ def stretches(world, name, least=0):
 
 
 @pair(*SLICES)
-def run_tuple(world, name):
-    runs, real = stretches(world, name)
+def run_tuple(valuation, name):
+    runs, real = stretches(valuation, name)
     values = (stand_ins.AnyRun(None, b"", offset=first, count=count) for first, count in runs)
     return stand_ins.tuple_of_runs(values), real
 
 
 @pair(*SLICES)
-def batches(world, name):
-    runs, real = stretches(world, name, 1)
+def batches(valuation, name):
+    runs, real = stretches(valuation, name, 1)
     values = (
         replace(batch, offset=first)
         for first, count in runs
@@ -344,43 +375,43 @@ CONDITIONS = templates("""
     tuple=symbols._tuple_or_run_list,
     enumerate=symbols._symbolic_enumerate,
 )
-def run_list(world, name):
-    runs, real = stretches(world, name)
+def run_list(valuation, name):
+    runs, real = stretches(valuation, name)
     return symbols.RunList(
         *(symbols.record_run(first, count, first) for first, count in runs)
     ), real
 
 
 @pair(*SLICES, "A[0] == A[0]", "A[i].key", "A[i].value", "isinstance(A[0], Record)")
-def pieces(world, name):
-    runs, real = stretches(world, name)
+def pieces(valuation, name):
+    runs, real = stretches(valuation, name)
     contents = SimpleNamespace(key_of=lambda _: None)
     return records.Records(contents, *(records.Piece(SEGMENT, *run) for run in runs)), real
 
 
 @pair(*SLICES, "member in A", "A.index(member)", member=numbered(11, 1)[0])
-def requests(world, name):
+def requests(valuation, name):
     def find(piece, request):
         place = request.offset - piece.first
         return place if 0 <= place < piece.length else None
 
-    runs, real = stretches(world, name)
+    runs, real = stretches(valuation, name)
     contents = SimpleNamespace(find=find)
     return records.Requests(contents, *(records.Piece(SEGMENT, *run) for run in runs)), real
 
 
-def meaning(value, world):  # noqa: C901, PLR0911, PLR0912 - one case for each stand-in
-    """Return what a result means in a world, in a form that compares by content."""
+def meaning(value, valuation):  # noqa: C901, PLR0911, PLR0912 - one case for each stand-in
+    """Return what a result means in a valuation, in a form that compares by content."""
 
     def of(part):
-        return meaning(part, world)
+        return meaning(part, valuation)
 
     def offsets(runs):
         return tuple(of(record) for run in runs for record in numbered(*map(of, run)))
 
     match value:
         case integers.Number():
-            return integers.value_of(value, world.values)
+            return integers.value_of(value, valuation.values)
         case names.AnyString():
             return value.real_type, of(value.code)
         case symbols.AnyBroker():
@@ -435,7 +466,7 @@ def compiled(expression):
     return compile(expression, "probe", "eval")
 
 
-def outcome(expression, given, world):
+def outcome(expression, given, valuation):
     """Return the meaning of an expression, the class of its error, or `REFUSED`."""
     try:
         value = eval(compiled(expression), REFERENCE | given)  # noqa: S307 - of our templates
@@ -443,21 +474,21 @@ def outcome(expression, given, world):
         return REFUSED  # none of these lets a proof pass
     except (LookupError, ValueError, ArithmeticError, ExcludedError) as error:
         return type(error)
-    return meaning(value, world)
+    return meaning(value, valuation)
 
 
 def outcomes(kind, expression, seed, free):
     """Return what an expression gives on the stand-ins, and on the real values."""
     make, _, constants = PAIRS[kind]
-    world = World(seed)
-    world.free = free
-    with using_draw(world), integers.deciding(world), symbols.symbolic_ids():
-        pairs = {name: make(world, name) for name in "ab"}
-        pairs |= {name: world.number(name) for name in "ij"}
+    valuation = Valuation(seed)
+    valuation.free = free
+    with using_draw(valuation), integers.deciding(valuation), symbols.symbolic_ids():
+        pairs = {name: make(valuation, name) for name in "ab"}
+        pairs |= {name: valuation.number(name) for name in "ij"}
         real = constants | {name: both[1] for name, both in pairs.items()}
         real["real"] = type(real["a"])
-        symbolic = {name: pairs[name][0] for name in ("a", *world.dice.sample("bij", 2))}
-        return outcome(expression, real | symbolic, world), outcome(expression, real, world)
+        symbolic = {name: pairs[name][0] for name in ("a", *valuation.dice.sample("bij", 2))}
+        return outcome(expression, real | symbolic, valuation), outcome(expression, real, valuation)
 
 
 @pytest.mark.slow_except("lazy_ranges")
@@ -496,7 +527,7 @@ def test_every_stand_in_of_the_provers_is_compared():
         for kind in classes
         if issubclass(kind, StandIn | stand_ins.RunTuple) or "__class__" in vars(kind)
     }
-    made = (make(World(seed), "a")[0] for make, _, _ in PAIRS.values() for seed in range(5))
+    made = (make(Valuation(seed), "a")[0] for make, _, _ in PAIRS.values() for seed in range(5))
     with symbols.symbolic_ids():
         compared = {base for value in made for base in type(value).__mro__}
 

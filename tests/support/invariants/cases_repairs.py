@@ -110,6 +110,17 @@ TABLE = {
         [(3, SEALED, 0), (0, EMPTIED, 3), (0, (), 9)],
         [(2, SEALED, 0), (3, SEALED, 4)],
     ),
+    # Arguments: listing, is_ancestor, counter
+    repairs.a_view_is_as_the_proof_of_pages_assumes: (
+        [((*SEALED, (SECOND, NEXT)), False, 0), (SEALED, True, 9), ((), True, None)],
+        [
+            ((*ACTIVE, (SECOND, NEXT)), False, 0),
+            ((*SEALED, (SECOND, OPEN)), False, 0),
+            (((FIRST, replace(CLOSED, length=-1)),), False, 0),
+            (ACTIVE, True, 0),
+            ((), True, 3),
+        ],
+    ),
     # Arguments: is_unrecovered, is_refused
     repairs.every_kind_of_read_refuses_an_unrecovered_range: (
         [(True, True), (False, False)],

@@ -17,7 +17,7 @@ roll* while it still has to fence a segment (stop its writes) and seal it.
 from collections.abc import Iterator
 from dataclasses import replace
 
-from malachi_model.spec.laws import producing, rolling
+from malachi_model.spec.laws import contracts, producing, rolling
 from malachi_model.spec.replies import Appended, Failed, NoSuchSegment, Ok, Sealed
 from malachi_model.spec.truth import Acknowledged, Asked, Closing, Copy, Heard
 from malachi_model.spec.vocabulary import (
@@ -399,7 +399,37 @@ def of_whole_calls() -> Iterator[Case]:
     )
 
 
+def of_contracts() -> Iterator[Case]:
+    """Cases for what a call must leave alone."""
+    unknown, failed = replace(SEEN, is_recovered=False), Failed("down")
+    yield from tell(
+        contracts.a_learned_end_stays_learned,
+        holds=[(SEEN, SEEN), (unknown, unknown)],
+        broken=[(SEEN, unknown), (SEEN, replace(SEEN, counter=None))],
+    )
+    waiting, owing = replace(SEEN, awaited=Fencing(FIRST, NOW)), replace(SEEN, owed=ROLL)
+    fencing = replace(waiting, owed=ROLL)
+    yield from tell(
+        contracts.a_refresh_ends_a_wait_only_with_its_roll,
+        holds=[(fencing, SEEN), (waiting, waiting)],
+        broken=[(fencing, owing), (waiting, SEEN)],
+    )
+    unplaced = replace(SEEN, head=replace(HEAD, replica_set=()))
+    yield from tell(
+        # Arguments: before, is_routable, answers, reply
+        contracts.a_produce_fails_only_for_a_cause,
+        holds=[
+            (SEEN, True, [], Ok()),
+            (SEEN, False, [], failed),
+            (unplaced, True, [], failed),
+            (SEEN, True, [failed], failed),
+        ],
+        broken=[(WRITING, True, [], failed), (SEEN, True, [Ok()], failed)],
+    )
+
+
 CASES = (
+    *of_contracts(),
     *of_whole_calls(),
     *of_counters(),
     *of_batches(),

@@ -14,7 +14,7 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
 from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS
-from malachi_model.checker.prove.documented.obligations import invariant_names
+from malachi_model.checker.prove.contracts.names import invariant_names
 from malachi_model.checker.report.lookup.citations import spec_invariant_names
 from malachi_model.checker.report.malachi.bugs.explanations import searched_invariants
 from malachi_model.checker.support.exits import Exit
@@ -69,7 +69,7 @@ def test_every_invariant_without_a_necessity_entry_has_an_exemption() -> None:
     )
     assert Counter(exempt.values()) == {
         TEMPTING: 18,
-        PROVED: 27,
+        PROVED: 36,
         MEASURE: 8,
         OF_A_REPAIR: len(OF_REPAIRS),
     }

@@ -52,7 +52,7 @@ def items_of(run: CheckState) -> Iterator[Item]:
     yield from _left_out_items(run)
     if run.error is None and not run.is_broken:
         yield from _items_of_own_code(run)
-    if run.error is None and run.proof_verdict != "proved" and lack_a_proof():
+    if run.error is None and run.proof_verdict_of(TARGET) != "proved" and lack_a_proof():
         reason = (
             "it does not cover these rules: run `malachi-model prove --protocol target --record`"
         )

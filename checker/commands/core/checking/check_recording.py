@@ -97,7 +97,7 @@ def accept_rules(run: CheckState) -> None:
         advice = "To accept the edit anyway: malachi-model check --record-rules"
         _refuse(run, f"{NO_RULES} a search did not end", advice=advice)
     elif passed:
-        _record(run.snapshot.rules, is_proved=run.proof_verdict == "proved")
+        _record(run.snapshot.rules, is_proved=run.proof_verdict_of(TARGET) == "proved")
         if TARGET in passed and not any(report.stopped_by for _, report in run.reports):
             record_invariants()
         if run.edit_check is not None:

@@ -184,6 +184,11 @@ class CheckState:
         """What became of the proof of the edit, if it was tried."""
         return None if self.edit_check is None else self.edit_check.proof_verdict
 
+    def proof_verdict_of(self, protocol: Protocol) -> str | None:
+        """Return what became of one protocol's proof of the edit, if it was tried."""
+        runs = self.edit_check.runs if self.edit_check else ()
+        return next((it.proof.verdict for it in runs if it.proof and it.protocol == protocol), None)
+
     @property
     def is_broken(self) -> bool:
         """Whether a search or a random run has broken an invariant so far."""

@@ -109,7 +109,7 @@ def _result_of_other_checks(run: CheckState, protocol: Protocol) -> str | None:
     is_edited = any(it.protocol == protocol for it in run.guided)
     if is_edited and run.edit_outcome in EDIT_RESULTS:
         return EDIT_RESULTS[run.edit_outcome]
-    if protocol == TARGET and run.proof_verdict == "refuted":
+    if run.proof_verdict_of(protocol) == "refuted":
         return UNDECIDED
     if protocol == TARGET and any(each.problem for each in run.target_defects):
         return CHANGED

@@ -31,6 +31,7 @@ from malachi_model.checker.model.malachi.guarantees.internal_events import (
     Turned,
     VersionCounted,
 )
+from malachi_model.checker.model.malachi.invariants.projection import sources_of
 from malachi_model.reference import calling
 from malachi_model.reference.controlplane import active_segment, segments_of
 from malachi_model.reference.frontend import Frontend
@@ -282,6 +283,14 @@ def _ancestor_end_cases(it: Read, cluster: Cluster) -> Cases:
             own = (each for each in skips if each.source_range_id == source)
             skipped = max((each.from_offset + (each.offsets or 0) for each in own), default=0)
             yield stop, _listed_segments(view, source), skipped
+
+
+@monitor_for(invariants.a_view_is_as_the_proof_of_pages_assumes, beside=REPAIRS, is_for_today=False)
+def _read_view_cases(it: Read, cluster: Cluster) -> Cases:
+    """Yield what a reading frontend knows of the range, and of each of its ancestors."""
+    front = cluster.front
+    for source in sources_of(front, it.range_id):
+        yield _listed_segments(front.view, source), source != it.range_id, front.offsets.get(source)
 
 
 @monitor_for(invariants.every_kind_of_read_refuses_an_unrecovered_range)

@@ -105,7 +105,17 @@ def latch_without_the_start(remove, copy):
     return copy and Log(copy.start, (), remove(copy).latch)
 
 
+def seal_below_the_start(decide, view, command):
+    """A defect: the control plane records a negative length."""
+    return decide(view, replace(command, length=-1) if hasattr(command, "length") else command)
+
+
 SLIPS = {
+    "a segment ends before it starts": Slip(
+        invariants.a_view_is_as_the_proof_of_pages_assumes,
+        run("f1 produces p0", "f1 rolls", "the consumer reads through f1"),
+        changes={"command": seal_below_the_start},
+    ),
     "a roll does not wait for the tail": Slip(
         invariants.every_majority_has_a_copy_up_to_a_seal,
         run(*LAGGING, "f1 rolls", **THREE),

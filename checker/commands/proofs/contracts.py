@@ -1,0 +1,289 @@
+"""Runs and reports the proof of contracts, for `prove` and after an edit in `check`."""
+
+import math
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from functools import partial
+from typing import Any
+
+from malachi_model.checker.commands.options import Format
+from malachi_model.checker.commands.proofs.checklists import THEOREMS, obligation_items, with_defect
+from malachi_model.checker.commands.proofs.durability import print_wrapped
+from malachi_model.checker.commands.proofs.outcome import ProofOutcome
+from malachi_model.checker.commands.proofs.reports import print_invariant_table, print_open_points
+from malachi_model.checker.prove.contracts import guards
+from malachi_model.checker.prove.contracts.claims import INVARIANTS_OF, READING, Claims
+from malachi_model.checker.prove.contracts.obligations import obligations
+from malachi_model.checker.prove.contracts.record import PROVER_FILES, Record
+from malachi_model.checker.prove.contracts.worker import contract_prover
+from malachi_model.checker.prove.engine.proxies import PREMISES
+from malachi_model.checker.prove.proof_run import ProofSetup, crashed_result, prove_in_parallel
+from malachi_model.checker.report.lookup.spec_lookup import properties
+from malachi_model.checker.report.malachi.runs.protocol_titles import protocol_with
+from malachi_model.checker.support.exits import CommandError
+from malachi_model.checker.support.output import complain, say
+from malachi_model.checker.support.progress import METER
+from malachi_model.checker.support.verdicts import (
+    Checklist,
+    Conclusion,
+    Passed,
+    conclude,
+    protocol_title,
+)
+from malachi_model.checker.support.wording import counted, listed
+from malachi_model.checker.versions.snapshots import Snapshot
+from malachi_model.checker.versions.watched_edits import edits_of_other_protocols
+from malachi_model.spec.premises import in_words
+
+THEOREM = (
+    "Between a page's two cursors, read_consume and stream_history deliver each record of the"
+    " range's keys that the view lists, once and in order. read_consume reports each missing offset"
+    " in exactly one skip, where the source's end is known."
+)
+ASSUMPTIONS = (
+    (
+        "the code treats larger inputs like these: one topic, vnode and range (a produce also two);"
+        " two segments in a view (one if the call sends a command), three in the control plane;"
+        " one roll or command in a list (a heal also two); four replicas in a failover"
+    ),
+    "a mark or a closed segment does not change how a produce treats its journal, roll and ids",
+    "a refresh reads every vnode, and no command was sent since its read began",
+    "no offset or length in an argument or a reply is negative, and placement succeeds",
+    "one refusal stands for all that a call does not name, and no view comes without a reply",
+    *PREMISES,
+)
+OF_PAGES = (
+    "a reader's view lists segments in order and with replicas, and an ancestor's are sealed",
+    (
+        "a replica may fail or lack records, but returns no wrong one; a history ends where its"
+        " frontend knows that the range does"
+    ),
+    "exact turns of the paging loop add up to an exact page: that step is on paper",
+)
+CONDITION = "a reader's counters have reached the sealed ends, and no replica says `eof` too early"
+
+
+class _EndError(Exception):
+    """No further obligation is to be proved."""
+
+
+@dataclass(slots=True)
+class ContractProof:
+    """One run of the proof of a protocol's contracts."""
+
+    claims: Claims
+    asked: ProofSetup
+    defect: str | None = None
+    results: list[Any] = field(default_factory=list)
+
+    @property
+    def command(self) -> str:
+        """The command that runs it."""
+        options = {"today": " --protocol today", "repaired": " --repaired --contracts"}
+        return f"malachi-model prove{options.get(self.claims.protocol, '')}"
+
+    def run(
+        self, names: Sequence[str], jobs: int, limit: float = math.inf, *, notes_calls: bool = True
+    ) -> None:
+        """Prove some obligations, until one is refuted or they have taken `limit` CPU seconds."""
+
+        def note_result(result: Any) -> None:  # noqa: ANN401 - JSON
+            self.results.append(result)
+            METER.show(f"{len(self.results)} of {len(names)} obligations, last: {result['step']}")
+            is_late = sum(each["seconds"] for each in self.results) >= limit
+            if is_late or any(verdict["refuted"] for verdict in result["laws"]):
+                raise _EndError
+
+        prover = partial(contract_prover, self.claims.protocol, notes_calls=notes_calls)
+        with METER.running(f"0 of {len(names)} obligations"), suppress(_EndError):
+            prove_in_parallel(names, self.asked, self.defect, jobs, note_result, prover)
+        self.results.sort(key=lambda result: names.index(result["step"]))
+
+    def outcome(self, record: Record, wanted: Sequence[str], *, is_uniform: bool) -> ProofOutcome:
+        """Sum up the results, with an undecided one for each edit that they do not cover."""
+        shown = [
+            {key: value for key, value in result.items() if key not in {"taken", "constants"}}
+            for result in self.results
+        ]
+        outcome = ProofOutcome(shown, wanted)
+        if outcome.refuted or outcome.unknown or is_uniform:
+            return outcome
+        return ProofOutcome(
+            shown + [crashed_result(*it) for it in guards.doubts(record, self.results)]
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class ContractOptions:
+    """The options of `prove` that choose what to prove, and what to do with the result."""
+
+    names: Sequence[str]
+    """Properties and invariants. None of them means all."""
+    is_edited: bool
+    records: bool
+    is_uniform: bool
+    is_verbose: bool
+    is_variant: bool
+    """Whether a defect or a missing repair makes the rules differ from the recorded ones."""
+
+
+def _invariants_named(claims: Claims, name: str) -> list[str]:
+    """Return the invariants behind a name. Raises CommandError if it is not claimed."""
+    if name in claims.properties:
+        return claims.invariants_of(name)
+    if name in claims.invariants:
+        return [name]
+    why = _left_out(claims).get(name) or claims.lacks.get(
+        name, "the proof of contracts does not cover it"
+    )
+    raise CommandError(
+        f"{name} is not proved ({claims.protocol}): {why}. Leave it out to see what is proved"
+    )
+
+
+def _left_out(claims: Claims) -> dict[str, str]:
+    """Return the properties that have proved invariants but are not proved, with the reasons."""
+    left_out = {name: claims.lacks[name] for name in INVARIANTS_OF if name in claims.lacks}
+    if claims.reading_bugs:
+        left_out[READING] = f"the known bugs {listed(claims.reading_bugs)} refute the theorem"
+    return left_out
+
+
+def report_contracts(
+    proof: ContractProof, chosen: ContractOptions, jobs: int, form: Format
+) -> Conclusion:
+    """Prove a protocol's contracts, print the result, and return the verdict."""
+    claims = proof.claims
+    if (chosen.records or chosen.is_edited) and (chosen.names or chosen.is_variant):
+        raise CommandError(
+            "--edited and --record are for all contracts of an unchanged protocol: drop the names,"
+            " --defect, --repairs and --without"
+        )
+    wanted = {each for name in chosen.names for each in _invariants_named(claims, name)}
+    wanted = wanted or {*claims.invariants}
+    snapshot = Snapshot(["reference/*.py", "spec/laws/*.py", *PROVER_FILES])
+    record, every = Record(claims), list(obligations(claims.premises))
+    names = _to_prove(record, every, wanted, chosen)
+    complain(f"{counted(len(names), 'obligation')} to prove")
+    proof.run(names, jobs, notes_calls=chosen.records or bool(record.edited))
+    if saved := snapshot.changed_file():
+        why = f"{saved} changed during the proof: run it again"
+        proof.results.append(crashed_result("the source", why))
+
+    kept = [name for name in every if name not in names] if chosen.is_edited else []
+    due = sorted(wanted.difference(*map(record.proved_in, kept)))
+    outcome = proof.outcome(record, due, is_uniform=chosen.is_uniform)
+    conclusion = conclude(_checklist(proof, outcome, chosen, len(wanted), len(kept)))
+    if conclusion.verdict == "PASS" and chosen.records:
+        record.write(every, proof.results, guards.bounded_uses(record))
+    if form == "json":
+        about = {
+            "protocol": claims.protocol,
+            "properties": _properties(claims, chosen) if conclusion.verdict == "PASS" else [],
+            "conditional": claims.conditional,
+            "assumptions": _assumptions(claims),
+        }
+        asked = replace(proof.asked, segments=2)
+        outcome.write_json(conclusion, asked, proof.defect, _left_out(claims), contracts=about)
+        return conclusion
+    if conclusion.verdict == "PASS":
+        _print_proved(claims, chosen)
+    else:
+        _print_failures(claims, outcome)
+    if chosen.is_verbose and conclusion.verdict == "PASS":
+        print_invariant_table(outcome, is_long=False)
+    say("")
+    conclusion.show()
+    return conclusion
+
+
+def _to_prove(
+    record: Record, every: list[str], wanted: set[str], chosen: ContractOptions
+) -> list[str]:
+    """Return the obligations to prove. Those that run an edit, and cheap ones, come first."""
+    names, stale = every, record.stale(every)
+    if chosen.is_edited:
+        names = stale
+    elif chosen.names and not chosen.is_variant:
+        names = [it for it in every if it in stale or not wanted.isdisjoint(record.proved_in(it))]
+    edited = record.running_edits()
+    paths = {name: result["paths"] for name, result in record.obligations.items()}
+    return sorted(names, key=lambda name: (name not in edited, paths.get(name, 0)))
+
+
+def _properties(claims: Claims, chosen: ContractOptions) -> list[str]:
+    return [name for name in claims.properties if name in chosen.names or not chosen.names]
+
+
+def _assumptions(claims: Claims) -> list[str]:
+    of_pages = () if claims.premises is None else OF_PAGES
+    condition = f"only for the {len(claims.conditional)} invariants of pages: {CONDITION}"
+    return [*ASSUMPTIONS, *of_pages, *([condition] if claims.conditional else [])]
+
+
+def _checklist(
+    proof: ContractProof, outcome: ProofOutcome, chosen: ContractOptions, invariants: int, kept: int
+) -> Checklist:
+    claims = proof.claims
+    is_today = claims.protocol == "today"
+    title = protocol_title("present-day") if is_today else protocol_with(proof.asked.repairs or ())
+    count = sum(name != READING for name in claims.properties)
+    subject = f"{count} properties"
+    if chosen.names:
+        subject = listed(chosen.names)
+    elif READING in claims.properties:
+        subject += " and the theorem on reading"
+    if any(name in claims.conditional for name in chosen.names):
+        subject += ", under premises that Malachi does not keep"
+    next_step = THEOREMS
+    if outcome.refuted:
+        next_step = "These inputs may be unreachable. To look for a run: malachi-model check"
+    elif len(outcome.results) > len(proof.results):
+        next_step = (
+            "If the edit treats all inputs like those of the proof, say so:"
+            f" {proof.command} --edited --record --assume-uniform"
+        )
+    recorded = [Passed("what no edit touches", kept, "recorded obligation")] if kept else []
+    return Checklist(
+        protocol=f"{with_defect(title, proof.defect)}, mode raft",
+        claim=f"Z3 has proved {subject}",
+        items=[*obligation_items(outcome), *recorded, *edits_of_other_protocols(is_target=False)],
+        limits=f"The proof covers {counted(invariants, 'invariant')} of single steps, for all"
+        " integers but short lists. It does not show that records are kept.",
+        next_step=next_step,
+    )
+
+
+def _print_proved(claims: Claims, chosen: ContractOptions) -> None:
+    sentences = {**properties(), READING: THEOREM}
+    proved = [
+        f"{it}: {sentences.get(it) or in_words(it)}" for it in chosen.names or claims.properties
+    ]
+    sections = {"proved, for any frontend, any reply and all offsets, sizes and times": proved}
+    if not chosen.names:
+        sections["not proved"] = [
+            *(f"{name}: {why}" for name, why in _left_out(claims).items()),
+            "all other properties: `malachi-model spec --properties` has their verdicts",
+        ]
+    for heading, lines in (sections | {"it assumes": _assumptions(claims)}).items():
+        say(f"{heading}:")
+        for line in lines:
+            print_wrapped(f"  {line}", "    ")
+
+
+def refutation_in_words(claims: Claims, step: str, verdict: Any) -> str:  # noqa: ANN401 - JSON
+    """Say which invariant an obligation violates, and which properties rest on it."""
+    names = [name for name in claims.properties if verdict["law"] in INVARIANTS_OF[name]]
+    return f"{step} violates {verdict['law']} [{', '.join([verdict['clause'], *names])}]"
+
+
+def _print_failures(claims: Claims, outcome: ProofOutcome) -> None:
+    for step, verdict in outcome.refuted:
+        say(f"REFUTED: {refutation_in_words(claims, step, verdict)}")
+    for _, verdict in outcome.refuted[:1]:
+        for heading in ("before", "after"):
+            say(f"{heading}:")
+            for line in verdict["refuted"][heading]:
+                print_wrapped(f"  {line}", "    ")
+    print_open_points(outcome.unknown)

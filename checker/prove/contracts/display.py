@@ -1,0 +1,50 @@
+"""Words the counterexamples of the proof. No verdict depends on this module."""
+
+from collections.abc import Mapping
+from dataclasses import replace
+
+from malachi_model.checker.model.malachi.calls.events import Event
+from malachi_model.checker.model.malachi.cluster.state import range_name, segment_name
+from malachi_model.checker.model.malachi.invariants import projection
+from malachi_model.checker.model.malachi.mechanisms.variables import RANGE
+from malachi_model.checker.prove.engine.stand_ins import AnyRun, LazyRoll
+from malachi_model.checker.support.differences import Names, shown
+from malachi_model.checker.support.wording import counted
+from malachi_model.reference.frontend import Frontend
+from malachi_model.spec.vocabulary import RangeId, Record, SegmentId
+
+
+def _records_in_words(run: Record) -> str:
+    records = counted(getattr(run, "count", 1), "record")
+    return records if run.offset is None else f"{records} at {run.offset}"
+
+
+_NAMES: Names = {
+    RangeId: range_name,
+    SegmentId: segment_name,
+    LazyRoll: lambda roll: shown(replace(roll), names=_NAMES),
+    Record: _records_in_words,
+    AnyRun: _records_in_words,
+}
+
+
+def lines_of(values: Mapping[str, object]) -> list[str]:
+    """Return a line for each of some named values."""
+    return [f"{name}: {shown(value, names=_NAMES)}" for name, value in values.items()]
+
+
+def story_of(event: Event, answers: object) -> tuple[dict[str, object], dict[str, object]]:
+    """Return a call's frontend and arguments, and then its answers, changes and reply."""
+    before, after = (_fields_of(front) for front in (event.before, event.after))
+    args = {f"argument {name}": value for name, value in event.args.items()}
+    if event.call == "refresh":
+        args = {"segments read": projection.listing_in(event.args["read"].view, RANGE)}
+    changed = {name: value for name, value in after.items() if value != before[name]}
+    inputs = {name: value for name, value in before.items() if value}
+    return inputs | args, {"answers": answers, **changed, "reply": event.reply}
+
+
+def _fields_of(front: Frontend) -> dict[str, object]:
+    names = (name for name in Frontend.__dataclass_fields__ if name not in {"options", "view"})
+    listing = projection.listing_in(front.view, RANGE)
+    return {"segments in the view": listing} | {name: getattr(front, name) for name in names}

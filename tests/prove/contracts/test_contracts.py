@@ -1,0 +1,167 @@
+"""`prove` proves the contracts, records them, and passes no edit that it has not covered."""
+
+import json
+import os
+import subprocess
+import sys
+import tomllib
+
+import pytest
+
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.commands.proofs.arguments import selects_contracts
+from malachi_model.checker.model.malachi.guarantees import harm
+from malachi_model.checker.model.malachi.invariants.bindings import all_invariants
+from malachi_model.checker.prove.contracts import record
+from malachi_model.checker.prove.contracts.claims import CLAIMS, INVARIANTS_OF
+from malachi_model.checker.prove.contracts.record import Record, recorded_claims
+from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.tools.traceability.properties import NAMED
+from malachi_model.spec.premises import is_tempting
+from testbed.checkouts import ROOT, Checkout
+from tests.support.outputs.schemas import validator
+
+STALE = "the recorded proof is stale: run `make record`"
+ROLLING = "reference/rolling.py"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("protocol", CLAIMS)
+def test_the_record_is_current_and_has_every_claimed_invariant(protocol):
+    last = Record(CLAIMS[protocol])
+    proved = {invariant for name in last.obligations for invariant in last.proved_in(name)}
+
+    assert recorded_claims(protocol), STALE
+    assert proved >= {*CLAIMS[protocol].invariants}
+
+
+@pytest.mark.slow
+def test_a_record_that_was_changed_by_hand_counts_for_nothing(tmp_path, monkeypatch):
+    text = (record.FOLDER / "today.json").read_text("utf-8")
+    (tmp_path / "today.json").write_text(text.replace("rolling.owe_roll ", ""))
+    monkeypatch.setattr(record, "FOLDER", tmp_path)
+
+    assert recorded_claims("today") is None
+
+
+def test_a_claimed_property_lists_every_invariant_that_cites_it():
+    """The exceptions can be violated while the property's sentence stays true."""
+    rows = tomllib.loads((ROOT / "tests/support/pages/guarantee_rows.toml").read_text("utf-8"))
+    claimed = {name for claims in CLAIMS.values() for name in claims.properties}
+
+    missing = [
+        (cited, name)
+        for name, invariant in all_invariants().items()
+        if not is_tempting(invariant) and name not in harm.INVARIANTS
+        for cited in claimed.intersection(NAMED.findall(invariant.__doc__))
+        if name not in [*INVARIANTS_OF[cited], *rows["wider"].get(cited, ())]
+    ]
+
+    assert missing == []
+
+
+@pytest.mark.long
+@pytest.mark.early
+@pytest.mark.parametrize("protocol", CLAIMS)
+def test_all_contracts_of_a_protocol_are_proved(protocol, capsys):
+    code = run(["prove", "--contracts", "--protocol", protocol, "--format", "json"])
+
+    report = json.loads(capsys.readouterr().out)
+    assert (code, report["contracts"]["properties"]) == (Exit.OK, CLAIMS[protocol].properties)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("arguments", "code", "proved"),
+    [
+        ("s10", Exit.OK, ["S10"]),
+        ("S10 --timeout 0.001", Exit.UNDETERMINED, []),
+        ("--contracts --defect D46", Exit.BROKEN, []),
+    ],
+)
+def test_only_a_finished_proof_names_a_property(arguments, code, proved, capsys):
+    assert recorded_claims("documented"), STALE
+    assert run(["prove", *arguments.split(), "--jobs=1", "--format=json"]) == code
+
+    report = json.loads(capsys.readouterr().out)
+    validator("prove").validate(report)
+    assert report["contracts"]["properties"] == proved
+
+
+@pytest.mark.parametrize(
+    "arguments",
+    [
+        "S3",
+        "S7",
+        "reading",
+        "S22 --protocol today",
+        "S12 --record",
+        "S12 no_offset_is_acknowledged_twice",
+        "--contracts nothing",
+        "--contracts --segments 4",
+        "--contracts --protocol target",
+        "--contracts --repaired --without keep-edge --record",
+    ],
+)
+def test_what_is_not_claimed_cannot_be_proved_or_recorded(arguments, capsys, golden):
+    assert run(["prove", *arguments.split()]) == Exit.USAGE
+    golden("prove", capsys.readouterr().err)
+
+
+def test_a_name_or_defect_that_only_one_proof_has_selects_that_proof():
+    assert selects_contracts(["a_requested_roll_is_owed"], None, is_plain=True)
+    assert not selects_contracts(["a_requested_roll_is_owed"], "D25", is_plain=False)
+    assert not selects_contracts(["no_offset_is_acknowledged_twice"], None, is_plain=True)
+    assert selects_contracts(["a_page_stands_in_order"], None, is_plain=False)
+    assert selects_contracts([], "D53", is_plain=False)
+
+
+@pytest.fixture(scope="module")
+def copy(tmp_path_factory):
+    assert recorded_claims("documented"), STALE
+    return Checkout(tmp_path_factory.mktemp("contracts"))
+
+
+def edited(copy, function, line):
+    return copy.edited(ROLLING, copy.with_first_line(ROLLING, function, line))
+
+
+@pytest.mark.slow
+def test_each_guard_stops_an_edit_that_is_wrong_only_beyond_the_bounds(copy):
+    lines = {
+        "forget_fence": "if roll.range_id.topic == 'orders': return front",
+        "request_rolls": "segments = [*segments][:100]",
+        "is_awaiting_fence": "due_rolls(front)",
+    }
+    with (
+        edited(copy, *lines.popitem()),
+        edited(copy, *lines.popitem()),
+        edited(copy, *lines.popitem()),
+    ):
+        done = copy.run("prove", "--edited", "--record", "--jobs=1")
+
+    assert done.returncode == Exit.UNDETERMINED
+    for words in ("'orders'` is true", "constant 100", "request_rolls: it is edited", "a new way"):
+        assert words in done.stdout
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("line", "verdict", "held"),
+    [
+        ("front = replace(front)", "proved", ["forget_fence"]),
+        ("if roll.start_offset > 10**12: return front", "refuted", []),
+    ],
+)
+def test_after_an_edit_only_the_contracts_that_run_it_are_proved(copy, line, verdict, held):
+    program = (
+        "import json; from malachi_model.checker.commands.core.shared.protocols import TODAY;"
+        "print(json.dumps(TODAY.prove_edit(1)._asdict()))"
+    )
+    with edited(copy, "forget_fence", line):
+        text = subprocess.check_output(
+            [sys.executable, "-c", program], env=os.environ | copy.variables
+        )
+
+    news = json.loads(text)
+    assert (news["verdict"], news["held"], news["not_tried"]) == (verdict, held, [])
