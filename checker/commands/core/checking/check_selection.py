@@ -92,7 +92,7 @@ def with_repairs(
                 complain(f"{scope.name} asks for what {refusing} refuses: searched without it")
         elif scope.machine and scope.machine.repairs == {*repairs}:
             names.append(scope.name)
-    return scopes_named(names, reads_files=True)
+    return scopes_named(names, reads_files=True) if names else ()
 
 
 def _has_no_other_repairs(repairs: Collection[str], scope: Scope) -> bool:

@@ -9,6 +9,7 @@ from typing import get_args, get_type_hints
 import pytest
 
 from malachi_model import check
+from malachi_model.checker.commands.core.checking.check_selection import scopes_named, with_repairs
 from malachi_model.checker.commands.core.shared.protocols import protocol_of
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.malachi.bugs.bugs import FIRST
@@ -25,6 +26,7 @@ from malachi_model.reference import rolling
 from malachi_model.reference.machine import actions, invariants
 from malachi_model.reference.machine.rules import Rules
 from malachi_model.reference.machine.state import initial
+from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.variants import add_repairs, with_todays_behaviour
 
 DEFAULT = [scope for scope in MACHINE_SCOPES if scope.level is Level.QUICK]
@@ -212,6 +214,15 @@ def test_a_users_invariant_of_the_library_is_searched():
     result = check("machine:produce=1,roll=1", invariants=[nothing_is_sealed])
 
     assert result.steps[-1] == "f1: seal(t/r0/s0, end=0)"
+
+
+def test_the_name_machine_stands_for_its_default_scopes_and_never_for_others():
+    scopes = scopes_named(["machine"])
+
+    assert [*scopes] == DEFAULT
+    repaired = with_repairs(REPAIRS, scopes, are_named=False)
+    assert [*repaired] == [scope for scope in DEFAULT if scope.name.endswith("-repaired")]
+    assert with_repairs(["keep-latch"], scopes, are_named=False) == ()
 
 
 def test_a_name_raises_a_budget_and_keeps_the_rest():
