@@ -120,6 +120,7 @@ class Rules(Protocol):
     sweeps_own_view: Callable[[int], bool]
     heads_to_measure: Callable[[Frontend, Broker], Listing]
     durable_mark: Callable[[Segment, Mapping[Broker, Offset]], Offset | None]
+    send_failover: Callable[..., Frontend]
     recover_mark: Callable[..., Frontend]
 
     # repairs.py and local_fixes.py

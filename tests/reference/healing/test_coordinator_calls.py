@@ -34,6 +34,12 @@ def test_a_write_back_goes_from_an_existing_copy_to_the_short_and_missing_ones()
     assert calling.write_back_targets(SEGMENT, "b3", 6, COPIES) == ()
 
 
+def test_a_failed_write_back_cancels_only_the_commands_of_its_segment():
+    first, second = SimpleNamespace(segment_id="s0"), SimpleNamespace(segment_id="s1")
+
+    assert calling.without_segments((first, second, first), {"s0"}) == (second,)
+
+
 def test_each_live_replica_reports_its_end_even_without_a_copy():
     live = ("b1", "b3", "b4")
 

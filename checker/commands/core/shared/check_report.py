@@ -259,6 +259,8 @@ def detail_lines(
     With `is_verbose`, add its counterexample and each invariant, goal and bound.
     """
     yield from _heading_lines(scope, report)
+    if scope.machine and scope.machine.added:
+        yield f"  new actions, each with a budget of 1: {', '.join(scope.machine.added)}"
     if is_verbose and report.trace is not None and not seen.traces:
         if scope.is_target:
             yield "These are the search's own steps. The report below numbers the run differently."

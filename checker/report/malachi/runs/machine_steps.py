@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import replace
 
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import fixes_of
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS, fixes_of
 from malachi_model.checker.model.malachi.bugs.today import ABSENT_BUGS
 from malachi_model.checker.model.malachi.machine.labels import label_of
 from malachi_model.checker.model.malachi.machine.model import SETTLING
@@ -62,11 +62,20 @@ def known_bugs_in(settings: MachineSettings, model: Model, trace: Trace) -> dict
         for it, move in zip(run, trace.moves, strict=True)
         if move.label != SETTLING
     ]
-    causes = {}
-    for bug, number in triggered_bugs(run, rules_of(settings)).items():
-        if is_today and bug in ABSENT_BUGS:
-            continue
-        fixed = rules_of(replace(settings, repairs=settings.repairs | fixes_of(bug)))
-        if is_kept_after(initial(fixed, is_today=is_today), steps, trace.law.name):
-            causes[bug] = number
-    return causes
+
+    def is_cured_by(fixes: frozenset[str]) -> bool:
+        rules = rules_of(replace(settings, repairs=settings.repairs | fixes))
+        return is_kept_after(initial(rules, is_today=is_today), steps, trace.law.name)
+
+    causes = {
+        bug: number
+        for bug, number in triggered_bugs(run, rules_of(settings)).items()
+        if not (is_today and bug in ABSENT_BUGS) and is_cured_by(fixes_of(bug))
+    }
+    # A bug's repairs may build on others that cure the run alone. Any other cause is more likely.
+    doubtful = {
+        bug.name
+        for bug in PROTOCOL_BUGS
+        if bug.name in causes and is_cured_by(fixes_of(bug.name).difference(bug.repairs))
+    }
+    return {bug: number for bug, number in causes.items() if bug not in doubtful} or causes

@@ -108,7 +108,8 @@ class RunStory:
         # Where an edit has mattered, or in a scope that used to hold, no known bug is the news.
         if self.scope.machine and not (self.run.numbers or self.scope.size):
             for name, number in known_bugs_in(self.scope.machine, self.model, self.trace).items():
-                yield f"Step {number} triggers the known bug {name}."
+                subject = "An action within step" if self.run.steps[number - 1].acts else "Step"
+                yield f"{subject} {number} triggers the known bug {name}."
 
     def legend(self, lines: Sequence[str]) -> str:
         """Return the sentences on the cluster, and on the notation that occurs in some lines."""

@@ -95,6 +95,14 @@ def test_a_harmless_extension_is_a_change_and_its_unreached_lines_are_named(copy
     assert [budget["problem"] for budget in report["budgets"]] == [None] * 5
 
 
+def test_a_named_scope_says_that_it_has_searched_the_new_action(copy):
+    with extended(copy, most=1):
+        done = copy.run("check", "machine:produce=1,stop=1", "--no-cache")
+
+    assert done.returncode == 0
+    assert "with a budget of 1: come_back" in done.stdout
+
+
 def test_a_message_that_is_not_listed_gets_one_clear_line(copy):
     with edit(copy, "actions", "    state.produced += 1", below="    state.send(send_fences)\n"):
         done = copy.run("check", SCOPE, "--no-cache")

@@ -69,6 +69,12 @@ def test_random_runs_of_the_machine_replay_with_equal_states(protocol, runs):
     assert {action.__name__ for action in ACTIONS} - taken == only_of_repairs
 
 
+def test_a_failover_of_two_segments_replays():
+    rules = RULES["repaired"]
+
+    assert {"split", "seal_highest"} <= replayed_actions(initial(rules), rules, [1359])
+
+
 @pytest.mark.parametrize(
     ("rule", "function", "complaint"),
     [

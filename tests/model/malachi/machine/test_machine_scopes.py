@@ -116,11 +116,15 @@ def test_an_expected_counterexample_has_to_trigger_its_own_bug(name):
     assert "late-move" in RecordResult(replace(record, bug="late-move"), trace, 0).problem
 
 
-def test_a_report_names_only_the_bug_whose_fix_cures_the_run():
-    """The run also triggers the detectors of forgotten-fence and unanswered-removal."""
-    text = " ".join(str(check("machine:produce=2,roll=1")).split())
+@pytest.mark.parametrize(
+    ("budget", "bug"),
+    [("produce=2,roll=1", "refused-command"), ("produce=1,fail_over=1", "counter-off-edge")],
+)
+def test_a_report_names_only_the_bug_whose_fix_cures_the_run(budget, bug):
+    """These runs also trigger the detectors of other bugs, such as late-message."""
+    text = " ".join(str(check(f"machine:{budget}")).split())
 
-    assert re.findall(r"known bug ([\w-]+)", text) == ["refused-command"]
+    assert re.findall(r"known bug ([\w-]+)", text) == [bug]
 
 
 def test_the_checkers_rules_have_each_function_of_the_machine_with_its_arguments():
@@ -240,7 +244,12 @@ def test_a_budget_that_no_run_can_use_up_is_undecided(budget):
     ("name", "hint"),
     [
         ("machine:roll=1", "needs a produce"),
-        ("machine-roll:seal=1", "does not take 'seal=1'"),
+        ("machine-roll:seal=1", "no budget 'seal'"),
+        ("machine-roll:failover=1", "did you mean fail_over"),
+        ("machine:produce=2,produce=1", "given twice"),
+        ("machine-today:produce=1", "callers=today"),
+        ("machine-roll-repaired:callers=today", "two protocols"),
+        ("machine-roll:repairs=nothing", "lists the repairs"),
         ("machine-roll:produce=10", "one digit"),
         ("machine-roll:callers=us", "callers=today"),
         ("machine-roll-authoritative", "only the mode raft"),

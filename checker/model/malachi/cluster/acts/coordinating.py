@@ -262,7 +262,7 @@ def orphans_are_held(cluster: Cluster, plan: Plan, tails: tuple[Tail, ...], shut
 def _without_unsafe_seals(cluster: Cluster, plan: Plan, tails: tuple[Tail, ...]) -> Plan:
     """Return a plan without the commands for segments whose tail is on too few replicas."""
     short = {each.segment_id for each in tails if not may_seal(cluster, each)}
-    return tuple(each for each in plan if getattr(each, "segment_id", None) not in short)
+    return calling.without_segments(plan, short)
 
 
 @message
