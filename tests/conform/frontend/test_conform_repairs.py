@@ -57,6 +57,7 @@ def test_the_probes_find_exactly_the_repairs_of_a_broker_by_its_replies(name):
 
     assert found.repairs == {*with_dependencies([name])}
     assert {*found.seen.values()} == {"repaired", "documented"}
+    assert with_repairs(name).detect_repairs("L3").seen == found.seen
 
 
 @pytest.mark.slow

@@ -17,7 +17,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from functools import cache, partial
+from functools import cache
 
 from malachi_model.checker.conform.frontend.checking.mismatches import (
     CallMismatch,
@@ -191,9 +191,16 @@ class Bench:
                 breakdown = mismatch
             return mismatch
 
+        def plain(probe: RepairProbe) -> Seen | None:
+            """Recognise the usual result without trying all repairs, which is much slower."""
+            # A low level, a declared fix or the freedom `refused` may let a repair pass this too.
+            if level != "L3" or self.fixes or probe.repair == "listed-replicas":
+                return None
+            return None if play(probe.scenario, Repairs(trials=())) else "documented"
+
         if self.found is None:
             welcome = self.welcome()
-            found = run_probes(partial(why_unplayable, welcome), play)
+            found = run_probes(lambda probe: why_unplayable(welcome, probe) or plain(probe), play)
             playable = [probe for probe in fix_probes() if not missing_features(welcome, probe)]
             self.found = with_protocol(found, playable, lambda *given: play(*given) is None)
         return self.found

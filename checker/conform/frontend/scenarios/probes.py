@@ -276,19 +276,19 @@ class ProbeResults:
 
 
 def run_probes(
-    obstacle: Callable[[RepairProbe], Seen | None],
+    known_result: Callable[[RepairProbe], Seen | None],
     play: Callable[[Scenario, Repairs], CallMismatch | None],
 ) -> ProbeResults:
     """Play the probes until the adapter breaks down, and return which repairs they found.
 
-    `obstacle` returns why a scenario cannot be played, or None. `play` returns the mismatch of a
-    run, or None.
+    `known_result` returns a result that needs no further run, such as `unsupported`, or None.
+    `play` returns the mismatch of a run, or None.
     """
     seen: dict[str, Seen] = {}
     for probe in probes():
         name, own = probe.scenario.id, probe.scenario.demanded
-        if why := obstacle(probe):
-            seen[name] = why
+        if result := known_result(probe):
+            seen[name] = result
             continue
         # Allow any other repair of a frontend, but only those of the control plane that were found,
         # because they also change the control plane that the harness simulates.

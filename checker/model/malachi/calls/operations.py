@@ -10,6 +10,7 @@ from malachi_model.checker.model.common.json_schemas import Schema
 from malachi_model.checker.model.common.terms import Term, fields
 from malachi_model.checker.model.common.wire_codecs import (
     Codec,
+    Memoized,
     Reader,
     fields_reader,
     fields_writer,
@@ -168,24 +169,9 @@ class Operation:
 
     def __post_init__(self) -> None:
         """Build the encoder and the decoder of the arguments."""
-        # The template is the Python expression that fetches a field: here, by key from a mapping.
-        write = fields_writer(self.arguments, "it[{!r}]")
-        read: Reader[dict[str, Any]] = fields_reader(self.arguments, dict)
-        unsaid = {name: self.arguments[name].encode(value) for name, value in self.later.items()}
-
-        def write_without_defaults(args: Arguments) -> dict[str, Term]:
-            said = write({**self.later, **args})
-            return {
-                name: term
-                for name, term in said.items()
-                if name not in unsaid or unsaid[name] != term
-            }
-
-        def read_with_defaults(term: Term, path: str) -> dict[str, Any]:
-            return read({**unsaid, **fields(term, path)}, path)
-
-        object.__setattr__(self, "encode", write_without_defaults if unsaid else write)
-        object.__setattr__(self, "read", read_with_defaults if unsaid else read)
+        encode, read = _argument_codecs(self.arguments, self.later)
+        object.__setattr__(self, "encode", encode)
+        object.__setattr__(self, "read", read)
 
     @property
     def schema(self) -> Schema:
@@ -196,6 +182,28 @@ class Operation:
     def decode(self, term: Term) -> dict[str, Any]:
         """Decode the arguments of a call message."""
         return self.read(term, "args")
+
+
+@Memoized
+def _argument_codecs(
+    arguments: Mapping[str, Codec[Any]], later: Mapping[str, object]
+) -> tuple[Callable[[Arguments], dict[str, Term]], Reader[dict[str, Any]]]:
+    """Compile an encoder and a decoder, which all wrapped copies of an operation then share."""
+    # The template is the Python expression that fetches a field: here, by key from a mapping.
+    write = fields_writer(arguments, "it[{!r}]")
+    read: Reader[dict[str, Any]] = fields_reader(arguments, dict)
+    unsaid = {name: arguments[name].encode(value) for name, value in later.items()}
+
+    def write_without_defaults(args: Arguments) -> dict[str, Term]:
+        said = write({**later, **args})
+        return {
+            name: term for name, term in said.items() if name not in unsaid or unsaid[name] != term
+        }
+
+    def read_with_defaults(term: Term, path: str) -> dict[str, Any]:
+        return read({**unsaid, **fields(term, path)}, path)
+
+    return (write_without_defaults, read_with_defaults) if unsaid else (write, read)
 
 
 def operation_of(call: Call, other: Callable[..., Any] | None = None) -> Operation:
