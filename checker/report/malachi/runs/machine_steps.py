@@ -14,14 +14,13 @@ from malachi_model.checker.model.malachi.machine.transitions import (
     run_of,
 )
 from malachi_model.checker.model.malachi.machine.variables import values_of
-from malachi_model.checker.model.scopes.machine_scopes import rules_of
+from malachi_model.checker.model.scopes.machine_scopes import rules_of, start_of
 from malachi_model.checker.model.scopes.scope_types import MachineSettings
 from malachi_model.checker.report.malachi.runs.shown_steps import PLANE, Message, ShownStep
 from malachi_model.checker.report.malachi.runs.state_texts import brief, command_text, machine_text
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.differences import diff_lines
-from malachi_model.reference.machine.state import initial
 
 
 def shown_move(label: str, transitions: Sequence[Transition]) -> ShownStep:
@@ -64,8 +63,8 @@ def known_bugs_in(settings: MachineSettings, model: Model, trace: Trace) -> dict
     ]
 
     def is_cured_by(fixes: frozenset[str]) -> bool:
-        rules = rules_of(replace(settings, repairs=settings.repairs | fixes))
-        return is_kept_after(initial(rules, is_today=is_today), steps, trace.law.name)
+        start = start_of(replace(settings, repairs=settings.repairs | fixes))
+        return is_kept_after(start, steps, trace.law.name)
 
     causes = {
         bug: number
