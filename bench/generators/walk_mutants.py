@@ -50,6 +50,8 @@ CUTS = (":1", "-1:", ":2", "-2:", ":4")
 """The slices to which a narrow mutant cuts a list."""
 PATIENCE = 0.5
 """After how many CPU seconds a call counts as endless."""
+JUDGED_PATIENCE = 3
+"""The same while the harness judges the call's requests, of which there may be dozens."""
 
 
 def frontend_mutants() -> list[Mutant]:
@@ -110,13 +112,13 @@ class MutatedFrontend:
         self._right, self._wrong = self._real.__code__, code_of(mutant)
 
     @contextmanager
-    def _mutated(self) -> Iterator[None]:
+    def _mutated(self, patience: float = PATIENCE) -> Iterator[None]:
         """Put the mutant in place for a while. An endless loop raises TimeoutError."""
         signal.signal(signal.SIGVTALRM, _give_up)
         # With all scenarios in memory, one garbage collection can outlast the timer. A postponed
         # one begins as soon as the pause ends, so the timer has to stop before that.
         with collector_paused():
-            signal.setitimer(signal.ITIMER_VIRTUAL, PATIENCE)
+            signal.setitimer(signal.ITIMER_VIRTUAL, patience)
             self._real.__code__ = self._wrong
             try:
                 yield
@@ -149,7 +151,7 @@ class MutatedFrontend:
         kinds = ("command", "replicate", "read")
         asking = {kind: partial(self._unmutated, getattr(effects, kind)) for kind in kinds}
         try:
-            with self._mutated():
+            with self._mutated(JUDGED_PATIENCE):
                 return run(front, args, Forwarder(effects, **asking))
         except Exception as error:
             raise CrashError(type(error).__name__, str(error)) from error
