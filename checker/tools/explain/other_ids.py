@@ -30,6 +30,8 @@ from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
 from malachi_model.checker.model.malachi.counterexamples.assumptions import ASSUMPTIONS
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.defects.defects import defect_named
+from malachi_model.checker.model.malachi.machine import transitions
+from malachi_model.checker.model.malachi.scopes.naming import scope_entries
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES, scope_named
 from malachi_model.checker.model.target.defects.catalogue import TARGET_DEFECTS, target_defect_named
 from malachi_model.checker.model.target.invariants.retired_invariants import RETIRED_INVARIANTS
@@ -55,11 +57,13 @@ from malachi_model.checker.report.malachi.runs.modes import mode_in_words
 from malachi_model.checker.report.target.target_defects import TargetResult, play_defect
 from malachi_model.checker.report.target.target_runs import script_lines
 from malachi_model.checker.report.target.target_stories import counterexample_lines
+from malachi_model.checker.support.checkouts import MACHINE
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.tools.explain.by_name import ids_and_titles, invariants_of_spec_rule
 from malachi_model.checker.tools.explorer.stepping.lessons import all_lessons
 from malachi_model.checker.tools.traceability import broker_map
 from malachi_model.checker.tools.traceability.properties import checks_by_property
+from malachi_model.reference.machine.invariants import ALWAYS
 from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.target.messages import Message
 from malachi_model.spec.clauses import TARGET, Clause, clauses, page, sentence_of
@@ -265,6 +269,18 @@ def describe_scope(name: str) -> Facts:
     yield from (("bound", f"{bound}: {said}") for bound, said in scope.build().bounds.items())
     yield "known counterexamples", ", ".join(scope.findings)
     yield "search it", scope.command
+
+
+def describe_machine_invariant(name: str) -> Facts:
+    """Describe an invariant of the machine, with the budgets in which a known bug violates it."""
+    invariant = transitions.INVARIANTS[name]
+    yield "says", " ".join((invariant.__doc__ or "").split())
+    yield "checked", "in every state" if invariant in ALWAYS else "once the cluster is at rest"
+    yield "code", f"{MACHINE}invariants.py:{invariant.__code__.co_firstlineno}"
+    for scope, entry in scope_entries().items():
+        if "shows" in entry and entry["shows"]["invariant"] == name:
+            yield "violated by", f"{entry['shows']['bug']}: malachi-model check {scope}"
+    yield "search it", "malachi-model check machine"
 
 
 def describe_lesson(name: str) -> Facts:
@@ -506,6 +522,7 @@ OTHERS = (
     Catalogue("check of event logs", INVARIANTS.keys, describe_log_check),
     Catalogue("event", lambda: (each for each in KIND_OF if each not in CALLS), describe_event),
     Catalogue("anomaly in a client history", MEANINGS.keys, describe_anomaly),
+    Catalogue("invariant of the machine", transitions.INVARIANTS.keys, describe_machine_invariant),
     Catalogue("invariant of the target", TARGET_INVARIANTS.keys, describe_target_invariant),
     Catalogue("retired invariant", RETIRED_INVARIANTS.keys, describe_retired_invariant),
     Catalogue("message of the target", TARGET_MESSAGES.keys, describe_target_message),

@@ -37,6 +37,7 @@ from malachi_model.checker.report.lookup.citations import spec_invariant_names
 from malachi_model.checker.report.lookup.spec_lookup import properties
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.tools.explorer.stepping.lessons import all_lessons
+from malachi_model.reference.machine.invariants import ALWAYS, AT_REST
 from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.target.messages import Message
 from malachi_model.spec.clauses import CHAPTERS, clauses
@@ -86,6 +87,7 @@ IDS = {
     "call": [*OPERATIONS, *CALLS],
     "function|call": [name for each in clauses() for name in each.functions],
     "control plane command": [name for each in clauses() for name in each.commands],
+    "invariant of the machine": [each.__name__ for each in (*ALWAYS, *AT_REST)],
     "invariant of the target": TARGET_INVARIANTS,
     "retired invariant": RETIRED_INVARIANTS,
     "message of the target": [each.__name__ for each in get_args(Message)],
