@@ -18,6 +18,7 @@ from malachi_model.spec.replies import (
     NoSuchSegment,
     Ok,
     Refusal,
+    Unexpected,
 )
 from malachi_model.spec.truth import Asked, Closing, Known, Seen, entry_of
 from malachi_model.spec.values import replace
@@ -116,6 +117,11 @@ def an_answer_for_an_expired_segment_only_clears(
             return (asked.reply, after.owed, after.awaited) == (Ok(), left.owed, left.awaited)
         case _:
             return True
+
+
+def a_heal_with_a_garbled_reply_fails(asked: Asked) -> bool:
+    """[HEA-6] A command whose reply cannot be understood does not count as a success. (S24)"""
+    return asked.reply != Ok() if any(isinstance(it, Unexpected) for _, it in asked.heard) else True
 
 
 def _knows_the_end(seen: Seen) -> bool:

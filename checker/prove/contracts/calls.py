@@ -212,6 +212,8 @@ def _own_contract(it: Subject) -> Iterator[Case]:
         yield from _of_seal(it)
     elif event.call == "apply_heal":
         yield case(refreshing.a_heal_sends_every_command, it["asked: Asked"], it["commands"])
+    elif event.call == "apply_heal_reply":
+        yield case(contracts.a_heal_with_a_garbled_reply_fails, it["asked: Asked"])
     elif event.call == "range_awaiting_fence":
         invariant = rolling.a_fence_is_awaited_only_inside_its_window
         yield case(invariant, it["seen"], event.reply == RANGE, args["now"], args["window"])

@@ -25,7 +25,7 @@ from malachi_model.reference.repair_table import REPAIRS, ignoring_original
 from malachi_model.reference.repairs import keep_what_came
 from malachi_model.reference.today_table import CODE_BUGS
 from malachi_model.spec.maps import Map
-from malachi_model.spec.replies import NoReplicas, Refusal
+from malachi_model.spec.replies import NoReplicas, Ok, Refusal
 from malachi_model.spec.vocabulary import Cursor, Page
 from testbed.checkouts import ROOT
 
@@ -87,6 +87,10 @@ MUTANTS = {
     "a_call_that_achieves_nothing_keeps_no_view": (
         "record_seal",
         {"record_seal": lambda *given: keep_what_came(4, *given)},
+    ),
+    "a_heal_with_a_garbled_reply_fails": (
+        "apply_heal_reply of two commands",
+        {"apply_heal_reply": lambda heal, *given: (heal(*given)[0], Ok())},
     ),
     "a_learned_end_stays_learned": (
         "forget_sealed",

@@ -19,6 +19,7 @@ from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.tools.traceability.properties import NAMED
 from malachi_model.spec.premises import is_tempting
 from testbed.checkouts import ROOT, Checkout
+from testbed.pinned_patches import patched
 from tests.support.outputs.schemas import validator
 
 STALE = "the recorded proof is stale: run `make record`"
@@ -118,7 +119,6 @@ def test_a_name_or_defect_that_only_one_proof_has_selects_that_proof():
 
 @pytest.fixture(scope="module")
 def copy(tmp_path_factory):
-    assert recorded_claims("documented"), STALE
     return Checkout(tmp_path_factory.mktemp("contracts"))
 
 
@@ -128,6 +128,7 @@ def edited(copy, function, line):
 
 @pytest.mark.slow
 def test_each_guard_stops_an_edit_that_is_wrong_only_beyond_the_bounds(copy):
+    assert recorded_claims("documented"), STALE
     lines = {
         "forget_fence": "if roll.range_id.topic == 'orders': return front",
         "request_rolls": "segments = [*segments][:100]",
@@ -145,23 +146,45 @@ def test_each_guard_stops_an_edit_that_is_wrong_only_beyond_the_bounds(copy):
         assert words in done.stdout
 
 
+SMALL_CHECK = """
+from malachi_model.checker.commands.core.checking import check_selection
+from malachi_model.checker.commands.core.shared import protocols
+from malachi_model.checker.commands.main import run
+check_selection.SCOPES = [check_selection.scope_named("client-wiping-repaired")]
+protocols.RUNS[protocols.Level.QUICK] = protocols.GUIDED_FACTOR = 1
+run(["check", "--repaired", "--jobs=1", "--format=json"])
+"""
+
+
 @pytest.mark.slow
+@pytest.mark.long_except(every=2)
 @pytest.mark.parametrize(
     ("line", "verdict", "held"),
     [
-        ("front = replace(front)", "proved", ["forget_fence"]),
         ("if roll.start_offset > 10**12: return front", "refuted", []),
+        ("front = replace(front)", "proved", ["forget_fence"]),
     ],
 )
-def test_after_an_edit_only_the_contracts_that_run_it_are_proved(copy, line, verdict, held):
-    program = (
-        "import json; from malachi_model.checker.commands.core.shared.protocols import TODAY;"
-        "print(json.dumps(TODAY.prove_edit(1)._asdict()))"
-    )
+def test_a_check_proves_only_the_contracts_that_run_an_edit(copy, line, verdict, held):
     with edited(copy, "forget_fence", line):
         text = subprocess.check_output(
-            [sys.executable, "-c", program], env=os.environ | copy.variables
+            [sys.executable, "-c", SMALL_CHECK], env=os.environ | copy.variables, cwd=copy.root
         )
 
-    news = json.loads(text)
+    (news,) = (runs["proof"] for runs in json.loads(text)["edit"]["protocols"])
     assert (news["verdict"], news["held"], news["not_tried"]) == (verdict, held, [])
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    "patch", sorted((ROOT / "tests/data/contract_edits").iterdir()), ids=lambda patch: patch.stem
+)
+def test_each_harmful_edit_is_refuted_and_no_refactoring_is(copy, patch):
+    protocol = patch.read_text("utf-8").split()[1]
+
+    with patched(copy, patch):
+        done = copy.run("prove", "--contracts", "--edited", f"--protocol={protocol}", "--jobs=1")
+
+    is_harmful = patch.name.startswith("harmful")
+    assert done.returncode == (Exit.BROKEN if is_harmful else Exit.UNDETERMINED)
+    assert is_harmful or "--assume-uniform" in done.stdout, "only a safeguard may stop it"
