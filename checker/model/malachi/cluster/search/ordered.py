@@ -214,7 +214,7 @@ class OrderedSpace(OpenSpace):
             known = tuple(dict.fromkeys(whole.known + verdict.known))
             if verdict.broken or known != whole.known:
                 end, shown = (self.ended, act.node, act.notes), index + 1
-            whole = Verdict(verdict.broken, whole.met | verdict.met, verdict.suspects, known)
+            whole = Verdict(verdict.broken, whole.met | verdict.met, verdict.bugs, known)
             if verdict.broken:
                 break
         whole.known = tuple(pair for pair in whole.known if pair[0] not in whole.broken)
