@@ -83,6 +83,8 @@ class PastFacts:
 
     refused: set[SegmentId] = field(default_factory=set)
     """The segments whose registration the control plane refused."""
+    removed: set[SegmentId] = field(default_factory=set)
+    """The segments that went with a deleted topic or before it, even if their ids are reused."""
     seconded: set[SegmentId] = field(default_factory=set)
     """The segments that received a second seal."""
     moved: set[SegmentId] = field(default_factory=set)

@@ -31,7 +31,7 @@ from malachi_model.checker.model.malachi.invariants.subjects import commands_in
 from malachi_model.checker.model.malachi.invariants.table import REMOVING
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.store import Log
-from malachi_model.reference.vnodes import View, metadata_of
+from malachi_model.reference.vnodes import View, merged, metadata_of
 from malachi_model.spec import vocabulary
 from malachi_model.spec.commands import CommittedPosition, DeleteTopic, ExtractTopic, InsertTopic
 from malachi_model.spec.ideal import Queue
@@ -104,6 +104,9 @@ class RunState(Queries):
                 for it, _ in commands_in(self.event)
                 if isinstance(it, DeleteTopic | ExtractTopic | InsertTopic)
             )
+            if self.replaced:
+                deleted = {*merged(old).segments} - {*merged(new).segments}
+                history.marks.removed |= history.gone | deleted
             self.relisted = [*self._changed_ranges()]
             for range_id in self.relisted:
                 history.record_segment_changes(range_id, old, new)

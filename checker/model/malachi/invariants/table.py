@@ -79,7 +79,7 @@ from malachi_model.spec.truth import (
     whole,
 )
 from malachi_model.spec.values import replace
-from malachi_model.spec.vocabulary import DONE, HistoryPage, Offset, Page, Range, RangeId
+from malachi_model.spec.vocabulary import DONE, HistoryPage, Offset, Page, Range, RangeId, SegmentId
 from malachi_model.spec.vocabulary import State as Life
 
 # When an invariant is judged
@@ -434,10 +434,18 @@ def _expired_on_page(it: Subject) -> Iterable[Passed]:
         # The flags: no longer stored, with a key of this range, and known to the frontend.
         Passed(sources.index(segment_id.range_id), record, False, True, True)
         for read in (effects_of(it.event, "read") if it.before.marks else ())
-        if (segment_id := read.asked[1]) in it.before.gone and segment_id.range_id in sources
+        if _is_removed(it, segment_id := read.asked[1]) and segment_id.range_id in sources
         for record in getattr(read.answer, "records", ())
         if record in it.event.reply.records
     )
+
+
+def _is_removed(it: Subject, segment_id: SegmentId) -> bool:
+    """Return whether a segment has expired, or is of a range that went with a deleted topic."""
+    state = it.before
+    if state.marks is not None and range_entry(state.plane, segment_id.range_id) is None:
+        return segment_id in state.gone or segment_id in state.marks.removed
+    return segment_id in state.gone
 
 
 def _has_failed_read(it: Subject) -> bool:

@@ -25,6 +25,7 @@ from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.cluster.state import TOPIC
 from malachi_model.checker.model.malachi.guarantees.violations import Violation
 from malachi_model.checker.model.malachi.invariants.bindings import all_invariants
+from malachi_model.checker.model.malachi.random.arguments import is_offered
 from malachi_model.checker.model.malachi.random.footprints import PartialProduces, partial_produces
 from malachi_model.checker.model.malachi.random.player import Player
 from malachi_model.checker.model.malachi.random.rule_invariants import TracedPlayer
@@ -48,16 +49,29 @@ class Replay(NamedTuple):
     """Whether the invariants of the rules are checked too."""
     fixes: frozenset[str] = frozenset()
     """Further repairs and local fixes, which the rules lacked when the script was written."""
+    keeps_to_offers: bool = False
+    """Whether to leave out an act that makes sense only without the fixes.
+
+    For example, a move of an active segment destroys a segment that a fix has let be sealed.
+    """
 
     def play(self) -> Player:
         """Play the whole run, whatever it violates, on the rules that this process has."""
         rules = rules_for_callers(self.script.callers, self.repairs | self.fixes)
         player_type = TracedPlayer if self.is_traced else Player
         player = player_type(self.script, rules, without=all_invariants())
+        unfixed = Player(self.script, rules_for_callers(self.script.callers, self.repairs))
         has_new_ids = "new-range-ids" in self.fixes - self.repairs
         for step in map(parse_step, self.script.steps):
             player.requests.setdefault(step.act, step.line)
-            player.play(_with_new_ids(step, player.control) if has_new_ids else step)
+            own = _with_new_ids(step, player.control) if has_new_ids else step
+            if self.keeps_to_offers:
+                player.used = unfixed.used
+                was_offered = step.line and is_offered(step.line, unfixed.situation())
+                unfixed.play(step)
+                if was_offered and not is_offered(own.line, player.situation()):
+                    continue
+            player.play(own)
         player.finish()
         return player
 
