@@ -104,6 +104,8 @@ class Script:
     """The size of a topic's keyspace in bits."""
     domains: int = 0
     """On how many of the `racks` a segment has to be; 0 for as many as it has replicas."""
+    demands: str = ""
+    """A further invariant that the run of `steps` has to keep, whatever known bug it meets."""
 
     @property
     def is_open(self) -> bool:

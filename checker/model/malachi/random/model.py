@@ -23,8 +23,10 @@ from malachi_model.checker.model.malachi.cluster.search.ordered import (
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.cluster.state import segment_name
 from malachi_model.checker.model.malachi.cluster.steps.stepping import Stepper
+from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
 from malachi_model.checker.model.malachi.invariants.bindings import all_invariants
 from malachi_model.checker.model.malachi.invariants.known_counterexamples import Tolerance
+from malachi_model.checker.model.malachi.random.demands import DemandingVerdictPlayer, demandable
 from malachi_model.checker.model.malachi.random.experiments import causes_in
 from malachi_model.checker.model.malachi.random.player import Player
 from malachi_model.checker.model.malachi.random.rule_invariants import (
@@ -54,6 +56,8 @@ def model_of_run(
     # Every cluster model checks for harm to clients. A run also checks each rule's own invariants.
     in_force = invariants_in_force(rules.repairs)
     of_rules = {name: all_invariants()[name] for name in sorted(in_force)}
+    if script.demands and script.demands not in INVARIANTS:
+        of_rules[script.demands] = demandable()[script.demands]
     bounds = script.in_words(faults=0)  # the search adds no fault to those in the steps
     return cluster_model(name, space, space.steps, bounds, tolerance, of_rules)
 
@@ -66,7 +70,8 @@ def _verdicts_of(
     without: frozenset[str],
 ) -> list[TaskVerdict]:
     """Play a run, and return its verdicts with the excuses that the experiments confirm."""
-    new_player = partial(VerdictPlayer, script, rules, without, tolerance, forbidden)
+    player_type = DemandingVerdictPlayer if script.demands else VerdictPlayer
+    new_player = partial(player_type, script, rules, without, tolerance, forbidden)
     player = new_player().play_script()
     if causes := causes_in(player):
         player = new_player()
