@@ -3,21 +3,31 @@
 D09 is a seeded defect: a seal can raise the frontend's offset counter, but never lowers it.
 """
 
+from datetime import date
 from pathlib import Path
 
 import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch, summarise
-from malachi_model.checker.conform.frontend.runner.known_failures import read_known
+from malachi_model.checker.conform.frontend.runner.known_failures import (
+    KnownFailure,
+    compare_with_known,
+    index_entries,
+    read_known,
+)
 from malachi_model.checker.conform.frontend.runner.suite_run import Bench, run_scenario
+from malachi_model.checker.conform.frontend.scenarios.scenarios import shipped_scenario
 from malachi_model.checker.conform.frontend.scenarios.walks import walk
 from malachi_model.checker.conform.frontend.stand_ins.defective import faulty_broker_named
 from malachi_model.checker.conform.transport.channel import InProcess
 from malachi_model.checker.conform.transport.messages import Limits
+from malachi_model.checker.model.malachi.calls.operations import operation_with
 from malachi_model.checker.support.differences import PathChange
 from malachi_model.checker.support.exits import CommandError, Exit
+from malachi_model.spec.replies import SegmentExists
 from malachi_model.spec.vocabulary import State
+from tests.conform.frontend.test_conform_orders_and_pages import with_call
 from tests.support.adapters.conformance import SERVE
 
 PATIENT = ("--start-ms", "120000", "--turn-ms", "60000", "--no-shrink")
@@ -118,3 +128,33 @@ def test_a_reason_that_is_written_during_a_run_is_kept(tmp_path):
     run([*command, "--write-known", str(path), "--", *edits_at_its_start, *WRONG[1:]])
 
     assert {each.reason for each in read_known(path)} == {"why"}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("adapter", "scenario", "cause"),
+    [
+        (
+            faulty_broker_named("D58").adapter(),
+            "history-pages-begin-at-the-earliest-listed-start",
+            ("RDG-18", "fail/reply read_consume reply", "expected metadata_unavailable, got Page"),
+        ),
+        (
+            with_call(operation_with("produce", lambda _, front, *_rest: (front, SegmentExists()))),
+            "core-a-produce-opens-a-segment",
+            ("PRD-10", "fail/effect produce effect", "expected CommandEffect, got segment_exists"),
+        ),
+    ],
+)
+def test_an_entry_of_a_released_list_matches_a_failure_that_is_now_named_otherwise(
+    adapter, scenario, cause
+):
+    clause, signature, rule = cause
+    entry = KnownFailure(scenario, signature, "", "", date.max, clause, rule, frozenset({scenario}))
+
+    result = run_scenario(
+        Bench(lambda: InProcess(adapter), Limits()), shipped_scenario(scenario), "L3"
+    )
+
+    assert result.mismatch.key != cause
+    assert compare_with_known(result, index_entries([entry]), date.min).is_expected

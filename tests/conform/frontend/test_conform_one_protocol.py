@@ -21,6 +21,7 @@ from malachi_model.checker.conform.frontend.stand_ins.serving import reference_a
 from malachi_model.checker.model.malachi.calls.operations import OPERATIONS, with_rules
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference import today
+from malachi_model.reference.local_fixes import LOCAL_FIXES
 from malachi_model.reference.repair_table import READS
 from malachi_model.spec.replies import Refusal
 from testbed.javascript_port import SCENARIOS
@@ -151,3 +152,17 @@ def test_a_required_repair_takes_no_freedom_from_the_calls_that_it_leaves_alone(
     assert (
         outcome(adapter, replace(walk("mixed", 1), demanded=frozenset({"fetch-topic"}))) == "pass"
     )
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_it", [True, False])
+def test_a_declared_fix_that_may_lie_in_the_callers_is_settled_for_the_whole_run(has_it):
+    fix = LocalFix("expired-range", LOCAL_FIXES["expired-range"], is_demanded=False)
+    calls = {True: with_repairs(OPERATIONS, (), (fix,)), False: OPERATIONS}
+    adapter = reference_adapter(calls[has_it])
+    bench = bench_of(adapter, fixes=(fix,))
+    deleting = [one for one in shipped_scenarios() if "delete_segment" in one.ops]
+
+    assert {run_scenario(bench, one, "L3").outcome for one in deleting} == {"pass"}
+    adapter.operations = calls[not has_it]
+    assert any(bench.play(one, one.steps, "L3").mismatch for one in deleting)

@@ -8,10 +8,19 @@ defmodule Malachi.Broker.Reading do
 
   @doc "[RDG-1..RDG-8] Records of one segment, up to its edge."
   def read(broker, range, offset, max, read) do
-    if max < Choices.least(),
-      do: {:error, :invalid_argument},
-      else: part(broker, range, offset, %{wanted: max, page: max}, read)
+    cond do
+      max < Choices.least() -> {:error, :invalid_argument}
+      end_unknown?(broker, range) -> {:error, :metadata_unavailable}
+      true -> whole(broker, range, offset, max, read)
+    end
   end
+
+  defp whole(broker, range, offset, max, read),
+    do: part(broker, range, offset, %{wanted: max, page: max}, read)
+
+  # REP-8
+  defp end_unknown?(broker, range),
+    do: Repairs.on?("known-ends") and Choices.unrecovered?(broker.unrecovered, range)
 
   # What is still wanted of a page, from one segment.
   defp part(broker, {topic, _} = range, offset, asked, read) do
@@ -158,6 +167,7 @@ defmodule Malachi.Broker.Reading do
 
     cond do
       max < 1 -> {:error, :invalid_argument}
+      end_unknown?(broker, range) -> {:error, :metadata_unavailable}
       not is_map_key(metadata.ranges, range) -> {:error, :no_such_range}
       true -> history(stream(broker, metadata, range, cursor, read), place(cursor), max)
     end
@@ -167,7 +177,7 @@ defmodule Malachi.Broker.Reading do
     do: {:ok, [], :done}
 
   defp history(stream, {source, offset}, max) do
-    case read(stream.broker, Enum.at(stream.sources, source), offset, max, stream.read) do
+    case whole(stream.broker, Enum.at(stream.sources, source), offset, max, stream.read) do
       {:ok, [_ | _] = found} ->
         {:ok, slice(stream, source, found), {source, List.last(found).offset + 1}}
 

@@ -99,6 +99,8 @@ class CallMismatch:
     """The first of these whose own scenarios the frontend fails too; empty if there is none."""
     same_as: CauseKey | None = field(default=None, compare=False)
     """In a walk, the cause with which the frontend fails the first scenario of `bug`."""
+    alias: CauseKey | None = field(default=None, compare=False)
+    """The key in comparison with all experimental fixes, which released lists of failures have."""
     earlier: "CallMismatch | None" = field(default=None, compare=False)
     """What had gone wrong before, in a request or a state that the run's level does not check."""
 

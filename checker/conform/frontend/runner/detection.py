@@ -4,7 +4,7 @@ A frontend need not declare its repairs and fixes, but it cannot change them fro
 example, one fix leaves splits and merges to the next refresh. A frontend that applies its splits
 does not have that fix, so a merge that is missing from its view is a mistake.
 
-Only the probes decide. So no scenario's result depends on which others run, or in which process.
+Only fixed scenarios decide. So no result depends on which others run, or in which process.
 """
 
 from collections.abc import Callable, Sequence
@@ -12,9 +12,16 @@ from dataclasses import replace
 from functools import partial
 
 from malachi_model.checker.conform.frontend.checking.trial_fixes import TrialFix, trial_fixes
-from malachi_model.checker.conform.frontend.checking.variants import Repairs, bring_through
+from malachi_model.checker.conform.frontend.checking.variants import (
+    LocalFix,
+    LocalFixes,
+    Repairs,
+    bring_through,
+    fix_wrappers,
+)
 from malachi_model.checker.conform.frontend.scenarios.probes import ProbeResults, probes
-from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
+from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario, shipped_scenarios
+from malachi_model.checker.model.malachi.calls.calls import CALLS
 from malachi_model.reference import today
 
 Passes = Callable[[Scenario, Repairs], bool]
@@ -65,3 +72,23 @@ def _fixes_that_explain(
         chosen += (best,)
         explained += gains[best]
     return chosen
+
+
+def settle_fix(fix: LocalFix, passes: Callable[[Scenario, LocalFixes], bool]) -> LocalFixes:
+    """Return an optional fix as a demanded one if the frontend has it, and nothing if not.
+
+    Such a fix may have been made in the frontend's callers instead. The first built-in scenario
+    that passes only with it, or only without it, decides. If there is none, it stays optional.
+    """
+    changed = {op for op in CALLS if fix_wrappers(op, [fix])}
+    if "bring" in fix.rules:
+        changed.update(op for op, call in CALLS.items() if "command" in call.effects)
+    if fix.is_demanded or not changed:
+        return (fix,)
+    choices = ((replace(fix, is_demanded=True),), ())
+    for scenario in shipped_scenarios():
+        if scenario.ops & changed:
+            passing = [choice for choice in choices if passes(scenario, choice)]
+            if len(passing) == 1:
+                return passing[0]
+    return (fix,)

@@ -178,9 +178,10 @@ def matching_entry(mismatch: CallMismatch, known: KnownFailures) -> KnownFailure
     """Return the known failure that covers a mismatch, or None.
 
     An entry without `scenarios` also matches if it names the general rule for the wrong field
-    instead of the specific rule.
+    instead of the specific rule. For a wrong request, any entry may.
     """
-    for key in (mismatch.own_key, mismatch.key):
+    general = mismatch.general_key if mismatch.outcome == "fail/effect" else None
+    for key in filter(None, (mismatch.own_key, mismatch.key, mismatch.alias, general)):
         if key in known:
             return known[key]
     older = (known.get(each) for each in (mismatch.general_key, *sorted(mismatch.near)))

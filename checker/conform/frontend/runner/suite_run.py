@@ -28,11 +28,12 @@ from malachi_model.checker.conform.frontend.checking.oracles import OracleAnswer
 from malachi_model.checker.conform.frontend.checking.session import AdapterSession, greet
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, Step
 from malachi_model.checker.conform.frontend.checking.variants import (
+    LocalFix,
     LocalFixes,
     Repairs,
     missing_repair,
 )
-from malachi_model.checker.conform.frontend.runner.detection import with_protocol
+from malachi_model.checker.conform.frontend.runner.detection import settle_fix, with_protocol
 from malachi_model.checker.conform.frontend.runner.first_wrong_call import first_wrong_call
 from malachi_model.checker.conform.frontend.scenarios.defensive import realistic_scenario
 from malachi_model.checker.conform.frontend.scenarios.probes import (
@@ -203,7 +204,24 @@ class Bench:
             found = run_probes(lambda probe: why_unplayable(welcome, probe) or plain(probe), play)
             playable = [probe for probe in fix_probes() if not missing_features(welcome, probe)]
             self.found = with_protocol(found, playable, lambda *given: play(*given) is None)
+            for fix in self.fixes:
+                self._settle(fix, play)
         return self.found
+
+    def _settle(
+        self, fix: LocalFix, play: Callable[[Scenario, Repairs], CallMismatch | None]
+    ) -> None:
+        """Decide for the whole run whether the frontend's calls follow a declared fix."""
+        welcome, index = self.welcome(), self.fixes.index(fix)
+        inner, outer = self.fixes[:index], self.fixes[index + 1 :]
+
+        def passes(scenario: Scenario, choice: LocalFixes) -> bool:
+            if missing_features(welcome, scenario) or needs_missing_hash(welcome, scenario):
+                return False
+            self.fixes = (*inner, *choice, *outer)
+            return play(realistic_scenario(scenario), self.repairs(frozenset())) is None
+
+        self.fixes = (*inner, *settle_fix(fix, passes), *outer)
 
     def cause_of_bug(self, name: str, level: Level) -> CauseKey | None:
         """Return the cause with which the first scenario of a known bug of Malachi fails.
@@ -409,8 +427,9 @@ class Trial:
         first = self._play(self.scenario.steps)
         is_working = first.mismatch is None or first.mismatch.outcome.startswith("fail/")
         if is_working and self.bench.found is None:
+            declared = self.bench.fixes
             found = self.bench.detect_repairs(self.level)
-            if found.repairs or found.trials:
+            if found.repairs or found.trials or self.bench.fixes != declared:
                 return self._play(self.scenario.steps)
         return first
 
@@ -430,6 +449,13 @@ class Trial:
         if probe := next((each for each in probes() if each.scenario.id == self.scenario.id), None):
             repair = REPAIRS[probe.repair] if self.scenario.path is None else repair
         return mismatch if repair is None else replace(mismatch, rule_id=repair.rule_id)
+
+    def _alias_of(self, mismatch: CallMismatch, steps: tuple[Step, ...]) -> CauseKey | None:
+        """Return the key that a mismatch has if each call may choose its fixes and repairs."""
+        repairs = self.bench.repairs(self.scenario.demanded)
+        loose, until = repairs_of(repairs.allowed, repairs.demanded), steps[: mismatch.step + 1]
+        other = self.bench.play(self.scenario, until, self.level, loose).mismatch
+        return None if other is None else other.key
 
     def _with_known_bug(self, mismatch: CallMismatch) -> CallMismatch:
         """Return the mismatch, with the known bug of Malachi that explains it, if there is one."""
@@ -483,8 +509,11 @@ class Trial:
         shrunk, near = self._shrink(self.scenario.steps, mismatch)
         replayed = self._play(shrunk)
         further = tuple(self._further_failures(mismatch))
+        alias = self._alias_of(mismatch, self.scenario.steps)
         mismatch = replace(
-            self._with_repair_spec_rule(replayed.mismatch or mismatch, shrunk), near=near
+            self._with_repair_spec_rule(replayed.mismatch or mismatch, shrunk),
+            near=near,
+            alias=alias,
         )
         mismatch = self._with_first_wrong_call(self._with_known_bug(mismatch), shrunk)
         return replace(
@@ -542,7 +571,9 @@ class Trial:
             replayed = self._play(shrunk).mismatch
             if replayed is None or replayed.signature != mismatch.signature:
                 return
-            yield ShrunkFailure(replace(replayed, near=near), shrunk)
+            yield ShrunkFailure(
+                replace(replayed, near=near, alias=self._alias_of(mismatch, steps)), shrunk
+            )
             steps = without_failing_step(steps, mismatch)
 
     def _retry_at_lower_levels(self, outcome: Outcome) -> Level | None:
