@@ -103,14 +103,18 @@ def record_and_remove(front, roll, end, size, now, tell):
     return keep_view(front, tell(front.view, command)[0], command), reply
 
 
-def test_a_search_sees_that_a_segment_was_sealed_before_the_same_call_deleted_it():
-    name = "expire-remembered-raft"
+@pytest.mark.parametrize(
+    ("name", "invariant"),
+    [
+        ("expire-remembered-raft", "only_sealed_segments_are_removed"),
+        ("roll-raft", "a_seal_that_comes_second_moves_nothing"),
+    ],
+)
+def test_a_search_tells_a_seal_from_a_deletion_in_the_same_call(name, invariant):
     rules = replace(rules_of(name), record_fence=record_and_remove)
-    model = judged_by(
-        build_model(name, settings_named(name), rules), {"only_sealed_segments_are_removed"}
-    )
+    model = judged_by(build_model(name, settings_named(name), rules), {invariant})
 
-    report = search(model, max_states=300)
+    report = search(model, max_states=3_000)
 
     assert report.trace is None
     assert report.laws[0].met

@@ -17,7 +17,7 @@ from malachi_model.checker.model.malachi.invariants.subjects import (
 )
 from malachi_model.reference import vnodes
 from malachi_model.reference.vnodes import View
-from malachi_model.spec.commands import Command, RegisterSegment
+from malachi_model.spec.commands import Command, RegisterSegment, SealSegment
 from malachi_model.spec.vocabulary import Millis, RangeId, TopicName
 
 
@@ -41,17 +41,29 @@ def items_by_command(
     commands = [command for _, event in step.events for command, _ in commands_in(event)]
     if not commands[1:] or all(map(holds, step[select])):
         return step[select]
-    return [item for change in _changes_in(step, commands) for item in select(change)]
+    planes = _planes_from(step.before.plane, commands, step.after.plane)
+    if planes is None:
+        return step[select]
+    states = (_Between(plane, step.after) for plane in planes)
+    return [item for old, new in pairwise(states) for item in select(StepEvents((), old, new))]
 
 
-def _changes_in(step: StepEvents, commands: Sequence[Command]) -> Sequence[StepEvents]:
-    planes, end = [step.before.plane], step.after.plane
+def plane_after_the_seal(subject: Subject) -> View:
+    """Return the control plane after a call's seal, without the commands that follow it."""
+    commands = [command for command, _ in commands_in(subject.event)]
+    end = subject.after.plane
+    if not commands[1:] or not isinstance(commands[0], SealSegment):
+        return end
+    planes = _planes_from(subject.before.plane, commands, end)
+    return end if planes is None else planes[1]
+
+
+def _planes_from(start: View, commands: Sequence[Command], end: View) -> list[View] | None:
+    """Return `start` and the control plane after each command; None if the last is not `end`."""
+    planes = [start]
     for command in commands:
         planes.append(vnodes.command(planes[-1], command, _time_of(command, end))[0])
-    if planes[-1] != end:
-        return [step]
-    states = (_Between(plane, step.after) for plane in planes)
-    return [StepEvents((), before, after) for before, after in pairwise(states)]
+    return planes if planes[-1] == end else None
 
 
 def _time_of(command: Command, later: View) -> Millis | None:

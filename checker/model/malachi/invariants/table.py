@@ -36,6 +36,7 @@ from malachi_model.checker.model.malachi.invariants.queries import (
     Queries,
     as_cursor,
 )
+from malachi_model.checker.model.malachi.invariants.single_commands import plane_after_the_seal
 from malachi_model.checker.model.malachi.invariants.subjects import (
     UNANSWERED,
     Subject,
@@ -514,6 +515,9 @@ VALUES: Mapping[str, ArgumentSource] = {
     "listing": of_range(lambda it: listing_in(it.after.plane, it.range_id), "control"),
     "before: Listing": of_range(lambda it: listing_in(it.before.plane, it.range_id), "control"),
     "after: Listing": of_range(lambda it: listing_in(it.after.plane, it.range_id), "control"),
+    "after the seal": of_range(
+        lambda it: listing_in(plane_after_the_seal(it), it.range_id), "control"
+    ),
     "recorded: Listing": of_range(lambda it: it["before: Listing"], "control"),
     "recorded: Listing | None": of_range(
         lambda it: it["listing"] if effects_of(it.event, "command") else None
@@ -721,6 +725,7 @@ FIRST_PAGES = Overrides(
 HISTORIES = Each(subjects.ask_for_histories, ("reader",), ("pages", "stretch"))
 
 EXCEPTIONS: Mapping[str, Overrides] = {
+    "a_seal_that_comes_second_moves_nothing": Overrides({"after: Listing": "after the seal"}),
     "a_fence_is_awaited_only_inside_its_window": Overrides(
         trigger=on("awaiting_fence", when=_matches_pending_fence),
         asks=Each(subjects.ask_is_awaiting_fence, ("frontends",)),
