@@ -12,7 +12,8 @@ from random import Random
 
 from bench.arguments import new_parser
 from bench.generators.porting.failed_reads import failed_reads
-from bench.generators.porting.names import names, racks
+from bench.generators.porting.names import names, policies, racks
+from bench.generators.porting.refusals import refusals
 from bench.generators.porting.rolls import rolls
 from bench.generators.porting.sizes import lineage, ranges, segments, topics
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
@@ -28,6 +29,8 @@ FAMILIES = {
     names: "topics, groups and policies with like names",
     racks: "placement with awkward names of brokers and racks",
     failed_reads: "a store's read fails at each place within a page",
+    policies: "each kind of policy, with each setting of the frontend that it may override",
+    refusals: "a replay of each command that the view has to refuse",
     ranges: "many ranges in a large keyspace",
     segments: "many segments, or many records",
     lineage: "a range with many ancestors",

@@ -1,6 +1,7 @@
 """Walks that bring awkward names to the calls that sort, group or match them."""
 
 from collections.abc import Iterator, Sequence
+from itertools import product
 from random import Random
 
 from bench.generators.porting import values
@@ -143,8 +144,8 @@ def _joined_names(tour: Tour) -> Tour:
 def racks(chance: Random) -> Iterator[Tour]:
     """Placement on many brokers, with awkward names of brokers, racks and attributes."""
     for attribute, other in chance.sample(values.NAME_TWINS, len(values.NAME_TWINS)):
-        policies = Map({PolicyName(name): TopicPolicy(name) for name in (attribute, other)})
-        tour = Tour(chance, new_backend("raft", policies=policies))
+        defined = Map({PolicyName(name): TopicPolicy(name) for name in (attribute, other)})
+        tour = Tour(chance, new_backend("raft", policies=defined))
         _place(tour, attribute, other)
         yield tour
 
@@ -180,3 +181,31 @@ def _place(tour: Tour, attribute: str, other: str) -> None:
     tour.produce(ranges[3], op="produce_plan")
     tour.call("domain_violations")
     tour.call("domain_violations_over", view=ViewOf())
+
+
+def policies(chance: Random) -> Iterator[Tour]:
+    """Place on racks and zones so uneven that each way to spread gives another order."""
+    defined = Map(
+        {PolicyName("plain"): TopicPolicy(None), PolicyName("zones"): TopicPolicy("zone")}
+    )
+    for spread_by in (None, "rack"):
+        tour = Tour(chance, new_backend("raft", policies=defined))
+        brokers = tour.draw_brokers(12)
+        labels = zip(brokers, "aaaaaaaaabcd", "wxyzzzzzzzzz", strict=True)
+        attributes = Map({it: Map({"rack": rack, "zone": zone}) for it, rack, zone in labels})
+        cases = [*product((None, "plain", "zones", "undefined"), ("produce", "produce_plan"))]
+        roots = [tour.create(topic) for topic in values.draw_topics(chance, len(cases))]
+        tour.open(
+            brokers=brokers,
+            replication_factor=5,
+            spread_by=spread_by,
+            broker_attributes=attributes,
+            min_domains=4,
+            placement_policy="hard",
+        )
+        for root, (policy, op) in zip(roots, cases, strict=True):
+            tour.call("bind_topic_policy", topic=root.topic, policy=policy)
+            tour.produce(root, op=op)
+        tour.call("domain_violations")
+        tour.call("metadata")
+        yield tour

@@ -7,7 +7,7 @@ import pytest
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.frontend.runner.hashes import PLACEMENT, POSITION, RING
 from malachi_model.checker.support.exits import Exit
-from testbed.javascript_port import PORT, SCENARIOS, port_command
+from testbed.javascript_port import BLIND_TRIAL, PORT, SCENARIOS, patched_port_command, port_command
 from tests.support.adapters.javascript_port import conform_port, needs_node
 
 pytestmark = [needs_node, pytest.mark.slow]
@@ -50,6 +50,18 @@ def test_a_porters_mistake_fails_a_walk_of_the_default_run(mistake):
     walks = f"walk-selected-{CAUGHT_BY[mistake]}"
 
     assert conform_port("--only", walks, changes=[mistake]) == Exit.BROKEN
+
+
+@pytest.mark.parametrize(
+    ("mistake", "walk"),
+    [("merge-neighbours", "refusals-1"), ("policy-null-fallback", "policies-2")],
+)
+def test_a_mistake_that_the_blind_trial_missed_fails(mistake, walk, tmp_path):
+    port = patched_port_command(BLIND_TRIAL / f"mistake-{mistake}.diff", tmp_path)
+
+    code = run(["conform", "run", "--no-shrink", f"--only=walk-selected-{walk}", "--", *port])
+
+    assert code == Exit.BROKEN
 
 
 @pytest.mark.long_except("H2")
