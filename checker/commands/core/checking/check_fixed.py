@@ -137,7 +137,7 @@ class FixedCheck:
         They would fail everybody who follows that order, so the verdict only mentions them.
         """
         results = recorded().results
-        finished = (results[changes] for changes in results if changes <= self.fixed.changes)
+        finished = (results[changes] for changes in results if changes <= self.fixed.covered)
         return {run for result in finished for run in result.harms.values()}
 
     def run(self, workers: int) -> None:

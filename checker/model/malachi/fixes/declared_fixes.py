@@ -36,7 +36,7 @@ from malachi_model.checker.versions.evidence import note
 from malachi_model.checker.versions.loading import Source
 from malachi_model.reference.local_fixes import LOCAL_FIXES
 from malachi_model.reference.repair_table import REPAIRS
-from malachi_model.reference.today_table import CODE_BUGS
+from malachi_model.reference.today_table import CODE_BUGS, REPLACED_BY
 
 RULE_NAMES = COMPOSITE.union(
     rule.name for rule in fields(Rules) if callable(rule.default) or rule.default is None
@@ -79,6 +79,12 @@ class DeclaredFixes:
         return ours.difference(fix.bug.name for fix in self.own)
 
     @property
+    def covered(self) -> frozenset[str]:
+        """Our changes, and the local fixes of the code that one of them has replaced."""
+        changes = self.changes
+        return changes.union(bug for bug in CODE_BUGS if changes & {*REPLACED_BY.get(bug, ())})
+
+    @property
     def repairs(self) -> tuple[str, ...]:
         """The repairs among our changes."""
         return tuple(name for name in REPAIRS if name in self.changes)
@@ -87,7 +93,7 @@ class DeclaredFixes:
     def bugs(self) -> tuple[str, ...]:
         """The named bugs, and then the others that the same changes close."""
         named = (fix.bug.name for fix in self.entries)
-        return tuple(dict.fromkeys((*named, *bugs_closed_by(self.changes))))
+        return tuple(dict.fromkeys((*named, *bugs_closed_by(self.covered))))
 
     @property
     def title(self) -> str:
@@ -110,7 +116,7 @@ class DeclaredFixes:
             f" release it together with {listed(missing)}."
             for step in FIX_ORDER
             if self.changes.intersection(step.changes)
-            and (missing := [name for name in step.changes if name not in self.changes])
+            and (missing := [name for name in step.changes if name not in self.covered])
         ]
 
     def without_file(self, file: Path | None) -> "DeclaredFixes":
