@@ -9,9 +9,13 @@ from typing import Literal
 from malachi_model.checker.support.checkouts import GENERATED
 
 PATH = GENERATED / "guarantees.json"
-Verdict = Literal[
-    "proved", "searched", "sampled", "violated", "undecided", "no result", "not applicable"
-]
+Verdict = Literal["proved", "searched", "sampled", "violated", "not applicable", "no result"]
+WHILE_A_FAULT_LASTS = {
+    "clients_are_served_while_a_fault_lasts": (
+        "Clients are served even while one broker of three stays down or cut off."
+    )
+}
+"""The one row that is neither an invariant nor a property: liveness without its conditions."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,24 +24,27 @@ class Cell:
 
     verdict: Verdict
     limit: str = ""
-    """Words that narrow the verdict, such as `in part`."""
+    """Words that narrow the verdict, such as `if no disk is lost`."""
     bugs: Sequence[str] = field(default_factory=list)
     """The known bugs that violate it in a recorded run, the worst first."""
     suspects: Sequence[str] = field(default_factory=list)
     """The other known bugs that may violate it."""
     command: str = ""
     """The arguments of `malachi-model` that repeat a result behind the verdict."""
+    reason: str = ""
+    """Why it is not applicable, or has no result."""
+    evidence: Sequence[str] = field(default_factory=list)
+    """For each invariant behind a search or a sample, how often it applied."""
 
     def text(self, most_bugs: int | None = None) -> str:
         """Return the verdict in words, with all its bugs or with the first few."""
-        bugs = self.bugs or self.suspects
-        names = ", ".join(bugs[:most_bugs])
-        if most_bugs is not None and len(bugs) > most_bugs:
-            names += f" and {len(bugs) - most_bugs} more"
+        names = ", ".join(self.bugs[:most_bugs])
+        if most_bugs is not None and len(self.bugs) > most_bugs:
+            names += f" and {len(self.bugs) - most_bugs} more"
         if self.bugs:
             return f"violated by {names}"
-        if self.suspects:
-            return f"undecided because of {names}"
+        if self.reason:
+            return f"{self.verdict}: {self.reason}"
         return f"{self.verdict} {self.limit}".strip()
 
 
@@ -57,8 +64,8 @@ def recorded_table() -> Table:
 def verdict_facts(name: str) -> Iterator[tuple[str, str]]:
     """Yield each protocol with the lines of its verdict; nothing if the table has no such row."""
     for protocol, cell in recorded_table().get(name, {}).items():
-        lines = [cell.text()]
-        if cell.bugs and cell.suspects:
+        lines = [cell.text(), *cell.evidence]
+        if cell.suspects:
             lines.append(f"perhaps also by {', '.join(cell.suspects)}")
         if cell.command:
             lines.append(f"see: malachi-model {cell.command}")

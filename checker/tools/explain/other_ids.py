@@ -31,6 +31,7 @@ from malachi_model.checker.model.malachi.counterexamples.assumptions import ASSU
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.defects.defects import defect_named
 from malachi_model.checker.model.malachi.machine import transitions
+from malachi_model.checker.model.malachi.random.whole_runs import OF_WHOLE_RUNS
 from malachi_model.checker.model.malachi.scopes.naming import scope_entries
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES, scope_named
 from malachi_model.checker.model.target.defects.catalogue import TARGET_DEFECTS, target_defect_named
@@ -44,7 +45,7 @@ from malachi_model.checker.observe.logs.formats.log_format import KIND_OF
 from malachi_model.checker.observe.logs.results.log_report import INVARIANTS
 from malachi_model.checker.report.lookup import glossary
 from malachi_model.checker.report.lookup.citations import CITED, ID, first_paragraph, implementers
-from malachi_model.checker.report.lookup.guarantees import verdict_facts
+from malachi_model.checker.report.lookup.guarantees import WHILE_A_FAULT_LASTS, verdict_facts
 from malachi_model.checker.report.lookup.manual_search import search_manual, subject_of
 from malachi_model.checker.report.lookup.spec_lookup import PAGES, find, properties
 from malachi_model.checker.report.malachi.bugs.bug_overview import (
@@ -68,6 +69,7 @@ from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.target.messages import Message
 from malachi_model.spec.clauses import TARGET, Clause, clauses, page, sentence_of
 from malachi_model.spec.freedoms import FREEDOMS
+from malachi_model.spec.premises import in_words
 
 Facts = Iterator[tuple[str, str]]
 """The (label, text) pairs that describe an id. A pair with an empty text is not shown."""
@@ -192,6 +194,18 @@ def describe_property(name: str) -> Facts:
     checks = checks_by_property().get(name, {}).values()
     yield "invariants", ", ".join(invariant for names in checks for invariant in names)
     yield "more", f"malachi-model spec {name}"
+
+
+def describe_guarantee(name: str) -> Facts:
+    """Describe a row of the table of guarantees that has no invariant of its own."""
+    yield "guarantee", WHILE_A_FAULT_LASTS[name]
+    yield from verdict_facts(name)
+
+
+def describe_run_invariant(name: str) -> Facts:
+    """Describe an invariant about a whole run."""
+    yield "invariant", f"{in_words(name)} {OF_WHOLE_RUNS[name].__doc__}"
+    yield "checked by", f"a single run with the setting demands={name}"
 
 
 def describe_chapter(name: str) -> Facts:
@@ -522,6 +536,8 @@ OTHERS = (
     Catalogue("check of event logs", INVARIANTS.keys, describe_log_check),
     Catalogue("event", lambda: (each for each in KIND_OF if each not in CALLS), describe_event),
     Catalogue("anomaly in a client history", MEANINGS.keys, describe_anomaly),
+    Catalogue("guarantee", WHILE_A_FAULT_LASTS.keys, describe_guarantee),
+    Catalogue("invariant of whole runs", OF_WHOLE_RUNS.keys, describe_run_invariant),
     Catalogue("invariant of the machine", transitions.INVARIANTS.keys, describe_machine_invariant),
     Catalogue("invariant of the target", TARGET_INVARIANTS.keys, describe_target_invariant),
     Catalogue("retired invariant", RETIRED_INVARIANTS.keys, describe_retired_invariant),

@@ -21,6 +21,7 @@ from malachi_model.checker.model.malachi.counterexamples.assumptions import ASSU
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS
 from malachi_model.checker.model.malachi.guarantees.excuses import EXCUSES
+from malachi_model.checker.model.malachi.random.whole_runs import OF_WHOLE_RUNS
 from malachi_model.checker.model.scopes.defect_harms import HARMS
 from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.model.target.invariants.retired_invariants import RETIRED_INVARIANTS
@@ -34,6 +35,7 @@ from malachi_model.checker.observe.logs.results.log_report import INVARIANTS
 from malachi_model.checker.prove.documented.obligations import invariant_names
 from malachi_model.checker.prove.repaired.proof import PARTS
 from malachi_model.checker.report.lookup.citations import spec_invariant_names
+from malachi_model.checker.report.lookup.guarantees import WHILE_A_FAULT_LASTS
 from malachi_model.checker.report.lookup.spec_lookup import properties
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.tools.explorer.stepping.lessons import all_lessons
@@ -88,6 +90,8 @@ IDS = {
     "function|call": [name for each in clauses() for name in each.functions],
     "control plane command": [name for each in clauses() for name in each.commands],
     "invariant of the machine": [each.__name__ for each in (*ALWAYS, *AT_REST)],
+    "guarantee": WHILE_A_FAULT_LASTS,
+    "invariant of whole runs": OF_WHOLE_RUNS,
     "invariant of the target": TARGET_INVARIANTS,
     "retired invariant": RETIRED_INVARIANTS,
     "message of the target": [each.__name__ for each in get_args(Message)],

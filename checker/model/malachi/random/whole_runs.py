@@ -65,7 +65,7 @@ class Run:
 
 
 def a_segment_begins_at_the_last_sealed_end(run: Run) -> Results:
-    """[RNG-16] That holds even if the last sealed segment has expired. (S1)"""
+    """[RNG-16] A range keeps its end even if the last sealed segment has expired. (S1)"""
     for _, after, _ in run.events:
         metadata = merged(after.plane)
         for deleted in run.sealed_ends.keys() - metadata.ranges.keys():
@@ -98,11 +98,9 @@ def a_view_takes_the_recorded_length(run: Run) -> Results:
     """[ROL-8] After a seal that came second, the sender's view shows no other length. (S6)"""
     for call in run.calls("record_fence", "record_seal", "apply_heal", "apply_heal_reply"):
         for command, reply in commands_in(call):
-            if isinstance(command, SealSegment):
+            if isinstance(command, SealSegment) and isinstance(reply, AlreadySealed):
                 seen = segment_entry(call.after.view, command.segment_id)
-                match reply:
-                    case AlreadySealed(length):
-                        yield seen is None or seen.length in {None, length}
+                yield seen is None or seen.length in {None, reply.existing}
 
 
 def no_page_stops_at_a_gap(run: Run) -> Results:
@@ -169,14 +167,14 @@ def every_pending_roll_ends(run: Run) -> Results:
 
 
 def a_roll_ends_although_its_fence_was_lost(run: Run) -> Results:
-    """[ROL-38] That holds for a roll whose fence was sent in vain to a live primary. (P7)"""
+    """[ROL-38] The final check ends a roll whose fence went to a live primary in vain. (P7)"""
     for name, roll, is_up in run.rolls:
         if is_up and roll.fence_sent_at is not None:
             yield from _has_ended(run, name, roll)
 
 
 def a_roll_ends_although_its_primary_is_down(run: Run) -> Results:
-    """[RFR-15] That holds for a roll whose primary has not come back. (P10)"""
+    """[RFR-15] A range's next segment ends a roll whose primary has not come back. (P10)"""
     for name, roll, is_up in run.rolls:
         if not (is_up or run.player.is_up(roll.primary)):
             yield from _has_ended(run, name, roll)
