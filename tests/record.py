@@ -16,6 +16,7 @@ from typing import NamedTuple
 from malachi_model.checker.commands import manual
 from malachi_model.checker.library import api_page
 from malachi_model.checker.model.common.scope_levels import Level
+from malachi_model.checker.model.common.scopes_file import read_entries_of
 from malachi_model.checker.model.malachi.counterexamples.assumptions import ASSUMPTIONS
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
@@ -163,9 +164,16 @@ def run_command(*arguments: str) -> None:
         raise RefusedError(f"`{shown}` failed")
 
 
+def recordable_scopes() -> list:
+    """Return the scopes outside the default check whose sizes `scopes.toml` keeps."""
+    entries = read_entries_of("")
+    listed = [each for each in ALL_SCOPES if each.name in entries]
+    return [each for each in listed if each.size and each.level is not Level.QUICK]
+
+
 def record_sizes(limit: int | None) -> int:
     """Record the counted scopes and the small searches; return how many larger ones are left."""
-    others = [each for each in ALL_SCOPES if each.size and each.level is not Level.QUICK]
+    others = recordable_scopes()
     small = [
         each.name
         for each in others

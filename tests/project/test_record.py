@@ -104,3 +104,11 @@ def test_a_command_that_fails_is_a_refusal():
 )
 def test_a_field_is_read_by_an_attribute_a_string_or_a_pattern(source, is_read):
     assert ("shown" in names_read(source)) is is_read
+
+
+def test_no_scope_is_recorded_whose_size_is_kept_elsewhere():
+    """`check --record` refuses such a scope, and nothing at all would be recorded."""
+    names = {scope.name for scope in record.recordable_scopes()}
+
+    assert "fencecore-2-1-1" not in names
+    assert {"recovery", "target-failover", "machine-counter-off-edge-repaired"} <= names
