@@ -156,7 +156,8 @@ def findings(
     a counterexample, such as F6, the command shows its steps and the rules that allow each step.
 
     The plain list needs no search. With NAME, --all, --out or --format json, the command searches
-    for the counterexamples again, and fails if a result differs from the recorded one.
+    for the counterexamples again, which takes about 10 seconds on two cores. It fails if a result
+    differs from the recorded one.
     """
     modes = {"--exunit": tests is not None, "--plan": is_plan, "--issue": is_issue}
     forbid_mixing(modes, has_others=any((is_account, are_closed, is_whole, folder)))
