@@ -246,5 +246,5 @@ def test_the_chapters_are_read_once() -> None:
 def test_the_first_page_leads_to_every_chapter() -> None:
     links = re.findall(r"\]\((\w+)\.md\)", page("index"))
 
-    assert [link for link in links if link != "properties"] == list(CHAPTERS)
+    assert [link for link in links if link not in {"machine", "properties"}] == list(CHAPTERS)
     assert "properties" in links
