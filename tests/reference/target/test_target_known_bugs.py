@@ -1,4 +1,4 @@
-"""The situation of each known bug of the documented protocol, played on the target protocol.
+"""The situation of each design flaw, and of some bugs of the code, played on the target.
 
 The stage judges every step. After each situation, the test demands liveness too.
 
@@ -22,6 +22,7 @@ from malachi_model.reference.target.messages import (
     Unavailable,
 )
 from malachi_model.reference.target.values import Policy
+from malachi_model.reference.today_table import CODE_BUGS
 from malachi_model.spec.commands import BindTopicPolicy, CreateTopic, DeleteTopic, SplitRange
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import NoSuchRange, Ok
@@ -44,7 +45,7 @@ def situation(**settings):
 
 
 def test_every_known_bug_has_a_situation():
-    assert set(SITUATIONS) == {bug.name for bug in open_bugs(frozenset())}
+    assert SITUATIONS.keys() - CODE_BUGS.keys() == {bug.name for bug in open_bugs(frozenset())}
 
 
 @situation(brokers=5)
@@ -308,6 +309,43 @@ def low_horizon(stage):
     stage.do(Restart("f1"))
     stage.do(Restart(stage.brokers()[0]))
     assert stage.values("f1") == ["a", "b"]
+
+
+@situation()
+def refusal_horizon(stage):
+    """A fenced primary refuses a batch. Nobody reads its last record, which a failover drops."""
+    stage.produce("a")
+    primary, *followers = stage.brokers()
+    cut_off = either(kind("Fenced"), *(kind(None, to=follower) for follower in followers))
+    stage.begin(batch("lost"), "f2", lose=cut_off)
+    stage.begin(Roll(ROOT), "f2", lose=cut_off)
+    stage.begin(batch("refused"), "f1", lose=cut_off)
+    assert stage.network.store_of(primary).copies[stage.segment().id].span.end == 2
+    read = stage.begin(Consume(ROOT, START, 9), "f1", lose=cut_off)
+    assert stage.result(read) is None
+    stage.do(Stop(primary))
+    stage.coordinate()
+    assert stage.segment(0).seal.end == 1
+    for _ in range(3):
+        stage.tick("f1")
+    assert [each.value for each in stage.result(read).records] == [b"a"]
+
+
+@situation()
+def horizon_wait(stage):
+    """A node restarts without its followers, and another one seals. The first still serves."""
+    stage.produce("a")
+    primary, *followers = stage.brokers()
+    for follower in followers:
+        stage.do(Stop(follower))
+    stage.do(Restart(primary))
+    stage.do(Restart("f1"))
+    stage.begin(Consume(ROOT, START, 9), "f1")
+    for follower in followers:
+        stage.do(Restart(follower))
+    stage.roll("f2")
+    assert stage.segment(0).seal.end == 1
+    assert stage.values("f1") == ["a"]
 
 
 @situation()
