@@ -1,6 +1,7 @@
 """The benchmark that plays random runs at each step of the repair plan."""
 
 from bench.cross_checks import plan_steps
+from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.parallel.campaign import ClusterSampler
 
 
@@ -11,7 +12,13 @@ def test_the_benchmark_goes_on_after_a_failure_and_names_its_seed(monkeypatch, c
     too.
     """
     verdicts = iter([set(), {"an invariant"}, set()])
-    monkeypatch.setattr(ClusterSampler, "_unexplained", lambda *_: next(verdicts))
+
+    def play(sampler, seed):
+        player = sampler.new_player(seed, Script())
+        player.broken = next(verdicts)
+        return player
+
+    monkeypatch.setattr(ClusterSampler, "play", play)
 
     assert plan_steps.count_failures(1, range(1, 4), has_adopted=False) == 1
     assert next(verdicts, None) is None
