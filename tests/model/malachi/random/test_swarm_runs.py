@@ -15,6 +15,7 @@ from malachi_model.checker.model.malachi import cluster
 from malachi_model.checker.model.malachi.cluster.registry import ACTS
 from malachi_model.checker.model.malachi.cluster.search.ordered import parse_step
 from malachi_model.checker.model.malachi.cluster.settings import UNRELIABLE, Script
+from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
 from malachi_model.checker.model.malachi.random.dice import Dice
 from malachi_model.checker.model.malachi.random.player import Player
 from malachi_model.checker.model.malachi.random.shrinking import script_of
@@ -130,7 +131,8 @@ def test_a_saved_swarm_run_plays_again_and_a_search_agrees(protocol, seed):
     player = protocol.sampler().play(seed)
     name = name_of_run(script_of(player), protocol.repairs)
 
-    again = Player(settings_named(name).script, player.rules).play_script()
+    again = Player(settings_named(name).script, player.rules, (), player.tolerance).play_script()
+    is_harmed = any(violation.invariant in INVARIANTS for violation in player.violations)
 
     assert (again.variables, again.unmet) == (player.variables, {})
-    assert bool(search(model_named(name)).trace) == bool(player.broken)
+    assert bool(search(model_named(name)).trace) == (is_harmed or bool(player.broken))
