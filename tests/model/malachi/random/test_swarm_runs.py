@@ -42,6 +42,7 @@ NOT_DRAWN = {
     *("first", "together", "last", "acts", "anytime", "steps"),  # a run's own steps replace them
     "unreliable",  # the faults are kinds
     "callers",  # the protocol decides it
+    "demands",  # it chooses what is checked
     "messages",  # `apart` also has the orders of `joined`
 }
 
