@@ -1,5 +1,6 @@
 """Validates the invariants, repairs and seeded defects that `prove` is given by name."""
 
+import re
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -91,11 +92,12 @@ def not_proved_message(name: str) -> str:
         return (
             f"{name} belongs to the proof of contracts: run `malachi-model prove {name}` by itself"
         )
-    invariant = known_invariants().get(name)
-    if invariant is None:
-        return unknown("invariant", name, known_invariants(), "malachi-model prove --list")
-    where = f"in {', '.join(invariant.scopes)}" if invariant.scopes else "in counterexamples"
-    return f"{name} is not proved: only the search checks it, {where}"
+    if re.fullmatch(r"[SP]\d+", name.upper()):
+        return unknown("property", name, (), "malachi-model spec --properties")
+    if name not in known_invariants():
+        names = sorted({*known_invariants(), *invariant_names(), *CLAIMS["documented"].invariants})
+        return unknown("invariant", name, names, "malachi-model prove --list")
+    return f"{name} is not proved, only searched: `malachi-model explain {name}` says where"
 
 
 def exact_defect_name(defect: str) -> str:

@@ -236,14 +236,6 @@ def _checklist(
         subject += " and the theorem on reading"
     if any(name in claims.conditional for name in chosen.names):
         subject += ", under premises that Malachi does not keep"
-    next_step = THEOREMS
-    if outcome.refuted:
-        next_step = "These inputs may be unreachable. To look for a run: malachi-model check"
-    elif len(outcome.results) > len(proof.results):
-        next_step = (
-            "If the edit treats all inputs like those of the proof, say so:"
-            f" {proof.command} --edited --record --assume-uniform"
-        )
     recorded = [Passed("what no edit touches", kept, "recorded obligation")] if kept else []
     return Checklist(
         protocol=f"{with_defect(title, proof.defect)}, mode raft",
@@ -251,8 +243,25 @@ def _checklist(
         items=[*obligation_items(outcome), *recorded, *edits_of_other_protocols(is_target=False)],
         limits=f"The proof covers {counted(invariants, 'invariant')} of single steps, for all"
         " integers but short lists. It does not show that records are kept.",
-        next_step=next_step,
+        next_step=_next_step(proof, outcome, chosen),
     )
+
+
+def _next_step(proof: ContractProof, outcome: ProofOutcome, chosen: ContractOptions) -> str:
+    if outcome.refuted and proof.defect:
+        return f"To see a run with this defect: malachi-model explain {proof.defect}"
+    if outcome.refuted and chosen.is_variant:
+        return "To see what each repair is for: malachi-model spec repairs"
+    if outcome.refuted:
+        return "These inputs may be unreachable. To look for a run: malachi-model check"
+    if len(outcome.results) > len(proof.results):
+        return (
+            "If the edit treats all inputs like those of the proof, say so:"
+            f" {proof.command} --edited --record --assume-uniform"
+        )
+    if outcome.unknown:
+        return "Run the command again. If the time was used up, raise --timeout."
+    return THEOREMS
 
 
 def _print_proved(claims: Claims, chosen: ContractOptions) -> None:

@@ -34,14 +34,15 @@ def lines_of(values: Mapping[str, object]) -> list[str]:
 
 
 def story_of(event: Event, answers: object) -> tuple[dict[str, object], dict[str, object]]:
-    """Return a call's frontend and arguments, and then its answers, changes and reply."""
+    """Return a call's frontend and arguments, and then its answers, frontend and reply."""
     before, after = (_fields_of(front) for front in (event.before, event.after))
     args = {f"argument {name}": value for name, value in event.args.items()}
     if event.call == "refresh":
         args = {"segments read": projection.listing_in(event.args["read"].view, RANGE)}
-    changed = {name: value for name, value in after.items() if value != before[name]}
+    # What has stayed is shown too, since that may be the violation.
+    left = {name: value for name, value in after.items() if value or before[name]}
     inputs = {name: value for name, value in before.items() if value}
-    return inputs | args, {"answers": answers, **changed, "reply": event.reply}
+    return inputs | args, {"answers": answers, **left, "reply": event.reply}
 
 
 def _fields_of(front: Frontend) -> dict[str, object]:

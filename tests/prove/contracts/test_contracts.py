@@ -94,6 +94,8 @@ def test_only_a_finished_proof_names_a_property(arguments, code, proved, capsys)
     [
         "S3",
         "S7",
+        "S99",
+        "a_full_head_owes_a_rol",
         "reading",
         "S22 --protocol today",
         "S12 --record",
