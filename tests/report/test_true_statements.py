@@ -151,3 +151,9 @@ def test_a_pass_names_the_known_bug_that_has_violated_the_invariant_of_a_rule(ch
 
     assert re.search(r"known violation by [a-z-]+ \[\S+\] an_unknown_end_is_admitted", said)
     assert "no invariant was violated" not in said
+
+
+def test_a_flaw_that_is_not_among_malachis_bugs_gets_a_command_of_its_own(check):
+    said = check("open-single:acts=1", code=Exit.OK)
+
+    assert "malachi-model findings unanswered-removal" in said

@@ -133,16 +133,19 @@ def _target_lines(searched: Searched) -> Iterator[str]:
 def next_command_lines(searched: Searched, expected: "ResultsByKind | None") -> Iterator[str]:
     """Yield the commands that say more about the bugs, if one occurred."""
     violations = known_violations(searched, expected)
-    if not (protocol_bugs := bugs_causing(losses(violations)) or bugs_causing(violations)):
+    if not violations:
         return
     from malachi_model.checker.model.malachi.bugs.bugs import BUGS  # noqa: PLC0415 - slow to import
 
-    names, variants = {name for _, name in violations}, protocol_bugs[0].variants
-    example = next((each for each in variants if each in names), next(iter(variants)))
     heading = f"The {len(BUGS)} known bugs of Malachi:"
     outside = ", ".join(bug.name for bug in BUGS.values() if bug.no_run)
     yield f"{heading:<32}malachi-model findings  # the model lacks {outside}"
-    yield f"A counterexample for one bug:   malachi-model explain {example}"
+    if flaws := [it.name for it in bugs_causing(known_violations(searched)) if it.name not in BUGS]:
+        yield f"Flaws of its design alone:      malachi-model findings {' '.join(flaws)}"
+    if protocol_bugs := bugs_causing(losses(violations)) or bugs_causing(violations):
+        names, variants = {name for _, name in violations}, protocol_bugs[0].variants
+        example = next((each for each in variants if each in names), next(iter(variants)))
+        yield f"A counterexample for one bug:   malachi-model explain {example}"
 
 
 def losses(violations: Violations) -> Violations:
