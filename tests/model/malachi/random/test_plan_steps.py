@@ -46,7 +46,7 @@ SWEPT_EMPTY = (
     "1: f1 produces a0 at once, but the batch is lost; 2: f1 rolls at once;"
     " 3: f1 expires what is older than 99 at once"
 )
-LOSS = Violation("no_acknowledged_record_is_lost", "t", b"b0")
+LOSS = Violation("no_acknowledged_record_is_lost", "t", b"b0", "f2 deletes t and creates it again")
 WIPED_NAMESAKE = (
     "1: f2 produces a0 and waits; 2: f1 rolls at once; 3: f2 deletes t and creates it again;"
     " 4: f1 deletes t and creates it again at once; 5: f3 produces b0 and waits; 3: goes on"
