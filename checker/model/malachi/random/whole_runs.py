@@ -14,6 +14,7 @@ from malachi_model.checker.model.malachi.calls.events import Event
 from malachi_model.checker.model.malachi.cluster.steps.events import Happened
 from malachi_model.checker.model.malachi.cluster.variables import segment_entry
 from malachi_model.checker.model.malachi.guarantees import facts
+from malachi_model.checker.model.malachi.guarantees.excuses import waits_within
 from malachi_model.checker.model.malachi.invariants.projection import listing_in, range_entry
 from malachi_model.checker.model.malachi.invariants.queries import as_cursor
 from malachi_model.checker.model.malachi.invariants.subjects import commands_in, effects_of
@@ -21,11 +22,12 @@ from malachi_model.checker.model.malachi.random.player import Player
 from malachi_model.reference.store import Latch
 from malachi_model.reference.vnodes import View, merged
 from malachi_model.spec.answers import Consumed, Response
-from malachi_model.spec.commands import SealSegment
+from malachi_model.spec.commands import SealSegment, SetSegmentReplicas
 from malachi_model.spec.laws.harm import no_request_fails_without_a_cause
-from malachi_model.spec.replies import AlreadySealed, Appended, MetadataUnavailable
+from malachi_model.spec.maps import Map
+from malachi_model.spec.replies import AlreadySealed, MetadataUnavailable, Ok, Planned
 from malachi_model.spec.truth import edge_of
-from malachi_model.spec.vocabulary import Broker, Page, RangeId, Roll, SegmentId, State
+from malachi_model.spec.vocabulary import Broker, Millis, Page, RangeId, Roll, SegmentId, State
 
 Results = Iterator[bool]
 
@@ -40,6 +42,8 @@ class Run:
     sealed_ends: dict[RangeId, int] = field(default_factory=dict)
     fences: dict[tuple[SegmentId, Broker], Latch] = field(default_factory=dict)
     unrecovered: set[tuple[str, RangeId]] = field(default_factory=set)
+    waits: Map[facts.Waiting, Millis] = field(default_factory=Map)
+    moves: dict[tuple[str, SegmentId], tuple[Broker, ...]] = field(default_factory=dict)
     rolls: list[tuple[str, Roll, bool]] = field(default_factory=list)
     """The rolls pending before the final check: the frontend, and whether the primary was up."""
 
@@ -80,18 +84,17 @@ def a_segment_begins_at_the_last_sealed_end(run: Run) -> Results:
 
 
 def a_broker_never_forgets_a_fence(run: Run) -> Results:
-    """[ROL-2] A fenced primary takes no batch and repeats its end, also after a deletion. (S3)"""
+    """[ROL-2] No copy grows past a primary's fence, whose answer outlasts a deletion too. (S3)"""
     for event, _, _ in run.events:
-        if event.call not in {"store_fence", "store_append"}:
-            continue
-        copy = event.args["segment"], event.args["broker"]
-        if copy not in run.fences:
-            if event.call == "store_fence" and "is_failover" not in event.args:
+        if event.call == "store_fence":
+            copy = event.args["segment"], event.args["broker"]
+            if copy in run.fences:
+                yield event.reply == run.fences[copy]
+            elif "is_failover" not in event.args:
                 run.fences[copy] = event.reply
-        elif event.call == "store_fence":
-            yield event.reply.end == run.fences[copy].end
-        else:
-            yield not isinstance(event.reply, Appended)
+    for (segment_id, _), latch in run.fences.items():
+        copies = run.player.copies(segment_id).values()
+        yield all(log.end <= latch.end for log in copies if log.records)
 
 
 def a_view_takes_the_recorded_length(run: Run) -> Results:
@@ -122,6 +125,22 @@ def no_page_stops_at_a_gap(run: Run) -> Results:
         if ahead and ahead[0].length and offset < ahead[0].start_offset < end:
             asked = (listing.get(read.asked[1]) for read in effects_of(call, "read"))
             yield any(segment in ahead for segment in asked)
+
+
+def a_produce_follows_its_frontends_move(run: Run) -> Results:
+    """[HEA-2] The next batch goes to the new replicas, even if the view lacked them. (S23)"""
+    for call in run.calls("apply_heal", "apply_heal_reply"):
+        for command, reply in commands_in(call):
+            if isinstance(command, SetSegmentReplicas) and isinstance(reply, Ok):
+                run.moves[call.frontend, command.segment_id] = command.replica_set
+    for call in run.calls("produce_plan"):
+        if not isinstance(call.reply, Planned):
+            continue
+        for batch in call.reply.dispatches:
+            moved_to = run.moves.pop((call.frontend, batch.segment_id), None)
+            listed = segment_entry(run.player.control, batch.segment_id)
+            if listed and listed.state is State.ACTIVE and listed.replica_set == moved_to:
+                yield batch.replica_set == moved_to
 
 
 def a_heal_leaves_out_no_command(run: Run) -> Results:
@@ -160,6 +179,14 @@ def _is_active(view: View, segment_id: SegmentId) -> bool:
     return segment is not None and segment.state is State.ACTIVE
 
 
+def a_produce_waits_for_one_timeout_at_most(run: Run) -> Results:
+    """[ROL-42] A second fence of the same segment does not make a produce wait longer. (P4)"""
+    for fact in run.player.facts:
+        if isinstance(fact, facts.StillHeld):
+            run.waits = waits_within(run.waits, fact.held, fact.step, fact.window)
+            yield from (produce in run.waits for produce in fact.held)
+
+
 def every_pending_roll_ends(run: Run) -> Results:
     """[ROL-38] A roll is over once the cluster has recovered in the final check. (P1)"""
     for name, roll, _ in run.rolls:
@@ -176,8 +203,14 @@ def a_roll_ends_although_its_fence_was_lost(run: Run) -> Results:
 def a_roll_ends_although_its_primary_is_down(run: Run) -> Results:
     """[RFR-15] A range's next segment ends a roll whose primary has not come back. (P10)"""
     for name, roll, is_up in run.rolls:
-        if not (is_up or run.player.is_up(roll.primary)):
+        if not (is_up or run.player.is_up(roll.primary) or _is_retired(run, roll)):
             yield from _has_ended(run, name, roll)
+
+
+def _is_retired(run: Run, roll: Roll) -> bool:
+    """Return whether a roll's range will never have another segment."""
+    block = range_entry(run.player.control, roll.range_id)
+    return block is None or block.state is not State.ACTIVE
 
 
 def _has_ended(run: Run, name: str, roll: Roll) -> Results:
@@ -188,7 +221,8 @@ def _has_ended(run: Run, name: str, roll: Roll) -> Results:
         return
     # Without its primary, a roll may have to wait until a write opens the next segment (RFR-16).
     listing = listing_in(player.control, roll.range_id)
-    if player.is_up(roll.primary) or any(it.state is State.ACTIVE for _, it in listing):
+    has_next = any(segment.state is State.ACTIVE for _, segment in listing)
+    if player.is_up(roll.primary) or has_next or _is_retired(run, roll):
         pending = player.frontend(name).rolling.get(roll.range_id)
         yield pending is None or pending.segment_id != roll.segment_id
 
@@ -224,9 +258,11 @@ OF_WHOLE_RUNS: Mapping[str, Callable[[Run], Results]] = {
         a_broker_never_forgets_a_fence,
         a_view_takes_the_recorded_length,
         no_page_stops_at_a_gap,
+        a_produce_follows_its_frontends_move,
         a_heal_leaves_out_no_command,
         a_removal_takes_only_what_was_due,
         one_refresh_ends_the_use_of_a_closed_segment,
+        a_produce_waits_for_one_timeout_at_most,
         every_pending_roll_ends,
         a_roll_ends_although_its_fence_was_lost,
         a_roll_ends_although_its_primary_is_down,
