@@ -46,7 +46,8 @@ def scope_row(scope: Scope) -> TableRow:
     verdict += f", in the mode {scope.mode}" if scope.mode else ""
     numbers = tuple(line.replace(" ", "\N{NO-BREAK SPACE}") for line in lines)
     cells = (scope.sentence, f"Verdict: {verdict}."), numbers
-    return TableRow(scope.name, cells, scope.name, f"explorer/index.html#{scope.name}")
+    link = "" if scope.machine else f"explorer/index.html#{scope.name}"
+    return TableRow(scope.name, cells, scope.name, link)
 
 
 def name_rows() -> Iterator[TableRow]:

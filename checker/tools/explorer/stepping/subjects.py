@@ -113,6 +113,11 @@ class ExplorerSubject:
         if rule not in self.stages:
             if not isinstance(self.case, CallCase):
                 scope = require_scope(self.scope)
+                if scope.machine:
+                    raise ExplorerError(
+                        "the explorer cannot draw a scope of the state machine:"
+                        f" search it with `{scope.command}`"
+                    )
                 self.stages[rule] = ModelStepper(model_of(scope, rule), scope.show)
             elif rule in {self.rule, *MODES}:
                 plane = replace(self.case.plane, mode=rule)  # type: ignore[arg-type] # the condition above admits only modes
