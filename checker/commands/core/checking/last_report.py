@@ -140,7 +140,9 @@ def _is_self_contained(path: Path) -> bool:
         if isinstance(node, ast.Import):
             modules |= {alias.name for alias in node.names}
         elif isinstance(node, ast.ImportFrom):
-            modules.add("." * node.level + (node.module or ""))
+            # `PURE` also has single functions of modules that are not pure as a whole.
+            module = "." * node.level + (node.module or "")
+            modules |= {f"{module}.{alias.name}" for alias in node.names} - PURE
         # The cache of searches refuses calls of these two, and `id` is a common name of a field.
         elif isinstance(node, ast.Name) and node.id in IMPURE_BUILTINS - {"id", "hash"}:
             return False
