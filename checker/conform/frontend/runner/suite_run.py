@@ -522,7 +522,8 @@ class Trial:
             mismatch=mismatch,
             steps=shrunk,
             lines=replayed.lines,
-            complaints=replayed.complaints,
+            # A program may write a warning only once, and so not in the replay.
+            complaints=replayed.complaints or first.complaints,
             behind=self._without_repeated_bugs(further, mismatch),
             level=self._retry_at_lower_levels(mismatch.outcome),
         )
