@@ -346,7 +346,7 @@ def the_head_to_fence_is_the_listed_one(seen: Seen, roll: Roll | None) -> bool:
 
 
 @after("a recorded seal")
-@everywhere
+@where("a seal is sent", lambda _, __, asked, ___: len(asked.heard) == 1)
 def a_seal_is_recorded_whole_or_not_at_all(
     before: Seen, closing: Closing, asked: Asked, after: Seen
 ) -> bool:

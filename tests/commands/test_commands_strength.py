@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.commands.proofs.strength import DefectComparison
+from malachi_model.checker.commands.proofs.strength import DefectComparison, refutation_of
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS
 from malachi_model.checker.model.malachi.defects.seeding import Defect
 from malachi_model.checker.prove.documented import refuting as strength
@@ -73,7 +73,7 @@ def test_a_defect_of_pages_is_refuted_in_the_obligation_that_is_named() -> None:
 
     The result would be None if the recorded step held.
     """
-    assert strength.refutation_of("D59") == strength.KNOWN["D59"]
+    assert refutation_of("D59") == strength.KNOWN["D59"]
 
 
 @pytest.mark.slow

@@ -371,7 +371,11 @@ def of_whole_calls() -> Iterator[Case]:
     yield from tell(
         # Arguments: before, closing, asked, after
         rolling.a_seal_is_recorded_whole_or_not_at_all,
-        holds=[(fencing, CLOSING, done, SEEN), (fencing, CLOSING, gone, WRITING)],
+        holds=[
+            (fencing, CLOSING, done, SEEN),
+            (fencing, CLOSING, gone, WRITING),
+            (fencing, CLOSING, unsent, WRITING),
+        ],
         broken=[
             (fencing, CLOSING, done, WRITING),
             (fencing, CLOSING, failed, WRITING),

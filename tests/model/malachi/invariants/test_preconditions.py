@@ -266,6 +266,16 @@ def test_explain_says_when_an_invariant_applies_and_where_it_is_vacuous() -> Non
     assert dict(always.facts)["it applies"] == "always"
 
 
+def follows_a_checking_loop(invariant: ast.FunctionDef, line: ast.Return) -> bool:
+    """Whether a return is reached only after a loop that could have returned False."""
+    return any(
+        isinstance(loop, ast.For)
+        and loop.end_lineno < line.lineno
+        and "return False" in ast.unparse(loop)
+        for loop in invariant.body
+    )
+
+
 def silent_returns() -> set[tuple[str, int]]:
     """The invariant's name and the line of each early `return True` in the invariants."""
     return {
@@ -279,6 +289,7 @@ def silent_returns() -> set[tuple[str, int]]:
         and isinstance(line.value, ast.Constant)
         and line.value.value is True
         and line is not invariant.body[-1]
+        and not follows_a_checking_loop(invariant, line)
     }
 
 
@@ -315,9 +326,9 @@ def silently_judged(judge: Callable[[], object]) -> tuple[set[str], set[str], se
 def test_in_a_search_an_invariant_returns_early_only_if_its_precondition_is_false() -> None:
     """An early `return True` under a true precondition would count a case that was never checked.
 
-    These three searches must run more than half of the invariants that have such a return.
+    These four searches must run more than half of the invariants that have such a return.
     """
-    models = [scope_named(name) for name in ("moves", "healing", "settling")]
+    models = [scope_named(name) for name in ("moves", "healing", "settling", "recover")]
     built = [scope.build() for scope in models if scope is not None]
 
     evaluated, _, wrong = silently_judged(
