@@ -206,7 +206,8 @@ def test_a_produce_may_fail_if_its_topic_is_sealed_while_it_waits_for_a_fence():
     player = TODAY.sampler().new_player(1, script).play_script()
 
     assert "plan_at_the_leader" in player.reached
-    assert not (player.broken or player.violations)
+    assert not player.broken
+    assert not player.violations
 
 
 @pytest.mark.parametrize(("start", "waits"), [("f2 refreshes", False), ("f2 restarts", True)])
@@ -228,7 +229,8 @@ def test_a_mute_primary_blocks_reads_only_at_a_node_that_knows_no_end(start, wai
 
     player = TODAY.sampler().new_player(1, script).play_script()
 
-    assert not (player.broken or player.violations)
+    assert not player.broken
+    assert not player.violations
     assert any(who == "consumer 9" for who, _ in player.callers.cursors) != waits
 
 
