@@ -160,8 +160,7 @@ class CallMismatch:
         """Yield the lines that describe the mismatch, listing at most `PLACES` differences."""
         if self.earlier is not None:
             yield from self.earlier.lines()
-            yield f"this level notices it at step {self.step + 1}, {summarise(self)}"
-            return
+            yield "this level notices only what follows:"
         where = self.op or "the conversation"
         yield f"{self.outcome} at step {self.step + 1}, {where}: {self.text}"
         if self.rule_id:
