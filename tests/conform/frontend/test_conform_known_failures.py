@@ -149,8 +149,10 @@ def test_a_reason_that_is_written_during_a_run_is_kept(tmp_path):
 def test_an_entry_of_a_released_list_matches_a_failure_that_is_now_named_otherwise(
     adapter, scenario, cause
 ):
-    clause, signature, rule = cause
-    entry = KnownFailure(scenario, signature, "", "", date.max, clause, rule, frozenset({scenario}))
+    rule_id, signature, rule = cause
+    entry = KnownFailure(
+        scenario, signature, "", "", date.max, rule_id, rule, frozenset({scenario})
+    )
 
     result = run_scenario(
         Bench(lambda: InProcess(adapter), Limits()), shipped_scenario(scenario), "L3"
