@@ -67,7 +67,7 @@ class DocumentedFunction:
         """Return the names of the invariants that check one of its rules."""
         return [
             name
-            for name, invariant in all_invariants().items()
+            for name, invariant in sorted(all_invariants().items())
             if self._is_cited_by(invariant) and not is_tempting(invariant)
         ]
 
