@@ -109,6 +109,8 @@ def test_the_report_names_the_functions_that_ran_and_each_module_has_a_defect(ca
     ran, not_run = ({*report["durability"][each]} for each in ("ran", "not_run"))
     assert ran >= BY_FUNCTION.keys()
     assert not_run >= {"controlplane.delete_topic", "commanding.raft_view"}
+    # These only pass their arguments on to a function of `repairs`.
+    ran -= {"repair_table._repaired_install", "repair_table._heal_and_journal"}
     modules = {each.partition(".")[0] for each in ran} - {"naming"}  # which only checks a name
     assert modules == {each.partition(".")[0] for each in BY_FUNCTION}
 
