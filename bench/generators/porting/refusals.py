@@ -26,6 +26,7 @@ def refusals(chance: Random) -> Iterator[Tour]:
     for range_id in ranges[:2]:
         tour.add_segment(range_id, tour.draw_records([range_id] * 2))
     tour.register(ranges[1])
+    tour.add_segment(ranges[2], ())
     tour.open()
     metadata = tour.draft.metadata()
     by_reply = grouped((type(controlplane.apply(metadata, it)[1]), it) for it in _commands(tour))
