@@ -4,7 +4,6 @@ import json
 import os
 import subprocess
 import sys
-import tomllib
 
 import pytest
 
@@ -47,7 +46,10 @@ def test_a_record_that_was_changed_by_hand_counts_for_nothing(tmp_path, monkeypa
 
 def test_a_claimed_property_lists_every_invariant_that_cites_it():
     """The exceptions can be violated while the property's sentence stays true."""
-    rows = tomllib.loads((ROOT / "tests/support/pages/guarantee_rows.toml").read_text("utf-8"))
+    exceptions = {
+        ("S9", "a_recorded_seal_sets_the_counter_to_the_edge"),  # S9 says when, not to what
+        ("S24", "no_copy_goes_that_the_control_plane_names"),  # S24 says nothing of copies
+    }
     claimed = {name for claims in CLAIMS.values() for name in claims.properties}
 
     missing = [
@@ -55,10 +57,10 @@ def test_a_claimed_property_lists_every_invariant_that_cites_it():
         for name, invariant in all_invariants().items()
         if not is_tempting(invariant) and name not in harm.INVARIANTS
         for cited in claimed.intersection(NAMED.findall(invariant.__doc__))
-        if name not in [*INVARIANTS_OF[cited], *rows["wider"].get(cited, ())]
+        if name not in INVARIANTS_OF[cited]
     ]
 
-    assert missing == []
+    assert set(missing) == exceptions
 
 
 @pytest.mark.long
