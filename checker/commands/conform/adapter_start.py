@@ -3,11 +3,9 @@
 from malachi_model.checker.conform.frontend.reports.checklists import conclusion_of
 from malachi_model.checker.conform.frontend.reports.summary import Summary
 from malachi_model.checker.conform.frontend.reports.terminal import last_lines
+from malachi_model.checker.conform.frontend.runner.bench import Bench
 from malachi_model.checker.conform.frontend.runner.configuration import (
     AdapterSpec,
-)
-from malachi_model.checker.conform.frontend.runner.suite_run import (
-    Bench,
 )
 from malachi_model.checker.conform.transport.channel import (
     ChannelError,

@@ -12,17 +12,14 @@ from malachi_model.checker.conform.frontend.reports import (
 )
 from malachi_model.checker.conform.frontend.reports.summary import Summary
 from malachi_model.checker.conform.frontend.runner import known_failures, parallel
+from malachi_model.checker.conform.frontend.runner.bench import Bench, needs_missing_hash
 from malachi_model.checker.conform.frontend.runner.configuration import (
     is_file,
 )
 from malachi_model.checker.conform.frontend.runner.fixed_bugs import unseen_fixes, unseen_rules
 from malachi_model.checker.conform.frontend.runner.hashes import detect_wrong_hashes
 from malachi_model.checker.conform.frontend.runner.parallel import MakeBench, Placed
-from malachi_model.checker.conform.frontend.runner.suite_run import (
-    Bench,
-    needs_missing_hash,
-    run_scenario,
-)
+from malachi_model.checker.conform.frontend.runner.suite_run import run_scenario
 from malachi_model.checker.conform.frontend.scenarios.exhaustive import exhaustive_suite
 from malachi_model.checker.conform.frontend.scenarios.scenarios import (
     Scenario,

@@ -19,6 +19,7 @@ from malachi_model.checker.conform.frontend.reports import event_stream
 from malachi_model.checker.conform.frontend.reports.event_stream import read_events
 from malachi_model.checker.conform.frontend.reports.summary import claim_in_words, shell_command
 from malachi_model.checker.conform.frontend.reports.terminal import ending_lines
+from malachi_model.checker.conform.frontend.runner.bench import Bench, PlayResult
 from malachi_model.checker.conform.frontend.runner.configuration import AdapterSpec
 from malachi_model.checker.conform.frontend.runner.coverage import measure_coverage
 from malachi_model.checker.conform.frontend.runner.diagnosis import earliest_catch as where_caught
@@ -26,7 +27,6 @@ from malachi_model.checker.conform.frontend.runner.known_failures import (
     read_known,
     unscoped_warning,
 )
-from malachi_model.checker.conform.frontend.runner.suite_run import Bench, PlayResult
 from malachi_model.checker.conform.frontend.scenarios.defensive import DEFENSIVE
 from malachi_model.checker.conform.frontend.scenarios.scenarios import (
     shipped_scenario,

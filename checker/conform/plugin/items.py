@@ -30,11 +30,12 @@ from malachi_model.checker.conform.frontend.reports.terminal import (
     last_lines,
 )
 from malachi_model.checker.conform.frontend.runner import known_failures
+from malachi_model.checker.conform.frontend.runner.bench import needs_missing_hash
 from malachi_model.checker.conform.frontend.runner.configuration import (
     AdapterSpec,
     read_configuration,
 )
-from malachi_model.checker.conform.frontend.runner.suite_run import needs_missing_hash, run_scenario
+from malachi_model.checker.conform.frontend.runner.suite_run import run_scenario
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
 from malachi_model.checker.conform.frontend.selection import ConformSettings
 from malachi_model.checker.conform.plugin import CONFIG

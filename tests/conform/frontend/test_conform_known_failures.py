@@ -10,13 +10,14 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch, summarise
+from malachi_model.checker.conform.frontend.runner.bench import Bench
 from malachi_model.checker.conform.frontend.runner.known_failures import (
     KnownFailure,
     compare_with_known,
     index_entries,
     read_known,
 )
-from malachi_model.checker.conform.frontend.runner.suite_run import Bench, run_scenario
+from malachi_model.checker.conform.frontend.runner.suite_run import run_scenario
 from malachi_model.checker.conform.frontend.scenarios.scenarios import shipped_scenario
 from malachi_model.checker.conform.frontend.scenarios.walks import walk
 from malachi_model.checker.conform.frontend.stand_ins.defective import faulty_broker_named

@@ -22,7 +22,7 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.adapters import sample
 from malachi_model.checker.conform.frontend.checking.behaviours import remedied_calls
 from malachi_model.checker.conform.frontend.checking.session import KEY
-from malachi_model.checker.conform.frontend.runner.suite_run import Bench
+from malachi_model.checker.conform.frontend.runner.bench import Bench
 from malachi_model.checker.conform.frontend.stand_ins.defective import (
     FaultyBroker,
     faulty_broker_named,

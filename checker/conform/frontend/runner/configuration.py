@@ -17,7 +17,7 @@ from malachi_model.checker.conform.frontend.checking.variants import (
     LocalFixes,
     local_fixes_of,
 )
-from malachi_model.checker.conform.frontend.runner.suite_run import Bench, Connect
+from malachi_model.checker.conform.frontend.runner.bench import Bench, Connect
 from malachi_model.checker.conform.frontend.stand_ins.serving import (
     ReferenceAdapter,
     reference_adapter,

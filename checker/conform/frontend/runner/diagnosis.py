@@ -14,8 +14,8 @@ from malachi_model.checker.conform.frontend.checking.mismatches import CauseKey
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, Step
 from malachi_model.checker.conform.frontend.checking.trial_fixes import trial_fix_for
 from malachi_model.checker.conform.frontend.runner import suite_run
+from malachi_model.checker.conform.frontend.runner.bench import Bench
 from malachi_model.checker.conform.frontend.runner.known_failures import Mistakes, SharedDefect
-from malachi_model.checker.conform.frontend.runner.suite_run import Bench
 from malachi_model.checker.conform.frontend.scenarios.probes import ProbeResults
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
 from malachi_model.checker.conform.frontend.stand_ins.defective import FAULTY_BROKERS, FaultyBroker

@@ -12,8 +12,9 @@ from dataclasses import replace
 
 from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, Step, foreign_step
+from malachi_model.checker.conform.frontend.runner.bench import Bench
 from malachi_model.checker.conform.frontend.runner.known_failures import Mistakes, SharedDefect
-from malachi_model.checker.conform.frontend.runner.suite_run import Bench, ScenarioResult
+from malachi_model.checker.conform.frontend.runner.suite_run import ScenarioResult
 from malachi_model.checker.conform.frontend.scenarios import probes
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
 from malachi_model.checker.conform.transport.messages import Level

@@ -8,11 +8,8 @@ import signal
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 
-from malachi_model.checker.conform.frontend.runner.suite_run import (
-    Bench,
-    ScenarioResult,
-    run_scenario,
-)
+from malachi_model.checker.conform.frontend.runner.bench import Bench
+from malachi_model.checker.conform.frontend.runner.suite_run import ScenarioResult, run_scenario
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
 from malachi_model.checker.conform.transport.messages import Level
 from malachi_model.checker.conform.transport.pipes_and_sockets import BadEnding, StartError

@@ -1,77 +1,55 @@
 """Plays scenarios against an adapter, and finds each one's outcome and conformance level.
 
-An *adapter* is the program that connects the frontend under test to this harness. A `Bench` keeps
-it running, and a `Trial` tests one scenario on it. A scenario that fails is played again to rule
-out flakiness, then shrunk, and then tried at lower levels. For example, one with right messages and
-a wrong state fails at L3, and still reaches L2.
+A `Trial` tests one scenario on a `Bench`. A scenario that fails is played again to rule out
+flakiness, then shrunk, and then tried at lower levels. For example, one with right messages and a
+wrong state fails at L3, and still reaches L2.
 
 The conformance *level* says what is compared: L0 only the form of messages, L1 also replies, L2
 also the frontend's requests, and L3 also its state.
 
-A *walk* is a random scenario. A *repair* is one of our fixes for the known bugs of Malachi's
-protocol. A *probe* is a short scenario that shows whether a frontend has one. The *signature* of a
-mismatch is its outcome, call and wrong field.
+A *walk* is a random scenario. The *signature* of a mismatch is its outcome, call and wrong field.
 """
 
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from functools import cache, partial
 
 from malachi_model.checker.conform.frontend.checking.mismatches import (
     CallMismatch,
     CauseKey,
     Outcome,
 )
-from malachi_model.checker.conform.frontend.checking.oracles import OracleAnswers
-from malachi_model.checker.conform.frontend.checking.session import AdapterSession, greet
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, Step
-from malachi_model.checker.conform.frontend.checking.todays_calls import WRAPPERS_OF_RULE, Today
+from malachi_model.checker.conform.frontend.checking.todays_calls import WRAPPERS_OF_RULE
 from malachi_model.checker.conform.frontend.checking.variants import (
-    FETCH,
-    LocalFix,
-    LocalFixes,
     Repairs,
     missing_repair,
 )
-from malachi_model.checker.conform.frontend.runner.detection import (
-    absent_bugs,
-    probe_declared,
-    settle_fix,
-    undeclared_repairs,
-    with_protocol,
+from malachi_model.checker.conform.frontend.runner.bench import (
+    Bench,
+    PlayResult,
+    missing_features,
+    repairs_of,
 )
 from malachi_model.checker.conform.frontend.runner.first_wrong_call import first_wrong_call
 from malachi_model.checker.conform.frontend.scenarios.defensive import realistic_scenario
 from malachi_model.checker.conform.frontend.scenarios.probes import (
-    ProbeResults,
-    RepairProbe,
-    Seen,
-    fix_probes,
     probes,
-    run_probes,
 )
-from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario, shipped_scenario
+from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
 from malachi_model.checker.conform.frontend.scenarios.shrinking import StepShrinker
 from malachi_model.checker.conform.frontend.scenarios.todays_scenarios import todays_scenarios
 from malachi_model.checker.conform.transport.channel import (
-    Channel,
     ChannelError,
     Line,
-    RecordingChannel,
 )
-from malachi_model.checker.conform.transport.messages import Level, Limits, Welcome
-from malachi_model.checker.conform.transport.pipes_and_sockets import BadEnding, Program, StartError
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS
+from malachi_model.checker.conform.transport.messages import Level
+from malachi_model.checker.conform.transport.pipes_and_sockets import StartError
 from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
 from malachi_model.checker.model.malachi.calls.rules import Profile
-from malachi_model.checker.support.wording import printable
 from malachi_model.reference.repair_table import REPAIRS
-from malachi_model.reference.vnodes import View
 
-Connect = Callable[[], Channel]
-"""A function that starts an adapter or connects to one."""
 LOWER: dict[Outcome, Level] = {"fail/state": "L2", "fail/effect": "L1", "fail/reply": "L0"}
 """For each kind of failure, the lower conformance level at which the scenario is retried."""
 WALK = "walk-"
@@ -81,8 +59,6 @@ BEHIND = 20
 
 Each replay leaves out the step that failed before.
 """
-REASON_BYTES = 500
-"""The longest line of an adapter's standard error that is quoted in an error message."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,265 +110,6 @@ class ScenarioResult:
     def profiles(self) -> tuple[Profile, ...]:
         """The profiles for which the result counts."""
         return self.lacks or self.scenario.reported_profiles
-
-
-@dataclass(frozen=True, slots=True)
-class PlayResult:
-    """The result of playing a list of steps once."""
-
-    mismatch: CallMismatch | None
-    calls: int
-    complaints: bytes = b""
-    lines: tuple[Line, ...] = ()
-    other_choices: frozenset[str] = frozenset()
-    bugs_met: frozenset[str] = frozenset()
-
-
-@dataclass(slots=True)
-class Bench:
-    """Plays steps against one adapter, and restarts the adapter whenever it has exited."""
-
-    connect: Connect
-    limits: Limits
-    keep_lines: bool = False
-    restarts: int = 0
-    fatal: set[str] = field(default_factory=set)
-    """The signatures of the failures that broke the connection in both runs of a scenario.
-
-    They are known to be reproducible, so later scenarios are not run twice to confirm them.
-    """
-    found: ProbeResults | None = None
-    """The results of the scenarios that detect the frontend's repairs; None until then."""
-    bad_endings: list[BadEnding] = field(default_factory=list)
-    """What `finish` has found, here or in the workers that played for this bench."""
-    fixes: LocalFixes = ()
-    """The fixes that the user has declared, other than repairs."""
-    today: Today | None = None
-    """Today's protocol, if the frontend has to follow that and not the documented one."""
-    declared: frozenset[str] = frozenset()
-    """The repairs that the user has declared, for today's protocol."""
-    _bugs: dict[tuple[str, Level], CauseKey | None] = field(default_factory=dict)
-    """The results of `cause_of_bug` so far."""
-    _channel: Channel | None = None
-    _welcome: Welcome | None = None
-    _oracle_answers: OracleAnswers = field(default_factory=dict)
-    """The key positions and broker rankings that the running adapter has reported."""
-    _last_stderr: bytes = b""
-    """The end of the standard error of the adapter that last exited."""
-
-    def welcome(self) -> Welcome:
-        """Return the adapter's reply to `hello`, first starting the adapter if necessary.
-
-        Raises StartError if it does not answer, and ChannelError for a wrong answer.
-        """
-        return self._ensure_started()[1]
-
-    def channel(self) -> Channel:
-        """Return the channel to the adapter, starting it if necessary (see `welcome`)."""
-        return self._ensure_started()[0]
-
-    def detect_repairs(self, level: Level) -> ProbeResults:
-        """Play the probes, only the first time, and return which repairs the frontend has.
-
-        Scenarios that are played afterwards require these repairs, and any fixes that were found.
-        """
-        breakdown: CallMismatch | None = None
-
-        def play(scenario: Scenario, repairs: Repairs) -> CallMismatch | None:
-            """Play a probe at level L1 or higher, unless the adapter has broken down in one."""
-            nonlocal breakdown
-            if breakdown is not None:
-                return breakdown
-            mismatch = self.play(scenario, scenario.steps, max(level, "L1"), repairs).mismatch
-            if mismatch is not None and mismatch.outcome.startswith("error/"):
-                breakdown = mismatch
-            return mismatch
-
-        def plain(probe: RepairProbe) -> Seen | None:
-            """Recognise the usual result without trying all repairs, which is much slower."""
-            # A low level, a declared fix or the freedom `refused` may let a repair pass this too.
-            if level != "L3" or self.fixes or probe.repair == "listed-replicas":
-                return None
-            return None if play(probe.scenario, Repairs(trials=())) else "documented"
-
-        def passes(scenario: Scenario, repairs: Repairs) -> bool:
-            return not missing_features(welcome, scenario) and play(scenario, repairs) is None
-
-        if self.found is not None:
-            return self.found
-        welcome = self.welcome()
-        if self.today:
-            obstacle = partial(why_unplayable, welcome)
-            found = probe_declared(self.declared, obstacle, passes)
-            further = undeclared_repairs(self.declared - found.unconfirmed, obstacle, passes)
-            self.found = replace(found, undeclared=further)
-            absent = absent_bugs(self.today, self.repairs(frozenset()), passes)
-            self.found = replace(self.found, absent_bugs=tuple(absent))
-            self.today = replace(self.today, fixed_bugs=self.today.fixed_bugs.union(absent))
-        else:
-            found = run_probes(lambda probe: why_unplayable(welcome, probe) or plain(probe), play)
-            playable = [probe for probe in fix_probes() if not missing_features(welcome, probe)]
-            self.found = with_protocol(found, playable, passes)
-        for fix in self.fixes:
-            self._settle(fix, play)
-        return self.found
-
-    def _settle(
-        self, fix: LocalFix, play: Callable[[Scenario, Repairs], CallMismatch | None]
-    ) -> None:
-        """Decide for the whole run whether the frontend's calls follow a declared fix."""
-        welcome, index = self.welcome(), self.fixes.index(fix)
-        inner, outer = self.fixes[:index], self.fixes[index + 1 :]
-
-        def passes(scenario: Scenario, choice: LocalFixes) -> bool:
-            if missing_features(welcome, scenario) or needs_missing_hash(welcome, scenario):
-                return False
-            self.fixes = (*inner, *choice, *outer)
-            return play(realistic_scenario(scenario), self.repairs(frozenset())) is None
-
-        self.fixes = (*inner, *settle_fix(fix, passes), *outer)
-
-    def cause_of_bug(self, name: str, level: Level) -> CauseKey | None:
-        """Return the cause with which the first scenario of a known bug of Malachi fails.
-
-        Return None unless each of the bug's scenarios fails with its symptom. They are played once.
-        """
-        if (name, level) not in self._bugs:
-            causes = [self._symptom_in(each, name, level) for each in BUGS[name].scenarios]
-            self._bugs[name, level] = causes[0] if all(causes) else None
-        return self._bugs[name, level]
-
-    def _symptom_in(self, scenario_id: str, bug: str, level: Level) -> CauseKey | None:
-        """Play a shipped scenario; return the cause of its failure if the bug would explain it."""
-        scenario = shipped_scenario(scenario_id)
-        if missing_features(self.welcome(), scenario):
-            return None
-        mismatch = self.play(scenario, scenario.steps, level).mismatch
-        return mismatch.key if mismatch is not None and bug in mismatch.suspects else None
-
-    def repairs(self, demanded: frozenset[str]) -> Repairs:
-        """Return the protocol of the frontend: what was detected so far, and `demanded`."""
-        found = self.found or ProbeResults({})
-        if self.today:
-            return repairs_of(
-                demanded=demanded.union(self.declared - found.unconfirmed, found.undeclared)
-            )
-        return repairs_of(found.repairs, demanded, (), found.trials, found.certain)
-
-    def play(
-        self,
-        scenario: Scenario,
-        steps: tuple[Step, ...],
-        level: Level,
-        repairs: Repairs | None = None,
-    ) -> PlayResult:
-        """Play steps once; start the adapter if needed, and stop it if the connection fails."""
-        repairs = self.repairs(scenario.demanded) if repairs is None else repairs
-        try:
-            channel, welcome = self._ensure_started()
-        except ChannelError as error:
-            not_started = CallMismatch(error.outcome, 0, "", "", str(error))
-            return PlayResult(not_started, 0, self.stderr_tail())
-        if self.fixes or self.today:
-            unseen = welcome.capabilities.unseen
-            fixes = tuple(fix for fix in self.fixes if not fix.is_imitated(unseen))
-            today = repairs.today or self.today
-            if today and FETCH in unseen:  # the adapter updates the views, as documented
-                today = today.without("TDY-14")
-            repairs = repairs_of(
-                repairs.allowed, repairs.demanded, fixes, repairs.trials, repairs.certain, today
-            )
-        recorder = RecordingChannel(channel) if self.keep_lines else None
-        session = AdapterSession(
-            recorder or channel, welcome, scenario.backend, level, self._oracle_answers, repairs
-        )
-        mismatch = session.run(steps)
-        written = channel.new_stderr() if isinstance(channel, Program) else b""
-        if mismatch is not None and mismatch.outcome.startswith("error/"):
-            self.close()
-        stderr = b"" if mismatch is None else written
-        lines = tuple(recorder.lines if recorder else ())
-        return PlayResult(
-            mismatch,
-            session.calls,
-            stderr,
-            lines,
-            frozenset(session.other_choices),
-            frozenset(session.bugs_met),
-        )
-
-    def stderr_tail(self) -> bytes:
-        """Return the end of the adapter's standard error, even if the adapter has exited."""
-        return self._last_stderr if self._channel is None else self._channel.stderr_tail()
-
-    def finish(self) -> None:
-        """Let the adapter end by itself, and keep its ending unless the exit code is 0."""
-        if isinstance(self._channel, Program):
-            ending = self._channel.finish(self.limits.exit_seconds)
-            if ending is not None:
-                self.bad_endings.append(ending)
-        self.close()
-
-    def close(self) -> None:
-        """Stop the adapter, and keep the end of its standard error."""
-        channel, self._channel = self._channel, None
-        if channel is not None:
-            self._last_stderr = channel.stderr_tail()
-            channel.close()
-
-    def _ensure_started(self) -> tuple[Channel, Welcome]:
-        """Start the adapter unless it is running, and return its channel and its `Welcome`."""
-        if self._channel is None:
-            if self.restarts > self.limits.restarts:
-                text = f"the adapter was started {self.restarts} times, and had to be again"
-                raise StartError(text, self._last_stderr)
-            self.restarts += 1
-            try:
-                self._channel = self.connect()
-                self._welcome = greet(self._channel, self.limits)
-            except ChannelError as error:
-                # An adapter is unusable without a valid welcome.
-                self.close()
-                if error.outcome == "error/protocol":
-                    raise
-                raise start_error(error, self._last_stderr) from None
-            except StartError:
-                self.close()
-                raise
-            self._oracle_answers = {}
-        assert self._welcome is not None
-        return self._channel, self._welcome
-
-
-repairs_of = cache(Repairs)
-"""Creates a `Repairs` object, and returns the same object for equal arguments.
-
-The cache of the reference's results is keyed by identity, so it needs that.
-"""
-
-
-def why_unplayable(welcome: Welcome, probe: RepairProbe) -> Seen | None:
-    """Return why an adapter cannot play a scenario that detects a repair, or None if it can."""
-    if probe.repair in welcome.capabilities.unseen:
-        return "unseen"
-    is_unfit = missing_features(welcome, probe.scenario) or needs_missing_hash(
-        welcome, probe.scenario
-    )
-    return "unsupported" if is_unfit else None
-
-
-def start_error(error: ChannelError, stderr: bytes) -> StartError:
-    """Return the error for an adapter that sent no welcome.
-
-    If the adapter exited after writing a single line, that line is included as the reason.
-    """
-    text = f"the adapter did not start: it {error}"
-    if error.outcome == "error/timeout":
-        return StartError(f"{text}; --start-ms gives it more time", stderr)
-    reason = stderr.strip()
-    if not reason or b"\n" in reason or len(reason) > REASON_BYTES:
-        return StartError(text, stderr)
-    return StartError(f"{text} and said: {printable(reason.decode(errors='replace'))}")
 
 
 def run_scenario(
@@ -693,25 +410,3 @@ def shrink_scenario(
         return other.key == mismatch.key and other.crash_kind == mismatch.crash_kind
 
     return StepShrinker(fails).shrink(scenario.steps[: mismatch.step + 1])
-
-
-def missing_features(welcome: Welcome, scenario: Scenario) -> str:
-    """Describe what an adapter lacks for a scenario; an empty string if it lacks nothing."""
-    missing = sorted(scenario.ops - welcome.ops)
-    if missing:
-        return f"it does not have {', '.join(missing)}"
-    if scenario.broker_count > max(1, room := welcome.capabilities.brokers):
-        return f"it has room for {room} broker, and the scenario needs {scenario.broker_count}"
-    return ""
-
-
-def needs_missing_hash(welcome: Welcome, scenario: Scenario) -> bool:
-    """Return whether a scenario assigns topics to vnodes by a hash that the adapter lacks.
-
-    An adapter with its own hash is never asked for a topic's vnode, so it can only be tested with
-    one vnode.
-    """
-    given = (each.args.get("view") for each in scenario.steps if isinstance(each, BrokerCall))
-    views = (scenario.backend.authority, *(each for each in given if isinstance(each, View)))
-    has_routes = any(len(each.ring) > 1 for each in views) or not views[0].ring
-    return has_routes and welcome.capabilities.position == "oracle"
