@@ -140,7 +140,9 @@ class FixedCheck:
         They would fail everybody who follows that order, so the verdict only mentions them.
         """
         results = recorded().results
-        finished = (results[changes] for changes in results if changes <= self.fixed.covered)
+        # A correct file in place of one of our local fixes exposes the same open bugs.
+        made = self.fixed.covered.union(fix.bug.name for fix in self.fixed.own)
+        finished = (results[changes] for changes in results if changes <= made)
         return {run for result in finished for run in result.harms.values()}
 
     def run(self, workers: int) -> None:
