@@ -19,6 +19,7 @@ from malachi_model.checker.model.malachi.mechanisms.variables import (
     segment_of,
 )
 from malachi_model.checker.prove.documented.start_states import any_run
+from malachi_model.checker.prove.engine.integers import NotSymbolicError
 from malachi_model.checker.prove.engine.paths import Draw
 from malachi_model.reference import controlplane, coordinating, producing, rolling, store, vnodes
 from malachi_model.reference import frontend as frontends
@@ -494,7 +495,8 @@ def open_frontend(draw: Draw) -> object:
             segment_max_bytes=ByteSize(limit),
             view=FIRST_VIEW,
         )
-    except ValueError as error:
+    except (ValueError, NotSymbolicError) as error:
+        # The refusal prints digits, which an unknown lacks. Both errors begin with the option.
         return str(error).partition(" ")[0]
 
 

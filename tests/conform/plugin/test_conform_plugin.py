@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from malachi_model.checker.commands.conform import run_results
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.plugin import items
 from tests.support.adapters.conformance import SERVE
@@ -24,8 +25,8 @@ HOSTILE = Path(__file__).parents[2] / "support/adapters/hostile_adapter.py"
 WRONG = [*SERVE, "--wrong", "D09"]
 CONFIG = "malachi-conform.toml"
 PLUGIN = ("-p", "malachi_model.checker.conform.plugin", "-p", "no:cacheprovider")
-LOADED = items.__name__
-"""Loaded before any run, so that the runs share what it imports."""
+LOADED = items, run_results
+"""Pytester unloads what a test imports, and later tests could not pickle those functions."""
 ONE, OTHER = "roll-the-counter-is-set-back", "roll-a-range-owes-one-roll"
 
 
@@ -61,7 +62,7 @@ def test_without_an_adapter_the_plugin_collects_and_imports_nothing(
         "import sys\ndef test_it(request):\n"
         "    manager = request.config.pluginmanager\n"
         "    assert manager.hasplugin('malachi_model.checker.conform.plugin')\n"
-        f"    assert not manager.hasplugin('{LOADED}')\n"
+        f"    assert not manager.hasplugin('{items.__name__}')\n"
     )
 
     asked(pytester).assert_outcomes(passed=1)
