@@ -194,6 +194,13 @@ def test_no_replay_fails_if_it_keeps_no_newer_topic(expect):
     expect(Exit.BROKEN, scenario, made=["fetch-topic"], fixed=["stale-replay"], edits=[edit])
 
 
+def test_the_fix_of_gap_before_empty_fails_if_it_reports_no_skip(expect):
+    fix = ["gap-before-empty"]
+    edit = ("gaps.ex", "Choices.readable(listed)", "Choices.readable(listed) && listed")
+
+    expect(Exit.BROKEN, "today-an-ancestor-ends-in-a-gap", made=fix, fixed=fix, edits=[edit])
+
+
 @pytest.mark.long_except("consumers read unacknowledged records")
 @pytest.mark.parametrize("bug", OLD_BUGS)
 def test_an_old_bug_of_malachi_fails_when_it_is_put_back(bug, expect):

@@ -43,7 +43,8 @@ from malachi_model.reference.repair_table import REPAIRS
 
 DESPITE_HARM = (
     "Release this step all the same. We stored one such run for each kind of harm, and each needs a"
-    " bug that is still open: see `malachi-model spec holes.md`. `check` leaves those runs out."
+    " bug that is still open. `malachi-model spec holes.md` says which later step, if any, ends the"
+    " harm. `check` leaves those runs out."
 )
 WIDTH = 100
 COLUMNS = ("bug", "harm", "trigger", "evidence", "repair")
@@ -362,17 +363,18 @@ def plan_lines() -> Iterator[str]:
 
 def _facts_of_fix(bug: Bug) -> dict[str, str]:
     """Return the paragraphs that describe a local fix in the order, by heading."""
-    tests = ", ".join(f"conform run --only {each}" for each in bug.scenarios)
+    tests = "no test"
     if server_test(bug):
         tests = f"mix test test/holes/server_{server_test_name(bug)}, once the fix is declared"
-    elif not tests and bug.fix_in.startswith("Broker."):
+    elif bug.scenarios or bug.fix_in.startswith("Broker."):
+        # Half a fix can pass the scenarios that show the bug, so the advice names none.
         tests = "conform run, once the fix is declared"
     places = ", ".join(line_in_words(bug, place) for place in bug.places)
     return {
         "Where": places,
         "Change": bug.fix,
         "Closes": bug.name,
-        "Turns green": tests or "no test",
+        "Turns green": tests,
     }
 
 
