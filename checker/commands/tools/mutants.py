@@ -77,7 +77,8 @@ def mutants(
     Each changed version is called a mutant, and it is caught if an invariant or a test fails.
     MUTANT is the name of a mutant or a prefix of names, such as `rolling` or `rolling:record_seal`.
     Without MUTANT, the command tries all mutants, which can take hours. Even for a sample, it first
-    runs each relevant test and scope once, and `--by check` saves the time for the tests.
+    runs each relevant test and scope once. With `--by check`, a sample of 30 takes about 15
+    minutes on one core.
 
     Mutants that mypy rejects are left out, and mutants that only cause a crash or a timeout are
     counted separately. The file checker/tools/mutants/survivors.toml lists the mutants that are
