@@ -338,9 +338,10 @@ def describe_level(name: str) -> Facts:
     yield "run it", f"malachi-model conform run --level {name}"
 
 
-def faulty_broker_names() -> Iterator[str]:
-    """Yield the ids and titles of the defective frontends, except those that also name a defect."""
-    return (name for name in ids_and_titles(FAULTY_BROKERS) if defect_named(name) is None)
+@cache
+def faulty_broker_names() -> tuple[str, ...]:
+    """Return the ids and titles of the defective frontends, unless they also name a defect."""
+    return tuple(name for name in ids_and_titles(FAULTY_BROKERS) if defect_named(name) is None)
 
 
 def describe_broker(name: str) -> Facts:

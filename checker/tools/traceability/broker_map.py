@@ -4,6 +4,7 @@ import json
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
+from functools import cache
 from typing import Any
 
 from malachi_model.checker.model.malachi.bugs.bugs import bug_name_of
@@ -26,6 +27,11 @@ ISSUES: Mapping[str, Mapping[str, str]] = _LISTED["issues"]
 """The issues of Malachi that the document describes, by a name such as `#41`."""
 OVERLOADS = {"domain_violations/2": "domain_violations_over"}
 """The calls that have another name here, because Python does not tell functions apart by arity."""
+
+
+@cache
+def _rules_that_list(function: str) -> tuple[Clause, ...]:
+    return tuple(rule for rule in clauses() if function in rule.functions)
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +67,7 @@ class DocumentedFunction:
 
     def spec_rules(self) -> list[Clause]:
         """Return the rules that concern it."""
-        return [each for each in clauses() if self.name_in_spec in each.functions]
+        return list(_rules_that_list(self.name_in_spec))
 
     def invariants(self) -> list[str]:
         """Return the names of the invariants that check one of its rules."""
