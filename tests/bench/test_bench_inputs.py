@@ -38,6 +38,7 @@ def test_the_runner_fails_if_a_patch_has_another_outcome_than_is_expected(capsys
     assert "EXPECTED passes; FAIL" in capsys.readouterr().out
 
 
+@pytest.mark.long
 def test_the_number_of_runs_is_read_from_the_report_on_a_role():
     options = ["--role=vnode", "--reference", "--only=plain-requests", "--only=two-seals"]
     today = run([*COMMAND, "conform", "run", *options], ROOT, release.LIMIT)

@@ -30,8 +30,14 @@ DOCS = ROOT / "docs"
 TARGET = [ROOT / "spec/target.md", *sorted((ROOT / "spec/target").glob("*.md"))]
 PAGES = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted(DOCS.rglob("*.md")), *TARGET]
 PAGES.append(ROOT / "spec/machine.md")
-LONG_PAGES = ("guides/change-a-rule", "guides/try-a-design-change")
-"""These check several edits, which takes too long for CI."""
+LONG_PAGES = (
+    "guides/change-a-rule",
+    "guides/test-a-broker",
+    "guides/try-a-design-change",
+    "reference/roles",
+    "reference/target-scopes",
+)
+"""These check several edits or run the target, which takes too long for CI."""
 SOURCES = ("spec", "reference", "checker", "src")
 FOLDERS = (*SOURCES, "tests", "bench", "testbed", "docs", "diagrams", ".ci")
 

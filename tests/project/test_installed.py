@@ -40,15 +40,16 @@ REFUSED = {
 }
 """The commands that lack something here, each with the words that name it."""
 SERVER = "conform demo-server"
+IN_CI = {(PLAIN, name) for name in ("check", "conform init", "conform run", "explain", "site")}
 CASES = [
-    pytest.param(extra, name, marks=[] if extra == PLAIN and name != "prove" else pytest.mark.long)
+    pytest.param(extra, name, marks=[] if (extra, name) in IN_CI else pytest.mark.long)
     for extra in (PLAIN, *EXTRAS)
     for name in names_in(cli)
     if name not in {SERVER, "serve"}  # tests/runtime/test_serve_manual.py runs the wheel's `serve`
     if (extra, name) != ("site", "site")  # tests/tools/site/test_site.py reads what that writes
 ]
-"""An extra only adds packages, so CI's default parts run the commands without one. For `prove`,
-they run a shorter test below, and `.ci/lowest` runs the proof of Malachi's protocol."""
+"""CI runs a few commands without an extra, and imports every module in a test below. For `prove`,
+it runs a shorter test, and `.ci/lowest` runs the proof of Malachi's protocol."""
 
 OF_EXTRAS = {
     "site": r"tools\.site\.\w+",
@@ -183,6 +184,7 @@ def test_the_version_is_that_of_the_wheel(there):
     assert done.stdout == f"malachi-model {PROJECT['version']}\n"
 
 
+@pytest.mark.long_except(every=3)
 @pytest.mark.parametrize("words", [("spec", "--trace"), ("spec", "--break", "ROL-7"), ("draw",)])
 def test_what_needs_a_checkout_says_so_in_one_line(words, there, golden):
     done = there(PLAIN, "malachi-model", *words)

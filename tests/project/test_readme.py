@@ -38,7 +38,7 @@ GUARANTEES = {
 """The rows of the table of guarantees that the README shows, in its words."""
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_readme_installs_the_command(tmp_path: Path) -> None:
     """The dependencies are this environment's, so the test needs no network."""
     script = re.search(r"```sh\n(.*?)```", README, re.DOTALL)[1].replace("URL", ROOT.as_uri())

@@ -311,7 +311,7 @@ os._exit([os.wait()[1] for _ in range(4)] != [0] * 4 or outcome(idle, topic) != 
 """
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_threads_and_forks_each_get_their_own_replies(cluster, client, topic):
     """Threads send a new process's first requests at once. It then forks while a client is busy."""
     subprocess.run([sys.executable, "-c", THREADS_AND_FORKS, cluster.address(), topic], check=True)

@@ -51,6 +51,7 @@ def test_a_record_survives_a_kill_of_all_nodes_and_a_restart(shell):
     assert shell(script[script.rindex("python -c") :]) == "b'paid'\n"
 
 
+@pytest.mark.long
 def test_the_guide_works(shell):
     printed = shell(script_of("docs/guides/run-a-cluster.md"))
 

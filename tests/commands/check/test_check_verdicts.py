@@ -180,6 +180,7 @@ def test_a_file_s_faults_can_happen_after_a_skipped_violation(copy, tmp_path):
     assert done.returncode == Exit.OK, done.stderr
 
 
+@pytest.mark.long
 def test_every_report_numbers_the_steps_of_the_target_alike(copy, tmp_path, monkeypatch):
     """The edit makes a store acknowledge without a majority.
 

@@ -158,6 +158,7 @@ TEXTS = {
 }
 
 
+@pytest.mark.long_except(every=3)
 @pytest.mark.slow
 @pytest.mark.parametrize("text", TEXTS.values(), ids=TEXTS)
 @pytest.mark.parametrize("language", REFUSING)

@@ -22,7 +22,7 @@ def test_the_port_passes_the_boundary_value_cases():
     assert conform_port("--exhaustive", "edges", "--only", "local-edges-*") == Exit.OK
 
 
-@pytest.mark.long_except("L3")
+@pytest.mark.long
 @pytest.mark.parametrize("level", ["L3", "L2"])
 def test_the_port_passes_in_a_cluster_where_a_vnode_cannot_be_read(level):
     """An adapter reports the metadata of all vnodes as one, or at L2 not at all."""
@@ -35,6 +35,7 @@ def test_the_port_passes_in_many_clusters(mode):
     assert run(["cluster", "--runs", "40", "--mode", mode, "--", *port_command()]) == Exit.OK
 
 
+@pytest.mark.long
 def test_the_port_passes_the_walks_with_inputs_of_real_size_and_shape():
     assert conform_port("--only", "walk-selected-*-*") == Exit.OK
 

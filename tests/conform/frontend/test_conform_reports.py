@@ -289,7 +289,7 @@ def test_adapter_output_cannot_break_the_markdown_table() -> None:
     assert not any(line.startswith("::") for line in lines)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_page_of_markdown_is_no_larger_than_github_takes_and_counts_what_it_leaves_out(
     golden,
 ) -> None:

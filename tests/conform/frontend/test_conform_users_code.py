@@ -92,7 +92,7 @@ def test_a_wrong_reply_is_traced_to_the_call_that_spoiled_the_view(declared):
     assert "active_range_ids" in mismatch.key.signature, "lists of known failures still match"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_report_at_a_low_level_leads_with_the_first_wrong_call(capsys, golden):
     code = run(["conform", "run", "--level", "L1", *ONE, "--", *SERVE, "--wrong", "D03"])
 

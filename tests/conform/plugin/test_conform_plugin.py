@@ -146,6 +146,7 @@ def test_several_processes_share_the_scenarios(pytester: pytest.Pytester) -> Non
     )
 
 
+@pytest.mark.long_except(every=3)
 @pytest.mark.slow
 @pytest.mark.parametrize("way", ["argument", "option", "ini file"])
 def test_the_paths_of_a_configuration_are_taken_from_its_folder(

@@ -410,7 +410,7 @@ def test_a_failure_of_liveness_shows_the_last_reports_and_orders_about_its_segme
     assert "SendTail" in sent
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("name", ["T09", "T34"])
 def test_a_shrunk_run_is_shorter_and_fails_again_but_not_with_the_reference(name, tmp_path):
     defect = target_defect_named(name)

@@ -48,6 +48,7 @@ WITHIN_A_STEP = {
 """These run within another step, such as the last of a write-back, and are not counted."""
 
 
+@pytest.mark.long
 def test_a_sample_of_runs_reaches_no_branch_that_is_listed_as_unreached(tmp_path):
     # `found` names the branches that the runs missed. A listed pattern was reached if its function
     # ran and it matches none of them. `record_seal` is a control that the measurement works.

@@ -112,7 +112,7 @@ def test_a_record_cannot_start_a_wrapped_line_with_a_command_of_github():
     assert not [each for each in parts if each.lstrip().startswith("::")]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_in_simulated_time_a_run_is_the_same_in_every_process(action, capsys, tmp_path):
     with simulated_time():
         live(capsys, tmp_path, *shlex.split(FAILING))

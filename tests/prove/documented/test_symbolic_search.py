@@ -394,7 +394,7 @@ def test_each_counterexample_that_a_search_tolerates_is_recognised_on_symbolic_i
     assert search_all_integers(symbolic_scope(scope).build()).report.trace is None
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_size_of_a_search_is_the_same_each_time() -> None:
     """[RNG-2] No branch in the scope "race" depends on the size of a batch.
 

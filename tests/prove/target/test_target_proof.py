@@ -40,7 +40,7 @@ def refuted_by(result):
     return [invariant for invariant in result["laws"] if invariant["verdict"] == "refuted"]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.early
 def test_the_target_is_proved_and_each_guaranteeing_message_is_sent_on_a_possible_path(
     capsys, monkeypatch, tmp_path
@@ -50,6 +50,8 @@ def test_the_target_is_proved_and_each_guaranteeing_message_is_sent_on_a_possibl
     Each guarantee must be checked in some step of a role, or it would only ever be assumed. The
     committed record must list every function of the roles that an obligation calls, and the new
     record must leave nothing to prove again.
+
+    CI only checks that the committed record is of the present rules, types and prover.
     """
     recorded = last_proof.LastProof().calls
     monkeypatch.setattr(last_proof, "PATH", tmp_path / "last_proof.json")

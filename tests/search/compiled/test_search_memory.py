@@ -93,7 +93,7 @@ def test_a_search_stops_if_spilling_rows_cannot_meet_the_memory_budget(
     golden("check", stop.sentence, "150", "100")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_search_that_changes_its_layout_on_disk_stays_there(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -199,7 +199,7 @@ def test_the_explanation_of_an_invariant_says_whether_it_is_proved() -> None:
     assert "not proved" in facts["what_the_membership_says_is_taken_over"]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_every_name_can_be_explained_and_its_invariant_is_known() -> None:
     found = [explanation_of(name) for name in known_names()]
 

@@ -57,7 +57,7 @@ def test_a_bug_opens_from_the_catalog_and_each_protocol_has_its_own_words(page, 
     assert [each for each in ("journal", "latch") if each in text(page, "#help")] == []
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_reader_does_a_lesson_saves_it_and_opens_a_file(page, server, tmp_path):
     """One session: finish a lesson, compare it with a defect, reload, resize and save the run.
 

@@ -83,6 +83,7 @@ def test_a_run_keeps_its_revision_in_its_link_and_in_its_case():
         assert ask(str(link_with_file("explored.toml", done.saved))).labels == done.labels
 
 
+@pytest.mark.long_except(every=4)
 @pytest.mark.slow_except("target-lesson-1")
 @pytest.mark.parametrize("name", target_lessons())
 def test_a_lesson_leads_to_its_question_and_each_role_cites_a_rule(name):
@@ -198,7 +199,7 @@ def test_a_message_that_the_explorer_has_never_seen_is_drawn():
     assert {"Deliver", "Drop"} <= {choice.label for choice in film.menus[flight.id]}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_left_alone_the_cluster_heals_and_polling_is_passed_over():
     *shown, rest = played_on(after_losing("b3"))
 
@@ -284,7 +285,7 @@ def test_a_head_is_shown_as_proposed_until_a_majority_is_present():
     ]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_broker_is_replaced_by_the_requests_that_a_frontend_offers():
     """b5 is added and b3 retired. The cluster is healed only after it has moved b3's copy."""
     changes = ("add the broker b5", "all messages", "retire the broker b3", "all messages")

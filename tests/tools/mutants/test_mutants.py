@@ -156,7 +156,7 @@ def test_no_annotation_decorator_or_docstring_changes(tmp_path: Path) -> None:
     assert mutants_of(page(tmp_path, source).path.parent) == ()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_names_are_unique_and_each_is_another_program() -> None:
     every = mutants_of(REFERENCE)
 

@@ -79,6 +79,7 @@ UNCHANGED = {
 }
 
 
+@pytest.mark.long_except(every=3)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "old", "new", "moved"),
@@ -101,7 +102,7 @@ def test_a_planted_change_reaches_everybody_who_imported_it(
     assert store.Log(Offset(3)).end == 3
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("patience", [2, 5])
 def test_a_mutant_changes_only_the_default_that_it_is_about(patience: int) -> None:
     """Mutating `patience` must leave the default policy equal to a new `Policy()`."""
@@ -119,7 +120,7 @@ def test_a_mutant_changes_only_the_default_that_it_is_about(patience: int) -> No
     assert run_in_fork(defaults, {}) == {"patience": patience, "same": True}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_probes_say_which_statements_ran() -> None:
     mutant = mutant_named("store:fence:operand_dropped:1")
 
@@ -257,7 +258,7 @@ def test_a_test_that_always_fails_stops_the_run(monkeypatch, tmp_path):
         run_with_tests(monkeypatch, tmp_path, "def test_wrong(): assert not rolling")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_pool_that_closes_leaves_no_mutant_running() -> None:
     """The pool is closed once its worker has forked an endless mutant.
 

@@ -38,11 +38,6 @@ COLOURS = re.compile(r'<span class="[\w -]*">|</span>')
 """The tags that highlight code. They have no anchor or link, and are most of the site's tags."""
 
 
-def slow(test):
-    """Mark a test as slow. The first one builds the site, so it must not come late in a run."""
-    return pytest.mark.early(pytest.mark.slow(test))
-
-
 class Html(HTMLParser):
     """The anchors, links, tags and words of a page."""
 
@@ -252,7 +247,7 @@ def whole(tmp_path_factory):
     return once(tmp_path_factory, "whole-site", build) / "site"
 
 
-@slow
+@pytest.mark.long
 def test_no_link_of_the_manual_or_of_a_generated_page_is_broken(whole):
     assert (whole.parent / "stderr").read_text() == ""
     assert broken_links(whole) == []
@@ -287,7 +282,7 @@ def test_an_installed_package_builds_all_but_the_tests_and_says_so(
     assert "only in a checkout)" not in parsed(of_wheel / "docs" / "index.html").words
 
 
-@slow
+@pytest.mark.long
 def test_the_addresses_of_the_last_release_still_exist(whole):
     addresses = (DATA / "9734c5a" / "site.txt").read_text().split()
     places = [each.partition("#") for each in addresses]
@@ -297,7 +292,7 @@ def test_the_addresses_of_the_last_release_still_exist(whole):
     assert [name for page, _, name in places if name and name not in parsed(whole / page).ids] == []
 
 
-@slow
+@pytest.mark.long
 def test_a_page_has_one_title_a_language_and_no_anchor_twice(whole):
     for path in whole.rglob("*.html"):
         page = parsed(path)
@@ -308,7 +303,7 @@ def test_a_page_has_one_title_a_language_and_no_anchor_twice(whole):
         assert len(page.tags["h1"]) == 1 or name in {"search", *manual.RELEASED}, path
 
 
-@slow
+@pytest.mark.long
 def test_every_rule_is_in_its_chapter_word_for_word(whole):
     for spec_rule in clauses():
         page = parsed(whole / f"{spec_rule.page}.html")
@@ -320,7 +315,7 @@ def test_every_rule_is_in_its_chapter_word_for_word(whole):
         assert (spec_rule.sentence + why).translate(plain) in page.words.translate(plain)
 
 
-@slow
+@pytest.mark.long
 def test_the_first_page_of_the_target_has_the_anchor_of_each_of_its_rules(whole):
     page = parsed(whole / "target.html")
 
@@ -330,7 +325,7 @@ def test_the_first_page_of_the_target_has_the_anchor_of_each_of_its_rules(whole)
             assert f"{spec_rule.page}.html#{spec_rule.id}" in page.links
 
 
-@slow
+@pytest.mark.long
 def test_the_sidebar_follows_the_index_of_the_manual(whole):
     listed = [file for group in manual.index_groups(ROOT).values() for file in group]
     wanted = [f"{manual.page_name(file)}.html" for file in listed]
@@ -352,7 +347,7 @@ def test_the_sidebar_opens_with_few_links_and_unfolds_the_others(page):
     assert page.is_visible(".sidebar-tree >> text=Rolling")
 
 
-@slow
+@pytest.mark.long
 def test_the_lessons_are_one_link_from_the_front_page(whole):
     assert "lessons.html" in parsed(whole / "index.html").links
     assert {f"explorer/index.html#lesson-{n}" for n in range(1, 6)} <= {
@@ -360,7 +355,7 @@ def test_the_lessons_are_one_link_from_the_front_page(whole):
     }
 
 
-@slow
+@pytest.mark.long
 def test_the_tests_of_its_chapter_are_first_beside_a_rule(whole):
     beside = (whole / "rolling.html").read_text().partition('id="ROL-6"')[2]
 
@@ -369,7 +364,7 @@ def test_the_tests_of_its_chapter_are_first_beside_a_rule(whole):
     )
 
 
-@slow
+@pytest.mark.long
 def test_results_that_are_given_have_a_page(whole):
     assert "passes in" in parsed(whole / "results.html").words
     assert "results.html" in parsed(whole / "index.html").links
@@ -460,7 +455,7 @@ def test_the_search_and_old_addresses_work_from_a_disk(page, whole):
     page.wait_for_url("**/docs/reference/ci.html#anchor")
 
 
-@slow
+@pytest.mark.long
 def test_a_rule_leads_to_its_code_its_invariant_and_its_counterexample(page):
     page.set_viewport_size({"width": 1400, "height": 900})
     for words, line in (

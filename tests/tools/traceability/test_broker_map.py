@@ -22,6 +22,7 @@ def test_the_map_has_each_call_once_and_each_false_statement():
     assert sum(len(each.false_statements()) for each in FUNCTIONS) == 14
 
 
+@pytest.mark.long_except(every=6)
 @pytest.mark.slow
 @pytest.mark.parametrize("function", [it for it in FUNCTIONS if it.races()], ids=lambda it: it.name)
 def test_each_listed_race_calls_its_function_in_the_mode_of_production(function):

@@ -332,6 +332,7 @@ def test_the_progress_counts_and_weighs_the_runs_of_durability(conform, monkeypa
     assert 0 < share < 1 / 2
 
 
+@pytest.mark.long
 def test_group_commit_passes_and_the_pass_says_what_it_covered(conform, monkeypatch):
     concurrent_steps(monkeypatch, 1, power_losses=10, damages=18)
 

@@ -443,8 +443,8 @@ def test_a_bug_that_is_no_protocol_bug_selects_no_counterexample(capsys):
     assert ([it["name"] for it in report["bugs"]], report["findings"]) == (["gap-before-empty"], [])
 
 
+@pytest.mark.long_except(every=15)
 @pytest.mark.slow
-@pytest.mark.long_except(every=6)
 @pytest.mark.parametrize("bug", BUGS.values(), ids=lambda each: each.name)
 def test_a_report_has_the_sections_of_the_template_and_its_commands_show_what_it_says(bug, capsys):
     """Print the bug as an issue, and run the commands in it: `check` must fail, and `findings`

@@ -178,7 +178,7 @@ def test_a_fix_is_reported_if_its_state_count_differs_from_the_record(golden) ->
     golden("findings", problem)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_remedies_option_checks_fixes_and_reports_them_as_json(
     capsys: pytest.CaptureFixture[str],
 ) -> None:

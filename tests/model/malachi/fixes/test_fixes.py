@@ -152,7 +152,7 @@ def test_the_short_search_finds_the_harm_of_a_half_done_sweep(monkeypatch):
     assert "delete_segment is lost" in "; ".join(comparison.shrink(lost).steps)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_guided_runs_go_back_to_the_steps_that_a_fix_changes():
     trial = Trial(0, arranged=list(CASES).index("F83"))
     unchanged = Comparison(TODAY, TODAY)

@@ -90,8 +90,7 @@ def test_a_seeded_fault_harms_users_unless_the_list_says_why_not(defect):
     assert find_harm(defect) is not None
 
 
-@pytest.mark.slow
-@pytest.mark.long_except(every=8)
+@pytest.mark.long
 @pytest.mark.parametrize("defect", [*filter(why_harmless, DEFECTS)], ids=lambda defect: defect.name)
 def test_a_fault_that_is_listed_as_harmless_harms_nobody(defect):
     assert find_harm(defect) is None
@@ -129,7 +128,7 @@ def test_a_refusal_that_ends_the_wait_for_a_fence_fails_a_produce():
     assert trace.moves[-1].label.endswith("fails with sealed")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_command_tells_harm_and_its_absence_and_saves_the_run(tmp_path, capsys):
     """The defect D132 harms a client, and D27 is listed as harmless."""
     code = run(["defects", "D132", "D27", "--harm", "--format", "json", "--out", str(tmp_path)])

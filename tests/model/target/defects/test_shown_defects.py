@@ -44,8 +44,8 @@ def assert_the_story_marks_the_defect_and_hides_no_step(failed):
     assert any("^ THE DEFECT MATTERS HERE" in line for line in lines)
 
 
+@pytest.mark.long_except(every=48)
 @pytest.mark.slow
-@pytest.mark.long_except(every=12)
 @pytest.mark.parametrize("defect", TARGET_DEFECTS, ids=lambda defect: defect.name)
 def test_a_defect_is_shown_in_the_explorer_as_a_story_and_as_a_case(defect, tmp_path):
     # The explorer caches the shrunk run under these arguments.

@@ -92,7 +92,7 @@ def test_a_result_says_what_its_client_has_to_know(result, text):
     assert wording.result_text(result) == text
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_every_message_and_action_has_one_line_without_python_in_it():
     unseen = {*get_args(Message), *get_args(Action)}
     for seed in range(200):

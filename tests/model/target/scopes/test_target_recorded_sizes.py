@@ -20,7 +20,7 @@ SKIPPED_BY_RECORD = [
 ]
 
 
-@pytest.mark.long_except(every=4)
+@pytest.mark.long_except(every=12)
 @pytest.mark.parametrize("scope", SKIPPED_BY_RECORD, ids=lambda scope: scope.name)
 def test_a_deep_scope_holds_and_has_its_recorded_size(scope):
     report = search(scope.build(), max_states=2 * MOST_STATES)
