@@ -132,7 +132,7 @@ def test_the_action_adds_the_library_of_its_python_only_if_that_needs_it(tmp_pat
             assert step["env"]["LD_LIBRARY_PATH"] == "${{ steps.names.outputs.libraries }}"
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_the_action_marks_a_broken_invariant_at_its_place(source: Path, tmp_path: Path) -> None:
     """The test runs the action's shell steps on the pull request `source`, as GitHub's runner
     would.
@@ -236,7 +236,7 @@ def test_the_action_tests_a_role(program, code, words, tmp_path):
     assert ("did not start" if code == 2 else 'name="plain-requests"') in junit
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_the_action_runs_a_proof(tmp_path):
     """One obligation alone leaves the theorem undecided."""
     script = f'exec {shlex.quote(sys.executable)} -m malachi_model.checker "$@"'

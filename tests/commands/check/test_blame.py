@@ -69,7 +69,6 @@ def with_planted_fault(copy, *commands):
     return reports_of(copy, {ROLLING: recorded}, (ROLLING, edited), *commands)
 
 
-@pytest.mark.long
 def test_a_fault_in_the_recorded_rules_of_malachi_is_not_blamed_on_an_edit(copy):
     steps = "steps=1: f1 produces a0 at once; 2: f1 rolls at once"
     scopes = "roll-raft", "client-retry", f"run-repaired:{steps}", f"run:callers=today,{steps}"
@@ -93,7 +92,6 @@ def test_nor_is_it_in_fixed_and_guided_runs(copy, protocol):
     assert "Guided by the edit" in guided
 
 
-@pytest.mark.long
 def test_a_fault_in_the_recorded_target_is_not_blamed_on_an_edit(copy):
     """The recorded primary acknowledges alone, and the edit only rewrites that."""
     text, mark = (copy.root / STORE).read_text(), "[segment.majority - 1]"
@@ -114,7 +112,6 @@ def test_a_fault_in_the_recorded_target_is_not_blamed_on_an_edit(copy):
     assert "edits" not in report
 
 
-@pytest.mark.long
 def test_a_fence_that_is_never_sent_again_is_told_before_an_inherited_fault(copy):
     """The report replays the run on the old code, which clears memos that its story then needs."""
     retry = " or now - roll.fence_sent_at >= retry_after"

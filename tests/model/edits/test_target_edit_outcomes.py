@@ -124,7 +124,6 @@ def test_a_change_is_shown_by_one_step_until_it_is_recorded(record_fences, capsy
     assert recorded_rules.edited_files() == []
 
 
-@pytest.mark.long
 def test_a_false_guarantee_is_a_warning_and_no_violation(record_fences, capsys, monkeypatch):
     """A guarantee is what the proof assumes about a message.
 

@@ -211,7 +211,7 @@ def test_runs_of_another_protocol_name_the_edit_and_the_invariant(copy):
     assert "a_commit_is_kept" in verdict_block(done.stdout)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_the_test_of_a_role_says_what_it_overruled_and_left_out(copy):
     built_in = "a_refused_request_has_no_effect"
     (path,) = (

@@ -104,7 +104,6 @@ def test_a_branch_that_no_path_takes_and_a_new_use_of_a_bound_leave_the_proof_un
     assert any("beyond the bounds: target.store.locate" in line for line in result["lines"])
 
 
-@pytest.mark.long
 def test_a_part_of_the_proof_names_the_edited_branches_that_it_has_not_reached(copy):
     """Edit two functions, but prove only the step for `Locate`.
 

@@ -63,7 +63,7 @@ def compared(capsys):
     return compare
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_refactoring_since_a_commit_changes_no_behaviour(copy, monkeypatch, capsys, golden):
     if shutil.which("git") is None:
         pytest.skip("git is not installed")
@@ -85,7 +85,7 @@ def test_a_difference_that_a_repair_makes_is_shown_under_its_rule(compared):
     assert report["differences"][0]["cause"]["clauses"] == ["REP-10"]
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_change_of_a_role_of_the_target_is_shown_under_its_rule(copy, compared):
     edit(copy / "reference/target/topics.py", "move_replica", "return topic")
 
@@ -94,7 +94,7 @@ def test_a_change_of_a_role_of_the_target_is_shown_under_its_rule(copy, compared
     assert [each["cause"]["clauses"] for each in report["differences"]] == [["TGT-26"]]
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_after_an_edit_of_the_target_the_advice_comes_first_and_malachi_is_not_searched(
     copy, monkeypatch, capsys
 ):
@@ -379,7 +379,7 @@ def test_an_edit_is_blamed_once_with_the_invariants_that_it_breaks_in_any_scope(
     assert broken >= {"a_sealed_length_is_what_closing_answered", "a_queue_grows_at_its_back_alone"}
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_the_report_names_the_rule_of_a_broken_invariant(copy, capsys):
     """After the edit, a seal can raise the offset counter but no longer lower it."""
     rolling = copy / "reference/rolling.py"

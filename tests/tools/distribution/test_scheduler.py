@@ -206,7 +206,6 @@ def test_a_search_whose_process_is_always_killed_is_missing_and_does_not_hold(da
     assert "holds" not in done.stdout
 
 
-@pytest.mark.long
 def test_a_rule_that_raises_on_a_worker_is_reported_at_its_line(dask, copy):
     with dask.with_accident("error") as option:
         done = copy.run("check", BROKEN, *option)
@@ -301,7 +300,6 @@ def test_a_worker_of_another_python_is_refused_though_it_joins_late(dask, copy):
     assert f"runs Python 3.99, and this command 3.{sys.version_info.minor}:" in err
 
 
-@pytest.mark.long
 def test_an_address_without_a_scheduler_gets_one_line(copy, monkeypatch, golden):
     monkeypatch.setitem(copy.variables, "DASK_DISTRIBUTED__COMM__TIMEOUTS__CONNECT", "0.2s")
     with socket.socket() as ours:
