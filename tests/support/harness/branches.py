@@ -58,10 +58,12 @@ def all_branches_reached(report, listed, folder="reference"):
     unlisted = [
         branch for branch in missed if not any(fnmatchcase(branch, pattern) for pattern in patterns)
     ]
-    assert not unlisted, "\n".join(unlisted)
-    # A pattern that matches no missed branch is outdated.
-    assert [
+    outdated = [
         pattern
         for pattern in patterns
         if not any(fnmatchcase(branch, pattern) for branch in missed)
-    ] == []
+    ]
+    # A measurement takes many minutes, so one failure names everything that is wrong.
+    problems = [f"missed, but not listed: {branch}" for branch in unlisted]
+    problems += [f"listed, but matches no missed branch: {pattern}" for pattern in outdated]
+    assert not problems, "\n".join(problems)
