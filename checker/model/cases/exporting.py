@@ -9,7 +9,13 @@ from json import dumps
 
 from malachi_model.checker.model.cases import case_files
 from malachi_model.checker.model.cases.call_cases import new_call_run, run_call_case
-from malachi_model.checker.model.cases.case_types import Breaks, CallCase, Heading, ScopeCase
+from malachi_model.checker.model.cases.case_types import (
+    Breaks,
+    CallCase,
+    CallStep,
+    Heading,
+    ScopeCase,
+)
 from malachi_model.checker.model.cases.counterexample_calls import has_ring_changed, transcript_of
 from malachi_model.checker.model.cases.machine import CaseCaller, recording_lines
 from malachi_model.checker.model.cases.scope_cases import new_scope_run
@@ -157,8 +163,12 @@ def export_trace(model: Model, trace: Trace, name: str, about: str) -> ExportedR
             # Keep the step that differs, unless it changes the ring, which no case can express.
             taken = trace.moves[: made.mismatch_at - has_ring_changed(trace, made.mismatch_at)]
             made = transcript_of(model, replace(trace, moves=taken), name, has_replicas=True)
-        text = case_files.case_to_toml(cut_at_violation(made.as_case(Heading(name, about))))
-        return replace(exported, case=text)
+            if len(taken) < len(trace.moves):
+                about += f"; only the calls of the first {len(taken)} of {len(trace.moves)} steps"
+        case = cut_at_violation(made.as_case(Heading(name, about)))
+        if case.breaks is None:
+            case = expect_last_reply(case)
+        return replace(exported, case=case_files.case_to_toml(case))
     return exported
 
 
@@ -169,6 +179,21 @@ def cut_at_violation(case: CallCase) -> CallCase:
         return case
     breaks = Breaks(broken[0].invariant, broken[0].step)
     return replace(case, steps=case.steps[: broken[0].step], breaks=breaks)
+
+
+def expect_last_reply(case: CallCase) -> CallCase:
+    """Run a case, and let its last call expect the reply that it gets.
+
+    A case that expects nothing is undecided if none of its writes succeeds.
+    """
+    run = new_call_run(case)
+    made = [run.run_step(step) for step in case.steps]
+    steps = list(case.steps)
+    last = max(at for at, step in enumerate(steps) if isinstance(step, CallStep))
+    call = made[last]
+    assert call is not None, "each CallStep makes a call"
+    steps[last] = replace(steps[last], expected={"reply": call.shown})
+    return replace(case, steps=tuple(steps))
 
 
 def export_case(case: CallCase | ScopeCase) -> ExportedRun:

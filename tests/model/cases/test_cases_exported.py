@@ -14,6 +14,7 @@ import pytest
 
 from malachi_model.checker.commands.core.checking import check_selection
 from malachi_model.checker.commands.main import run
+from malachi_model.checker.model.cases.call_cases import run_call_case
 from malachi_model.checker.model.cases.case_files import case_to_toml, load_case, parse
 from malachi_model.checker.model.cases.case_types import Heading, ScopeCase
 from malachi_model.checker.model.cases.counterexample_calls import transcript_of
@@ -266,6 +267,35 @@ def test_a_run_of_a_script_is_kept_as_a_recording_and_as_a_case_of_calls(tmp_pat
     assert replay_paths(recording).verdict == "agrees"
     assert "replica = " in calls.read_text("utf-8")
     assert run(["run", str(calls)]) == Exit.OK
+
+
+def saved_calls(scope: str, folder: Path) -> Path:
+    """Play a scope once with `--out`, and return the case that lists its calls."""
+    assert run(["simulate", scope, "--runs", "1", "--steps", "9", "--out", str(folder)]) == Exit.OK
+    (calls,) = folder.glob("*.calls.toml")
+    return calls
+
+
+@pytest.mark.parametrize(
+    "steps",
+    ["1: f1 deletes t at once", "1: f1 produces a0 and waits, but the batch is lost"],
+    ids=["nothing is left", "the only write fails"],
+)
+def test_saved_calls_play_again_although_no_write_succeeds(steps: str, tmp_path: Path) -> None:
+    calls = saved_calls(f"run:steps={steps}", tmp_path)
+
+    result = run_call_case(load_case(calls))
+
+    assert result.outcome.succeeded == 0
+    assert "only the calls" not in result.case.heading.about
+    assert run(["run", str(tmp_path)]) == Exit.OK
+
+
+def test_saved_calls_say_that_they_end_before_the_run_does(tmp_path: Path) -> None:
+    """A case of calls has the documented rules, under which a produce leads to another state."""
+    calls = saved_calls("run:callers=today,steps=1: f1 produces a0 at once; 2: f1 rolls", tmp_path)
+
+    assert "only the calls of the first 1 of 9 steps" in load_case(calls).heading.about
 
 
 @pytest.mark.slow
