@@ -95,6 +95,21 @@ def test_a_bad_file_gets_one_line(words, file, capsys):
     assert str(raised.value) in line
 
 
+@pytest.mark.parametrize("command", [["check"], ["simulate", "--runs", "1"]], ids=" ".join)
+def test_a_run_passes_only_if_its_fault_occurs(command, capsys):
+    """Without `and waits`, the batch is still in flight when the step ends, and is never lost."""
+    unmet = "run:steps=1: f1 produces a0, but the batch is lost"
+    met = "run:steps=1: f1 produces a0 and waits, but the batch is lost"
+
+    assert run([*command, unmet]) == Exit.USAGE
+    with pytest.raises(ValueError, match="the batch is lost") as raised:
+        check(unmet)
+    assert str(raised.value) in capsys.readouterr().err
+
+    assert run([*command, met]) == Exit.OK
+    assert check(met)
+
+
 @pytest.mark.parametrize(
     ("arguments", "words"),
     [

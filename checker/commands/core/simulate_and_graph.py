@@ -32,7 +32,7 @@ from malachi_model.checker.commands.options import FILE, int_option, seconds
 from malachi_model.checker.model.cases.scope_cases import NO_INVARIANT
 from malachi_model.checker.model.malachi.scopes.naming import tolerated_counterexamples
 from malachi_model.checker.model.scopes.scope_types import Scope
-from malachi_model.checker.model.scopes.scopes import with_users_invariants
+from malachi_model.checker.model.scopes.scopes import reject_unmet_faults, with_users_invariants
 from malachi_model.checker.model.target.own_design import with_own_code
 from malachi_model.checker.report.common.endings import end_with_json, end_with_verdict
 from malachi_model.checker.report.malachi.runs import counterexamples
@@ -180,6 +180,8 @@ def simulate_command(
             progress=show_progress,
         )
     METER.skip_rest()
+    if report.trace is None and report.stopped_by is None and not scope.size:
+        reject_unmet_faults(scope)
     if folder is not None:
         save_walk(folder, scope, report)
     again = f"malachi-model simulate {shlex.quote(scope.name)} --runs {walks}"
