@@ -1,7 +1,8 @@
 """Each branch of the reference is reached by `check --deep`, and by runs alone, or is listed.
 
 `Sample(repairs, seeds).play()` plays one random run for each seed. `LISTED` has the branches that
-nothing reaches ("unreached"), and those that no random run reaches ("not_run").
+nothing reaches ("unreached"), those that only `RARE_MIXES` reach ("rare"), and those that no random
+run reaches ("not_run").
 """
 
 from fnmatch import fnmatchcase
@@ -37,7 +38,8 @@ RARE_MIXES = (
     (REPAIRS, ("produce", "sweep_and_fence", "replace_replica"), {"followers"}),
 )
 """Few seeds draw these acts and faults together. They lead to an unrecovered ancestor, to a split
-of a head without replicas or entry, and to the order to delete a copy that never was."""
+of a head without replicas or entry, to the replay of a refused merge, and to the order to delete a
+copy that never was."""
 NOT_DRAWN = {"demand_service", "plan_at_the_leader", "probes_are_answered", "nothing_arrives"}
 NOT_DRAWN |= {"finish_healing", "come_back_blank", "open_idle_stream"}
 """The audit's own acts, the tasks of today's callers, and what only a script does."""
@@ -84,7 +86,7 @@ def test_random_runs_soon_reach_each_act_message_and_fault():
 @pytest.mark.long
 @pytest.mark.early
 def test_each_branch_is_reached_by_a_search_or_listed(tmp_path):
-    with all_branches_reached(tmp_path / "report.json", LISTED["unreached"]):
+    with all_branches_reached(tmp_path / "report.json", LISTED["unreached"] + LISTED["rare"]):
         for name in SCOPES:
             assert scope_named(name).is_searched_at(Level.DEEP)
             fewer = f"{name}:acts=2,faults=0" if name.startswith("open-") else name
