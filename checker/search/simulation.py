@@ -72,6 +72,12 @@ def step_outcomes(entries: Entries, step: int) -> tuple[Update, ...]:
     return outcomes
 
 
+def is_at_rest(row: Row, entries: Entries) -> bool:
+    """Return whether no step changes a state."""
+    changes = (change for _, outcomes in filter(None, entries) for change in outcomes)
+    return all(apply_update(row, change) == row for change in changes)
+
+
 class WalkMonitor:
     """Checks the invariants and goals on the states and transitions of random walks."""
 
@@ -131,9 +137,7 @@ class WalkMonitor:
         """Return whether a state is a dead end: it has no way out, and is not accepting."""
         if self._accepting is None:
             return False
-        changes = (change for _, outcomes in filter(None, entries) for change in outcomes)
-        is_stuck = all(apply_update(row, change) == row for change in changes)
-        return is_stuck and not self._accepting.holds_in(row)
+        return is_at_rest(row, entries) and not self._accepting.holds_in(row)
 
 
 MOST_MOVES = 1_000_000
@@ -234,7 +238,7 @@ class WalkReport:
     steps: int
     """The total number of steps in all walks."""
     rests: int
-    """The number of walks that ended in a state with no enabled step."""
+    """The number of walks that ended in a state that no step changes."""
     seconds: float
     goals: tuple[GoalReport, ...]
     unfired_rules: tuple[str, ...]
@@ -308,7 +312,7 @@ class _RandomWalker:
     def __init__(self, model: Model, most_steps: int, max_seconds: float | None) -> None:
         self.monitor = WalkMonitor(Tables(model))
         self.walks = self.steps = self.rests = 0
-        """The numbers of walks, of their steps, and of walks that ended with no step enabled."""
+        """The numbers of walks, of their steps, and of walks that came to rest."""
         self._longest: list[Choice] = []
         self._model, self._most_steps = model, most_steps
         self.limits = Limits(max_seconds=max_seconds)
@@ -346,6 +350,9 @@ class _RandomWalker:
                 return None
             run.append(choice)
             self.steps += 1
+            if is_at_rest(row, entries):  # further steps would check nothing new
+                self.rests += 1
+                return None
             step, _ = choice
             row = state_after(row, entries, choice)
             entries = successors.outcomes_in(row, entries, step)

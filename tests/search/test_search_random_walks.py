@@ -2,7 +2,7 @@
 
 `counters` has the steps "left up", "right up" and "swap", and `below(n)` demands `right < n`. In a
 report, `walked` is the length of the failing walk before shrinking, and `rests` counts the walks
-that ended with no step enabled.
+that ended in a state that no step changes.
 """
 
 import os
@@ -12,6 +12,7 @@ import sys
 import pytest
 
 from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
+from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report.malachi.runs.counterexamples import format_trace
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.model import Goal, Law, Model, Outcome, Parts, Step, StepLaw
@@ -43,7 +44,7 @@ def climbing(invariant: Law) -> Model:
 
 
 def test_walks_take_as_many_steps_as_they_are_given() -> None:
-    report = simulate(counters(), walks=3, steps=50)
+    report = simulate(counters(most=50), walks=3, steps=50)
 
     assert (report.verdict, report.walks, report.steps, report.rests) == ("unbroken", 3, 150, 0)
     assert report.trace is None
@@ -54,6 +55,15 @@ def test_a_walk_ends_where_no_step_can_be_taken() -> None:
     report = simulate(relay(0), walks=5, steps=50)
 
     assert (report.walks, report.steps, report.rests) == (5, 10, 5)
+
+
+def test_a_walk_does_not_repeat_a_step_that_changes_nothing() -> None:
+    # After the run's one step, only the audit is left, which may be repeated for ever.
+    model = scope_named("run:steps=1: f1 produces a0 at once").build()
+
+    report = simulate(model, walks=3, steps=50)
+
+    assert (report.walks, report.steps, report.rests) == (3, 6, 3)
 
 
 def test_a_walk_that_breaks_an_invariant_is_shrunk_to_a_shortest_run() -> None:
@@ -173,7 +183,7 @@ def test_random_walks_report_reached_goals_and_rules_that_never_fired() -> None:
 
 
 def test_walks_stop_when_their_time_is_used_up() -> None:
-    report = simulate(counters(), walks=10, steps=10**9, max_seconds=0.05)
+    report = simulate(counters(most=10**9), walks=10, steps=10**9, max_seconds=0.05)
 
     assert report.stopped_by == "max_seconds"
     assert report.walks < 10
