@@ -164,7 +164,7 @@ def export_trace(model: Model, trace: Trace, name: str, about: str) -> ExportedR
             taken = trace.moves[: made.mismatch_at - has_ring_changed(trace, made.mismatch_at)]
             made = transcript_of(model, replace(trace, moves=taken), name, has_replicas=True)
             if len(taken) < len(trace.moves):
-                about += f"; only the calls of the first {len(taken)} of {len(trace.moves)} steps"
+                name += f" (only the first {len(taken)} of its {len(trace.moves)} steps)"
         case = cut_at_violation(made.as_case(Heading(name, about)))
         if case.breaks is None:
             case = expect_last_reply(case)

@@ -271,7 +271,7 @@ def test_a_run_of_a_script_is_kept_as_a_recording_and_as_a_case_of_calls(tmp_pat
 
 def saved_calls(scope: str, folder: Path) -> Path:
     """Play a scope once with `--out`, and return the case that lists its calls."""
-    assert run(["simulate", scope, "--runs", "1", "--steps", "9", "--out", str(folder)]) == Exit.OK
+    assert run(["simulate", scope, "--runs", "1", "--out", str(folder)]) == Exit.OK
     (calls,) = folder.glob("*.calls.toml")
     return calls
 
@@ -287,7 +287,7 @@ def test_saved_calls_play_again_although_no_write_succeeds(steps: str, tmp_path:
     result = run_call_case(load_case(calls))
 
     assert result.outcome.succeeded == 0
-    assert "only the calls" not in result.case.heading.about
+    assert "only the first" not in result.case.heading.name
     assert run(["run", str(tmp_path)]) == Exit.OK
 
 
@@ -295,7 +295,7 @@ def test_saved_calls_say_that_they_end_before_the_run_does(tmp_path: Path) -> No
     """A case of calls has the documented rules, under which a produce leads to another state."""
     calls = saved_calls("run:callers=today,steps=1: f1 produces a0 at once; 2: f1 rolls", tmp_path)
 
-    assert "only the calls of the first 1 of 9 steps" in load_case(calls).heading.about
+    assert load_case(calls).heading.name.endswith("(only the first 1 of its 5 steps)")
 
 
 @pytest.mark.slow

@@ -90,8 +90,8 @@ def impossible_steps(
             player.play(parse_step(line))
     for step, possible in player.unmet.items():
         listed = ", ".join(map(repr, possible)) or "no fault"
-        why = f"this step can meet {listed}" if step.faults else "no such message is under way"
-        yield str(step), f"{str(step)!r} does not come about: {why}"
+        why = f"this step allows {listed}" if step.faults else "no such message is under way"
+        yield str(step), f"{str(step)!r} cannot happen in this run: {why}"
 
 
 def fatal_damage(script: Script, rules: Rules, tolerance: Tolerance) -> Iterator[tuple[str, str]]:

@@ -139,7 +139,8 @@ def save_exported(folder: Path, stem: str, exported: "ExportedRun", *, has_defec
     replace_file(folder / f"{stem}.jsonl", exported.calls)
     if exported.mismatch_at is not None and not has_defect:
         complain(
-            f"{stem}.jsonl: from step {exported.mismatch_at} on, no calls reach the same states"
+            f"{stem}.jsonl does not reproduce the run: from step {exported.mismatch_at} on, its"
+            " calls lead the documented frontend to other states"
         )
 
 
