@@ -30,6 +30,7 @@ from malachi_model.checker.model.malachi.fixes.fix_check import CASES, harms_in,
 from malachi_model.checker.model.malachi.fixes.fix_options import cases_of
 from malachi_model.checker.model.malachi.random.arguments import is_offered
 from malachi_model.checker.model.malachi.random.experiments import causes_in
+from malachi_model.checker.model.malachi.random.player import Player
 from malachi_model.checker.model.malachi.random.rule_invariants import TracedPlayer
 from malachi_model.checker.model.malachi.random.shrinking import script_of
 from malachi_model.checker.model.malachi.scopes.naming import name_of_run
@@ -95,6 +96,40 @@ def test_a_retired_range_takes_a_record_if_a_follower_has_forgotten_its_fence(pr
     causes = {violation.invariant: bug for violation, bug in causes_in(player).items()}
     assert causes["a_retired_range_takes_no_record"] == "forgotten-fence"
     assert not sampler.new_violations(player)
+
+
+@pytest.mark.parametrize("protocol", [DOCUMENTED, TODAY])
+def test_a_slow_failover_lists_a_replica_that_healing_has_replaced(protocol):
+    script = script_named(
+        "run:brokers=4,replicas=3,messages=apart,steps=1: f1 produces a0 and waits at once;"
+        " 2: b1 stops and f1 fails over; 2: goes on; 3: f2 fails over at once;"
+        " 4: f2 replaces b3 by b4 in r0.s0 at once; 2: goes on"
+    )
+    sampler = protocol.sampler()
+
+    player = sampler.new_player(0, script).play_script()
+
+    causes = {violation.invariant: bug for violation, bug in causes_in(player).items()}
+    assert causes["a_new_replica_is_named_only_once_it_is_copied"] == "late-move"
+    assert not sampler.new_violations(player)
+
+
+@pytest.mark.parametrize(
+    ("fixes", "is_lost"),
+    [((), True), (("late-move",), True), (("fetch-topic", "expected-replicas"), False)],
+)
+def test_only_the_repair_keeps_a_slow_failover_from_losing_a_record(fixes, is_lost):
+    """The local fix takes the move for a mere reordering, and so names no old set."""
+    script = script_named(
+        "run:callers=today,brokers=4,replicas=2,messages=apart,steps="
+        "1: f1 produces a0 and waits at once; 2: f1 fails over from b1;"
+        " 3: f2 fails over from b1 at once; 4: f2 replaces b1 by b3 in r0.s0 at once;"
+        " 5: f2 replaces b2 by b4 in r0.s0 at once; 2: goes on"
+    )
+
+    player = Player(script, todays_rules_with(fixes)).play_script()
+
+    assert ("no_acknowledged_record_is_lost" in player.broken) == is_lost
 
 
 def test_a_bug_that_malachi_has_fixed_excuses_nothing():

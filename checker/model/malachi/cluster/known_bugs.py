@@ -618,6 +618,20 @@ def move_lands_late(it: Applied, _cluster: Cluster) -> bool:
     return is_late and it.after != it.before
 
 
+@detects("late-move", "expected-replicas")
+def unseen_move_is_undone(it: Applied, cluster: Cluster) -> bool:
+    """Return whether a move replaces a set with other members than its sender's view lists.
+
+    For example, a slow failover reorders the replicas after healing has replaced one of them.
+    """
+    is_move = isinstance(it.command, commands.SetSegmentReplicas)
+    if not is_move or not it.caller or it.after == it.before:
+        return False
+    own = _listed_segment(cluster.front.view, it.command.segment_id)
+    listed = _listed_segment(it.before, it.command.segment_id)
+    return own is not None and listed is not None and {*own.replica_set} != {*listed.replica_set}
+
+
 @detects("unanswered-removal", "orphan-sweep")
 def removal_is_unanswered(it: Replied, _cluster: Cluster) -> bool:
     """Return whether the command that removes a segment gets no answer."""
