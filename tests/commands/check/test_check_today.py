@@ -132,6 +132,23 @@ def test_only_the_repair_keeps_a_slow_failover_from_losing_a_record(fixes, is_lo
     assert ("no_acknowledged_record_is_lost" in player.broken) == is_lost
 
 
+def test_a_replayed_move_sends_a_read_to_a_deleted_copy():
+    script = script_named(
+        "run:callers=today,brokers=2,messages=apart,steps=1: f1 produces a0 at once;"
+        " 2: f1 rolls at once; 3: f2 replaces b1 by b2 in r0.s0 at once;"
+        " 4: f2 replaces b2 by b1 in r0.s0 at once; 5: f1 replaces b1 by b2 in r0.s0 at once;"
+        " 6: f2 refreshes at once; 7: the consumer reads through f2"
+    )
+    sampler = TODAY.sampler()
+
+    player = sampler.new_player(0, script).play_script()
+
+    causes = {violation.invariant: bug for violation, bug in causes_in(player).items()}
+    assert causes == {"a_consumer_is_never_stuck": "stale-replay"}
+    assert not sampler.new_violations(player)
+    assert not Player(script, todays_rules_with({"stale-replay"})).play_script().broken
+
+
 def test_a_bug_that_malachi_has_fixed_excuses_nothing():
     """Random runs tolerate the violations of known bugs.
 
