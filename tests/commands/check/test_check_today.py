@@ -28,6 +28,7 @@ from malachi_model.checker.model.malachi.cluster.search.ordered import parse_ste
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.fixes.fix_check import CASES, harms_in, script_named
 from malachi_model.checker.model.malachi.fixes.fix_options import cases_of
+from malachi_model.checker.model.malachi.fixes.fix_results import recorded
 from malachi_model.checker.model.malachi.random.arguments import is_offered
 from malachi_model.checker.model.malachi.random.experiments import causes_in
 from malachi_model.checker.model.malachi.random.player import Player
@@ -170,6 +171,19 @@ def test_a_rare_harm_of_a_bug_is_known_and_ends_with_its_repairs(bug, invariant)
     causes = {violation.invariant: cause for violation, cause in causes_in(player).items()}
     assert causes[invariant] == bug
     assert not sampler.new_violations(player)
+
+
+@pytest.mark.slow
+def test_no_known_bug_excuses_a_valid_cursor_that_is_refused_before_a_recovery():
+    """docs/reference/holes.md names this seed, and says that none of our fixes helps."""
+    sampler = TODAY.sampler()
+    all_fixes = max(recorded().results, key=len)
+
+    player = sampler.play(12027)
+    fixed = Player(script_of(player), todays_rules_with(all_fixes)).play_script()
+
+    assert sampler.new_violations(player) == {"a_consumer_is_never_stuck"}
+    assert fixed.broken == {"a_consumer_is_never_stuck"}
 
 
 def test_a_bug_that_malachi_has_fixed_excuses_nothing():
