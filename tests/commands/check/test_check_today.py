@@ -141,6 +141,11 @@ RARE_HARMS = {
         " 5: f1 replaces b1 by b2 in r0.s0 at once; 6: f2 refreshes at once;"
         " 7: the consumer reads through f2"
     ),
+    # The refresh has read during a migration, and so refuses the replayed registration.
+    ("stale-replay", "no_consumer_is_caught_up_while_records_are_stored"): (
+        "steps=1: t is held by its vnode; 2: f1 refreshes; 3: t is released by its vnode;"
+        " 4: f1 produces a0 at once; 2: goes on; 5: the consumer reads through f1"
+    ),
     # f1 believes its refused seal, and hands out a cursor that f2 refuses.
     ("refused-command", "a_consumer_is_never_stuck"): (
         "brokers=2,replicas=2,roll_at=1,frontends=5,steps=1: f4 produces a0 b3;"

@@ -318,6 +318,18 @@ def replay_yields_false_state(it: Installed, cluster: Cluster) -> Topics:
 
 
 @detects("stale-replay", "no-replay")
+def replay_is_held_by_migration(it: Installed, cluster: Cluster) -> Topics:
+    """Return the topics whose replayed command is lost, because the read shows a migration."""
+    return [
+        topic
+        for command in it.since
+        for topic in _topics_of_commands([command])
+        if is_held_by_migration(metadata_of(it.read, topic), command)
+        and not _agree_on_topic(it.view, cluster.control, topic)
+    ]
+
+
+@detects("stale-replay", "no-replay")
 def topic_command_is_not_journaled(it: Replied, cluster: Cluster) -> bool:
     """Return whether a topic was bound or sealed during a refresh without changing the view.
 
@@ -624,9 +636,10 @@ def unseen_move_is_undone(it: Applied, cluster: Cluster) -> bool:
 
     For example, a slow failover reorders the replicas after healing has replaced one of them.
     """
-    is_move = isinstance(it.command, commands.SetSegmentReplicas)
-    if not is_move or not it.caller or it.after == it.before:
+    if not isinstance(it.command, commands.SetSegmentReplicas) or it.after == it.before:
         return False
+    if not it.caller:
+        return False  # `move_lands_late` covers it
     own = _listed_segment(cluster.front.view, it.command.segment_id)
     listed = _listed_segment(it.before, it.command.segment_id)
     return own is not None and listed is not None and {*own.replica_set} != {*listed.replica_set}
