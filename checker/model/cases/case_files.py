@@ -150,7 +150,8 @@ def case_of(term: dict[str, terms.Term]) -> Case:
         )
     heading = parse_heading(term)
     steps = [fields(each, "a step") for each in items(field(term, "steps", ""), "steps")]
-    if not steps:
+    # A scope can violate an invariant in its initial state, and that counterexample has no step.
+    if not steps and not ("world" in term and "breaks" in term):
         raise terms.MalformedError("steps is empty: a case needs at least one step")
     breaks = (
         parse_breaks(fields(term["breaks"], "breaks"), len(steps)) if "breaks" in term else None
@@ -199,7 +200,7 @@ def parse_breaks(term: dict[str, terms.Term], steps: int) -> case_types.Breaks:
     """Parse the `[breaks]` table, which says what invariant a case breaks at which step."""
     reject_unknown_keys(term, BREAKS, "breaks")
     at = count(field(term, "step", "breaks"), "breaks.step")
-    if at == 0:
+    if at == 0 and steps:
         raise terms.MalformedError("breaks.step is 0, and the first step is 1")
     if at > steps:
         raise terms.MalformedError(f"breaks.step is {at}, and the last step is {steps}")
@@ -345,12 +346,14 @@ def case_to_toml(case: Case) -> str:
         top["about"] = heading.about
     if heading.rule_ids:
         top["clauses"] = list(heading.rule_ids)
+    if not case.steps:
+        top["steps"] = []  # further down, TOML would read it as a key of the last table
     blocks = [_toml_lines(top)]
     tables = _setup_tables(case)
     if breaks is not None:
         tables["breaks"] = {"law": breaks.invariant, **_given(step=breaks.step, loop=breaks.loop)}
     blocks += (f"[{name}]\n{_toml_lines(table)}" for name, table in tables.items())
-    blocks += map(_step_block, case.steps) if case.steps else ["steps = []\n"]
+    blocks += map(_step_block, case.steps)
     return "\n".join(blocks)
 
 

@@ -45,7 +45,7 @@ class Breaks:
 
     invariant: str
     step: int
-    """The number of the step that must break the invariant, counted from 1."""
+    """The number of the step that must break the invariant, counted from 1; 0 without steps."""
     loop: int | None = None
     """For a liveness violation, the number of steps before the cycle that repeats forever."""
 
