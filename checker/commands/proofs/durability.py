@@ -49,7 +49,10 @@ def assumptions(asked: ProofSetup) -> list[str]:
     return [
         f"what is proved for {shown} holds for any listing",
         "some steps are proved on less, and the argument that joins the two layers is prose",
-        f"each segment has {asked.replicas} replicas, placed without racks",
+        (
+            f"each segment has {asked.replicas} replicas, placed without racks,"
+            " and every node has the current ring"
+        ),
         *ASSUMPTIONS,
     ]
 
