@@ -46,7 +46,7 @@ NECESSITY_FILE = "checker/tools/traceability/necessity.toml"
 RECORDS = (
     *(SCOPES_FILE, "checker/generated/layers.txt", "checker/generated/counts.txt"),
     *(COUNTEREXAMPLES_FILE, ASSUMPTIONS_FILE, NECESSITY_FILE),
-    "checker/generated/target_invariants.txt",
+    *("checker/generated/target_invariants.txt", "checker/generated/malachi_invariants.txt"),
 )
 FEW_STATES = 3_000
 """Tests repeat the searches of `beyond` and of `necessity.toml` only below this size."""

@@ -1,30 +1,42 @@
-"""A hash of the target's invariants, as the last whole `check --record` found them.
+"""Hashes of the invariants, as the last whole `check --record` found them.
 
-A plain check only samples the target, which is not enough for a stricter invariant. Git cannot
-always show such an edit: in CI it is already committed, and the history may be missing.
+A plain check only samples the scopes and runs, which is not enough for a stricter invariant. Git
+cannot always show such an edit: in CI it is already committed, and the history may be missing.
 """
 
+from dataclasses import dataclass
 from hashlib import sha256
 
 from malachi_model.checker.support.checkouts import GENERATED, INSTALLED
 from malachi_model.checker.support.output import write_file
 
-PATH = GENERATED / "target_invariants.txt"
-SOURCES = "checker/model/target/invariants/[!.]*.py"
+
+@dataclass(frozen=True, slots=True)
+class InvariantFiles:
+    """The source files of a protocol's invariants."""
+
+    hash_file: str
+    """The generated file that holds their recorded hash."""
+    folders: tuple[str, ...]
+
+    def are_recorded(self) -> bool:
+        """Return whether the files are those of the record."""
+        path = GENERATED / self.hash_file
+        return path.is_file() and path.read_bytes().strip() == self._current_hash().encode()
+
+    def record(self) -> None:
+        """Accept the files as they are."""
+        if not self.are_recorded():
+            write_file(GENERATED / self.hash_file, f"{self._current_hash()}\n")
+
+    def _current_hash(self) -> str:
+        files = sorted(file for it in self.folders for file in INSTALLED.glob(f"{it}/[!.]*.py"))
+        lines = (line for file in files for line in file.read_bytes().splitlines())
+        return sha256(b"\n".join(lines)).hexdigest()
 
 
-def are_invariants_recorded() -> bool:
-    """Return whether the target's invariants are those of the record."""
-    return PATH.is_file() and PATH.read_bytes().strip() == _current_hash().encode()
-
-
-def record_invariants() -> None:
-    """Accept the current invariants of the target."""
-    if not are_invariants_recorded():
-        write_file(PATH, f"{_current_hash()}\n")
-
-
-def _current_hash() -> str:
-    files = sorted(INSTALLED.glob(SOURCES))
-    lines = (line for file in files for line in file.read_bytes().splitlines())
-    return sha256(b"\n".join(lines)).hexdigest()
+TARGET_INVARIANTS = InvariantFiles("target_invariants.txt", ("checker/model/target/invariants",))
+MALACHI_INVARIANTS = InvariantFiles(
+    "malachi_invariants.txt",
+    ("spec/laws", "checker/model/malachi/guarantees", "checker/model/malachi/invariants"),
+)

@@ -1,14 +1,22 @@
-"""A plain check samples the target only while its rules and invariants are as recorded."""
+"""A plain check takes samples only while the rules and the invariants are as recorded."""
 
+import json
+from dataclasses import replace
 from types import SimpleNamespace
 
+import junitparser
 import pytest
 
-from malachi_model.checker.commands.core.checking import check_sampling
+from malachi_model.checker.commands.core.checking import check_sampling, check_selection
 from malachi_model.checker.commands.core.checking.check_selection import scopes_named
-from malachi_model.checker.commands.core.shared.protocols import TARGET_RUNS, Level
+from malachi_model.checker.commands.core.shared.protocols import RUNS, TARGET, TARGET_RUNS, Level
 from malachi_model.checker.commands.main import run
+from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.report.malachi.bugs import expectations
+from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.versions import recorded_invariants
+from malachi_model.spec import own_invariants
+from tests.support.outputs.schemas import validator
 
 pytestmark = pytest.mark.slow
 
@@ -17,8 +25,10 @@ pytestmark = pytest.mark.slow
 def plan(monkeypatch):
     """A function that returns a check as it would begin its searches."""
     checks = []
-    monkeypatch.setitem(TARGET_RUNS, Level.QUICK, 1_000)
-    monkeypatch.setitem(TARGET_RUNS, Level.DEEP, 1_000)
+    for level in (Level.QUICK, Level.DEEP):
+        monkeypatch.setitem(RUNS, level, 108)
+        monkeypatch.setitem(TARGET_RUNS, level, 1_000)
+    monkeypatch.setattr(check_sampling, "edited_definitions", list)
     monkeypatch.setattr(
         "malachi_model.checker.commands.core.check.search_and_report",
         lambda check, *_: checks.append(check),
@@ -26,7 +36,7 @@ def plan(monkeypatch):
 
     def planned(options="", edit=None):
         run(["check", *options.split()])
-        checks[-1].edit = edit
+        checks[-1].edit, checks[-1].are_rules_edited = edit, edit is not None
         check_sampling.choose_samples(checks[-1])
         return checks[-1]
 
@@ -35,24 +45,48 @@ def plan(monkeypatch):
 
 def left_out(check):
     names = {scope.name for scope in check.scopes}
-    return {it.name for it in scopes_named([]) if it.is_target and it.name not in names}
+    return [it for it in scopes_named([]) if it.name not in names]
 
 
 def is_whole(check):
     runs = len(check.campaigns.campaigns[-1].seeds)
-    return runs == 1_000 and not left_out(check) and not check.is_target_sampled
+    has_all_scopes = not any(scope.is_target for scope in left_out(check))
+    return runs == 1_000 and has_all_scopes and not check.is_target_sampled
 
 
-def test_a_plain_check_samples_nothing_but_the_target(plan):
+def runs_of_malachi(check):
+    return [len(it.seeds) for it in check.campaigns.campaigns if it.protocol != TARGET]
+
+
+def is_malachi_whole(check):
+    has_all_scopes = all(scope.is_target for scope in left_out(check))
+    return runs_of_malachi(check) == [108] * 3 and has_all_scopes
+
+
+def test_a_plain_check_samples_the_target(plan):
     check = plan()
 
     assert check.is_target_sampled, "run `make record`"
     assert len(check.campaigns.campaigns[-1].seeds) == 100
-    assert len(scopes_named([])) - len(check.scopes) == len(left_out(check)) > 0
+    assert any(scope.is_target for scope in left_out(check))
+
+
+def test_a_plain_check_samples_only_the_slow_scopes_and_the_runs_of_malachi(plan):
+    check = plan()
+
+    assert runs_of_malachi(check) == [27] * 3, "run `make record`"
+    skipped = {scope.name for scope in left_out(check) if not scope.is_target}
+    assert skipped == set(check.unsampled_scopes)
+    assert all(name.startswith(("open-", "client-five")) for name in skipped)
+    for family in ("open-", "client-five"):
+        assert any(name.startswith(family) for name in skipped)
+        assert any(scope.name.startswith(family) for scope in check.scopes)
 
 
 def test_ten_first_seeds_together_search_every_scope(plan):
-    assert not set.intersection(*(left_out(plan(f"--first-seed {seed}")) for seed in range(10)))
+    searched = {it.name for seed in range(10) for it in plan(f"--first-seed {seed}").scopes}
+
+    assert searched == {scope.name for scope in scopes_named([])}
 
 
 @pytest.mark.parametrize(
@@ -68,15 +102,82 @@ def test_an_edited_rule_keeps_the_whole_target(plan):
     assert is_whole(plan(edit=edit))
 
 
-def test_an_edited_invariant_keeps_the_whole_target_without_git(plan, monkeypatch, tmp_path):
-    file = tmp_path / "checker/model/target/invariants/store_invariants.py"
+@pytest.mark.parametrize("options", ["--all-defects", "--record", "--record-rules", "--deep"])
+def test_these_options_keep_all_of_malachi(plan, options):
+    assert is_malachi_whole(plan(options))
+
+
+@pytest.mark.parametrize("options", ["--protocol today", "--repaired", "--shard 1/2"])
+def test_one_protocol_or_a_shard_is_not_sampled(plan, options):
+    check = plan(options)
+
+    assert (check.unsampled_scopes, check.unsampled_runs) == ([], 0)
+
+
+@pytest.mark.parametrize("path", ["reference/reading.py", "reference/target/store.py"])
+def test_any_edited_rule_keeps_all_of_malachi(plan, path):
+    edit = SimpleNamespace(edits=[SimpleNamespace(path=path)], affects=lambda _: False)
+
+    assert is_malachi_whole(plan(edit=edit))
+
+
+@pytest.mark.parametrize("path", ["spec/commands.py", "checker/model/malachi/cluster/state.py"])
+def test_an_edit_that_git_shows_keeps_all_of_malachi(plan, monkeypatch, path):
+    monkeypatch.setattr(check_sampling, "edited_definitions", lambda: [SimpleNamespace(path=path)])
+
+    assert is_malachi_whole(plan())
+
+
+def test_an_own_invariant_keeps_all_of_malachi(plan, monkeypatch):
+    monkeypatch.setattr(own_invariants, "few_topics", lambda _metadata: None, raising=False)
+
+    assert is_malachi_whole(plan())
+
+
+def test_a_scope_without_a_recorded_size_is_never_left_out(plan, monkeypatch):
+    new = replace(scope_named("open-single"), name="open-new", size=None)
+    monkeypatch.setattr(check_selection, "SCOPES", [*check_selection.SCOPES, new])
+
+    assert all(new in plan(f"--first-seed {seed}").scopes for seed in range(2))
+
+
+@pytest.mark.parametrize(
+    ("folder", "is_kept"),
+    [("checker/model/target/invariants", is_whole), ("spec/laws", is_malachi_whole)],
+)
+def test_an_edited_invariant_keeps_its_protocol_whole_without_git(
+    plan, monkeypatch, tmp_path, folder, is_kept
+):
+    file = tmp_path / folder / "store.py"
     file.parent.mkdir(parents=True)
     file.write_text("LIMIT = 2\n")
     monkeypatch.setattr(recorded_invariants, "INSTALLED", tmp_path)
-    monkeypatch.setattr(recorded_invariants, "PATH", tmp_path / "record.txt")
-    recorded_invariants.record_invariants()
-    assert not is_whole(plan())
+    monkeypatch.setattr(recorded_invariants, "GENERATED", tmp_path)
+    recorded_invariants.TARGET_INVARIANTS.record()
+    recorded_invariants.MALACHI_INVARIANTS.record()
+    assert not is_kept(plan())
 
     file.write_text("LIMIT = 1\n")
 
-    assert is_whole(plan())
+    assert is_kept(plan())
+
+
+def test_each_report_says_what_the_sample_lacks(monkeypatch, tmp_path, capsys):
+    kept, skipped = "open-pair:acts=2,callers=today", "open-single"
+    monkeypatch.setattr(check_selection, "SCOPES", [scope_named(kept), scope_named(skipped)])
+    monkeypatch.setattr(expectations, "expected_records", list)
+    monkeypatch.setattr(check_sampling, "edited_definitions", list)
+    monkeypatch.setattr(check_sampling, "FEWEST_RUNS", 1)
+    monkeypatch.setitem(RUNS, Level.QUICK, 4)
+
+    code = run(["check", "--jobs", "1", "--format", "json", "--junit", str(tmp_path / "out.xml")])
+
+    validator("check").validate(report := json.loads(capsys.readouterr().out))
+    assert (code, [scope["name"] for scope in report["scopes"]]) == (Exit.OK, [kept])
+    untested = [it["name"] for it in report["conclusion"]["items"] if it["status"] == "untested"]
+    assert untested == ["1 slow scope", "9 further random runs"]
+    assert all(words in report["conclusion"]["lines"][0] for words in [*untested, "--all-defects"])
+    suites = junitparser.JUnitXml.fromfile(str(tmp_path / "out.xml"))
+    cases = {case.name: case for suite in suites for case in suite}
+    assert cases[skipped].is_skipped
+    assert "9 further random runs" in cases["the verdict is PASS"].system_out

@@ -7,6 +7,7 @@ from typing import Any
 
 from malachi_model.checker.commands.core.checking.check_edit import VIOLATED, EditCheck, probe_text
 from malachi_model.checker.commands.core.checking.check_functions import difference_lines
+from malachi_model.checker.commands.core.checking.check_items import UNSAMPLED
 from malachi_model.checker.commands.core.checking.check_state import CheckState
 from malachi_model.checker.commands.core.checking.check_summary import (
     not_searched_lines,
@@ -113,6 +114,9 @@ def junit_report(run: CheckState, conclusion: Conclusion, edited: str) -> str:
     for kind, names in run.unsearched().items():
         reason = "not searched: the check did not finish"
         suites[f"{kind} not searched"] = [Case(each, kind, skipped=reason) for each in names]
+    if run.unsampled_scopes:
+        kind = "scopes outside the sample"
+        suites[kind] = [Case(name, kind, skipped=UNSAMPLED) for name in run.unsampled_scopes]
     return ci_formats.junit_report(conclusion, suites)
 
 

@@ -29,6 +29,7 @@ STOPS = {
 """The usual values of `Report.stopped_by`, in words."""
 SELF_TEST = "the self-test"
 """The searches and runs that have to find each seeded defect and each known bug again."""
+UNSAMPLED = "Malachi's unedited rules get a sample; `--all-defects` has all"
 
 
 def items_of(run: CheckState) -> Iterator[Item]:
@@ -170,7 +171,11 @@ def _self_test_items(run: CheckState) -> Iterator[Item]:
 
 
 def _left_out_items(run: CheckState) -> Iterator[Untested]:
-    """Yield the invariants that the user has left out, and the repairs that a scope cannot take."""
+    """Yield what the sample or the user has left out, and the repairs that a scope cannot take."""
+    unsampled = {"slow scope": len(run.unsampled_scopes), "further random run": run.unsampled_runs}
+    for unit, count in unsampled.items():
+        if count:
+            yield Untested(counted(count, unit), UNSAMPLED, is_optional=True)
     for invariant in dict.fromkeys(name for scope in run.scopes for name in scope.without):
         yield Untested(invariant, "left out by --without", is_optional=True)
     if len(run.protocols) == 1:

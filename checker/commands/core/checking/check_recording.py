@@ -1,14 +1,18 @@
 """`check --record`: when the results and the rules may become the new baseline."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 
 from malachi_model.checker.commands.core.checking import check_summary
 from malachi_model.checker.commands.core.checking.check_items import short_name
 from malachi_model.checker.commands.core.checking.check_state import CheckState
 from malachi_model.checker.commands.core.shared.protocols import (
+    DOCUMENTED,
     PROTOCOLS,
+    REPAIRED,
     TARGET,
+    TODAY,
+    Protocol,
 )
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.report import Report
@@ -17,7 +21,7 @@ from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.output import complain
 from malachi_model.checker.support.processes import REQUEST
 from malachi_model.checker.support.verdicts import Untested
-from malachi_model.checker.versions.recorded_invariants import record_invariants
+from malachi_model.checker.versions.recorded_invariants import MALACHI_INVARIANTS, TARGET_INVARIANTS
 from malachi_model.checker.versions.recorded_rules import (
     are_rules_edited,
     current_sources,
@@ -98,10 +102,18 @@ def accept_rules(run: CheckState) -> None:
         _refuse(run, f"{NO_RULES} a search did not end", advice=advice)
     elif passed:
         _record(run.snapshot.rules, is_proved=run.proof_verdict_of(TARGET) == "proved")
-        if TARGET in passed and not any(report.stopped_by for _, report in run.reports):
-            record_invariants()
+        if not any(report.stopped_by for _, report in run.reports):
+            _record_invariants(passed)
         if run.edit_check is not None:
             run.edit_check.is_recorded = True
+
+
+def _record_invariants(passed: Collection[Protocol]) -> None:
+    """Accept the invariants that have held in every protocol to which they apply."""
+    if TARGET in passed:
+        TARGET_INVARIANTS.record()
+    if {DOCUMENTED, TODAY, REPAIRED}.issubset(passed):
+        MALACHI_INVARIANTS.record()
 
 
 def note_unrecorded_numbers(run: CheckState, scope: Scope, report: Report) -> None:

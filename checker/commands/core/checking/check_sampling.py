@@ -1,26 +1,37 @@
 """What a plain check leaves out, because nothing that it depends on has been edited."""
 
+from math import ceil
+
 from malachi_model.checker.commands.core.checking.check_state import CheckState
 from malachi_model.checker.commands.core.shared.protocols import TARGET, Protocol
-from malachi_model.checker.model.target.own_design import limits_of_own_design
+from malachi_model.checker.model.target.own_design import has_own_invariants, limits_of_own_design
 from malachi_model.checker.versions.edits import edited_definitions
-from malachi_model.checker.versions.recorded_invariants import are_invariants_recorded
+from malachi_model.checker.versions.recorded_invariants import MALACHI_INVARIANTS, TARGET_INVARIANTS
 
 STRIDE = 10
 """A sample has one in so many seeded defects or scopes. The first seed says which."""
 SAMPLED_RUNS = 100
 """How many random runs a sample of the target has."""
+COSTLY_SCOPES = ("open-", "client-five")
+"""How the names of Malachi's slowest scopes begin. A sample has at least one of each family."""
+SHARE_OF_RUNS, FEWEST_RUNS = 0.25, 25
+"""How many of the random runs of each of Malachi's protocols a sample has."""
 
 
 def choose_samples(run: CheckState) -> None:
-    """Skip most seeded defects of each unedited protocol, and most of an unedited target."""
+    """Skip most seeded defects, random runs and slow scopes, as far as no edit concerns them."""
     if run.plays_all_defects or not run.campaigns.campaigns:
         return
     unedited = [each for each in run.campaigns.begun_here if not _is_edited(run, each)]
-    if TARGET in unedited and len(run.protocols) > 1 and not run.records_rules:
-        _sample_the_target(run)
+    edits = edited_definitions()
+    if len(run.protocols) > 1 and not run.records_rules:
+        if TARGET in unedited:
+            _sample_the_target(run)
+        is_edited = run.are_rules_edited or edits or has_own_invariants()
+        if not is_edited and MALACHI_INVARIANTS.are_recorded():
+            _sample_malachi(run)
     # A weakened invariant shows in nothing but a defect that it no longer catches.
-    if any(edit.path.startswith("spec/") for edit in edited_definitions()):
+    if any(edit.path.startswith("spec/") for edit in edits):
         return
     for protocol in unedited:
         run.skipped_defects |= _left_out(run, [defect.name for defect in protocol.defects()])
@@ -29,7 +40,9 @@ def choose_samples(run: CheckState) -> None:
 def _is_edited(run: CheckState, protocol: Protocol) -> bool:
     if run.edit and protocol.is_concerned(run.edit):
         return True
-    return protocol == TARGET and (any(limits_of_own_design()) or not are_invariants_recorded())
+    if protocol != TARGET:
+        return False
+    return any(limits_of_own_design()) or not TARGET_INVARIANTS.are_recorded()
 
 
 def _sample_the_target(run: CheckState) -> None:
@@ -40,5 +53,20 @@ def _sample_the_target(run: CheckState) -> None:
     campaign.seeds = campaign.seeds[:SAMPLED_RUNS]
 
 
-def _left_out(run: CheckState, names: list[str]) -> set[str]:
-    return set(names).difference(names[run.campaigns.first_seed % STRIDE :: STRIDE])
+def _sample_malachi(run: CheckState) -> None:
+    # A scope without a recorded size is new, so no earlier check vouches for it.
+    recorded = [scope.name for scope in run.scopes if scope.size]
+    for family in COSTLY_SCOPES:
+        names = [name for name in recorded if name.startswith(family)]
+        if names:
+            run.unsampled_scopes += sorted(_left_out(run, names, min(STRIDE, len(names))))
+    run.scopes = [scope for scope in run.scopes if scope.name not in run.unsampled_scopes]
+    for campaign in run.campaigns.campaigns:
+        if campaign.protocol != TARGET:
+            kept = max(FEWEST_RUNS, ceil(SHARE_OF_RUNS * len(campaign.seeds)))
+            run.unsampled_runs += len(campaign.seeds[kept:])
+            campaign.seeds = campaign.seeds[:kept]
+
+
+def _left_out(run: CheckState, names: list[str], stride: int = STRIDE) -> set[str]:
+    return set(names).difference(names[run.campaigns.first_seed % stride :: stride])

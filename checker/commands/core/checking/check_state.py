@@ -85,6 +85,10 @@ class CheckState:
     """The names of the seeded defects that are not in this check's sample."""
     is_target_sampled: bool = False
     """Whether some of the target's scopes or random runs are left out."""
+    unsampled_scopes: list[str] = field(default_factory=list)
+    """The names of Malachi's default scopes that are not in this check's sample."""
+    unsampled_runs: int = 0
+    """How many random runs of Malachi's protocols are not in it."""
     is_brief: bool = False
     """Whether to skip the searches of defects and counterexamples once an invariant is broken."""
     is_fail_fast: bool = False
