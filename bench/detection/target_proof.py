@@ -18,8 +18,8 @@ from malachi_model.checker.model.target.random.random_runs import (
     play_seed,
     with_messages_judged,
 )
+from malachi_model.checker.prove.engine.inputs.narrowing import Bounds
 from malachi_model.checker.prove.engine.solving import Hearer, smt_script
-from malachi_model.checker.prove.target.bounds.narrowing import Bounds
 from malachi_model.checker.prove.target.induction.obligations import obligations
 from malachi_model.checker.prove.target.proof import prove_obligation
 from testbed.checkouts import ROOT, Checkout, cpu_seconds_of_children

@@ -19,18 +19,18 @@ from malachi_model.checker.commands.proofs.reaching import NEAR_RUNS, look_for_h
 from malachi_model.checker.commands.proofs.reports import print_invariant_table, print_open_points
 from malachi_model.checker.model.target.defects.catalogue import target_defect_named
 from malachi_model.checker.prove import proof_run
-from malachi_model.checker.prove.engine.proxies import PREMISES
-from malachi_model.checker.prove.proof_run import Plain, ProofSetup, crashed_result
-from malachi_model.checker.prove.target import last_proof
-from malachi_model.checker.prove.target.bounds.constants import untested_constants
-from malachi_model.checker.prove.target.bounds.large_runs import LARGE_RUNS
-from malachi_model.checker.prove.target.bounds.narrowing import (
+from malachi_model.checker.prove.engine.inputs.constants import untested_constants
+from malachi_model.checker.prove.engine.inputs.narrowing import (
     QUORUM_SIZES,
     UNTAKEN,
     WIDER,
     Bounds,
     narrowings,
 )
+from malachi_model.checker.prove.engine.proxies import PREMISES
+from malachi_model.checker.prove.proof_run import Plain, ProofSetup, crashed_result
+from malachi_model.checker.prove.target import last_proof
+from malachi_model.checker.prove.target.bounds.large_runs import LARGE_RUNS
 from malachi_model.checker.prove.target.bounds.sampling import Sample, names_of
 from malachi_model.checker.prove.target.guards import (
     EVIDENCE,

@@ -24,9 +24,10 @@ roles treat larger collections alike is assumed, and not proved.
 Where to read:
 
 - `argument/` states the invariant and the permitted changes, and `induction/` has the obligations.
-- `inputs/` generates what a step begins with, from the values of `symbolic/` and within `bounds/`.
+- `inputs/` generates what a step begins with, from the values of `symbolic/`. It builds on
+  `prove/engine/inputs/`, which lists the bounds. `bounds/` searches beyond them.
 - `proof` explores the paths of an obligation in a `worker` process, with `substitutes` in place of
   a few functions. `display` prints a counterexample.
-- `guards`, `crashes` and `uniformity` are the safeguards against a proof that misses code.
+- `guards` and `crashes` are the safeguards against a proof that misses code.
 - `last_proof` finds the obligations that an edit affects.
 """

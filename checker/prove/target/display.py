@@ -23,13 +23,13 @@ from malachi_model.checker.model.target.invariants.guarantees import GUARANTEES
 from malachi_model.checker.model.target.invariants.history import STATUSES
 from malachi_model.checker.prove.engine.formulas import smt_term
 from malachi_model.checker.prove.engine.implication import Valuation
+from malachi_model.checker.prove.engine.inputs.lazy import AnySet, Lazy
+from malachi_model.checker.prove.engine.inputs.names import NAME, AnyString, string_of
+from malachi_model.checker.prove.engine.inputs.typed import field_types
 from malachi_model.checker.prove.engine.solving import UndecidedError
 from malachi_model.checker.prove.target.argument.conditions import Condition, guarantee_of
 from malachi_model.checker.prove.target.inputs.scene import Scene
-from malachi_model.checker.prove.target.inputs.typed import field_types
 from malachi_model.checker.prove.target.symbolic.history import AnySegment, Origin
-from malachi_model.checker.prove.target.symbolic.lazy import AnySet, Lazy
-from malachi_model.checker.prove.target.symbolic.names import NAME, AnyString, string_of
 from malachi_model.checker.prove.target.symbolic.records import Run
 from malachi_model.checker.support.formulas import equal, negation, smtlib
 from malachi_model.reference.target.events import Delivery

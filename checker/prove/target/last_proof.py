@@ -27,9 +27,9 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from math import ceil, sqrt
 from typing import Any, NamedTuple
 
+from malachi_model.checker.prove.engine.inputs.uniformity import bounded_parts
 from malachi_model.checker.prove.target.bounds.sampling import Sample
 from malachi_model.checker.prove.target.induction.obligations import steps_of_roles
-from malachi_model.checker.prove.target.uniformity import bounded_parts
 from malachi_model.checker.support.checkouts import GENERATED, INSTALLED
 from malachi_model.checker.support.output import write_file
 from malachi_model.checker.versions.definitions import (
@@ -60,6 +60,7 @@ _FILES = {
     ),
     PROVER: (
         "checker/prove/target/**/*.py",
+        "checker/prove/engine/inputs/*.py",
         *(
             f"checker/prove/engine/{name}.py"
             for name in ("branches", "edited_branches", "integers")

@@ -30,19 +30,19 @@ from malachi_model.checker.prove.engine.implication import (
     obligation_json,
     path_facts,
 )
+from malachi_model.checker.prove.engine.inputs.constants import modules_in
+from malachi_model.checker.prove.engine.inputs.narrowing import WIDE, Bounds
+from malachi_model.checker.prove.engine.inputs.typed import UncoveredError
 from malachi_model.checker.prove.engine.integers import NotSymbolicError
 from malachi_model.checker.prove.engine.paths import CodePath, ExcludedError, Explorer
 from malachi_model.checker.prove.engine.solving import Hearer, Solver, UndecidedError
 from malachi_model.checker.prove.proof_run import rule_error_json
 from malachi_model.checker.prove.target.argument.conditions import Condition
-from malachi_model.checker.prove.target.bounds.constants import modules_in
-from malachi_model.checker.prove.target.bounds.narrowing import WIDE, Bounds
 from malachi_model.checker.prove.target.bounds.sampling import Sampler
 from malachi_model.checker.prove.target.crashes import Returns
 from malachi_model.checker.prove.target.display import counterexample_json
 from malachi_model.checker.prove.target.induction.obligations import Obligation, obligations
 from malachi_model.checker.prove.target.inputs.scene import Scene
-from malachi_model.checker.prove.target.inputs.typed import UncoveredError
 from malachi_model.checker.prove.target.substitutes import substituted
 from malachi_model.checker.prove.target.symbolic.records import Piece, Requests
 from malachi_model.checker.support.errors import RuleError

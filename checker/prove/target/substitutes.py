@@ -21,13 +21,13 @@ from textwrap import dedent
 from typing import Any, cast
 
 from malachi_model.checker.model.target import defects as seeded_defects
+from malachi_model.checker.prove.engine.inputs.constants import modules_in
+from malachi_model.checker.prove.engine.inputs.lazy import Few, lazy_replace
+from malachi_model.checker.prove.engine.inputs.narrowing import Varies
+from malachi_model.checker.prove.engine.inputs.typed import field_types, special_methods
 from malachi_model.checker.prove.engine.paths import active_draw
 from malachi_model.checker.prove.engine.stand_ins import SymbolicLength
-from malachi_model.checker.prove.target.bounds.constants import modules_in
-from malachi_model.checker.prove.target.bounds.narrowing import Varies
 from malachi_model.checker.prove.target.inputs.parts import named_for_a_part
-from malachi_model.checker.prove.target.inputs.typed import field_types, special_methods
-from malachi_model.checker.prove.target.symbolic.lazy import Few, lazy_replace
 from malachi_model.checker.prove.target.symbolic.records import Chunk, Records, Requests
 from malachi_model.checker.versions.definitions import hash_of_tree, parse_stripped
 from malachi_model.checker.versions.patching import Patch, replaced

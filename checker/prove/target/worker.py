@@ -5,9 +5,9 @@ from functools import cache
 
 from malachi_model.checker.model.target.defects.catalogue import target_defect_named
 from malachi_model.checker.model.target.simulator.nodes import Roles
+from malachi_model.checker.prove.engine.inputs.narrowing import Bounds
 from malachi_model.checker.prove.proof_run import Plain, ProofSetup
 from malachi_model.checker.prove.target.bounds.large_runs import LARGE_RUNS, refute_by_runs
-from malachi_model.checker.prove.target.bounds.narrowing import Bounds
 from malachi_model.checker.prove.target.bounds.sampling import Sample, Sampler
 from malachi_model.checker.prove.target.last_proof import LastProof
 from malachi_model.checker.prove.target.proof import prove_obligation

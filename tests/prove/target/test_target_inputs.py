@@ -16,20 +16,18 @@ from malachi_model.checker.commands.proofs import target as command
 from malachi_model.checker.commands.proofs.target import prove_until_refuted
 from malachi_model.checker.model.target.simulator.nodes import Roles
 from malachi_model.checker.prove.engine.branches import branches_of
+from malachi_model.checker.prove.engine.inputs import names, narrowing, typed
+from malachi_model.checker.prove.engine.inputs.constants import modules_in
+from malachi_model.checker.prove.engine.inputs.typed import UncoveredError, build, field_types
+from malachi_model.checker.prove.engine.inputs.uniformity import bounded_parts, bounded_uses
 from malachi_model.checker.prove.engine.paths import Explorer
 from malachi_model.checker.prove.proof_run import ProofSetup
 from malachi_model.checker.prove.target import last_proof
-from malachi_model.checker.prove.target.bounds import narrowing
-from malachi_model.checker.prove.target.bounds.constants import modules_in
 from malachi_model.checker.prove.target.bounds.sampling import Sampler
 from malachi_model.checker.prove.target.induction.obligations import obligations, steps_of_roles
-from malachi_model.checker.prove.target.inputs import typed
 from malachi_model.checker.prove.target.inputs.scene import Scene
-from malachi_model.checker.prove.target.inputs.typed import UncoveredError, build, field_types
 from malachi_model.checker.prove.target.proof import prove_obligation
 from malachi_model.checker.prove.target.substitutes import edited_originals
-from malachi_model.checker.prove.target.symbolic import names
-from malachi_model.checker.prove.target.uniformity import bounded_parts, bounded_uses
 from malachi_model.reference import target
 from malachi_model.reference.hashing import position_of
 from malachi_model.reference.target import store, values

@@ -16,11 +16,11 @@ import pytest
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.proofs import target as command
 from malachi_model.checker.model.target.invariants.guarantees import GUARANTEES
+from malachi_model.checker.prove.engine.inputs.narrowing import CASES, SHARED_CLOSING, Bounds
 from malachi_model.checker.prove.proof_run import ProofSetup
 from malachi_model.checker.prove.target import last_proof
 from malachi_model.checker.prove.target.argument import invariant
 from malachi_model.checker.prove.target.argument.conditions import guarantee_of
-from malachi_model.checker.prove.target.bounds.narrowing import CASES, SHARED_CLOSING, Bounds
 from malachi_model.checker.prove.target.induction import lemmas
 from malachi_model.checker.prove.target.induction.obligations import obligations
 from malachi_model.checker.prove.target.proof import prove_obligation

@@ -24,7 +24,7 @@ from typing import Any
 
 from malachi_model.checker.model.target.invariants.guarantees import AboutRecords
 from malachi_model.checker.model.target.simulator.nodes import Event
-from malachi_model.checker.prove.target.symbolic.lazy import is_kept
+from malachi_model.checker.prove.engine.inputs.lazy import is_kept
 from malachi_model.checker.support.formulas import Formula, all_of, ascending, equal
 from malachi_model.reference.target.events import Delivery
 from malachi_model.reference.target.messages import (

@@ -28,9 +28,9 @@ from malachi_model.checker.model.target.simulator.actions import Action, Ask, De
 from malachi_model.checker.model.target.simulator.nodes import Layout, OldTopic, Roles
 from malachi_model.checker.model.target.simulator.transport import Network, Played
 from malachi_model.checker.prove.engine.implication import condition_json
+from malachi_model.checker.prove.engine.inputs.constants import large_constants
+from malachi_model.checker.prove.engine.inputs.lazy import FEW
 from malachi_model.checker.prove.proof_run import crashed_result
-from malachi_model.checker.prove.target.bounds.constants import large_constants
-from malachi_model.checker.prove.target.symbolic.lazy import FEW
 from malachi_model.checker.support.wording import cut_middle
 from malachi_model.reference.target.messages import Consume, Operation, Produce, Roll
 from malachi_model.reference.target.values import Disk, RequestId, Settings

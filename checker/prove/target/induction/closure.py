@@ -20,6 +20,16 @@ from typing import Any, NewType, get_args
 
 from malachi_model.checker.model.target.invariants.guarantees import was_listed, was_topic
 from malachi_model.checker.model.target.invariants.history import History
+from malachi_model.checker.prove.engine.inputs.lazy import Few, Lazy, is_kept
+from malachi_model.checker.prove.engine.inputs.names import Name
+from malachi_model.checker.prove.engine.inputs.typed import (
+    Hint,
+    alternatives,
+    field_types,
+    is_record,
+    listed_values,
+    origin_of,
+)
 from malachi_model.checker.prove.engine.proxies import StandIn
 from malachi_model.checker.prove.target.argument.requests import only_its_role_sends_it
 from malachi_model.checker.prove.target.inputs.arbitrary import (
@@ -28,17 +38,7 @@ from malachi_model.checker.prove.target.inputs.arbitrary import (
 from malachi_model.checker.prove.target.inputs.members import enough_brokers_stay_in_service
 from malachi_model.checker.prove.target.inputs.proposals import a_proposal_is_a_head_for_frontends
 from malachi_model.checker.prove.target.inputs.scene import Scene
-from malachi_model.checker.prove.target.inputs.typed import (
-    Hint,
-    alternatives,
-    field_types,
-    is_record,
-    listed_values,
-    origin_of,
-)
 from malachi_model.checker.prove.target.symbolic.history import Origin
-from malachi_model.checker.prove.target.symbolic.lazy import Few, Lazy, is_kept
-from malachi_model.checker.prove.target.symbolic.names import Name
 from malachi_model.checker.support.formulas import Formula, any_of, equal
 from malachi_model.reference.target import messages
 from malachi_model.reference.target.closing import Closing

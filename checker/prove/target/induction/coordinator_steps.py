@@ -42,21 +42,21 @@ from malachi_model.checker.model.target.invariants.history import (
     segments_due,
 )
 from malachi_model.checker.model.target.simulator.nodes import crashed
+from malachi_model.checker.prove.engine.inputs import narrowing
+from malachi_model.checker.prove.engine.inputs.lazy import changed_fields
+from malachi_model.checker.prove.engine.inputs.names import COORDINATOR, NAME, OTHER, ROOT
+from malachi_model.checker.prove.engine.inputs.narrowing import Varies
+from malachi_model.checker.prove.engine.inputs.typed import build
 from malachi_model.checker.prove.engine.paths import ExcludedError
 from malachi_model.checker.prove.target.argument import changes
 from malachi_model.checker.prove.target.argument.requests import a_coordinator_makes_no_request
-from malachi_model.checker.prove.target.bounds import narrowing
-from malachi_model.checker.prove.target.bounds.narrowing import Varies
 from malachi_model.checker.prove.target.induction.closure import (
     a_view_is_kept_under_its_name,
     require_closure,
 )
 from malachi_model.checker.prove.target.inputs import arbitrary, listings
 from malachi_model.checker.prove.target.inputs.scene import Scene
-from malachi_model.checker.prove.target.inputs.typed import build
 from malachi_model.checker.prove.target.symbolic.history import key_of
-from malachi_model.checker.prove.target.symbolic.lazy import changed_fields
-from malachi_model.checker.prove.target.symbolic.names import COORDINATOR, NAME, OTHER, ROOT
 from malachi_model.checker.support.formulas import Formula, all_equal, all_of, any_of, ascending
 from malachi_model.reference.target.closing import Closing
 from malachi_model.reference.target.coordinator import Coordinator

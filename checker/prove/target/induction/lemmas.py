@@ -34,9 +34,12 @@ from malachi_model.checker.model.target.invariants.history import (
     CopyHistory,
     same_disk,
 )
+from malachi_model.checker.prove.engine.inputs.lazy import lazy_replace
+from malachi_model.checker.prove.engine.inputs.names import OWNER, ROOT, SUCCESSOR
+from malachi_model.checker.prove.engine.inputs.narrowing import RETENTION, Case, Varies
+from malachi_model.checker.prove.engine.inputs.typed import any_of_type, field_types
 from malachi_model.checker.prove.target.argument import changes, invariant
 from malachi_model.checker.prove.target.argument.changes import Changed
-from malachi_model.checker.prove.target.bounds.narrowing import RETENTION, Case, Varies
 from malachi_model.checker.prove.target.induction import store_steps, vnode_steps
 from malachi_model.checker.prove.target.induction.vnode_steps import (
     a_vnode_lists_the_history,
@@ -46,10 +49,7 @@ from malachi_model.checker.prove.target.inputs import arbitrary, listings
 from malachi_model.checker.prove.target.inputs.listings import SUBJECT
 from malachi_model.checker.prove.target.inputs.parts import any_finished_part
 from malachi_model.checker.prove.target.inputs.scene import Scene
-from malachi_model.checker.prove.target.inputs.typed import any_of_type, field_types
 from malachi_model.checker.prove.target.symbolic.history import AnySegment, key_of, range_key
-from malachi_model.checker.prove.target.symbolic.lazy import lazy_replace
-from malachi_model.checker.prove.target.symbolic.names import OWNER, ROOT, SUCCESSOR
 from malachi_model.checker.prove.target.symbolic.records import Piece
 from malachi_model.checker.support.formulas import (
     Formula,

@@ -9,7 +9,8 @@ from functools import partial
 from types import ModuleType
 from typing import get_args, get_origin, get_type_hints
 
-from malachi_model.checker.prove.target.bounds.narrowing import ANY, CASES
+from malachi_model.checker.prove.engine.inputs.narrowing import ANY, CASES
+from malachi_model.checker.prove.engine.inputs.typed import alternatives
 from malachi_model.checker.prove.target.induction import (
     coordinator_steps,
     frontend_steps,
@@ -20,7 +21,6 @@ from malachi_model.checker.prove.target.induction.lemmas import LEMMAS
 from malachi_model.checker.prove.target.induction.paced import pace_healing
 from malachi_model.checker.prove.target.induction.quorums import QUORUM_LEMMAS
 from malachi_model.checker.prove.target.inputs.scene import Scene
-from malachi_model.checker.prove.target.inputs.typed import alternatives
 from malachi_model.reference.target import coordinator, frontend, store, vnode
 from malachi_model.reference.target.events import Delivery
 

@@ -12,7 +12,7 @@ solver. `ascending(a, b)` means a <= b.
 from collections.abc import Callable, Mapping
 
 from malachi_model.checker.model.target.invariants.history import end_of, majority
-from malachi_model.checker.prove.target.bounds.narrowing import QUORUM_SIZES
+from malachi_model.checker.prove.engine.inputs.narrowing import QUORUM_SIZES
 from malachi_model.checker.prove.target.induction import store_steps
 from malachi_model.checker.prove.target.inputs import arbitrary, listings
 from malachi_model.checker.prove.target.inputs.listings import SUBJECT

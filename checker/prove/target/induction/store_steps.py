@@ -46,17 +46,17 @@ from malachi_model.checker.model.target.simulator.nodes import (
     with_blank_disk,
     with_erased_copy,
 )
+from malachi_model.checker.prove.engine.inputs.lazy import changed_fields, is_kept, settled
+from malachi_model.checker.prove.engine.inputs.names import OTHER
+from malachi_model.checker.prove.engine.inputs.narrowing import Varies
+from malachi_model.checker.prove.engine.inputs.typed import UncoveredError, any_of_type, build
 from malachi_model.checker.prove.target.argument import changes
 from malachi_model.checker.prove.target.argument.requests import received
-from malachi_model.checker.prove.target.bounds.narrowing import Varies
 from malachi_model.checker.prove.target.induction.closure import require_closure
 from malachi_model.checker.prove.target.inputs import arbitrary, listings
 from malachi_model.checker.prove.target.inputs.listings import SUBJECT
 from malachi_model.checker.prove.target.inputs.scene import Scene
-from malachi_model.checker.prove.target.inputs.typed import UncoveredError, any_of_type, build
 from malachi_model.checker.prove.target.symbolic.history import key_of
-from malachi_model.checker.prove.target.symbolic.lazy import changed_fields, is_kept, settled
-from malachi_model.checker.prove.target.symbolic.names import OTHER
 from malachi_model.checker.prove.target.symbolic.records import Piece, Records, pieces_of
 from malachi_model.checker.support.formulas import (
     Formula,

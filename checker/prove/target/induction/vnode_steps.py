@@ -36,14 +36,14 @@ from typing import Any
 from malachi_model.checker.model.target.invariants.guarantees import was_log
 from malachi_model.checker.model.target.invariants.history import History, limits_of, same_broker
 from malachi_model.checker.model.target.simulator.nodes import Event, crashed
+from malachi_model.checker.prove.engine.inputs.lazy import changed_fields, is_kept, settled
+from malachi_model.checker.prove.engine.inputs.names import HASHES, NAME, OTHER, OWNER, SUCCESSOR
+from malachi_model.checker.prove.engine.inputs.narrowing import Varies, most_entries
+from malachi_model.checker.prove.engine.inputs.typed import any_of_type, build
 from malachi_model.checker.prove.target.argument import changes, requests
-from malachi_model.checker.prove.target.bounds.narrowing import Varies, most_entries
 from malachi_model.checker.prove.target.induction.closure import require_closure
 from malachi_model.checker.prove.target.inputs import arbitrary, listings, proposals
 from malachi_model.checker.prove.target.inputs.scene import Scene
-from malachi_model.checker.prove.target.inputs.typed import any_of_type, build
-from malachi_model.checker.prove.target.symbolic.lazy import changed_fields, is_kept, settled
-from malachi_model.checker.prove.target.symbolic.names import HASHES, NAME, OTHER, OWNER, SUCCESSOR
 from malachi_model.checker.support.formulas import (
     Formula,
     all_of,

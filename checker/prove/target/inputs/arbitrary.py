@@ -35,8 +35,18 @@ from malachi_model.checker.model.target.invariants.guarantees import (
     keeps_guarantee,
     was_head,
 )
+from malachi_model.checker.prove.engine.inputs import names
+from malachi_model.checker.prove.engine.inputs.lazy import AnySet, reachable_length
+from malachi_model.checker.prove.engine.inputs.names import OWNER, POLICY, AnyString
+from malachi_model.checker.prove.engine.inputs.narrowing import MOST_SOURCES, Varies
+from malachi_model.checker.prove.engine.inputs.typed import (
+    alternatives,
+    any_of_type,
+    build,
+    field_types,
+    makes,
+)
 from malachi_model.checker.prove.engine.paths import ExcludedError
-from malachi_model.checker.prove.target.bounds.narrowing import MOST_SOURCES, Varies
 from malachi_model.checker.prove.target.inputs import listings
 from malachi_model.checker.prove.target.inputs.listings import (
     SUBJECT,
@@ -46,17 +56,7 @@ from malachi_model.checker.prove.target.inputs.listings import (
 )
 from malachi_model.checker.prove.target.inputs.members import possible_brokers
 from malachi_model.checker.prove.target.inputs.scene import Scene
-from malachi_model.checker.prove.target.inputs.typed import (
-    alternatives,
-    any_of_type,
-    build,
-    field_types,
-    makes,
-)
-from malachi_model.checker.prove.target.symbolic import names
 from malachi_model.checker.prove.target.symbolic.history import Origin
-from malachi_model.checker.prove.target.symbolic.lazy import AnySet, reachable_length
-from malachi_model.checker.prove.target.symbolic.names import OWNER, POLICY, AnyString
 from malachi_model.checker.prove.target.symbolic.records import Piece, Records, Requests
 from malachi_model.checker.support.formulas import Formula, all_of, equal
 from malachi_model.reference.coordinating import RetentionPolicy

@@ -23,12 +23,12 @@ from functools import partial
 from typing import NamedTuple
 
 from malachi_model.checker.model.target.invariants.guarantees import was_listed, was_log
+from malachi_model.checker.prove.engine.inputs.lazy import is_lazy
+from malachi_model.checker.prove.engine.inputs.names import BITS, NAME, POLICY, UNDEFINED_POLICY
+from malachi_model.checker.prove.engine.inputs.narrowing import WITH_MEMBERS, Varies, most_segments
+from malachi_model.checker.prove.engine.inputs.typed import build, makes
 from malachi_model.checker.prove.engine.integers import is_symbolic
-from malachi_model.checker.prove.target.bounds.narrowing import WITH_MEMBERS, Varies, most_segments
 from malachi_model.checker.prove.target.inputs.scene import Scene
-from malachi_model.checker.prove.target.inputs.typed import build, makes
-from malachi_model.checker.prove.target.symbolic.lazy import is_lazy
-from malachi_model.checker.prove.target.symbolic.names import BITS, NAME, POLICY, UNDEFINED_POLICY
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.target.values import Disk, Log, Seal, Segment, Topic
 from malachi_model.spec import vocabulary

@@ -8,10 +8,10 @@ otherwise its first option. `scene.widen` returns its first option too, except w
 sampled with wider bounds. `build` calls the function for a field only when the step reads it.
 """
 
-from malachi_model.checker.prove.target.bounds.narrowing import Varies
+from malachi_model.checker.prove.engine.inputs.narrowing import Varies
+from malachi_model.checker.prove.engine.inputs.typed import build, makes
 from malachi_model.checker.prove.target.inputs.listings import disk_on
 from malachi_model.checker.prove.target.inputs.scene import Scene
-from malachi_model.checker.prove.target.inputs.typed import build, makes
 from malachi_model.checker.support.formulas import Formula
 from malachi_model.reference.target.values import Disk, Membership
 from malachi_model.spec.maps import Map

@@ -27,12 +27,14 @@ from typing import Any, TypeVar, cast
 from malachi_model.checker.model.target.invariants.guarantees import GUARANTEES, keeps_guarantee
 from malachi_model.checker.model.target.simulator.nodes import Event, Node, Roles
 from malachi_model.checker.prove.engine.formulas import smt_term
+from malachi_model.checker.prove.engine.inputs.lazy import lazy_replace
+from malachi_model.checker.prove.engine.inputs.names import KEYS, POSITIONS
+from malachi_model.checker.prove.engine.inputs.narrowing import ANY, Bounds, Varies
+from malachi_model.checker.prove.engine.inputs.typed import any_of_type, build
 from malachi_model.checker.prove.engine.paths import Draw, ExcludedError
 from malachi_model.checker.prove.target.argument import invariant
 from malachi_model.checker.prove.target.argument.changes import Changed
 from malachi_model.checker.prove.target.argument.conditions import Claim, claim, guarantee_of
-from malachi_model.checker.prove.target.bounds.narrowing import ANY, Bounds, Varies
-from malachi_model.checker.prove.target.inputs.typed import any_of_type, build
 from malachi_model.checker.prove.target.symbolic.history import (
     AnyHistory,
     Origin,
@@ -41,8 +43,6 @@ from malachi_model.checker.prove.target.symbolic.history import (
     key_of,
     request_key,
 )
-from malachi_model.checker.prove.target.symbolic.lazy import lazy_replace
-from malachi_model.checker.prove.target.symbolic.names import KEYS, POSITIONS
 from malachi_model.checker.prove.target.symbolic.records import Piece
 from malachi_model.checker.support.formulas import (
     Formula,

@@ -33,9 +33,9 @@ from malachi_model.checker.model.target.invariants.history import (
     SegmentHistory,
 )
 from malachi_model.checker.prove.engine.formulas import either, integer_of, smt_call
+from malachi_model.checker.prove.engine.inputs.lazy import Lazy, either_answer
+from malachi_model.checker.prove.engine.inputs.names import COORDINATOR, FRONTEND, NAME, code_of
 from malachi_model.checker.prove.engine.integers import Number, unknown
-from malachi_model.checker.prove.target.symbolic.lazy import Lazy, either_answer
-from malachi_model.checker.prove.target.symbolic.names import COORDINATOR, FRONTEND, NAME, code_of
 from malachi_model.checker.prove.target.symbolic.records import Piece, Records, Requests, pieces_of
 from malachi_model.checker.support.formulas import (
     Formula,

@@ -20,7 +20,7 @@ from inspect import getsource, isclass
 from math import isfinite
 from types import ModuleType
 
-from malachi_model.checker.prove.target.symbolic.lazy import FEW
+from malachi_model.checker.prove.engine.inputs.lazy import FEW
 from malachi_model.checker.support.rule_loader import functions_in
 from malachi_model.checker.versions.definitions import definitions
 from malachi_model.reference import target

@@ -29,16 +29,16 @@ from typing import (
     get_type_hints,
 )
 
-from malachi_model.checker.prove.target.bounds.constants import string_keys
-from malachi_model.checker.prove.target.bounds.narrowing import (
+from malachi_model.checker.prove.engine.inputs.constants import string_keys
+from malachi_model.checker.prove.engine.inputs.lazy import Lazy
+from malachi_model.checker.prove.engine.inputs.names import AnyString
+from malachi_model.checker.prove.engine.inputs.narrowing import (
     FIELDS,
     FIXED,
     Case,
     Varies,
     most_entries,
 )
-from malachi_model.checker.prove.target.symbolic.lazy import Lazy
-from malachi_model.checker.prove.target.symbolic.names import AnyString
 from malachi_model.reference.target.values import Settings
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Refusal
@@ -178,7 +178,7 @@ def _free_fields(kind: type, narrowed: tuple[str, ...]) -> list[tuple[str, Hint]
         if name not in hints or hints[name] != _NARROWED.get((kind, name)):
             raise UncoveredError(
                 f"the proof narrows {kind.__name__}.{name}, whose type has changed:"
-                " see checker/prove/target/bounds/narrowing.py"
+                " see checker/prove/engine/inputs/narrowing.py"
             )
     return [(name, hint) for name, hint in hints.items() if name not in narrowed]
 

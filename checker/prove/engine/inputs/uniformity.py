@@ -22,9 +22,9 @@ from copy import copy
 from functools import cache
 from typing import NamedTuple
 
-from malachi_model.checker.prove.target.bounds.constants import modules_in
-from malachi_model.checker.prove.target.bounds.narrowing import FIELDS, SAMPLED
-from malachi_model.checker.prove.target.inputs.typed import (
+from malachi_model.checker.prove.engine.inputs.constants import modules_in
+from malachi_model.checker.prove.engine.inputs.narrowing import FIELDS, SAMPLED
+from malachi_model.checker.prove.engine.inputs.typed import (
     UncoveredError,
     alternatives,
     field_types,
