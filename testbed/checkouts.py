@@ -9,6 +9,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from malachi_model.checker.support.checkouts import FOLDERS
+
 ROOT = Path(__file__).resolve().parents[1]
 COMMAND = (sys.executable, "-m", "malachi_model.checker")
 
@@ -18,8 +20,9 @@ class Checkout:
 
     def __init__(self, folder: Path, source: Path = ROOT) -> None:
         self.root, self.cache = folder / "checkout", folder / "cache"
-        for name in ("spec", "reference", "checker", "src"):
-            shutil.copytree(source / name, self.root / name, symlinks=True)
+        for name in (*FOLDERS, "src"):
+            if (source / name).is_dir():  # an earlier release has fewer source roots
+                shutil.copytree(source / name, self.root / name, symlinks=True)
         self.variables = {
             "PYTHONPATH": str(self.root / "src"),
             # Python would miss a second edit of the same size within one second.

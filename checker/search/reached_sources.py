@@ -11,22 +11,24 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-PACKAGE = "malachi_model.checker"
-MENTION = re.compile(rb"(malachi_model\.checker\b[\w.]*)(?: import (\((?:#.*|[^)#])*|.*))?")
+from malachi_model.checker.support.checkouts import EXTENDING, PROGRAM_FOLDERS
+
+PACKAGE = "malachi_model"
+MENTION = re.compile(rb"(malachi_model\.[\w.]*)(?: import (\((?:#.*|[^)#])*|.*))?")
 """A module's name, in an import or in a string, and the names that are imported from it."""
 
 
-def reached_sources(checker: Path, module: str) -> dict[Path, bytes]:
-    """Return the content of each file in the folder `checker` that `module` can reach.
+def reached_sources(root: Path, module: str) -> dict[Path, bytes]:
+    """Return the content of each file in a checkout's `PROGRAM_FOLDERS` that `module` can reach.
 
     A file can list in `_CACHE_IGNORES` globals that the hash of a model leaves out. An edit of
-    those would go unnoticed, so such a file counts as reached if it is in the same area as
-    `module`. An area is a folder directly below `checker`, such as `model/`. Raises OSError.
+    those would go unnoticed, so such a file counts as reached if it is in `EXTENDING`, or in the
+    same area as `module`. An area is a folder such as `checker/model/`. Raises OSError.
     """
-    files = dict(_modules_in(checker))
+    files = dict(_modules_in(root))
     # For example, the area of `malachi_model.checker.model.x` is `malachi_model.checker.model.`.
-    area = ".".join(module.split(".")[:3]) + "."
-    texts = {name: path.read_bytes() for name, path in files.items() if name.startswith(area)}
+    areas = ".".join(module.split(".")[:3]) + ".", *(f"{PACKAGE}.{it}." for it in EXTENDING)
+    texts = {name: path.read_bytes() for name, path in files.items() if name.startswith(areas)}
     waiting = [module, *(name for name, text in texts.items() if b"\n_CACHE_IGNORES" in text)]
     # The empty name is the parent of the top package, and ends the climb through the packages.
     found, seen = {}, {""}
@@ -37,25 +39,25 @@ def reached_sources(checker: Path, module: str) -> dict[Path, bytes]:
         seen.add(name)
         waiting.append(name.rpartition(".")[0])  # Python runs a module's package first
         if name in files:
-            # The files of the area have been read already.
+            # The files of the areas have been read already.
             text = texts.get(name) or files[name].read_bytes()
             found[files[name]] = text
             waiting += _mentioned_names(text)
     return found
 
 
-def _modules_in(checker: Path) -> Iterator[tuple[str, Path]]:
-    """Yield the import name and the path of each module of the checker."""
-    for folder, _, names in os.walk(checker):
+def _modules_in(root: Path) -> Iterator[tuple[str, Path]]:
+    """Yield the import name and the path of each module in `PROGRAM_FOLDERS`."""
+    for folder, _, names in (it for top in PROGRAM_FOLDERS for it in os.walk(root / top)):
         path = Path(folder)
-        package = ".".join((PACKAGE, *path.relative_to(checker).parts))
+        package = ".".join((PACKAGE, *path.relative_to(root).parts))
         for name in names:
             if name.endswith(".py") and not name.startswith("."):
                 yield f"{package}.{name.removesuffix('.py')}".removesuffix(".__init__"), path / name
 
 
 def _mentioned_names(text: bytes) -> Iterator[str]:
-    """Yield the dotted names in the checker that a text imports or names. Not all are modules."""
+    """Yield the dotted names in the project that a text imports or names. Not all are modules."""
     for module, imported in MENTION.findall(text):
         yield module.decode()
         yield from (b".".join((module, each)).decode() for each in re.findall(rb"\w+", imported))

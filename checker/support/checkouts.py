@@ -4,7 +4,14 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-FOLDERS = ("spec", "reference", "checker")
+REQUIRED = ("spec", "reference", "checker")
+"""The source roots that every checkout of every release has."""
+EXTENDING: tuple[str, ...] = ()
+"""The further source roots, which a checkout may lack."""
+FOLDERS = (*REQUIRED, *EXTENDING)
+"""All source roots. Whatever hashes, compares or ships the sources takes its folders from here."""
+PROGRAM_FOLDERS = ("checker", *EXTENDING)
+"""The source roots with the code that checks the rules."""
 SCOPED = (
     *(f"checker/model/malachi/{each}" for each in ("mechanisms", "scopes", "defects")),
     *(f"checker/model/malachi/{each}" for each in ("bugs", "counterexamples", "fixes")),
@@ -16,7 +23,7 @@ MACHINE = "reference/machine/"
 """The state machine. It calls the rules, and only its own scopes call it."""
 MODELLED = ("spec", "reference", *SCOPED)
 """The source folders that define the models."""
-CHECKED = ("spec", "reference", "checker/model", "checker/generated")
+CHECKED = ("spec", "reference", "checker/model", "checker/generated", *EXTENDING)
 """The source folders on which a verdict about the protocol depends."""
 FROZEN = "checker/versions/released"
 """The folder with the archive of each earlier revision of the target protocol."""
@@ -30,7 +37,7 @@ GENERATED = INSTALLED / "checker/generated"
 def has_sources(folder: Path) -> bool:
     """Return whether a folder holds the model's sources: a checkout or the installed package."""
     with suppress(OSError):
-        return all((folder / each / "__init__.py").is_file() for each in FOLDERS)
+        return all((folder / each / "__init__.py").is_file() for each in REQUIRED)
     return False
 
 

@@ -18,7 +18,7 @@ from operator import attrgetter
 from types import CodeType, FunctionType, ModuleType
 from typing import Any, NamedTuple
 
-from malachi_model.checker.support.checkouts import module_name
+from malachi_model.checker.support.checkouts import EXTENDING, module_name
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.rule_loader import plain_function
 from malachi_model.checker.versions.bases import Base, bases, git
@@ -30,7 +30,7 @@ from malachi_model.checker.versions.definitions import (
 from malachi_model.checker.versions.patching import Patch, patched, register_cache
 from malachi_model.checker.versions.recorded_rules import differing_texts, recorded_text
 
-UNRECORDED = ("spec/*.py", "checker/model/*.py")
+UNRECORDED = ("spec/*.py", "checker/model/*.py", *(f"{root}/*.py" for root in EXTENDING))
 """The files that are compared with a commit, as patterns of git: `*` also matches folders."""
 MOST = 4
 """The most edits that a sentence names."""

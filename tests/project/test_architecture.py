@@ -13,8 +13,9 @@ from pathlib import Path
 import networkx as nx
 import pytest
 
+from malachi_model.checker.support.checkouts import FOLDERS as SOURCE_FOLDERS
+
 ROOT = Path(__file__).resolve().parents[2]
-SOURCE_FOLDERS = ("spec", "reference", "checker")
 DEVELOPMENT = ("bench", "testbed", "tests")
 FORBIDDEN_NAMES = {"utils", "helpers", "common", "types", "runs", "running"}
 

@@ -131,7 +131,7 @@ def folder(tmp_path, monkeypatch):
     """The folder of an empty verdict cache. The test's toy modules are unloaded afterwards."""
     monkeypatch.setenv(FOLDER_VARIABLE, str(tmp_path))
     monkeypatch.setattr(verdict_cache, "STARTED", float("inf"))
-    monkeypatch.setattr(verdict_cache, "CHECKER", tmp_path)
+    monkeypatch.setattr(verdict_cache, "INSTALLED", tmp_path)
     for name in (NAME, "malachi_model.shared", "elsewhere"):
         monkeypatch.setitem(sys.modules, name, None)
     return tmp_path / verdict_cache.FOLDER
@@ -371,19 +371,20 @@ def test_the_key_has_the_files_that_the_runner_reaches(line, edited, is_reached,
         "part/model.py": f"from {package}.far.ignored_by_a_model import A\n_CACHE_IGNORES = ('A',)",
         "far/a.py": f"from {package}.far import imported_by_a",
     }
+    checker = tmp_path / "checker"
     for name, text in files.items():
-        (tmp_path / name).parent.mkdir(exist_ok=True)
-        (tmp_path / name).write_text(text)
+        (checker / name).parent.mkdir(parents=True, exist_ok=True)
+        (checker / name).write_text(text)
     before = VerdictCache(None, runner=RUNNER).key(None)
 
-    (tmp_path / edited).write_text(f"{files[edited]}\n# A comment.")
+    (checker / edited).write_text(f"{files[edited]}\n# A comment.")
 
     assert (VerdictCache(None, runner=RUNNER).key(None) != before) is is_reached
 
 
 def files_in_the_key(runner):
     """The source files that are hashed into the cache key for this runner module."""
-    return {*reached_sources(ROOT / "checker", runner.__name__)}
+    return {*reached_sources(ROOT, runner.__name__)}
 
 
 @pytest.mark.parametrize(("runner", "others"), [(parallel_searches, ()), (proof_run, ("prove",))])
@@ -454,8 +455,8 @@ def test_nothing_is_stored_if_the_checker_was_saved_during_the_run(tmp_path, mon
 
     `write` returns why it refuses.
     """
-    (tmp_path / "part").mkdir()
-    (tmp_path / "part" / "runner.py").touch()
+    (tmp_path / "checker/part").mkdir(parents=True)
+    (tmp_path / "checker/part/runner.py").touch()
     monkeypatch.setattr(verdict_cache, "STARTED", 0)
 
     golden("check", VerdictCache(None, runner=RUNNER).write("key", "holds"))

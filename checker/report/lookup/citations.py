@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 
+from malachi_model.checker.support import checkouts
 from malachi_model.checker.support.checkouts import SCOPED
 from malachi_model.checker.support.exits import CommandError
 
@@ -16,7 +17,7 @@ ROOT = Path(__file__).resolve().parents[3]
 ID = re.compile(r"\b(?:RNG|PLC|PRD|ROL|RFR|HEA|RDG|REP|TDY|TGT)-\d+\b")
 KEEPS = re.compile(r"# Keeps ([^:\n]*)")
 CITED = re.compile(r"\[([A-Z]{3}-\d+(?:, [A-Z]{3}-\d+)*)\]")
-FOLDERS = ("spec", "reference", "checker", "testbed", "tests")
+FOLDERS = (*checkouts.FOLDERS, "testbed", "tests")
 APART = frozenset(
     (
         # What is wrong on purpose, or is no part of the protocol.

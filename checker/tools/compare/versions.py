@@ -25,8 +25,10 @@ from malachi_model.checker.model.cases.case_types import Setup
 from malachi_model.checker.search import model as contract
 from malachi_model.checker.search.model import Model, Parts, Step
 from malachi_model.checker.support.checkouts import (
+    EXTENDING,
     FOLDERS,
     INSTALLED,
+    REQUIRED,
     has_sources,
     module_name,
     working_copy,
@@ -266,7 +268,9 @@ def locate_or_extract(name: str | None, stack: ExitStack) -> Path | None:
         return None
     done = commit
     if not commit.returncode:
-        done = git("archive", "--format=zip", "-0", commit.stdout.decode().strip(), *FOLDERS)
+        full_name = commit.stdout.decode().strip()
+        further = [root for root in EXTENDING if git("ls-tree", full_name, root).stdout]
+        done = git("archive", "--format=zip", "-0", full_name, *REQUIRED, *further)
     if done.returncode:
         said = done.stderr.decode(errors="replace").partition("\n")[0]
         raise CommandError(f"{name!r} is neither a checkout nor a commit that git can read: {said}")

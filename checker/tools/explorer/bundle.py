@@ -12,7 +12,6 @@ from base64 import b64decode, b64encode
 from collections.abc import Mapping
 from contextlib import suppress
 from hashlib import sha512
-from importlib.resources import files
 from io import BytesIO
 from pathlib import Path
 from shutil import copyfile, which
@@ -22,7 +21,7 @@ from zipfile import ZipFile, ZipInfo
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS
 from malachi_model.checker.search import cache
 from malachi_model.checker.search.report import Trace
-from malachi_model.checker.support.checkouts import FROZEN, INSTALLED
+from malachi_model.checker.support.checkouts import FOLDERS, FROZEN, INSTALLED
 from malachi_model.checker.support.output import write_file
 from malachi_model.checker.tools.explorer.stepping import subjects
 
@@ -114,8 +113,8 @@ def zip_sources(traces: Mapping[str, Trace]) -> bytes:
     """
     content: dict[str, str | bytes] = {}
     scenarios = {name for bug in BUGS.values() for name in bug.scenarios}
-    for package in ("spec", "reference", "checker"):
-        root = Path(str(files(f"malachi_model.{package}")))
+    for package in FOLDERS:
+        root = INSTALLED / package
         for path in root.rglob("*"):
             below = path.relative_to(root)
             is_needed = "suites" not in below.parts or path.stem in scenarios

@@ -25,6 +25,7 @@ from malachi_model.checker.model.common.scope_levels import Size
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search.explore import Options, search
+from malachi_model.checker.support.checkouts import FOLDERS
 from malachi_model.checker.support.pool import Serve
 from malachi_model.checker.support.processes import Fork
 from malachi_model.checker.tools.mutants.operators import modules_in
@@ -33,11 +34,6 @@ from malachi_model.checker.tools.mutants.patches import CoverageProbes, mutated
 How = Literal["assertion", "law", "size", "goal", "exception", "time"]
 """How a mutant was caught: by a wrong result, or only by an exception or a timeout."""
 JUDGEMENTS = {"assertion", "law", "size", "goal"}
-BASE = ("reference", "checker", "spec")
-"""The folders of the project's own code, as opposed to its tests.
-
-An `assert` that fails there counts as an exception, not as a test that kills the mutant.
-"""
 PATIENCE = 2
 """Testing a mutant stops after this many tests have timed out with it."""
 
@@ -65,7 +61,8 @@ class FailureRecorder:
         # A timeout can interrupt pytest in the middle of a setup or a teardown. One of pytest's own
         # assertions then fails in the next test, and that says nothing about the mutant either.
         of_pytest = Path(runner.__file__).parent
-        self.base = (*(str(root / name) for name in BASE), str(of_pytest))
+        # An `assert` that fails in these folders is an exception, not a test that kills the mutant.
+        self.base = (*(str(root / name) for name in FOLDERS), str(of_pytest))
         self.raised: list[How] = []
 
     @pytest.hookimpl(wrapper=True)

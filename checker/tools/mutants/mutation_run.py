@@ -22,6 +22,7 @@ from typing import Any, Literal, Self
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.support.atomic_files import replace_atomically
+from malachi_model.checker.support.checkouts import FOLDERS
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.pool import NewPython, Serve
 from malachi_model.checker.support.pool import Pool as WorkerPool
@@ -144,7 +145,7 @@ def _serve_tests(root: Path, files: Sequence[str], serve: Serve) -> None:
 
 
 ROOT = Path(__file__).resolve().parents[3]
-FLOORS = ("spec", "reference", "checker", "testbed", "tests")
+FLOORS = (*FOLDERS, "testbed", "tests")
 REACHES = (
     "malachi_model.reference",
     "testbed.defects.interactions",
