@@ -10,6 +10,7 @@ from types import MappingProxyType
 import click
 
 from malachi_model.checker.commands.options import ALL_COMMANDS, LazyGroup
+from malachi_model.checker.registry import COMMANDS as ADDED
 from malachi_model.checker.support.checkouts import INSTALLED, ignored_edited_file
 from malachi_model.checker.support.exits import PROGRAM, CommandError, Exit, error_line, worst
 from malachi_model.checker.support.output import complain, flush_streams
@@ -44,8 +45,7 @@ def print_all_commands(context: click.Context, _option: click.Parameter, is_aske
 
 PLACES = {
     **{name: f"core.{name}:{name}" for name in ("check", "defects", "findings", "scopes")},
-    **{name: f"observe.{name}:{name}" for name in ("cluster", "judge")},
-    **{name: f"tools.{name}:{name}" for name in ("compare", "explain", "explore", "mutants")},
+    "explain": "tools.explain:explain",
     "assumptions": "core.assumptions:assumptions",
     "simulate": "core.simulate_and_graph:simulate_command",
     "graph": "core.simulate_and_graph:graph_command",
@@ -55,11 +55,8 @@ PLACES = {
     "schema": "core.spec:schema",
     "prove": "proofs.prove:prove",
     "conform": "conform.group:conform",
-    "serve": "tools.serve:serve",
-    "site": "tools.site:site",
-    "draw": "tools.site:draw",
 }
-"""The module in this package and the function of each command."""
+"""The module in this package and the function of each command of the core."""
 
 GROUPS = MappingProxyType(
     {
@@ -106,7 +103,7 @@ COMMON = frozenset(
 )
 """The commands that `--help` lists. `--help-all` lists the others too."""
 
-COMMANDS = {name: f"{__package__}.{place}" for name, place in PLACES.items()}
+COMMANDS = {name: f"{__package__}.{place}" for name, place in PLACES.items()} | ADDED.places()
 """The import path of every command, by name."""
 OF_ANY_CHECKOUT = frozenset({"compare", "schema"})
 """The commands that may run in a checkout whose model differs from this program's.

@@ -3,7 +3,8 @@
 The cache of verdicts must not reuse a result after the checker's code has changed. It hashes the
 model as it is in memory, but that hash leaves out the code that searches the model. So the cache
 also puts the text of these files into its key. The imports are read from the text, so an import
-inside a function counts too, whether or not it has run.
+inside a function counts too, whether or not it has run. An import of an extension point counts as
+an import of all that the manifests list for it.
 """
 
 import os
@@ -11,9 +12,11 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
+from malachi_model.checker.registry import modules_behind
 from malachi_model.checker.support.checkouts import EXTENDING, PROGRAM_FOLDERS
 
 PACKAGE = "malachi_model"
+REGISTRY = f"{PACKAGE}.checker.registry"
 MENTION = re.compile(rb"(malachi_model\.[\w.]*)(?: import (\((?:#.*|[^)#])*|.*))?")
 """A module's name, in an import or in a string, and the names that are imported from it."""
 
@@ -37,7 +40,10 @@ def reached_sources(root: Path, module: str) -> dict[Path, bytes]:
         if name in seen:
             continue
         seen.add(name)
-        waiting.append(name.rpartition(".")[0])  # Python runs a module's package first
+        parent, _, last = name.rpartition(".")
+        waiting.append(parent)  # Python runs a module's package first
+        if parent == REGISTRY:
+            waiting += modules_behind(last)
         if name in files:
             # The files of the areas have been read already.
             text = texts.get(name) or files[name].read_bytes()

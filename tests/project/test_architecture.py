@@ -6,6 +6,7 @@ import re
 import shutil
 import subprocess
 import sys
+import tomllib
 from collections import Counter
 from functools import cache
 from pathlib import Path
@@ -13,10 +14,12 @@ from pathlib import Path
 import networkx as nx
 import pytest
 
+from malachi_model.checker import registry
 from malachi_model.checker.support.checkouts import FOLDERS as SOURCE_FOLDERS
 
 ROOT = Path(__file__).resolve().parents[2]
 DEVELOPMENT = ("bench", "testbed", "tests")
+REGISTRY = "checker.registry"
 FORBIDDEN_NAMES = {"utils", "helpers", "common", "types", "runs", "running"}
 
 
@@ -126,8 +129,10 @@ def test_no_module_imports_itself_in_a_circle() -> None:
 
 def folders_that_differ(one: Path, other: Path) -> tuple[str, str]:
     """The folders at which two modules' paths part: `a/b` and `a/c` for a/b/d/x.py and a/c/y.py."""
-    depth = len(Path(os.path.commonpath([one.parent, other.parent])).parts) + 1
-    return tuple(name_of(Path(*path.parent.parts[:depth])) for path in (one, other))
+    # The registry lies below all folders, and `__main__.py` beside it above them.
+    folders = [path if dotted(path) == REGISTRY else path.parent for path in (one, other)]
+    depth = len(Path(os.path.commonpath(folders)).parts) + 1
+    return tuple(name_of(Path(*folder.parts[:depth])) for folder in folders)
 
 
 def test_no_two_folders_import_each_other() -> None:
@@ -143,6 +148,56 @@ def test_no_two_folders_import_each_other() -> None:
     circles = [each for each in nx.strongly_connected_components(graph) if len(each) > 1]
 
     assert circles == []
+
+
+EXTENSIONS = tomllib.loads((ROOT / "tests/data/extensions.toml").read_text("utf-8"))
+
+
+def part_of(module: str) -> str:
+    """The extension that a module belongs to, or `core`."""
+    if is_in(module, "extensions"):
+        return module.removeprefix("extensions.").partition(".")[0]
+    name = f"{module.removeprefix('checker.')}."
+    parts = EXTENSIONS["parts"] if module.startswith("checker.") else {}
+    return next((part for part, starts in parts.items() if name.startswith((*starts,))), "core")
+
+
+def test_the_core_imports_no_extension_apart_from_the_listed_imports() -> None:
+    """The list may only shrink. A module's full name in a string counts as an import."""
+    found = set()
+    for path in (path for path in modules() if part_of(dotted(path)) == "core"):
+        in_strings = KNOWN & {*re.findall(r'"malachi_model\.([\w.]+)[":]', path.read_text("utf-8"))}
+        others = (name for name in {*imports(path), *in_strings} if part_of(name) != "core")
+        found |= {(dotted(path), name) for name in others}
+    listed = {
+        (f"checker.{module}", f"checker.{name}")
+        for module, names in EXTENSIONS["imports"].items()
+        for name in names
+    }
+
+    assert found - listed == set(), "reach it through checker/registry.py"
+    assert listed - found == set(), "take these out of tests/data/extensions.toml"
+
+
+@pytest.mark.parametrize("manifest", registry.MANIFESTS)
+def test_a_manifest_imports_nothing_and_lists_only_parts_of_its_extension(manifest) -> None:
+    module = registry.load(f"malachi_model.{manifest}")
+
+    assert all_imports(Path(module.__file__)) == []
+    for name in filter(str.isupper, vars(module)):
+        assert getattr(registry, name).table == name
+        for place in getattr(module, name).values():
+            assert part_of(place.partition(":")[0]) == part_of(manifest)
+            assert registry.load(f"malachi_model.{place}")
+
+
+def test_each_extension_point_is_imported_by_its_name() -> None:
+    """The key of the cache follows only such an import to the code behind the point."""
+    for path in (path for path in modules() if REGISTRY in imports(path)):
+        statements = statements_in(ast.parse(path.read_text("utf-8")))
+        for node in (it for it in statements if isinstance(it, ast.Import | ast.ImportFrom)):
+            names = {alias.name.rpartition(".")[2] for alias in node.names}
+            assert names.isdisjoint({"registry", "Point", "*"}), name_of(path)
 
 
 def test_no_module_is_imported_by_a_former_name() -> None:

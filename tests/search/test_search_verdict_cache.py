@@ -356,6 +356,10 @@ def test_a_key_covers_what_its_value_reaches_whatever_was_asked_for_before():
         ("from {}.far import (\n    a,  # (why)\n    b,\n)", "far/b.py", True),
         ("import_module('{}.far.b')", "far/b.py", True),
         ("", "far/ignored_by_a_model.py", True),
+        ("from {}.registry import SCHEMAS", "observe/manifest.py", True),
+        ("from {}.registry import SCHEMAS", "observe/logs/formats/log_schema.py", True),
+        ("from {}.registry import SCHEMAS as ADDED", "model/target/formats/codecs.py", True),
+        ("from {}.registry import SCHEMAS", "commands/observe/judge.py", False),
     ],
 )
 def test_the_key_has_the_files_that_the_runner_reaches(line, edited, is_reached, tmp_path):
@@ -392,7 +396,8 @@ def test_the_key_has_the_search_and_no_part_that_it_cannot_reach(runner, others)
     parts = {each.relative_to(ROOT / "checker").parts[0] for each in files_in_the_key(runner)}
 
     assert {"search", "model", *others} <= parts
-    assert parts <= {"__init__.py", "support", "versions", "search", "model", "report", *others}
+    at_top = {"__init__.py", "registry.py"}
+    assert parts <= {*at_top, "support", "versions", "search", "model", "report", *others}
 
 
 def test_the_key_has_every_file_of_the_engines():

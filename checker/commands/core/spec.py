@@ -4,13 +4,13 @@ import json
 import sys
 from collections.abc import Iterator
 from dataclasses import asdict
-from importlib import import_module
 from importlib.resources import files
 from typing import Literal
 
 import click
 
 from malachi_model.checker.commands.options import format_option_for
+from malachi_model.checker.registry import SCHEMAS, load
 from malachi_model.checker.report.lookup.spec_lookup import PAGES, LookupResult, names
 from malachi_model.checker.report.lookup.spec_queries import answer_query
 from malachi_model.checker.support.exits import CommandError, unknown_name
@@ -180,11 +180,9 @@ def print_markdown(text: str) -> None:
 
 SUFFIX = ".schema.json"
 MADE = {
-    "events": "malachi_model.checker.observe.logs.formats.log_schema:events_schema",
     "protocol": "malachi_model.checker.conform.transport.messages:protocol_schema",
     "recording": "malachi_model.checker.model.cases.recording_schema:recording_schema",
-    "target": "malachi_model.checker.model.target.formats.codecs:target_schema",
-    "role": "malachi_model.checker.model.target.formats.envelopes:role_schema",
+    **SCHEMAS.places(),
 }
 """The schemas that are generated from types, each with its generating function."""
 SHARED = "shared.json"
@@ -201,8 +199,7 @@ def schema_names() -> tuple[str, ...]:
 def schema_text(name: str) -> str:
     """Return the JSON Schema of a command's output or of an input file, as text."""
     if name in MADE:
-        module, _, function = MADE[name].partition(":")
-        return json.dumps(getattr(import_module(module), function)(), indent=2) + "\n"
+        return json.dumps(load(MADE[name])(), indent=2) + "\n"
     folder = files("malachi_model.checker.commands.schemas")
     text = folder.joinpath(name + SUFFIX).read_text("utf-8")
     shared = json.loads(folder.joinpath(SHARED).read_text("utf-8"))

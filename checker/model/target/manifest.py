@@ -1,0 +1,7 @@
+"""What the target protocol adds to the core: see `checker/registry.py`."""
+
+COMMANDS = {"serve": "checker.commands.tools.serve:serve"}
+SCHEMAS = {
+    "target": "checker.model.target.formats.codecs:target_schema",
+    "role": "checker.model.target.formats.envelopes:role_schema",
+}

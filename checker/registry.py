@@ -1,0 +1,72 @@
+"""The one door through which the core finds its extensions: the target, the observers, the tools.
+
+Each extension has a *manifest*, a module without imports that says where its parts are:
+
+    COMMANDS = {"judge": "checker.commands.observe.judge:judge"}
+
+The core asks the *extension point* of the same name, here `COMMANDS`. A part is imported only when
+it is used, and an extension that is not installed provides nothing.
+
+Import a point by its name from this module. The cache of verdicts reads such an import, and puts
+all the code behind that point into its key.
+"""
+
+from collections.abc import Callable, Iterator, Mapping
+from importlib import import_module
+from typing import TYPE_CHECKING, Any, Generic, TypeVar
+
+if TYPE_CHECKING:
+    import click
+
+MANIFESTS = ("checker.model.target.manifest", "checker.observe.manifest", "checker.tools.manifest")
+
+Part = TypeVar("Part")
+
+
+class Point(Generic[Part]):
+    """One kind of part that extensions can provide, such as commands."""
+
+    def __init__(self, table: str) -> None:
+        self.table = table
+        """The name of the table in which a manifest lists such parts."""
+
+    def places(self) -> dict[str, str]:
+        """Return the full `module:attribute` of each part, by its name. This imports no part."""
+        tables = (table for _, table in _tables_named(self.table))
+        return {name: f"malachi_model.{it}" for table in tables for name, it in table.items()}
+
+    def parts(self) -> list[Part]:
+        """Import and return all parts."""
+        return [load(place) for place in self.places().values()]
+
+
+COMMANDS: "Point[click.Command]" = Point("COMMANDS")
+CONFORM_COMMANDS: "Point[click.Command]" = Point("CONFORM_COMMANDS")
+"""The subcommands of `conform`."""
+SCHEMAS: Point[Callable[[], object]] = Point("SCHEMAS")
+"""The functions that generate the JSON Schema of a file format."""
+
+
+def load(place: str) -> Any:  # noqa: ANN401 - its point has the type
+    """Import and return what `module:attribute` names, or a whole `module`."""
+    name, _, attribute = place.partition(":")
+    module = import_module(name)
+    return getattr(module, attribute) if attribute else module
+
+
+def modules_behind(point: str) -> Iterator[str]:
+    """Yield the full names of the manifests that serve a point, and of its parts' modules."""
+    for manifest, table in _tables_named(point):
+        yield manifest
+        yield from (f"malachi_model.{place.partition(':')[0]}" for place in table.values())
+
+
+def _tables_named(table: str) -> Iterator[tuple[str, Mapping[str, str]]]:
+    """Yield the full name of each installed manifest that has some table, with that table."""
+    for name in (f"malachi_model.{manifest}" for manifest in MANIFESTS):
+        try:
+            manifest = import_module(name)
+        except ModuleNotFoundError:  # A manifest imports nothing, so it is itself what is missing.
+            continue
+        if hasattr(manifest, table):
+            yield name, getattr(manifest, table)
