@@ -13,7 +13,7 @@ all the code behind that point into its key.
 
 from collections.abc import Callable, Iterator, Mapping
 from importlib import import_module
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
 
 if TYPE_CHECKING:
     import click
@@ -40,11 +40,26 @@ class Point(Generic[Part]):
         return [load(place) for place in self.places().values()]
 
 
+class OwnDesign(Protocol):
+    """What a user's code has changed in the protocol of an extension."""
+
+    def limits(self) -> Iterator[str]:
+        """Yield the sentences with which a verdict mentions the changes."""
+
+    def subjects(self) -> Mapping[str, str]:
+        """Return for each added invariant what it is about, such as `segment` or `rest`."""
+
+    def replaced(self) -> list[str]:
+        """Return the names of the built-in invariants that are replaced."""
+
+
 COMMANDS: "Point[click.Command]" = Point("COMMANDS")
 CONFORM_COMMANDS: "Point[click.Command]" = Point("CONFORM_COMMANDS")
 """The subcommands of `conform`."""
 SCHEMAS: Point[Callable[[], object]] = Point("SCHEMAS")
 """The functions that generate the JSON Schema of a file format."""
+OWN_DESIGNS: Point[OwnDesign] = Point("OWN_DESIGNS")
+"""To load one raises RuleError if it cannot use a function in `spec/own_invariants.py`."""
 
 
 def load(place: str) -> Any:  # noqa: ANN401 - its point has the type

@@ -34,8 +34,8 @@ from malachi_model.checker.model.cases.case_files import (
 )
 from malachi_model.checker.model.cases.case_types import Heading, TargetCase
 from malachi_model.checker.model.cases.target_cases import Script, case_of_run, script_of
+from malachi_model.checker.model.common.own_design import with_own_code
 from malachi_model.checker.model.common.terms import MalformedError
-from malachi_model.checker.model.target.own_design import with_own_code
 from malachi_model.checker.model.target.simulator.actions import Elapse, Restart
 from malachi_model.checker.model.target.simulator.revisions import LATEST
 from malachi_model.checker.support import ci_formats

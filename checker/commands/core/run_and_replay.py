@@ -30,12 +30,12 @@ from malachi_model.checker.model.cases.deviations import DeviationsError
 from malachi_model.checker.model.cases.exporting import export_case
 from malachi_model.checker.model.cases.replaying import ROWS, ReplayResult, replay_paths
 from malachi_model.checker.model.cases.scope_cases import new_scope_run
+from malachi_model.checker.model.common.own_design import with_own_code
 from malachi_model.checker.model.common.terms import MalformedError
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import protocol_bug_of
 from malachi_model.checker.model.malachi.counterexamples.catalogue import counterexample_named
 from malachi_model.checker.model.malachi.defects.defects import defect_named
 from malachi_model.checker.model.scopes.scopes import scope_named
-from malachi_model.checker.model.target.own_design import with_own_code
 from malachi_model.checker.report.malachi.bugs.expectations import expectation_of
 from malachi_model.checker.report.malachi.runs.counterexamples import save_exported
 from malachi_model.checker.report.malachi.runs.malachi_stories import story_of

@@ -18,12 +18,12 @@ from malachi_model.checker.commands.core.shared.random_runs import (
     ShrunkRun,
 )
 from malachi_model.checker.commands.options import Format
-from malachi_model.checker.model.parallel.campaign import Sample, Tally
-from malachi_model.checker.model.target.own_design import (
+from malachi_model.checker.model.common.own_design import (
     limits_of_own_design,
     own_items,
     with_overruled,
 )
+from malachi_model.checker.model.parallel.campaign import Sample, Tally
 from malachi_model.checker.model.target.simulator.new_requests import NEW_FIELDS, NEW_REQUESTS
 from malachi_model.checker.report.common.endings import end_with_json, end_with_verdict
 from malachi_model.checker.support.exits import CommandError, Exit

@@ -1,1 +1,1 @@
-"""What both models use: JSON codecs, and the reader of the files that list scopes."""
+"""What both models use: JSON codecs, the reader of the files of scopes, and users' invariants."""

@@ -4,17 +4,17 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial, wraps
 
-from malachi_model.checker.model.malachi.defects.seeding import invariant_names_of
-from malachi_model.checker.model.scopes.scope_types import Scope
-from malachi_model.checker.model.target.invariants.invariant_checker import OWN
-from malachi_model.checker.model.target.invariants.own_file import (
+from malachi_model.checker.model.common import withheld
+from malachi_model.checker.model.common.own_file import (
     OF_DOCUMENTED,
     error_in,
     parameters_of,
 )
-from malachi_model.checker.model.target.invariants.refused_reads import failing_after_a_refusal
-from malachi_model.checker.model.target.scopes import withheld
-from malachi_model.checker.model.target.scopes.history_variables import title_of
+from malachi_model.checker.model.common.own_invariants import OWN
+from malachi_model.checker.model.common.refused_reads import failing_after_a_refusal
+from malachi_model.checker.model.common.statements import title_of
+from malachi_model.checker.model.malachi.defects.seeding import invariant_names_of
+from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.model import Law, Model, Parts
 from malachi_model.checker.search.report import Trace
 from malachi_model.reference import vnodes

@@ -5,3 +5,4 @@ SCHEMAS = {
     "target": "checker.model.target.formats.codecs:target_schema",
     "role": "checker.model.target.formats.envelopes:role_schema",
 }
+OWN_DESIGNS = {"target": "checker.model.target.design_changes"}

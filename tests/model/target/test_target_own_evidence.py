@@ -1,14 +1,17 @@
 """A verdict says what became of the user's own invariants, liveness and edits."""
 
+import os
 import subprocess
 import sys
 from contextlib import suppress
 from functools import partial
 from importlib import import_module
+from types import SimpleNamespace
 
 import pytest
 
 from malachi_model import check
+from malachi_model.checker.model.common.own_file import OwnFile
 from malachi_model.checker.model.target.invariants.invariant_checker import OWN, SAFETY_INVARIANTS
 from malachi_model.checker.model.target.invariants.own import OwnInvariants
 from malachi_model.checker.model.target.playing.liveness_driver import Driver
@@ -61,7 +64,8 @@ def load(tmp_path, monkeypatch):
         (tmp_path / "other.py").write_text(OTHER, "utf-8")
         (tmp_path / "users.py").write_text(f"from functools import partial\n{text}", "utf-8")
         monkeypatch.syspath_prepend(tmp_path)
-        return OwnInvariants(import_module("users"), SAFETY_INVARIANTS)
+        file = OwnFile(import_module("users"))
+        return SimpleNamespace(added=OwnInvariants(file, SAFETY_INVARIANTS).added, **vars(file))
 
     yield loaded
     for name in ("users", "other"):
@@ -196,9 +200,44 @@ def test_a_scope_of_malachi_checks_the_invariant_as_it_is_now(copy):
     held, broken = checked(9), checked(0)
 
     assert held.returncode == 0, held.stdout + held.stderr
+    assert "not cached" not in held.stderr
     assert "own-invariant checks" in verdict_block(held.stdout)
     assert broken.returncode == 1
     assert "Harm: few returns False." in broken.stdout
+
+
+@pytest.mark.slow
+def test_an_invariant_of_malachi_is_read_and_reported_without_the_target(copy):
+    program = """
+import sys
+from malachi_model.checker.model.common import own_design, own_invariants
+from malachi_model.checker.model.scopes import added_invariants
+from malachi_model.checker.versions.evidence import Evidence
+
+assert len(own_invariants.OWN.of_malachi) == 1
+assert list(own_design.own_items(Evidence(), ran_target=False))
+sys.exit([name for name in sys.modules if ".checker.model.target." in name] or 0)
+"""
+    with copy.edited(FILE, "def few(metadata):\n    return len(metadata.segments) <= 9"):
+        variables = os.environ | copy.variables
+        subprocess.run([sys.executable, "-c", program], cwd=copy.root, env=variables, check=True)
+
+
+@pytest.mark.slow
+def test_the_file_may_import_the_types_of_the_targets_subjects(copy):
+    imports = "from malachi_model.checker.model.target.invariants.own import Change, Rest, Truth"
+
+    with copy.edited(FILE, f"{imports}\ndef never(metadata):\n    return False"):
+        assert copy.run("check", "client-today-routing", "--jobs", "1").returncode == 1
+
+
+@pytest.mark.slow
+def test_a_scope_of_malachi_refuses_a_function_that_no_protocol_would_check(copy):
+    with copy.edited(FILE, "def few(segments):\n    return False"):
+        done = copy.run("check", "client-today-routing", "--jobs", "1")
+
+    assert done.returncode != 0
+    assert "few is no invariant" in done.stdout + done.stderr
 
 
 @pytest.mark.slow

@@ -13,6 +13,7 @@ from typing import NamedTuple
 from malachi_model.checker.commands.core.checking.check_verdict import allows_a_pass, json_verdict
 from malachi_model.checker.commands.options import Format
 from malachi_model.checker.conform.frontend.runner.fixed_bugs import changes_outside
+from malachi_model.checker.model.common.own_design import has_own_invariants
 from malachi_model.checker.model.edits.fix_watcher import try_guided_runs
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS
 from malachi_model.checker.model.malachi.fixes.declared_fixes import (
@@ -31,7 +32,6 @@ from malachi_model.checker.model.scopes.fix_trial import (
 )
 from malachi_model.checker.model.scopes.own_scopes import definitions_in
 from malachi_model.checker.model.scopes.scope_types import Scope
-from malachi_model.checker.model.target.own_design import has_own_invariants
 from malachi_model.checker.report.malachi.bugs.fix_reports import HARMS, compared_lines
 from malachi_model.checker.report.malachi.bugs.required_tests import tested_changes
 from malachi_model.checker.search.report import collector_paused

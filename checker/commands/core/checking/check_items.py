@@ -9,9 +9,9 @@ from collections.abc import Iterator, Sequence
 from malachi_model.checker.commands.core.checking.check_state import CheckState
 from malachi_model.checker.commands.core.shared import blame, search_verdicts
 from malachi_model.checker.commands.core.shared.protocols import TARGET, protocol_of
+from malachi_model.checker.model.common.own_design import own_items
 from malachi_model.checker.model.malachi.scopes.naming import RUN, parse_name
 from malachi_model.checker.model.scopes.scope_types import Scope
-from malachi_model.checker.model.target.own_design import own_items
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.verdicts import Failed, Item, Passed, Untested

@@ -4,7 +4,7 @@ from math import ceil
 
 from malachi_model.checker.commands.core.checking.check_state import CheckState
 from malachi_model.checker.commands.core.shared.protocols import TARGET, Protocol
-from malachi_model.checker.model.target.own_design import has_own_invariants, limits_of_own_design
+from malachi_model.checker.model.common.own_design import has_own_invariants, limits_of_own_design
 from malachi_model.checker.versions.edits import edited_definitions
 from malachi_model.checker.versions.recorded_invariants import MALACHI_INVARIANTS, TARGET_INVARIANTS
 

@@ -12,8 +12,8 @@ from malachi_model.checker.commands.core.shared.protocols import (
     Protocol,
     protocol_of,
 )
+from malachi_model.checker.model.common.own_design import limits_of_own_design, with_overruled
 from malachi_model.checker.model.scopes.counts import count_problem
-from malachi_model.checker.model.target.own_design import limits_of_own_design, with_overruled
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.shrinking import limits_of_shrinking
 from malachi_model.checker.support.verdicts import (

@@ -18,10 +18,10 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from random import Random
 
+from malachi_model.checker.model.common.statements import title_of
 from malachi_model.checker.model.target.covering.replaying import Replay, Replayer
 from malachi_model.checker.model.target.invariants.statements import invariant_named
 from malachi_model.checker.model.target.random.random_runs import Run
-from malachi_model.checker.model.target.scopes.history_variables import title_of
 from malachi_model.checker.model.target.scopes.scope_runs import (
     IN_RUNS_ONLY,
     THEN_LIVENESS,

@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, Literal, TypeVar
 
-from malachi_model.checker.model.target.invariants.statements import statement_in
+from malachi_model.checker.model.common.statements import statement_in
 from malachi_model.checker.model.target.playing.liveness import Serve
 from malachi_model.checker.model.target.playing.liveness_options import demand_beyond
 from malachi_model.checker.model.target.playing.role_errors import playing

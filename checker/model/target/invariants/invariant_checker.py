@@ -16,6 +16,7 @@ whatever it does not change. So this module uses `is` to skip unchanged parts ch
 from collections.abc import Callable, Iterable, Iterator
 from typing import TYPE_CHECKING, TypeVar
 
+from malachi_model.checker.model.common import own_invariants
 from malachi_model.checker.model.target.invariants.answer_invariants import ANSWER_INVARIANTS
 from malachi_model.checker.model.target.invariants.client_results import (
     application_calls,
@@ -76,7 +77,6 @@ from malachi_model.reference.target.messages import CheckHealth, Health, Message
 from malachi_model.reference.target.store import Store
 from malachi_model.reference.target.values import Address, RequestId, Segment, Span
 from malachi_model.reference.target.vnode import Vnode
-from malachi_model.spec import own_invariants
 from malachi_model.spec.values import replace
 
 if TYPE_CHECKING:
@@ -90,7 +90,7 @@ SAFETY_INVARIANTS = (
     *ANSWER_INVARIANTS,
     *OPERATOR_INVARIANTS,
 )
-OWN = OwnInvariants(own_invariants, (*SAFETY_INVARIANTS, *LIVENESS_INVARIANTS))
+OWN = OwnInvariants(own_invariants.OWN, (*SAFETY_INVARIANTS, *LIVENESS_INVARIANTS))
 OF_SEGMENTS = (*COPY_INVARIANTS, *OWN.added["segment"])
 OF_CHANGES = (*LISTING_INVARIANTS, *OWN.added["change"])
 OF_ANSWERS = (*ANSWER_INVARIANTS, *OWN.added["call"])

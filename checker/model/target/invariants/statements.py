@@ -4,10 +4,9 @@ Both are read from the invariant's docstring, which begins as in `[TGT-8] Every 
 reports and the tables of the specification quote the text that stands next to the code.
 """
 
-import re
 from collections.abc import Callable, Mapping
-from typing import NamedTuple
 
+from malachi_model.checker.model.common.statements import CITING, Statement, statement_in  # noqa: F401 - a released name
 from malachi_model.checker.model.target.invariants.invariant_checker import OWN, SAFETY_INVARIANTS
 from malachi_model.checker.model.target.invariants.liveness_invariants import LIVENESS_INVARIANTS
 from malachi_model.checker.model.target.invariants.message_checker import (
@@ -23,28 +22,6 @@ ALL_INVARIANTS: Mapping[str, Callable[..., str | None]] = {
     **INVARIANTS,
     each_message_keeps_its_guarantee.__name__: each_message_keeps_its_guarantee,
 }
-CITING = re.compile(r"\[(TGT-\d+)[^]]*\] (.*)", re.DOTALL)
-
-
-class Statement(NamedTuple):
-    """What a docstring says in its first paragraph."""
-
-    rule_id: str
-    """The id of the first rule that it cites."""
-    sentence: str
-
-
-def statement_in(function: Callable[..., object]) -> Statement:
-    """Return the first rule id and the first paragraph of a function's docstring.
-
-    A docstring that cites no rule is returned whole, with an empty id.
-    """
-    found = CITING.match(function.__doc__ or "")
-    if found is None:
-        return Statement("", function.__doc__ or "")
-    rule_id, text = found.groups()
-    first_paragraph, _, _ = text.partition("\n\n")
-    return Statement(rule_id, " ".join(first_paragraph.split()))
 
 
 def invariant_named(name: str) -> Callable[..., str | None]:

@@ -20,7 +20,7 @@ from dataclasses import dataclass, fields
 from operator import attrgetter
 from typing import TYPE_CHECKING, NamedTuple
 
-from malachi_model.checker.model.target.invariants.refused_reads import refusing_unset_fields
+from malachi_model.checker.model.common.refused_reads import refusing_unset_fields
 from malachi_model.checker.model.target.invariants.terms import CURRENT, Terms
 from malachi_model.checker.model.target.simulator.actions import Ask, Interruption
 from malachi_model.checker.model.target.simulator.new_requests import is_new

@@ -2,9 +2,10 @@
 
 from collections.abc import Callable
 
+from malachi_model.checker.model.common.own_file import TIMED
 from malachi_model.checker.model.target.invariants.harms import Harm
 from malachi_model.checker.model.target.invariants.invariant_checker import OWN, violations_of
-from malachi_model.checker.model.target.invariants.own import TIMED, Rest
+from malachi_model.checker.model.target.invariants.own import Rest
 from malachi_model.checker.model.target.invariants.truth import Violation, request_name
 from malachi_model.checker.model.target.playing.player import Player
 from malachi_model.checker.model.target.simulator.actions import Ask, Drop, Elapse, Fault, Fire

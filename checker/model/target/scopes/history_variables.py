@@ -22,6 +22,7 @@ from dataclasses import dataclass
 from functools import cache, partial
 from typing import Any, NamedTuple, cast
 
+from malachi_model.checker.model.common.statements import title_of
 from malachi_model.checker.model.target.invariants.answer_invariants import ANSWER_INVARIANTS
 from malachi_model.checker.model.target.invariants.client_results import application_calls
 from malachi_model.checker.model.target.invariants.copy_invariants import COPY_INVARIANTS
@@ -49,7 +50,6 @@ from malachi_model.checker.model.target.invariants.partial_healing import (
     sealed_lengths,
     writes_between,
 )
-from malachi_model.checker.model.target.invariants.statements import statement_in
 from malachi_model.checker.model.target.invariants.truth import (
     Call,
     Copies,
@@ -428,10 +428,3 @@ def _of_states(
 def _holds(name: str, check: Callable[..., Harms], *values: object) -> bool:
     """Whether the invariant `name` is not among the violations that `check` finds in `values`."""
     return name not in check(*values)
-
-
-def title_of(invariant: Callable[..., object]) -> tuple[str, str, str]:
-    """Return the name, the rule's id and the sentence with which reports show an invariant."""
-    # Both come from the docstring. A user's own invariant may cite no rule, or have no docstring.
-    rule_id, sentence = statement_in(invariant)
-    return invariant.__name__, rule_id or "own", sentence.partition("\n")[0] or invariant.__name__

@@ -22,6 +22,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
+from malachi_model.checker.model.common.statements import title_of
 from malachi_model.checker.model.target.invariants.liveness_invariants import (
     every_valid_request_succeeds,
 )
@@ -40,7 +41,6 @@ from malachi_model.checker.model.target.scopes.history_variables import (
     Invariants,
     ScopeChecker,
     history_variables_of,
-    title_of,
 )
 from malachi_model.checker.model.target.scopes.links import (
     Link,

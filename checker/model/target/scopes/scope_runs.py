@@ -18,6 +18,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
+from malachi_model.checker.model.common.statements import title_of
 from malachi_model.checker.model.target.invariants.harms import Harm, subject_of
 from malachi_model.checker.model.target.invariants.invariant_checker import OWN
 from malachi_model.checker.model.target.invariants.ranking import worst_first
@@ -30,7 +31,6 @@ from malachi_model.checker.model.target.scopes.history_variables import (
     CALLS,
     FACTS,
     Facts,
-    title_of,
 )
 from malachi_model.checker.model.target.scopes.links import Arrival, Happening, NodeRule, Wiring
 from malachi_model.checker.model.target.simulator.actions import Action, Ask, Deliver

@@ -8,23 +8,18 @@ A user's invariant is not, and goes through `guarded`. There, reading the field 
 because no stand-in could notice a test such as `listing.cause is None`.
 """
 
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from dataclasses import fields
-from functools import cache, partial, wraps
-from typing import Any, NoReturn, TypeVar
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import wraps
+from typing import Any, NoReturn
 
+from malachi_model.checker.model.common.refused_reads import failing_after_a_refusal, refuse
+from malachi_model.checker.model.common.withheld import copy_without, hiding, visible_node
 from malachi_model.checker.model.target.invariants.listing_invariants import Change
 from malachi_model.checker.model.target.invariants.own import Rest
-from malachi_model.checker.model.target.invariants.refused_reads import (
-    failing_after_a_refusal,
-    refuse,
-)
 from malachi_model.checker.model.target.invariants.truth import Call, Listing, Truth
 from malachi_model.reference.target.messages import TopicCommand
 from malachi_model.reference.target.values import RequestId, Segment
 from malachi_model.spec.maps import Map
-
-Value = TypeVar("Value")
 
 _WHY_NOT_IN_TRUTH = {
     "calls": "is only for an invariant with the parameters (truth, call) or (truth, change)",
@@ -34,12 +29,8 @@ _WHY_NOT_IN_TRUTH = {
 }
 
 
-def _refuse_field(name: str, owner: object) -> NoReturn:
-    if isinstance(owner, Truth | _Withheld):
-        refuse(f"truth.{name} {_WHY_NOT_IN_TRUTH[name]}")
-    kind: type = type(owner)
-    advice = ": remove its `compare=False`" if name in _uncompared_fields(kind) else ""
-    refuse(f"this scope does not track {kind.__name__}.{name}{advice}")
+def _refuse_in_truth(name: str, _truth: object = None) -> NoReturn:
+    refuse(f"truth.{name} {_WHY_NOT_IN_TRUTH[name]}")
 
 
 class _Withheld(Mapping[Any, Any]):
@@ -49,13 +40,13 @@ class _Withheld(Mapping[Any, Any]):
         self._field = field
 
     def __getitem__(self, _key: object) -> NoReturn:
-        _refuse_field(self._field, self)
+        _refuse_in_truth(self._field)
 
     def __iter__(self) -> Iterator[Any]:
-        _refuse_field(self._field, self)
+        _refuse_in_truth(self._field)
 
     def __len__(self) -> int:
-        return _refuse_field(self._field, self)
+        return _refuse_in_truth(self._field)
 
 
 NO_CALLS = _Withheld("calls")
@@ -72,7 +63,8 @@ def guarded(invariant: Callable[..., str | None]) -> Callable[..., str | None]:
             not isinstance(subject, Segment),
         )
         given = {"stores": has_stores, "calls": has_calls}
-        visible = _hiding(truth, tuple(name for name in _WHY_NOT_IN_TRUTH if not given.get(name)))
+        hidden = tuple(name for name in _WHY_NOT_IN_TRUTH if not given.get(name))
+        visible = hiding(truth, hidden, _refuse_in_truth)
         visible.listings = Map(
             (name, _visible_history(history)) for name, history in truth.listings.items()
         )
@@ -100,7 +92,7 @@ def visible_calls(calls: Mapping[RequestId, Call], subject: object) -> dict[Requ
             erased = ["since", "promised"]
             if not isinstance(call.operation, TopicCommand):
                 erased.append("until")
-            visible[request] = _copy_without(call, erased, Call)
+            visible[request] = copy_without(call, erased, Call)
     return visible
 
 
@@ -110,41 +102,5 @@ def _visible_history(history: Sequence[Listing]) -> tuple[Listing, ...]:
     for listing in history[1:]:
         is_from_setup = listing.latest_clock is not None
         unrecorded = ["latest_clock", "cause"] if listing.cause is None else ["latest_clock"]
-        visible.append(listing if is_from_setup else _copy_without(listing, unrecorded, Listing))
+        visible.append(listing if is_from_setup else copy_without(listing, unrecorded, Listing))
     return tuple(visible)
-
-
-def visible_node(node: Value, cleared: tuple[str, ...] = ()) -> Value:
-    """Return a node's state without the `cleared` fields, and those with `compare=False`.
-
-    A search takes states that differ only in the latter for one, and keeps the first.
-    """
-    kind: type = type(node)
-    ignored = (*cleared, *_uncompared_fields(kind))
-    return _hiding(node, ignored) if ignored else node
-
-
-@cache
-def _uncompared_fields(kind: type) -> tuple[str, ...]:
-    return tuple(field.name for field in fields(kind) if not field.compare)
-
-
-def _hiding(value: Value, names: tuple[str, ...]) -> Value:
-    """Return a copy of a dataclass value, as an instance of a subclass that refuses some fields."""
-    kind: type = type(value)
-    return _copy_without(value, names, _subclass_refusing(kind, names))
-
-
-@cache
-def _subclass_refusing(kind: type, names: tuple[str, ...]) -> type:
-    refusals = {name: property(partial(_refuse_field, name)) for name in names}
-    return type(kind.__name__, (kind,), {"__slots__": (), **refusals})
-
-
-def _copy_without(value: Value, names: Collection[str], kind: type) -> Value:
-    """Copy a dataclass value into an instance of `kind`, and leave some fields unset."""
-    copy: Value = object.__new__(kind)
-    for field in fields(kind):
-        if field.name not in names:
-            object.__setattr__(copy, field.name, getattr(value, field.name))
-    return copy

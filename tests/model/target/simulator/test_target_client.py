@@ -7,6 +7,7 @@ from typing import get_args
 import pytest
 
 from malachi_model import Cluster, Policy, RequestError, RetentionPolicy, Roles
+from malachi_model.checker.model.common.own_file import OwnFile
 from malachi_model.checker.model.target.invariants.invariant_checker import SAFETY_INVARIANTS
 from malachi_model.checker.model.target.invariants.own import OwnInvariants
 from malachi_model.checker.model.target.playing.player import Player, ViolationError
@@ -299,4 +300,4 @@ def test_an_own_invariant_that_could_never_be_called_is_refused(header):
     exec(f"def {header}: pass", vars(module))  # noqa: S102 - the test's own text
 
     with pytest.raises(RuleError, match=r"own_invariants.py:1: \w+ is no invariant"):
-        OwnInvariants(module, SAFETY_INVARIANTS)
+        OwnInvariants(OwnFile(module), SAFETY_INVARIANTS)

@@ -4,13 +4,18 @@ import ast
 import linecache
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import wraps
 from inspect import isfunction, signature
 from types import ModuleType
 from typing import Any
 
 from malachi_model.checker.support.checkouts import path_in_model
 from malachi_model.checker.support.errors import RuleError
-from malachi_model.checker.versions.probed_invariants import written_function
+from malachi_model.checker.versions.probed_invariants import (
+    ProbedInvariants,
+    noting_calls,
+    written_function,
+)
 
 PATH = "spec/own_invariants.py"
 SUBJECTS = ("segment", "change", "call", "rest", "operation")
@@ -19,6 +24,51 @@ OF_DOCUMENTED = (("metadata",), ("frontend",), ("metadata", "frontend"))
 """The parameters of an invariant of Malachi's protocols."""
 _FORMS = (*OF_DOCUMENTED, *(("truth", subject) for subject in SUBJECTS))
 _OURS = ("malachi_model.checker.", "malachi_model.reference.", "malachi_model.spec.laws.")
+# They read source files, but only during the import or to word an error.
+_CACHE_IGNORES = ("ProbedInvariants", "error_in", "invariants_in")
+
+Invariant = Callable[..., str | None]
+OVERRULED, TIMED = "overruled", "timed"
+"""Noted after a name, if a replacement hides a violation, and if a request has a deadline."""
+
+
+class OwnFile:
+    """The public functions of a module, with probes. Raises RuleError if one would be lost."""
+
+    def __init__(self, module: ModuleType) -> None:
+        self.of_malachi: tuple[Invariant, ...] = ()
+        """The invariants for the scopes of Malachi's protocols."""
+        self.others: dict[str, Callable[..., Any]] = {}
+        """The other functions by name. The target protocol takes or refuses each of them."""
+        functions, self.helpers = invariants_in(module)
+        for name, function in functions.items():
+            if parameters_of(function) in OF_DOCUMENTED:
+                self.of_malachi += (_of_state(noting_calls(name, function)),)
+            else:
+                self.others[name] = function
+        probed = ProbedInvariants(functions)
+        self.failures = probed.failures
+        for written, code in probed.codes.items():
+            written.__code__ = code
+
+
+def _of_state(function: Callable[..., Any]) -> Invariant:
+    """Return a user's invariant of Malachi's protocols as the checker calls it."""
+
+    @wraps(function)
+    def invariant(*values: object) -> str | None:
+        result = function(*values)
+        return None if result is None or result is True else harm_sentence(function, result)
+
+    return invariant
+
+
+def harm_sentence(function: Invariant, result: object) -> str:
+    """Return the result of a violated invariant as a sentence without a full stop."""
+    if result is not False and not isinstance(result, str):
+        said = f"{function.__name__} returns {type(result).__name__}: return None or a sentence"
+        raise error_in(function, said)
+    return (result or f"{function.__name__} returns {result!r}").removesuffix(".")
 
 
 def parameters_of(function: Callable[..., Any]) -> tuple[str, ...]:

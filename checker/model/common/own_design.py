@@ -1,11 +1,12 @@
 """Says in a verdict what became of a user's invariants, and how they changed what was checked."""
 
-# ruff: noqa: PLC0415 - the target's invariants are slow to import, and most users have none
+# ruff: noqa: PLC0415 - a user's invariants are slow to read, and most users have none
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from malachi_model.checker.registry import OWN_DESIGNS
 from malachi_model.checker.support.verdicts import Checklist, Item, Passed, Untested, conclude
 from malachi_model.checker.support.wording import counted, listed
 from malachi_model.checker.versions.evidence import Evidence
@@ -23,22 +24,15 @@ NO_DEADLINE = "it gave no request a deadline in a liveness phase"
 
 def limits_of_own_design() -> Iterator[str]:
     """Yield a sentence on the replaced invariants and on the new requests, if there are any."""
-    from malachi_model.checker.model.target.invariants.invariant_checker import OWN
-    from malachi_model.checker.model.target.simulator.new_requests import NEW_REQUESTS
-
-    if replaced := [invariant.__name__ for invariant in OWN.replacing]:
-        yield f"You have replaced {listed(replaced)}."
-    if added := [invariant.__name__ for some in OWN.added.values() for invariant in some]:
-        yield f"You have added {listed(added)}."
-    if NEW_REQUESTS:
-        yield f"No built-in invariant knows the right reply to {listed(NEW_REQUESTS)}."
+    for design in OWN_DESIGNS.parts():
+        yield from design.limits()
 
 
 def overruled(evidence: Evidence) -> str:
     """Return a phrase that counts the violations which replacements have hidden, if any."""
     if not evidence:
         return ""
-    from malachi_model.checker.model.target.invariants.own import OVERRULED
+    from malachi_model.checker.model.common.own_file import OVERRULED
 
     counts = [
         f"{counted(count, 'violation')} of {label.split()[0]}"
@@ -77,6 +71,14 @@ def has_own_invariants() -> bool:
     return not all(name.startswith("_") for name in vars(own_invariants))
 
 
+def refuse_unusable_invariants() -> None:
+    """Raise RuleError if `spec/own_invariants.py` has a function that no protocol would check."""
+    from malachi_model.checker.model.common.own_invariants import OWN
+
+    if OWN.others:
+        OWN_DESIGNS.parts()
+
+
 def own_items(
     evidence: Evidence,
     *,
@@ -90,13 +92,15 @@ def own_items(
     """
     if not has_own_invariants():
         return
-    from malachi_model.checker.model.target.invariants.invariant_checker import OWN
+    from malachi_model.checker.model.common.own_invariants import OWN
+    from malachi_model.checker.versions.probed_invariants import items_of_invariant
 
+    refuse_unusable_invariants()
     of_malachi = {invariant.__name__ for invariant in OWN.of_malachi}
     for name, ways in OWN.failures.items():
         if name in of_malachi:
-            yield from items_of_invariants(
-                {name: ways}, evidence, is_optional=not has_searched_malachi
+            yield from items_of_invariant(
+                name, ways, evidence, is_optional=not has_searched_malachi
             )
         elif ran_target:
             yield from items_of_invariants({name: ways}, evidence, is_optional=is_optional)
@@ -113,12 +117,12 @@ def items_of_invariants(
     failures: "Mapping[str, list[Failure] | None]", evidence: Evidence, *, is_optional: bool
 ) -> Iterator[Item]:
     """Yield what became of some invariants, given the ways in which each can fail."""
-    from malachi_model.checker.model.target.invariants.invariant_checker import OWN
-    from malachi_model.checker.model.target.invariants.own import TIMED
+    from malachi_model.checker.model.common.own_file import TIMED
     from malachi_model.checker.versions.probed_invariants import UNIT, items_of_invariant
 
-    subjects = {it.__name__: subject for subject, some in OWN.added.items() for it in some}
-    replaced = {original.__name__ for original in OWN.replacing}
+    designs = OWN_DESIGNS.parts()
+    subjects = {name: subject for it in designs for name, subject in it.subjects().items()}
+    replaced = {name for design in designs for name in design.replaced()}
     for name, ways in failures.items():
         if timed := evidence[f"{name} {TIMED}"]:
             yield Passed(name, timed, UNIT)

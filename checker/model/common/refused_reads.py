@@ -1,6 +1,6 @@
 """Refuses a read of what a search has left out, and remembers it in case the reader catches that.
 
-`scopes.withheld` says what is left out.
+`withheld`, here and in the target's `scopes`, says what is left out.
 """
 
 from collections.abc import Callable
