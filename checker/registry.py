@@ -11,7 +11,7 @@ Import a point by its name from this module. The cache of verdicts reads such an
 all the code behind that point into its key.
 """
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
 
@@ -58,6 +58,8 @@ CONFORM_COMMANDS: "Point[click.Command]" = Point("CONFORM_COMMANDS")
 """The subcommands of `conform`."""
 SCHEMAS: Point[Callable[[], object]] = Point("SCHEMAS")
 """The functions that generate the JSON Schema of a file format."""
+EXPLAINERS: Point[Sequence[Any]] = Point("EXPLAINERS")
+"""The ids that `explain` describes, each kind as a `Catalogue` of `report/lookup/catalogues.py`."""
 OWN_DESIGNS: Point[OwnDesign] = Point("OWN_DESIGNS")
 """To load one raises RuleError if it cannot use a function in `spec/own_invariants.py`."""
 

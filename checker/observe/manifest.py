@@ -11,3 +11,4 @@ CONFORM_COMMANDS = {
     "trace": "checker.commands.observe.trace:trace",
 }
 SCHEMAS = {"events": "checker.observe.logs.formats.log_schema:events_schema"}
+EXPLAINERS = {"observe": "checker.observe.observed_ids:CATALOGUES"}

@@ -7,3 +7,4 @@ COMMANDS = {
     "site": "checker.commands.tools.site:site",
     "draw": "checker.commands.tools.site:draw",
 }
+EXPLAINERS = {"lessons": "checker.tools.explorer.lesson_ids:CATALOGUES"}

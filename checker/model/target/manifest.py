@@ -6,3 +6,4 @@ SCHEMAS = {
     "role": "checker.model.target.formats.envelopes:role_schema",
 }
 OWN_DESIGNS = {"target": "checker.model.target.design_changes"}
+EXPLAINERS = {"target": "checker.report.target.target_ids:CATALOGUES"}

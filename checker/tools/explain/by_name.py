@@ -2,9 +2,8 @@
 with what the prover says of it.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from functools import cache
-from typing import Any
 
 from malachi_model.checker.model.malachi.counterexamples.catalogue import (
     COUNTEREXAMPLES,
@@ -14,6 +13,7 @@ from malachi_model.checker.model.malachi.defects.defects import DEFECTS, defect_
 from malachi_model.checker.model.scopes.defect_harms import HARMS, witness_defects
 from malachi_model.checker.model.scopes.vacuity import why_vacuous
 from malachi_model.checker.prove.contracts.claims import CLAIMS
+from malachi_model.checker.report.lookup.catalogues import ids_and_titles
 from malachi_model.checker.report.lookup.citations import spec_invariant_names
 from malachi_model.checker.report.lookup.guarantees import verdict_facts
 from malachi_model.checker.report.malachi.bugs import explanations
@@ -49,11 +49,6 @@ def explanation_of(name: str) -> explanations.Explanation | None:
             facts=facts,
         )
     return None
-
-
-def ids_and_titles(catalogue: Iterable[Any]) -> Iterator[str]:
-    """Yield both names of each entry, such as `D09` and `SEAL-KEEPS-MAX`."""
-    return (name for each in catalogue for name in (each.name, each.title))
 
 
 def known_names() -> Iterator[str]:

@@ -1,6 +1,8 @@
 """`explain` takes every id that a command prints, in any letter case."""
 
 import json
+import subprocess
+import sys
 from typing import get_args
 
 import pytest
@@ -38,6 +40,7 @@ from malachi_model.checker.report.lookup.citations import spec_invariant_names
 from malachi_model.checker.report.lookup.guarantees import WHILE_A_FAULT_LASTS
 from malachi_model.checker.report.lookup.spec_lookup import properties
 from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.tools.explain import known_ids
 from malachi_model.checker.tools.explorer.stepping.lessons import all_lessons
 from malachi_model.reference.machine.invariants import ALWAYS, AT_REST
 from malachi_model.reference.repair_table import REPAIRS
@@ -175,3 +178,26 @@ def test_what_cannot_be_explained_gets_one_line_that_helps(arguments, said, caps
     out, err = capsys.readouterr()
     assert (code, out, err.count("\n")) == (Exit.USAGE, "", 1)
     assert said in err
+
+
+@pytest.mark.slow
+def test_no_meaning_in_a_further_catalogue_is_hidden_by_a_name_of_the_core():
+    further = {name.lower() for each in known_ids.further_catalogues() for name in each.names()}
+
+    shared = {name for name in further if known_ids.is_known_here(name)}
+
+    assert shared <= known_ids.SHARED_NAMES
+
+
+@pytest.mark.slow
+def test_a_name_of_the_core_is_explained_without_the_further_catalogues():
+    probe = (
+        "import sys; from malachi_model.checker.commands.main import run;"
+        "assert not any(run(['explain', it]) for it in ('record_seal/5', 'keep-edge', 'ISR'));"
+        "print(*sys.modules, file=sys.stderr)"
+    )
+
+    done = subprocess.run([sys.executable, "-c", probe], capture_output=True, text=True, check=True)
+
+    for folder in ("conform", "observe.logs", "model.target.invariants", "tools.explorer"):
+        assert f"malachi_model.checker.{folder}" not in done.stderr.split()

@@ -1,50 +1,43 @@
 """Describes the ids that have no counterexample of their own, such as bugs, scopes and calls.
 
-One id may be of several kinds: `read` is a scope, a call and a check of event logs.
+One id may be of several kinds: `read` is a scope, a call and a check of event logs. The
+catalogues of the conformance tests and of the extensions are slow to import. So a name that this
+module knows is looked up in them only if `SHARED_NAMES` lists it.
 """
 
-import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass, fields
+from dataclasses import fields
 from functools import cache
 from typing import get_args
 
-from malachi_model.checker.conform.frontend.scenarios.defensive import DEFENSIVE
-from malachi_model.checker.conform.frontend.scenarios.exhaustive import SOURCES
-from malachi_model.checker.conform.frontend.scenarios.scenarios import (
-    shipped_names,
-    shipped_scenario,
-)
-from malachi_model.checker.conform.frontend.scenarios.selected_walks import (
-    selected_walk,
-    selected_walk_names,
-)
-from malachi_model.checker.conform.frontend.stand_ins.defective import FAULTY_BROKERS
-from malachi_model.checker.conform.transport.messages import LEVELS
 from malachi_model.checker.model.cases.deviations import known_deviations
 from malachi_model.checker.model.cases.machine import CALLS as RECORDED_CALLS
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS, RANKED_PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.bugs.repair_order import STEPS, repairs_needed_by
-from malachi_model.checker.model.malachi.calls.calls import CALLS, PROFILES
-from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
+from malachi_model.checker.model.malachi.calls.calls import CALLS
 from malachi_model.checker.model.malachi.counterexamples.assumptions import ASSUMPTIONS
-from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
+from malachi_model.checker.model.malachi.counterexamples.catalogue import (
+    COUNTEREXAMPLES,
+    counterexample_named,
+)
 from malachi_model.checker.model.malachi.defects.defects import defect_named
 from malachi_model.checker.model.malachi.machine import transitions
 from malachi_model.checker.model.malachi.random.whole_runs import OF_WHOLE_RUNS
 from malachi_model.checker.model.malachi.scopes.naming import scope_entries
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES, scope_named
-from malachi_model.checker.model.target.defects.catalogue import TARGET_DEFECTS, target_defect_named
-from malachi_model.checker.model.target.invariants.retired_invariants import RETIRED_INVARIANTS
-from malachi_model.checker.model.target.invariants.statements import (
-    ALL_INVARIANTS as TARGET_INVARIANTS,
-)
-from malachi_model.checker.model.target.playing import wording
-from malachi_model.checker.observe.histories.anomalies import MEANINGS
-from malachi_model.checker.observe.logs.formats.log_format import KIND_OF
-from malachi_model.checker.observe.logs.results.log_report import INVARIANTS
+from malachi_model.checker.registry import EXPLAINERS
 from malachi_model.checker.report.lookup import glossary
-from malachi_model.checker.report.lookup.citations import CITED, ID, first_paragraph, implementers
+from malachi_model.checker.report.lookup.catalogues import (
+    Catalogue,
+    Facts,
+    IdEntry,
+    Story,
+    docstring_facts,
+    ids_and_titles,
+    spec_rule_sentences,
+    spec_rule_titles,
+)
+from malachi_model.checker.report.lookup.citations import implementers, spec_invariant_names
 from malachi_model.checker.report.lookup.guarantees import WHILE_A_FAULT_LASTS, verdict_facts
 from malachi_model.checker.report.lookup.manual_search import search_manual, subject_of
 from malachi_model.checker.report.lookup.spec_lookup import PAGES, find, properties
@@ -55,82 +48,35 @@ from malachi_model.checker.report.malachi.bugs.bug_overview import (
 )
 from malachi_model.checker.report.malachi.bugs.explanations import remedy_facts
 from malachi_model.checker.report.malachi.runs.modes import mode_in_words
-from malachi_model.checker.report.target.target_defects import TargetResult, play_defect
-from malachi_model.checker.report.target.target_runs import script_lines
-from malachi_model.checker.report.target.target_stories import counterexample_lines
 from malachi_model.checker.support.checkouts import MACHINE
 from malachi_model.checker.support.wording import counted
-from malachi_model.checker.tools.explain.by_name import ids_and_titles, invariants_of_spec_rule
-from malachi_model.checker.tools.explorer.stepping.lessons import all_lessons
+from malachi_model.checker.tools.explain.by_name import invariants_of_spec_rule
 from malachi_model.checker.tools.traceability import broker_map
 from malachi_model.checker.tools.traceability.properties import checks_by_property
 from malachi_model.reference.machine.invariants import ALWAYS
 from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.target.messages import Message
-from malachi_model.spec.clauses import TARGET, Clause, clauses, page, sentence_of
+from malachi_model.spec.clauses import TARGET, clauses, page
 from malachi_model.spec.freedoms import FREEDOMS
 from malachi_model.spec.premises import in_words
 
-Facts = Iterator[tuple[str, str]]
-"""The (label, text) pairs that describe an id. A pair with an empty text is not shown."""
-
 REMEDY = "-remedy"
 FOREIGN_TERM = "term of Kafka or Raft"
-WALK = re.compile(rf"walk-({'|'.join(PROFILES)}|mixed)-(\d{{1,9}})")
-LOCAL = re.compile(rf"local-({'|'.join(SOURCES)})(-\d{{1,9}}){{1,2}}")
-KINDS_IN_TEXT = {"clause": "rule", "hole": "design flaw", "remedy": "experimental fix"}
-"""The kinds that text shows under another name than JSON, where the names are fixed."""
-COMPARED = {
-    "L0": "The adapter uses the wire protocol without an error.",
-    "L1": "Each call has the right reply.",
-    "L2": "Each call has the right reply, and sends the right commands and reads.",
-    "L3": "Each call has the right reply, sends the right requests, and leaves the right state.",
-}
-
-
-@dataclass(frozen=True, slots=True)
-class IdEntry:
-    """The description of one meaning of an id, for example of `read` as a scope."""
-
-    kind: str
-    name: str
-    facts: tuple[tuple[str, str], ...]
-
-    @property
-    def heading(self) -> str:
-        """The heading of the description: the id, and its kind."""
-        return f"{self.name} ({KINDS_IN_TEXT.get(self.kind, self.kind)})"
-
-
-@dataclass(frozen=True, slots=True)
-class Catalogue:
-    """All ids of one kind, such as scopes, and the function that describes such an id."""
-
-    kind: str
-    names: Callable[[], Iterable[str]]
-    facts: Callable[[str], Facts]
-    is_generated: Callable[[str], object] = lambda _: False
-    """A function that recognises unlisted ids of this kind, such as a scope with other bounds."""
-
-    def entry(self, wanted: str) -> IdEntry | None:
-        """Return the entry for a name in any letter case, or None if it is not of this kind."""
-        plain = wanted.lower()
-        name = next((each for each in self.names() if each.lower() == plain), None)
-        name = name or (plain if self.is_generated(plain) else None)
-        if name is None:
-            return None
-        facts = dict.fromkeys(each for each in self.facts(name) if each[1])
-        return IdEntry(self.kind, name, tuple(facts))
-
-
-def spec_rule_sentences(ids: Iterable[str]) -> Facts:
-    """Yield the pair ("rule", id and sentence) for each spec rule id."""
-    return (("rule", f"{each}: {sentence_of(each)}") for each in ids)
-
-
-def spec_rule_titles(found: Iterable[Clause]) -> Facts:
-    """Yield (id, title) for each rule."""
-    return ((each.id, each.title) for each in found)
+SHARED_NAMES = frozenset(
+    {
+        *("append", "command", "commands", "copy", "fence", "heal", "history", "p1", "p2", "p3"),
+        *("p4", "p5", "p6", "p7", "policy", "position", "produce", "read", "recover", "refresh"),
+        *("roll", "seal", "snapshot", "stores", "views"),
+        *("a_producer_is_told_where_its_records_are", "a_wrong_request_is_refused"),
+        *("late-seal-hides-the-head", "no_acknowledged_record_is_lost"),
+        "no_consumer_gets_more_than_it_asked_for",
+        "no_consumer_is_caught_up_while_records_are_stored",
+        *("no_loss_is_told_that_did_not_happen", "no_record_expires_before_its_time"),
+        *("no_record_outlives_its_retention", "no_segment_is_closed_without_a_cause"),
+        "records_are_kept_where_the_operator_asked",
+    }
+)
+"""The names, in lower case, that have a meaning both here and in a further catalogue."""
 
 
 def describe_spec_rule(name: str) -> Facts:
@@ -140,50 +86,12 @@ def describe_spec_rule(name: str) -> Facts:
     yield "why", spec_rule.why
     yield from (("property", f"{each}: {properties()[each]}") for each in spec_rule.properties)
     yield from (("code", f"{each.text()}: {each.said}") for each in implementers(name))
-    invariants = (
-        target_invariants_of(name) if spec_rule.chapter == TARGET else invariants_of_spec_rule(name)
-    )
+    if spec_rule.chapter == TARGET:
+        invariants = [it for catalogue in further_catalogues() for it in catalogue.checking(name)]
+    else:
+        invariants = list(invariants_of_spec_rule(name))
     yield "invariants", ", ".join(invariants) or "none; tests check this rule"
     yield "more", f"malachi-model spec {spec_rule.page}"
-
-
-TARGET_DEFECT = "defect of the target"
-
-
-def describe_target_defect(name: str) -> Facts:
-    """Describe a defect of the target protocol, with a short run in which it does harm."""
-    result = _shrunk_result(name)
-    defect = result.defect
-    yield "defect", f"{defect.name} {defect.title}, of the {defect.role}"
-    yield "the change", defect.change
-    yield from spec_rule_sentences([defect.rule_id])
-    yield "the run", defect.shown_in.arrange.__doc__ or ""
-    yield "changed", result.problem or ""
-    if result.run.broken:
-        player = result.run.player
-        yield "cluster", wording.layout_text(player.network.layout)
-        yield from ((f"step {at}", it) for at, it in enumerate(script_lines(result.run), 1))
-        yield from (("harm", it) for it in wording.harm_lines(player.played, player.violations))
-    yield "more", f"malachi-model explore {defect.name}"
-
-
-@cache
-def _shrunk_result(name: str) -> TargetResult:
-    defect = target_defect_named(name)
-    assert defect is not None
-    return play_defect(defect, is_shrunk=True)
-
-
-def facts_and_story(entry: IdEntry) -> tuple[tuple[tuple[str, str], ...], list[str]]:
-    """Return what a text report shows of an entry: its facts, and the lines that follow them.
-
-    The run of a defect of the target is told as a story, in place of the facts that list its steps.
-    """
-    if entry.kind != TARGET_DEFECT or not (result := _shrunk_result(entry.name)).run.broken:
-        return entry.facts, []
-    of_the_run = {"the run", "cluster", "step", "harm"}
-    facts = tuple(fact for fact in entry.facts if fact[0].rstrip("0123456789 ") not in of_the_run)
-    return facts, ["", *counterexample_lines(result.simplified().run)]
 
 
 def describe_property(name: str) -> Facts:
@@ -297,63 +205,6 @@ def describe_machine_invariant(name: str) -> Facts:
     yield "search it", "malachi-model check machine"
 
 
-def describe_lesson(name: str) -> Facts:
-    """Describe a lesson without giving away its answer."""
-    lesson = all_lessons()[name]
-    yield from (("title", lesson.title), ("story", lesson.story), ("question", lesson.question))
-    yield "take it", f"malachi-model explore {name}"
-
-
-def describe_scenario(name: str) -> Facts:
-    """Describe a conformance scenario: handwritten, a walk, or generated by `--exhaustive`."""
-    options = f"--only {name}"
-    if walk := WALK.fullmatch(name):
-        yield "about", f"random calls of the profile {walk[1]}, from the seed {walk[2]}"
-    elif name in selected_walk_names():
-        yield "about", selected_walk(name).about
-    elif local := LOCAL.fullmatch(name):
-        yield "about", f"the calls that a frontend can make in one state of the scope {local[1]}"
-        options = f"--exhaustive {local[1]} {options}"
-    else:
-        scenario = shipped_scenario(name)
-        yield "about", scenario.about
-        yield "profiles", ", ".join(scenario.reported_profiles)
-        yield "calls", ", ".join(sorted(scenario.ops))
-        yield from spec_rule_sentences(scenario.rule_ids)
-    yield "run it", f"malachi-model conform run {options}"
-
-
-def describe_profile(name: str) -> Facts:
-    """Describe a profile (a group of calls), and give the command that runs its scenarios."""
-    if name == DEFENSIVE:
-        yield "about", "the scenarios with inputs that no real caller or control plane produces"
-    else:
-        yield "calls", ", ".join(it.name for it in OPERATIONS.values() if it.profile == name)
-    yield "run it", f"malachi-model conform run --profile {name}"
-
-
-def describe_level(name: str) -> Facts:
-    """Describe a conformance level."""
-    yield "it means", COMPARED[name]
-    yield "run it", f"malachi-model conform run --level {name}"
-
-
-@cache
-def faulty_broker_names() -> tuple[str, ...]:
-    """Return the ids and titles of the defective frontends, unless they also name a defect."""
-    return tuple(name for name in ids_and_titles(FAULTY_BROKERS) if defect_named(name) is None)
-
-
-def describe_broker(name: str) -> Facts:
-    """Describe a defective frontend, given its id or its title."""
-    broker = next(it for it in FAULTY_BROKERS if name in {it.name, it.title})
-    said = broker.sentence or f"the reference itself, with its known bug {broker.protocol_bug}"
-    yield "the defect", f"{broker.name} {broker.title}: {said}"
-    yield "in the calls", ", ".join(broker.calls)
-    served = f"malachi-model conform serve --wrong {broker.name}"
-    yield "test it", f"malachi-model conform run -- {served}"
-
-
 def describe_freedom(name: str) -> Facts:
     """Describe a way in which an implementation may differ from the reference."""
     freedom = next(each for each in FREEDOMS if each.name == name)
@@ -368,34 +219,6 @@ def describe_deviation(name: str) -> Facts:
     yield "in the call", deviation.call
     yield "reason", deviation.reason
     yield from spec_rule_sentences([deviation.clause])
-
-
-def describe_log_check(name: str) -> Facts:
-    """Describe a check that `judge` applies to event logs."""
-    yield "it checks", INVARIANTS[name].sentence
-    yield "kinds to log", ", ".join(INVARIANTS[name].kinds) or "any kind of a frontend's calls"
-    yield "require it", f"malachi-model judge --require {name} FILE..."
-
-
-def describe_event(name: str) -> Facts:
-    """Describe an event of a store or of the control plane in an event log."""
-    yield "logged by", "the control plane" if KIND_OF[name] == "command" else "a store"
-    checks = (check for check, each in INVARIANTS.items() if KIND_OF[name] in each.kinds)
-    yield "checks", ", ".join(checks)
-    yield "its fields", "malachi-model schema events"
-
-
-def describe_anomaly(name: str) -> Facts:
-    """Describe an anomaly that `judge` looks for in client histories."""
-    yield "it means", MEANINGS[name]
-
-
-def docstring_facts(function: Callable[..., object]) -> Facts:
-    """Yield the first paragraph of a function's docstring, and the rules that it cites."""
-    doc = function.__doc__ or ""
-    yield "about", first_paragraph(doc)
-    ids = re.findall(r"[A-Z]{3}-\d+", found[0]) if (found := CITED.search(doc)) else []
-    yield from spec_rule_sentences(ids)
 
 
 def describe_call(name: str) -> Facts:
@@ -458,31 +281,6 @@ def describe_proof_invariant(name: str) -> Facts:
     yield "prove it", "malachi-model prove --repaired -v"
 
 
-def target_invariants_of(rule_id: str) -> list[str]:
-    """Return the names of the target's invariants that cite a rule."""
-    return [
-        name
-        for name, each in TARGET_INVARIANTS.items()
-        if rule_id in ID.findall(each.__doc__ or "")
-    ]
-
-
-def describe_target_invariant(name: str) -> Facts:
-    """Describe an invariant of the target protocol."""
-    yield from docstring_facts(TARGET_INVARIANTS[name])
-    yield "check it", "malachi-model simulate --protocol target"
-
-
-def describe_retired_invariant(name: str) -> Facts:
-    """Describe an invariant of the target that an earlier release judged."""
-    yield (
-        "about",
-        "It restated these rules. `check` now compares each step with the recorded rules instead.",
-    )
-    yield from spec_rule_sentences(RETIRED_INVARIANTS[name])
-    yield "check an edit", "malachi-model check --protocol target"
-
-
 TARGET_MESSAGES: Mapping[str, type] = {each.__name__: each for each in get_args(Message)}
 
 
@@ -502,7 +300,7 @@ SPEC_RULES = (
 
 If such an id has exactly one invariant, `explain` describes that invariant.
 """
-OTHERS = (
+_FIRST = (
     Catalogue("hole", lambda: (each.name for each in RANKED_PROTOCOL_BUGS), describe_protocol_bug),
     Catalogue(
         "bug",
@@ -514,34 +312,20 @@ OTHERS = (
         "remedy", lambda: (it.name + REMEDY for it in COUNTEREXAMPLES if it.remedy), describe_remedy
     ),
     Catalogue("assumption", lambda: ids_and_titles(ASSUMPTIONS), describe_assumption),
-    Catalogue(TARGET_DEFECT, lambda: ids_and_titles(TARGET_DEFECTS), describe_target_defect),
     Catalogue("scope", lambda: (each.name for each in ALL_SCOPES), describe_scope, scope_named),
     Catalogue("chapter", lambda: PAGES, describe_chapter),
-    Catalogue("lesson", all_lessons, describe_lesson),
     Catalogue("call", lambda: {**CALLS, **RECORDED_CALLS}, describe_call),
     Catalogue("issue of Malachi", broker_map.ISSUES.keys, broker_map.issue_facts),
     *map(mention_catalogue, ("functions", "commands", "replies")),
-    Catalogue(
-        "conformance scenario",
-        shipped_names,
-        describe_scenario,
-        lambda name: WALK.fullmatch(name) or LOCAL.fullmatch(name) or name in selected_walk_names(),
-    ),
-    Catalogue("conformance profile", lambda: (*PROFILES, DEFENSIVE), describe_profile),
-    Catalogue("conformance level", lambda: LEVELS, describe_level),
-    Catalogue("defective broker", faulty_broker_names, describe_broker),
     Catalogue("freedom", lambda: (each.name for each in FREEDOMS), describe_freedom),
     Catalogue(
         "known deviation", lambda: (it.name for it in known_deviations().kinds), describe_deviation
     ),
-    Catalogue("check of event logs", INVARIANTS.keys, describe_log_check),
-    Catalogue("event", lambda: (each for each in KIND_OF if each not in CALLS), describe_event),
-    Catalogue("anomaly in a client history", MEANINGS.keys, describe_anomaly),
+)
+_LAST = (
     Catalogue("guarantee", WHILE_A_FAULT_LASTS.keys, describe_guarantee),
     Catalogue("invariant of whole runs", OF_WHOLE_RUNS.keys, describe_run_invariant),
     Catalogue("invariant of the machine", transitions.INVARIANTS.keys, describe_machine_invariant),
-    Catalogue("invariant of the target", TARGET_INVARIANTS.keys, describe_target_invariant),
-    Catalogue("retired invariant", RETIRED_INVARIANTS.keys, describe_retired_invariant),
     Catalogue("message of the target", TARGET_MESSAGES.keys, describe_target_message),
     word_catalogue("mode", glossary.modes),
     word_catalogue("protocol generation", glossary.generations),
@@ -554,8 +338,40 @@ OTHERS = (
         glossary.translation_of,
     ),
 )
+OTHERS = (*_FIRST, *_LAST)
+"""The other catalogues that are quick to import."""
 PROOF = Catalogue("invariant of the proof", proof_invariants, describe_proof_invariant)
 """The catalogue of the proof's invariants. It is searched last, because it imports the solver."""
+
+
+def further_catalogues() -> list[Catalogue]:
+    """Import and return the catalogues of the conformance tests and of the extensions."""
+    from malachi_model.checker.tools.explain.conformance_ids import CATALOGUES  # noqa: PLC0415 - slow to import
+
+    return [*CATALOGUES, *(catalogue for part in EXPLAINERS.parts() for catalogue in part)]
+
+
+def is_known_here(name: str) -> bool:
+    """Return whether a name has a meaning outside the further catalogues."""
+    if defect_named(name) or counterexample_named(name):
+        return True
+    is_listed = any(catalogue.name_of(name) for catalogue in (*SPEC_RULES, *OTHERS))
+    return is_listed or name.lower() in spec_invariant_names()
+
+
+def catalogues_for(name: str) -> tuple[Catalogue, ...]:
+    """Return the catalogues that may have a name, apart from `SPEC_RULES` and `PROOF`."""
+    if name.lower() not in SHARED_NAMES and is_known_here(name):
+        return OTHERS
+    return (*_FIRST, *further_catalogues(), *_LAST)
+
+
+def facts_and_story(entry: IdEntry) -> Story:
+    """Return what a text report shows of an entry."""
+    for catalogue in catalogues_for(entry.name):
+        if catalogue.kind == entry.kind:
+            return catalogue.story(entry)
+    return entry.facts, []
 
 
 def entries_of(name: str, catalogues: Iterable[Catalogue]) -> list[IdEntry]:
