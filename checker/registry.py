@@ -53,6 +53,16 @@ class OwnDesign(Protocol):
         """Return the names of the built-in invariants that are replaced."""
 
 
+class RecordedProof(Protocol):
+    """The proof of an extension's protocol, which `check` repeats in part after an edit."""
+
+    def unproved_hash(self) -> str:
+        """Return a hash of today's rules; an empty string if the last proof is of them."""
+
+    def proof_after_edit(self, jobs: int, limit: float) -> tuple[Any, ...]:
+        """Prove what an edit touches, and return the result as a `ProofNews`."""
+
+
 COMMANDS: "Point[click.Command]" = Point("COMMANDS")
 CONFORM_COMMANDS: "Point[click.Command]" = Point("CONFORM_COMMANDS")
 """The subcommands of `conform`."""
@@ -60,6 +70,7 @@ SCHEMAS: Point[Callable[[], object]] = Point("SCHEMAS")
 """The functions that generate the JSON Schema of a file format."""
 EXPLAINERS: Point[Sequence[Any]] = Point("EXPLAINERS")
 """The ids that `explain` describes, each kind as a `Catalogue` of `report/lookup/catalogues.py`."""
+PROOFS: Point[RecordedProof] = Point("PROOFS")
 OWN_DESIGNS: Point[OwnDesign] = Point("OWN_DESIGNS")
 """To load one raises RuleError if it cannot use a function in `spec/own_invariants.py`."""
 

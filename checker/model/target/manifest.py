@@ -7,3 +7,4 @@ SCHEMAS = {
 }
 OWN_DESIGNS = {"target": "checker.model.target.design_changes"}
 EXPLAINERS = {"target": "checker.report.target.target_ids:CATALOGUES"}
+PROOFS = {"target": "checker.commands.proofs.target_after_edit"}
