@@ -12,14 +12,17 @@ from dataclasses import dataclass, replace
 from hashlib import sha256
 from html import escape
 from pathlib import Path
+from random import Random
 from subprocess import run
 
 import networkx as nx
 import pydot
 
-from malachi_model.checker.model.malachi.machine.footprints import mentioned_by
+from malachi_model.checker.model.malachi.machine.moves import Acting
 from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
 from malachi_model.checker.model.malachi.mechanisms.variables import Copies
+from malachi_model.checker.model.scopes.machine_scopes import start_of
+from malachi_model.checker.model.scopes.scope_types import MachineSettings
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report.lookup.citations import ROOT, python_files
 from malachi_model.checker.search.graph import as_dot, reachable_graph
@@ -29,6 +32,7 @@ from malachi_model.reference import controlplane
 from malachi_model.reference.controlplane import Metadata, ranges_of, segments_of
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.machine import actions
+from malachi_model.reference.machine.state import FRONTENDS, Action
 from malachi_model.reference.store import Log
 from malachi_model.reference.vnodes import View, metadata_of
 from malachi_model.spec.commands import CreateTopic, MergeRanges, SplitRange
@@ -37,6 +41,7 @@ from malachi_model.spec.vocabulary import Range, RangeId, SegmentId, Sequence, T
 FIRST = SegmentId(RangeId(TopicName("t"), Sequence(0)), Sequence(0))
 """The id of a topic's first segment, whose life cycle the generated pictures show."""
 UNLISTED = "not listed"
+WALKS, TRIES = 40, 200
 MOST = 2_000
 """The most states explored per model for a picture.
 
@@ -241,16 +246,30 @@ def draw_machine() -> GraphDrawing:
     made = empty_graph("machine")
     made.set("rankdir", "LR")
     made.set("nodesep", "0.08")
-    sentences = []
+    sentences, sends = [], observed_sends()
     for action in reversed(shown):  # the layout puts the first node at the bottom
         name = action.__name__
         style = "rounded" if action in actions.MESSAGES else "bold"
         made.add_node(pydot.Node(quoted(name), style=style, height="0.3"))
         for message in shown:
-            if f"send {message.__name__}" in mentioned_by(action):
+            if (action, message) in sends:
                 made.add_edge(pydot.Edge(quoted(name), quoted(message.__name__)))
                 sentences.append(f"{name} sends {message.__name__}.")
     return GraphDrawing("machine", "The machine's actions", " ".join(sentences), made.to_string())
+
+
+def observed_sends() -> set[tuple[Action, Action]]:
+    """Return each action with each kind of message that it has sent in some random runs."""
+    dice, found = Random(0), set[tuple[Action, Action]]()  # noqa: S311 - the same runs every time
+    for _ in range(WALKS):
+        state = start_of(MachineSettings({}, (), "documented", frozenset()))
+        for _ in range(TRIES):
+            action, frontend = dice.choice(actions.ACTIONS), dice.choice(FRONTENDS)
+            if afters := Acting(state, action, frontend).states_after(state):
+                after = dice.choice(afters)
+                found.update((action, sent.action) for sent in after.network - state.network)
+                state = after
+    return found
 
 
 def draw_imports(root: Path = ROOT) -> GraphDrawing:

@@ -302,3 +302,9 @@ class Model:
     """The bounds that some state has to hit, each with the name of the goal that this counts as."""
     review: Callable[["Model", Any], Any] | None = field(default=None, compare=False)
     """Takes the model and a search's report, and corrects what only the model's bounds caused."""
+    traced_search: Callable[["Model", Any, Any], Any] | None = field(default=None, compare=False)
+    """A faster search, for a model whose steps read less than they declare.
+
+    It takes the model, the limits and the options. It returns the report that the plain search
+    would give, or None if it cannot.
+    """

@@ -91,7 +91,9 @@ def shown(
 def as_compound(value: object, names: Names = NO_NAMES) -> Compound | None:
     """Return the members of a compound value, or None for a scalar."""
     if is_dataclass(value) and not isinstance(value, type):
-        named = {f".{each.name}": getattr(value, each.name) for each in fields(value)}
+        # A field without `init` may never have been set.
+        names_set = (each.name for each in fields(value) if each.init or hasattr(value, each.name))
+        named = {f".{name}": getattr(value, name) for name in names_set}
         return Compound(named, f"{type(value).__name__}(", ")", has_names=True)
     if isinstance(value, tuple) and hasattr(value, "_fields"):
         named = {f".{name}": each for name, each in zip(value._fields, value, strict=True)}

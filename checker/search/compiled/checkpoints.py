@@ -281,11 +281,10 @@ def checksum_of(content_fields: dict[str, Any]) -> str:
     return hashlib.sha256(json.dumps(content_fields, sort_keys=True).encode()).hexdigest()
 
 
-def read_checkpoint(folder: Path, model: Model, *, is_reduced: bool) -> Checkpoint | None:
-    """Return the checkpoint in a folder, or None if there is none.
+def read_state(folder: Path, model: Model) -> dict[str, Any] | None:
+    """Return the metadata of the checkpoint in a folder, or None if there is none.
 
-    Raises CheckpointError if it is damaged, or was written by another version, for other rules, or
-    with another setting of symmetry reduction.
+    Raises CheckpointError if it is damaged, or was written by another version or for other rules.
     """
     try:
         content_fields: Any = json.loads((folder / STATE).read_text("utf-8"))
@@ -304,6 +303,19 @@ def read_checkpoint(folder: Path, model: Model, *, is_reduced: bool) -> Checkpoi
         )
     if content_fields.pop("sum", None) != checksum_of(content_fields):
         raise _damage_error(folder / STATE)
+    return content_fields
+
+
+def read_checkpoint(folder: Path, model: Model, *, is_reduced: bool) -> Checkpoint | None:
+    """Return the checkpoint in a folder, or None if there is none.
+
+    Raises CheckpointError as `read_state` does, and for another setting of symmetry reduction.
+    """
+    content_fields = read_state(folder, model)
+    if content_fields is None:
+        return None
+    if "layout" not in content_fields:
+        raise CheckpointError(f"{folder} was written by another search; remove it to start again")
     if content_fields["is_reduced"] != is_reduced:
         raise CheckpointError(
             f"{folder} was written {'without' if is_reduced else 'with'} symmetry reduction,"
@@ -317,17 +329,17 @@ def read_rows(folder: Path, state: Checkpoint, partition: int) -> bytes:
     """Read the packed states of one half of the visited set from a checkpoint."""
     size = state.counts[partition] * state.layout.words * 8
     file = rows_file(folder, state.generation, partition)
-    return _read_verified(file, size, state.row_sums[partition])
+    return read_verified(file, size, state.row_sums[partition])
 
 
 def read_calls(folder: Path, state: Checkpoint) -> "array[int]":
     """Read a checkpoint's rule calls: for each, the step's index and the value ids read."""
     calls = array("q")
-    calls.frombytes(_read_verified(folder / CALLS, state.calls * 8, state.call_sum))
+    calls.frombytes(read_verified(folder / CALLS, state.calls * 8, state.call_sum))
     return calls
 
 
-def _read_verified(path: Path, size: int, checksum: int) -> bytes:
+def read_verified(path: Path, size: int, checksum: int) -> bytes:
     """Return a file's first `size` bytes; raise CheckpointError unless their CRC is `checksum`."""
     try:
         with path.open("rb") as file:

@@ -82,7 +82,9 @@ def host_cpu() -> tuple[str, str]:
         return "", ""
 
 
-def compile_to_object(source: str, constants: Mapping[str, object], called: Iterable[str]) -> bytes:
+def compile_to_object(
+    source: str, constants: Mapping[str, object], called: Iterable[str], *, unrolls: bool = True
+) -> bytes:
     """Compile Python source to an object file that exports the functions named in `called`.
 
     Each is exported as `kernel.NAME`. `constants` has the globals of the source's module, whose
@@ -95,6 +97,7 @@ def compile_to_object(source: str, constants: Mapping[str, object], called: Iter
     module.verify()
     options = llvm.create_pipeline_tuning_options(speed_level=2)
     options.loop_vectorization = options.slp_vectorization = False  # measured to be no quicker
+    options.loop_unrolling = unrolls
     passes = llvm.create_pass_builder(target, options)
     passes.getModulePassManager().run(module, passes)
     code: bytes = target.emit_object(module)

@@ -18,6 +18,7 @@ import llvmlite
 import llvmlite.binding as llvm
 
 from malachi_model.checker.search.cache import read_file, why_not_cached, write_file
+from malachi_model.checker.search.compiled import tree_kernels
 from malachi_model.checker.search.compiled.compiling import compile_to_object, host_cpu
 from malachi_model.checker.search.compiled.memory import address_space_left
 from malachi_model.checker.search.report import TooLittleToCompileError
@@ -25,11 +26,13 @@ from malachi_model.checker.search.report import TooLittleToCompileError
 Kernel = Callable[[int], None]
 
 
-SOURCES = ("kernels.py", "memory.py", "compiling.py", "machinecode.py")
+SOURCES = ("kernels.py", "tree_kernels.py", "memory.py", "compiling.py", "machinecode.py")
 """The source files that the machine code depends on."""
 COMPILER_BYTES = 32 << 20
 """An upper bound on the address space that LLVM needs. With too little, it aborts the process."""
 KERNELS = Path(__file__).with_name("kernels.py")
+TREES = 0
+"""In place of `words`, selects the loops of `tree_kernels.py`, which fit states of any size."""
 
 llvm.initialize_native_target()
 llvm.initialize_native_asmprinter()
@@ -78,6 +81,15 @@ def load_kernels(words: int, warn: Callable[[str], None] | None = None) -> Kerne
     return _made[words]
 
 
+def is_compiled(words: int) -> bool:
+    """Return whether `load_kernels` would find its machine code ready."""
+    return words in _made or read_code(_file_name(words)) is not None
+
+
+def _file_name(words: int) -> str:
+    return f"kernels-{code_hash(words)}.txt"
+
+
 def slot_words(words: int) -> int:
     """Return the size of a result cache slot in 64-bit words, given the size of a state.
 
@@ -97,7 +109,7 @@ def kernels_module(words: int) -> ModuleType:
 
 def load_or_compile(words: int, warn: Callable[[str], None] | None = None) -> bytes:
     """Return the machine code from the cache; if it is missing, compile it and try to cache it."""
-    name = f"kernels-{code_hash(words)}.txt"
+    name = _file_name(words)
     stored = read_code(name)
     if stored is not None:
         return stored
@@ -117,10 +129,12 @@ def compile_kernels(words: int) -> bytes:
             f"ulimit -v leaves {max(0, left) >> 20:,} MB, but compiling the search needs"
             f" {COMPILER_BYTES >> 20:,} MB"
         )
-    kernels = kernels_module(words)
+    kernels = tree_kernels if words == TREES else kernels_module(words)
+    source = (Path(tree_kernels.__file__) if words == TREES else KERNELS).read_text("utf-8")
     # `CALLED` lists the functions that Python calls. All others are inlined into them.
     called = (each.__name__ for each in kernels.CALLED)
-    return compile_to_object(KERNELS.read_text("utf-8"), vars(kernels), called)
+    # Unrolling pays only where the size of a state is compiled in.
+    return compile_to_object(source, vars(kernels), called, unrolls=words != TREES)
 
 
 def warn_once(what: str, warn: Callable[[str], None] | None) -> None:

@@ -5,8 +5,8 @@ PLAIN_STATES continues in machine code; verdict, counts and traces are the same.
 
 So every search begins as a plain `Search`, which the functions here call `begun`. The module
 `handover` passes it on to the compiled engine. A model may also bring a search of its own:
-`own_search` is a faster way to the same report, and `reduced_search` is for a model that has too
-many states to visit each.
+`own_search` and `traced_search` are faster ways to the same report, and `reduced_search` is for a
+model that has too many states to visit each.
 """
 
 import gc
@@ -128,19 +128,8 @@ def _search_and_free(model: Model, limits: Limits, options: Options) -> Report:
         # That search leaves reference cycles behind, and the caller may keep the collector paused.
         gc.collect(0)
         return reduced
-    # A model's specialised search supports none of these options.
-    may_choose_engine = (
-        options.engine != "plain" and options.plain_states is None and not options.symmetry
-    )
-    if (
-        model.own_search
-        and may_choose_engine
-        and not (options.checkpoint or options.spill or options.memory)
-    ):
-        specialised = model.own_search(model, limits)
-        if specialised is not None:
-            report: Report = specialised.run()
-            return report
+    if (report := _specialised_report(model, limits, options)) is not None:
+        return report
     # Every other search begins in plain Python, and is compiled only if it grows large.
     begun = SymmetricSearch(model, limits) if options.symmetry else Search(model, limits)
     checkpoint = checkpoint_to_resume(model, options)
@@ -163,6 +152,19 @@ def _search_and_free(model: Model, limits: Limits, options: Options) -> Report:
     except MemoryError:
         begun.stop_out_of_memory()
     return begun.report()
+
+
+def _specialised_report(model: Model, limits: Limits, options: Options) -> Report | None:
+    """Return the report of the model's own faster search; None if none applies."""
+    if options.engine == "plain" or options.plain_states is not None or options.symmetry:
+        return None
+    report: Report | None = None
+    if model.traced_search is not None:
+        report = model.traced_search(model, limits, options)
+    elif model.own_search and not (options.checkpoint or options.spill or options.memory):
+        specialised = model.own_search(model, limits)
+        report = None if specialised is None else specialised.run()
+    return report
 
 
 def with_reduction(model: Model, limits: Limits, warn: Callable[[str], None] | None) -> Report:

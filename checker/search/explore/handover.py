@@ -108,7 +108,7 @@ def _set_up_checkpoints(
     it, so that a resumed search pauses at the same point and gives its values the same ids.
     """
     model = run.tables.model
-    folder = _subfolder(model, options)
+    folder = checkpoint_folder(model, options)
     if folder is None:
         return
     seconds = options.checkpoint_seconds
@@ -125,7 +125,7 @@ def _set_up_checkpoints(
 
 def checkpoint_to_resume(model: Model, options: Options) -> Checkpoint | None:
     """Return the checkpoint to resume from, or None; warn if resuming is asked and none exists."""
-    folder = _subfolder(model, options)
+    folder = checkpoint_folder(model, options)
     if folder is None or not options.resume:
         return None
     state = read_checkpoint(folder, model, is_reduced=options.symmetry)
@@ -134,7 +134,7 @@ def checkpoint_to_resume(model: Model, options: Options) -> Checkpoint | None:
     return state
 
 
-def _subfolder(model: Model, options: Options) -> Path | None:
+def checkpoint_folder(model: Model, options: Options) -> Path | None:
     """Return the checkpoint subfolder for this model and symmetry; None if checkpoints are off."""
     if options.checkpoint is None:
         return None
@@ -145,6 +145,6 @@ def _subfolder(model: Model, options: Options) -> Path | None:
 def rules_changed_text(model: Model, options: Options) -> str:
     """Return the error message for a checkpoint that was written under different rules."""
     return (
-        f"{_subfolder(model, options)} is a checkpoint for other rules than {model.name} has now; "
-        "remove it to start again"
+        f"{checkpoint_folder(model, options)} is a checkpoint for other rules than {model.name}"
+        " has now; remove it to start again"
     )

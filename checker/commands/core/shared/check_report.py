@@ -239,8 +239,10 @@ def format_duration(report: Report) -> str:
 def _heading_lines(scope: Scope, report: Report) -> Iterator[str]:
     """Yield the first lines of a scope's report: verdict, size, changes and any early stop."""
     mode = f", mode {scope.mode}{' (production)' * (scope.mode == 'raft')}" if scope.mode else ""
+    # Its stored states stand for many more, which it does not count.
+    least = "at least " if scope.machine and report.is_reduced else ""
     yield (
-        f"{scope.name}: {display_verdict(scope, report)}, "
+        f"{scope.name}: {display_verdict(scope, report)}, {least}"
         f"{counted(report.states, 'state')}, {counted(report.transitions, 'transition')}, "
         f"depth {report.depth}{mode}, {format_duration(report)}{report.caveat}"
     )
@@ -259,6 +261,8 @@ def detail_lines(
     With `is_verbose`, add its counterexample and each invariant, goal and bound.
     """
     yield from _heading_lines(scope, report)
+    if scope.machine and report.is_reduced and not is_verbose:
+        yield from (f"  {note}" for note in report.notes)
     if scope.machine and scope.machine.added:
         yield f"  new actions, each with a budget of 1: {', '.join(scope.machine.added)}"
     if is_verbose and report.trace is not None and not seen.traces:

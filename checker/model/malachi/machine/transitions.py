@@ -1,10 +1,11 @@
 """Takes the steps of a counterexample again, to learn what the search has not kept of them."""
 
 from collections.abc import Iterable
-from typing import NamedTuple, Self
+from copy import copy
+from typing import NamedTuple, Self, cast
 
 from malachi_model.checker.model.malachi.machine.labels import call_text
-from malachi_model.checker.model.malachi.machine.model import FAILED, Acting, Settling, harm_in
+from malachi_model.checker.model.malachi.machine.moves import FAILED, Acting, Settling, harm_in
 from malachi_model.checker.model.malachi.machine.variables import state_of, values_of
 from malachi_model.checker.search import model as search
 from malachi_model.checker.search.report import Trace
@@ -69,12 +70,12 @@ def transitions_in(
     assert isinstance(rule, Acting | Settling), "it is a step of the machine"
     state = _watched(rule.start, before)
     if isinstance(rule, Acting):
-        list(actions.outcomes(state, rule.action, rule.frontend))
-        return next(it.path for it in state.begun if values_of(it).items() <= after.items())
+        found = (it for it in rule.states_after(state) if values_of(it).items() <= after.items())
+        return cast("Watched", next(found)).path
     failed = after[FAILED]
     assert isinstance(failed, tuple)
     name = invariant if invariant in failed else failed[0]
-    _harm_by_name(state, name)
+    harm_in(invariants.settled(state), INVARIANTS[name])
     path = state.begun[-1].path
     is_disabled = actions.take(path[-1].before, path[-1].after.step) is None
     return path[:-1] if is_disabled else path
@@ -109,6 +110,8 @@ def is_kept_after(state: State, steps: Iterable[Step], invariant: str) -> bool:
 
 def _harm_by_name(state: State, name: str) -> str | None:
     invariant = INVARIANTS[name]
-    return harm_in(
-        state if invariant in invariants.ALWAYS else invariants.settled(state), invariant
-    )
+    if invariant in invariants.ALWAYS:
+        harm = harm_in(copy(state), invariant)
+        if harm is not None or not invariants.is_at_rest(state):
+            return harm
+    return harm_in(invariants.settled(state), invariant)

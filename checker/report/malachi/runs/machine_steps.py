@@ -6,7 +6,7 @@ from dataclasses import replace
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS, fixes_of
 from malachi_model.checker.model.malachi.bugs.today import ABSENT_BUGS
 from malachi_model.checker.model.malachi.machine.labels import label_of
-from malachi_model.checker.model.malachi.machine.model import SETTLING
+from malachi_model.checker.model.malachi.machine.moves import SETTLING
 from malachi_model.checker.model.malachi.machine.replay import triggered_bugs
 from malachi_model.checker.model.malachi.machine.transitions import (
     Transition,
@@ -32,10 +32,8 @@ def shown_move(label: str, transitions: Sequence[Transition]) -> ShownStep:
         changes = diff_lines(*(machine_text(values_of(state)) for state in transition))
         messages = _messages_in(transition)
         if changes or messages or place == len(transitions):
-            step = transition.after.step
-            acts.append(
-                ShownStep(label_of(step, step.restarts), messages, place=place, changes=changes)
-            )
+            said = label_of(transition.before, transition.after.step)
+            acts.append(ShownStep(said, messages, place=place, changes=changes))
     return ShownStep(label, tuple(it for act in acts for it in act.messages), acts=tuple(acts))
 
 

@@ -16,12 +16,13 @@ from malachi_model.checker.model.malachi.bugs.bugs import FIRST
 from malachi_model.checker.model.malachi.calls.rules import RAFT, with_changes
 from malachi_model.checker.model.malachi.calls.todays_rules import todays_rules_with
 from malachi_model.checker.model.malachi.defects.defects import defect_named
-from malachi_model.checker.model.malachi.machine.model import harm_in
-from malachi_model.checker.model.malachi.machine.variables import touched_by, values_of
+from malachi_model.checker.model.malachi.machine.moves import harm_in
+from malachi_model.checker.model.malachi.machine.variables import values_of
 from malachi_model.checker.model.scopes.machine_scopes import model_of, rules_of
 from malachi_model.checker.model.scopes.scopes import MACHINE_SCOPES, no_such_scope, scope_named
 from malachi_model.checker.report.malachi.bugs.expectations import RecordResult, broken_budgets
-from malachi_model.checker.search.breadth_first import search
+from malachi_model.checker.search.explore import search
+from malachi_model.checker.support.errors import RuleError
 from malachi_model.reference import rolling
 from malachi_model.reference.machine import actions, invariants
 from malachi_model.reference.machine.rules import Rules
@@ -66,12 +67,6 @@ def test_the_search_visits_as_many_states_as_a_plain_walk_over_successors(name):
     assert check(name).states == len(seen)
 
 
-def test_a_function_gets_only_the_variables_that_its_source_mentions():
-    assert touched_by(actions.fence, "f2") == ("control", "live", "disks", "f2 seal")
-    assert touched_by(invariants.offsets_are_unique) == ("acknowledged",)
-    assert touched_by(lambda state: state) == tuple(values_of(initial(RAFT)))
-
-
 @pytest.mark.long_except("today")
 @pytest.mark.slow
 @pytest.mark.parametrize("protocol", ["documented", "today", "repaired"])
@@ -80,10 +75,11 @@ def test_the_default_budgets_of_a_protocol_hold_and_take_every_action(protocol):
     untaken = {action.__name__ for action in actions.ACTIONS}
     for scope in DEFAULT:
         if protocol_of(scope).name == protocol:
-            model = scope.build()
-            report = search(model)
+            report = search(replace(scope.build(), review=None))
             assert report.trace is None
-            untaken -= {step.rule_name for step in model.steps} - {*report.dead_rules}
+            # The goals are to use up each budget, and for each kind of message to arrive.
+            reached = " ".join(goal.name for goal in report.goals if goal.reached)
+            untaken -= {*re.findall(r"(\w+)(?:=\d| that was sent arrives)", reached)}
 
     expected = {
         "documented": {"copy_tail", "fail_over", "fence_next", "seal_highest"},
@@ -146,6 +142,7 @@ def test_no_check_counts_a_broken_budget_among_its_scopes():
         ("D01", "machine-split", "split_succeeds"),
         ("D02", "machine-heal", "acknowledged_is_durable"),
         ("D09", "machine-loss", "produce_succeeds"),
+        ("D120", "machine-unrecovered", "own_writes_are_served"),
         ("D34", "machine-restart", "own_writes_are_served"),
     ],
 )
@@ -154,6 +151,22 @@ def test_a_default_budget_catches_a_mistake_that_the_document_warns_of(defect, n
 
     assert scope_named(name) in DEFAULT
     assert report.trace.law.name == invariant
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "name", ["machine-order", "machine-order:callers=today", "machine-order-repaired:roll=1"]
+)
+def test_a_default_budget_judges_the_order_of_a_key_across_a_split(name):
+    def backwards(front, range_id, cursor, most, read):
+        page = rules_of(scope_named(name).machine).read_consume(front, range_id, cursor, most, read)
+        is_reversed = hasattr(page, "records") and range_id.seq > 0
+        return replace(page, records=page.records[::-1]) if is_reversed else page
+
+    rules = replace(rules_of(scope_named(name).machine), read_consume=backwards)
+
+    assert scope_named(name) in DEFAULT
+    assert searched(name, rules).trace.law.name == "keys_keep_their_order"
 
 
 @pytest.mark.long
@@ -197,7 +210,7 @@ def test_an_invariant_holds_in_a_healthy_cluster_and_fails_in_a_damaged_one(name
 
 
 def test_an_invariant_with_a_result_of_another_type_does_not_pass():
-    with pytest.raises(TypeError, match="not frozenset"):
+    with pytest.raises(RuleError, match="not frozenset"):
         harm_in(initial(RAFT), lambda state: state.acknowledged)
 
 
@@ -225,7 +238,7 @@ def test_the_name_machine_stands_for_its_default_scopes_and_never_for_others():
 
     assert [*scopes] == DEFAULT
     repaired = with_repairs(REPAIRS, scopes, are_named=False)
-    assert [*repaired] == [scope for scope in DEFAULT if scope.name.endswith("-repaired")]
+    assert [*repaired] == [scope for scope in DEFAULT if "-repaired" in scope.name]
     assert with_repairs(["keep-latch"], scopes, are_named=False) == ()
 
 
@@ -244,7 +257,9 @@ def test_a_budget_that_no_run_can_use_up_is_undecided(budget):
     ("name", "hint"),
     [
         ("machine:roll=1", "needs a produce"),
-        ("machine-roll:seal=1", "no budget 'seal'"),
+        ("machine-roll:seal=1", "write roll=1"),
+        ("machine:produce=1,fence=1", "write roll=1"),
+        ("machine:produce=1;roll=1", "by commas"),
         ("machine-roll:failover=1", "did you mean fail_over"),
         ("machine:produce=2,produce=1", "given twice"),
         ("machine-today:produce=1", "callers=today"),

@@ -1,0 +1,97 @@
+"""Tells whether the machine passes messages as the traced search does.
+
+That search runs every action and invariant, but it keeps the network itself. So it stands in for
+the few definitions in `PLUMBING`, and is used only while their code has the hash below. After an
+edit of one, each step gets the whole state, and the plain search runs all of the machine's code.
+"""
+
+import ast
+import inspect
+from collections.abc import Iterator
+from functools import cache
+from hashlib import sha256
+from types import ModuleType
+
+from malachi_model.reference.machine import actions, invariants, state
+
+PLUMBING = {
+    "Step": (state, "2637f6a9"),
+    "State": (state, "78bd39c0"),
+    "lose": (actions, "3ca37fc4"),
+    "ACTIONS": (actions, "2cb623c5"),
+    "successors": (actions, "b95ba8f2"),
+    "outcomes": (actions, "6c7ce3c2"),
+    "take": (actions, "737e6e35"),
+    "is_at_rest": (invariants, "b3d2febf"),
+    "run": (invariants, "5e71ebdc"),
+    "_after_next_message": (invariants, "bc06643d"),
+}
+"""Each definition with its module and hash. Renew a hash only when the search follows the edit."""
+OF_STATE = ("begin", "front", "send", "cancel")
+"""The methods of `State` that count, beside special ones. Its fields and other methods do not."""
+
+
+@cache
+def edited_plumbing() -> tuple[str, ...]:
+    """Return the names of the definitions that differ from those which the traced search knows."""
+    known = hashes()
+    return tuple(name for name, (_, hashed) in PLUMBING.items() if known[name] != hashed)
+
+
+def hashes() -> dict[str, str]:
+    """Return the present hash of each definition. Comments and docstrings do not count."""
+    bodies = {it: _statements_of(it) for it in (state, actions, invariants)}
+    found = {}
+    for name, (module, _) in PLUMBING.items():
+        code = "\n".join(_code_of(it) for it in bodies[module] if name in _names_bound_by(it))
+        found[name] = sha256(code.encode()).hexdigest()[:8]
+    return found
+
+
+def is_replaced() -> bool:
+    """Whether a program has put a function from elsewhere in the place of one of them."""
+    places: list[tuple[ModuleType, object, str]]
+    places = [(module, module, name) for name, (module, _) in PLUMBING.items() if name.islower()]
+    places += [(state, state.State, name) for name in OF_STATE]
+    for module, owner, name in places:
+        found = getattr(owner, name, None)
+        function = found.fget if isinstance(found, property) else found
+        if getattr(function, "__globals__", None) is not vars(module) or function.__name__ != name:  # type: ignore[union-attr] # it has globals
+            return True
+    return {*actions.ACTIONS} != {*actions.SPONTANEOUS, *actions.MESSAGES, actions.lose}
+
+
+def _statements_of(module: ModuleType) -> list[ast.stmt]:
+    try:
+        return ast.parse(inspect.getsource(module)).body
+    except OSError:  # without its source, all of it counts as edited
+        return []
+
+
+def _names_bound_by(statement: ast.stmt) -> Iterator[str]:
+    if isinstance(statement, ast.FunctionDef | ast.ClassDef):
+        yield statement.name
+        return
+    for node in ast.walk(statement):
+        match node:
+            case ast.Name(name, ast.Store()) | ast.FunctionDef(name) | ast.alias(name):
+                yield name
+            case _:
+                pass
+
+
+def _code_of(statement: ast.stmt) -> str:
+    if isinstance(statement, ast.ClassDef) and statement.name == "State":
+        statement.body = [it for it in statement.body if any(map(_counts, _names_bound_by(it)))]
+    for node in ast.walk(statement):
+        if isinstance(node, ast.FunctionDef | ast.ClassDef):
+            node.body = [it for it in node.body if not _is_docstring(it)]
+    return ast.unparse(statement)
+
+
+def _counts(member: str) -> bool:
+    return member in OF_STATE or member.startswith("__")
+
+
+def _is_docstring(statement: ast.stmt) -> bool:
+    return isinstance(statement, ast.Expr) and isinstance(statement.value, ast.Constant)

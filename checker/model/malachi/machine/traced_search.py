@@ -1,0 +1,156 @@
+"""The search of the machine, which calls each action once for each sequence of values it reads.
+
+It finds what a plain search of the model's steps finds. `tracer` runs the machine's code, and
+`passes` searches breadth first with the results. The plain machine replays each counterexample.
+If it does not agree, or some code cannot be traced, the model's own steps are searched instead.
+"""
+
+import random
+import threading
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from itertools import pairwise
+from operator import not_
+
+from malachi_model.checker.model.malachi.machine import plumbing
+from malachi_model.checker.model.malachi.machine.confirming import confirmed_trace, raise_slip_after
+from malachi_model.checker.model.malachi.machine.moves import Arriving, Holding
+from malachi_model.checker.model.malachi.machine.numbering import Numbering
+from malachi_model.checker.model.malachi.machine.passes import REDUCTIONS, Passes
+from malachi_model.checker.model.malachi.machine.traced_state import UnfollowedError
+from malachi_model.checker.model.malachi.machine.variables import VARIABLES
+from malachi_model.checker.search.compiled import tree_kernels as k
+from malachi_model.checker.search.evaluation import with_verdict
+from malachi_model.checker.search.explore.options import Options
+from malachi_model.checker.search.model import Goal, Model, Step
+from malachi_model.checker.search.report import (
+    BoundReport,
+    GoalReport,
+    InvariantReport,
+    Limits,
+    Report,
+    Trace,
+    Verdict,
+)
+from malachi_model.reference.machine import actions
+from malachi_model.reference.machine.state import FRONTENDS, State
+
+_ONE_AT_A_TIME = threading.RLock()
+"""`calling_trees` changes the machine's modules for all threads."""
+
+
+@dataclass(frozen=True, slots=True)
+class TracedSearch:
+    """Searches the model of the machine that has these steps."""
+
+    start: State
+    steps: tuple[Step, ...]
+
+    def __call__(self, model: Model, limits: Limits, options: Options) -> Report | None:
+        """Return the report; None if the model's own steps have to be searched."""
+        if model.steps is not self.steps or not _has_only_known_checks(model):
+            return None
+        try:
+            with _ONE_AT_A_TIME:
+                _require_known_plumbing()
+                return self._search(model, limits, options)
+        except UnfollowedError as error:
+            if options.warn is not None:
+                options.warn(f"{error}, so each step gets the whole state, which is much slower")
+            return None
+
+    def _search(self, model: Model, limits: Limits, options: Options) -> Report:
+        seed = random.getstate()
+        passes = Passes(model, self.start, limits, options, watches_random=False)
+        status = passes.search()
+        if random.getstate() != seed:
+            options = replace(options, checkpoint=None)
+            passes = Passes(model, self.start, limits, options, watches_random=True)
+            status = passes.search()
+        fields = passes.fields
+        if status == k.RAISED:
+            raise_slip_after(model, passes.path_to(fields[k.NEXT]))
+            raise UnfollowedError("the search cannot follow some code of the machine")
+        if not fields[k.CULPRIT] or passes.reductions:
+            return _report(passes, None)
+        path = passes.path_to(fields[k.CULPRIT])
+        trace = confirmed_trace(model, path, is_settled=bool(fields[k.FAILS_AT_REST]))
+        if trace is None:
+            raise UnfollowedError("the plain machine does not confirm a counterexample")
+        return _report(passes, trace)
+
+
+def _has_only_known_checks(model: Model) -> bool:
+    """Whether a program has added nothing to the model but invariants of states."""
+    added = [law for law in model.laws if not isinstance(law.holds, Holding)]
+    return (
+        not (model.step_laws or model.progress or model.limits or model.accepting)
+        and all(isinstance(it.reached, Arriving) or it.reached is not_ for it in model.goals)
+        and all({*law.reads} <= {*VARIABLES} and not (law.speaks or law.but_for) for law in added)
+    )
+
+
+def _require_known_plumbing() -> None:
+    if edited := plumbing.edited_plumbing():
+        raise UnfollowedError(f"the machine's `{edited[0]}` was edited")
+    if plumbing.is_replaced():
+        raise UnfollowedError("a part of the machine was replaced")
+    if len(FRONTENDS) > k.WHO_MASK + 1 or len(actions.MESSAGES) > k.MOST_KINDS:
+        raise UnfollowedError("the machine has too many frontends or kinds of message")
+
+
+def _report(passes: Passes, trace: Trace | None) -> Report:
+    model, fields = passes.model, passes.fields
+    is_whole = trace is None and passes.stopped_by is None
+    is_exact = passes.reductions <= {k.SYMMETRY}
+    spans = pairwise([*passes.starts, fields[k.STATES]])
+    layers = tuple(end - start for start, end in spans if end > start)
+    marks = passes.trees.words_at(k.BROKEN, fields[k.INVARIANTS_END])
+    broken = {law.name for step, law in passes.tracer.laws.items() if trace and marks[step]}
+    otherwise: Verdict = "holds" if is_whole else "unfinished"
+    laws = (
+        InvariantReport(
+            it.name, it.clause, it.sentence, "broken" if it.name in broken else otherwise
+        )
+        for it in model.laws
+    )
+    report = Report(
+        model=model.name,
+        verdict="holds" if passes.stopped_by is None else "unfinished",
+        states=fields[k.STATES],
+        transitions=fields[k.TRANSITIONS],
+        depth=max(len(layers) - 1, 0),
+        seconds=passes.limits.seconds(),
+        laws=tuple(laws),
+        goals=tuple(_goal_report(passes, goal, is_exact=is_exact) for goal in model.goals),
+        dead_rules=(),
+        woken_rules=(),
+        bounds=tuple(BoundReport(name, text, "always") for name, text in model.bounds.items()),
+        rule_calls=passes.tracer.calls,
+        engine="compiled" if passes.trees.is_compiled else "plain",
+        stopped_by=passes.stopped_by,
+        trace=trace,
+        is_reduced=not is_exact,
+        layers=layers if is_whole and is_exact else (),
+        notes=() if trace else tuple(_notes(passes)),
+    )
+    return with_verdict(report)
+
+
+def _goal_report(passes: Passes, goal: Goal, *, is_exact: bool) -> GoalReport:
+    if isinstance(goal.reached, Arriving):
+        kinds = passes.fields[k.BLOCKED if goal.reached.is_blocked else k.ARRIVED]
+        kind = Numbering.kind_of(goal.reached.action) >> k.KIND_SHIFT
+        return GoalReport(goal.name, bool(kinds >> kind & 1))
+    states = passes.budget.states_reaching(goal)
+    # Dominance is used only after a pass that has reached every goal.
+    return GoalReport(goal.name, states > 0 or k.DOMINANCE in passes.reductions, states, is_exact)
+
+
+def _notes(passes: Passes) -> Iterator[str]:
+    if used := [name for it, name in REDUCTIONS.items() if it in passes.reductions]:
+        yield f"with {', '.join(used)}: {passes.stored:,} stored states stand for all"
+    if k.SYMMETRY not in passes.reductions:
+        yield "without symmetry, since the frontends are not alike"
+    if k.ABSORPTION in passes.refuted:
+        yield "without absorption, since some code looks at the network or blocks a message"

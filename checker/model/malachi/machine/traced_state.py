@@ -1,0 +1,350 @@
+"""A state of the machine that writes down what some code reads from it, and does to it.
+
+`TracedState` has the methods of `State`, but each variable is a property. So a read is seen however
+it is written: in a helper, by `getattr`, `match` or `repr`. The values are in a register of
+`tree_kernels`, and the trace consists of that module's instructions.
+
+Code that uses only `front`, `send` and `cancel` never learns its frontend's name, so one trace
+serves every frontend. What cannot be followed raises `UnfollowedError`.
+"""
+
+from collections.abc import Callable, Hashable, Iterator
+from contextlib import contextmanager
+from functools import wraps
+from typing import Any, NoReturn, Self, SupportsIndex
+
+from malachi_model.checker.model.malachi.machine.numbering import PLACES, Numbering, frozen, thawed
+from malachi_model.checker.search.compiled import tree_kernels as k
+from malachi_model.checker.search.compiled.tree_tables import STEP_REGISTERS, Trees, instruction
+from malachi_model.checker.versions.patching import Patch, replaced
+from malachi_model.reference.machine import actions, invariants, variants
+from malachi_model.reference.machine.state import FRONTENDS, Action, State, Step
+from malachi_model.spec.maps import Map
+
+HELPERS = {actions: ("_catch_up", "_recover"), variants: ("replica_ends", "confirm_end")}
+"""Functions of a state that get trees of their own. Their callers then branch on their results, and
+not on all that they read. This choice affects only the speed."""
+
+
+class UnfollowedError(Exception):
+    """The traced code does something that a trace cannot express."""
+
+
+class Recording:
+    """The trace of one run of some code, and the registers of the states that it has."""
+
+    def __init__(self, trees: Trees, numbering: Numbering, frame: int) -> None:
+        self.trees, self.numbering, self.frame = trees, numbering, frame
+        self.trace: list[int] = []
+        self.touched = 0
+        self.registers = 1
+        self.who = trees.halves[frame + k.WHO]
+        self.is_lost = False
+        """Whether the trace has a gap. The traced code may have caught the error that said so."""
+
+    def give_up(self) -> NoReturn:
+        """End the run, since its trace would be wrong."""
+        self.is_lost = True
+        raise UnfollowedError
+
+    def _index(self, register: int, place: int) -> int:
+        place = k.FIRST_VARIABLE + self.who if place == k.OWN else place
+        return self.frame + register * self.trees.register_halves + place
+
+    def read(self, register: int, place: int) -> int:
+        """Return the id at a place of a register, on which the trace then depends."""
+        found = self.trees.halves[self._index(register, place)]
+        self.trace += instruction(k.READ, register, place), found
+        return found
+
+    def write(self, register: int, place: int, number: int) -> None:
+        """Put an id at a place of a register."""
+        self.trees.halves[self._index(register, place)] = number
+        self.trace.append(instruction(k.WRITE, register, place, number))
+
+    def execute(self, operation: int, register: int, who: int = k.OWN, number: int = 0) -> int:
+        """Execute any other instruction, and return its result."""
+        if operation in {k.SEND, k.CANCEL}:
+            self.touched |= k.MAILED
+        if who != k.OWN:
+            self.touched |= k.NAMED
+        word = instruction(operation, register, who, number)
+        top = self.frame + self.registers * self.trees.register_halves
+        result = self.trees.execute(word, self.frame, top)
+        self.trace += (word, result) if operation >= k.READ else (word,)
+        return result
+
+    def copy_of(self, register: int) -> int:
+        """Return a new register with the same state."""
+        if self.registers == STEP_REGISTERS:
+            self.give_up()
+        self.execute(k.COPY, register)
+        self.registers += 1
+        return self.registers - 1
+
+
+def _guarded(method: Callable[..., Any]) -> Callable[..., Any]:
+    """Let an error in a method spoil the trace, since the plain machine would not raise it."""
+
+    def guarded(state: "TracedState", *arguments: object) -> object:
+        try:
+            return method(state, *arguments)
+        except Exception:
+            state.recording.is_lost = True
+            raise
+
+    return guarded
+
+
+class TracedState(State):
+    """A state whose variables are in a register. Its writes wait until something needs them."""
+
+    __slots__ = ("_known", "_register", "_restarts", "_step", "_who", "_written", "recording")
+
+    def __init__(self, recording: Recording, register: int = 0) -> None:
+        self.recording, self._register = recording, register
+        self.rules = recording.numbering.start.rules
+        self.is_today = recording.numbering.start.is_today
+        self._known: dict[int, Any] = {}
+        """The values that were read or written, by their places."""
+        self._written: dict[int, Any] = {}
+        self._step: Step | None = None
+        self._who = k.OWN
+        self._restarts: int | None = None
+
+    def enter(self, restarts: int | None, step: Step | None = None) -> Self:
+        """Act for the frontend that takes the traced step. A helper gets no `step`."""
+        self._restarts, self._step = restarts, step
+        return self
+
+    # Variables
+
+    def read(self, place: int) -> Any:  # noqa: ANN401 - a variable of any type
+        """Return the value at a place."""
+        if place not in self._known:
+            recording = self.recording
+            number = recording.read(self._register, place)
+            if recording.numbering.twins[number] != number:
+                recording.touched |= k.NAMED
+            self._known[place] = recording.numbering.values[number]
+        return self._known[place]
+
+    def write(self, place: int, value: object) -> None:
+        """Assign to the variable at a place."""
+        if place not in self._known or self._known[place] is not value:
+            self._known[place] = self._written[place] = value
+
+    @_guarded
+    def flush(self) -> int:
+        """Put the writes that wait into the trace, and return the register."""
+        recording, numbering = self.recording, self.recording.numbering
+        if self.rules is not numbering.start.rules or self.is_today != numbering.start.is_today:
+            recording.give_up()
+        for place, value in self._written.items():
+            number = numbering.value_id(place, value)
+            if numbering.twins[number] != number:
+                recording.touched |= k.NAMED
+            recording.write(self._register, place, number)
+        self._written.clear()
+        return self._register
+
+    def _forget(self) -> None:
+        self.flush()
+        self._known.clear()
+
+    # The frontends
+
+    def _own(self) -> int:
+        """Return the current frontend as an operand."""
+        if self._restarts is None:
+            self.recording.give_up()
+        return self._who
+
+    def _own_place(self) -> int:
+        return k.OWN if self._own() == k.OWN else k.FIRST_VARIABLE + self._who
+
+    @property
+    def front(self) -> Any:  # noqa: ANN401 - as in `State`
+        """The frontend for which the current step runs."""
+        return self.read(self._own_place())
+
+    @front.setter
+    def front(self, front: object) -> None:
+        self.write(self._own_place(), front)
+
+    @property
+    def frontends(self) -> Any:  # noqa: ANN401 - as in `State`
+        """All frontends, by their names."""
+        self._forget()  # `front` is one of them under another place
+        self.recording.touched |= k.NAMED
+        found = Map({name: self.read(PLACES[name]) for name in FRONTENDS})
+        self._forget()
+        return found
+
+    @frontends.setter
+    @_guarded
+    def frontends(self, frontends: Any) -> None:  # noqa: ANN401 - as in `State`
+        if type(frontends) is not Map or len(frontends) != len(FRONTENDS):
+            self.recording.give_up()
+        self._forget()
+        self.recording.touched |= k.NAMED
+        for name in FRONTENDS:
+            self.write(PLACES[name], frontends[name])
+        self._forget()
+
+    @property
+    def step(self) -> Step:
+        """The step that is being taken, which has the name of its frontend."""
+        if self._step is None:
+            self.recording.give_up()
+        if self._who == k.OWN:
+            self.read_who()
+        return self._step
+
+    @step.setter
+    @_guarded
+    def step(self, step: Step) -> None:
+        self._forget()
+        self.recording.touched |= k.NAMED
+        self._step, self._who, self._restarts = step, FRONTENDS.index(step.frontend), step.restarts
+
+    @property
+    def has_own_step(self) -> bool:
+        """Whether the code has assigned to `step`."""
+        return self._who != k.OWN
+
+    def read_who(self) -> None:
+        """Let the trace depend on which frontend takes the step."""
+        self.recording.read(0, k.WHO)
+        self.recording.touched |= k.NAMED
+
+    # The network
+
+    @property
+    def network(self) -> frozenset[Step]:
+        """The messages under way."""
+        self.recording.touched |= k.NAMED | k.NETWORK
+        mail = self.recording.read(self._register, k.MAIL)
+        return self.recording.numbering.network(mail)
+
+    @network.setter
+    @_guarded
+    def network(self, network: frozenset[Step]) -> None:
+        if type(network) is not frozenset:
+            self.recording.give_up()
+        self.recording.touched |= k.NAMED | k.NETWORK | k.MAILED
+        self.recording.write(self._register, k.MAIL, 0)
+        numbering = self.recording.numbering
+        messages = [
+            (
+                numbering.message_id(it.action, it.arguments, it.restarts),
+                FRONTENDS.index(it.frontend),
+            )
+            for it in network
+        ]
+        for message, who in sorted(messages):
+            self.recording.execute(k.SEND, self._register, who, message)
+
+    def send(self, action: Action, *arguments: object, **_: object) -> None:
+        """Put a message into the network."""
+        self._send(action, arguments)
+
+    @_guarded
+    def _send(self, action: Action, arguments: tuple[object, ...]) -> None:
+        message = self.recording.numbering.message_id(action, arguments, self._restarts)
+        self.recording.execute(k.SEND, self._register, self._own(), message)
+
+    def cancel(self, action: Action) -> None:
+        """Take the current frontend's messages of one kind out of the network."""
+        if action in actions.MESSAGES:
+            kind = self.recording.numbering.kind_of(action)
+            self.recording.execute(k.CANCEL, self._register, self._own(), kind)
+
+    # Copies. To all other code, this is a `State`.
+
+    @property  # type: ignore[misc] # nothing assigns to it
+    def __class__(self) -> type:
+        return State
+
+    def __copy__(self) -> "TracedState":
+        other = TracedState(self.recording, self.recording.copy_of(self.flush()))
+        other._known.update(self._known)
+        other._step, other._who, other._restarts = self._step, self._who, self._restarts
+        return other
+
+    def __reduce_ex__(self, _protocol: SupportsIndex) -> NoReturn:
+        self.recording.give_up()
+
+    def __delattr__(self, _name: str) -> NoReturn:
+        self.recording.give_up()
+
+    # Functions with trees of their own
+
+    def call(self, helper: Callable[..., object], arguments: tuple[object, ...]) -> object:
+        """Call a helper by its tree. If that cannot stand for it, trace the helper here."""
+        numbering = self.recording.numbering
+        step = numbering.helper_id(helper, tuple(map(frozen, arguments)), self._restarts)
+        if step is not None:
+            self._forget()
+            result = self.recording.execute(k.CALL, self._register, self._who, step)
+            if result != k.ERROR:
+                return thawed(numbering.values[result])
+        return helper(self, *arguments)
+
+    @_guarded
+    def after_run(
+        self, frontends: tuple[str, ...], action: Action, arguments: tuple[Hashable, ...]
+    ) -> "TracedState":
+        """Return what `invariants.run` does, for an action that is no message."""
+        recording = self.recording
+        after = TracedState(recording, recording.copy_of(self.flush()))
+        step = recording.numbering.action_id(action, arguments)
+        recording.touched |= k.NETWORK | k.MAILED
+        for frontend in frontends:
+            if recording.execute(k.RUN, after._register, FRONTENDS.index(frontend), step) != k.DONE:
+                recording.give_up()
+        return after
+
+
+def _variable(place: int) -> property:
+    return property(lambda state: state.read(place), lambda state, new: state.write(place, new))
+
+
+for _name, _place in PLACES.items():
+    if _name not in FRONTENDS:
+        setattr(TracedState, _name, _variable(_place))
+
+
+@contextmanager
+def calling_trees() -> Iterator[None]:
+    """Within the block, `HELPERS` and `invariants.run` use trees if they get a traced state."""
+    listed = {*actions.ACTIONS, *invariants.ALWAYS, *invariants.AT_REST}
+    patches = [Patch(invariants, "run", _by_runs(invariants.run))]
+    for module, names in HELPERS.items():
+        for name in names:
+            helper = getattr(module, name, None)
+            if callable(helper) and helper not in listed:
+                patches.append(Patch(module, name, _by_tree(helper)))
+    with replaced(patches):
+        yield
+
+
+def _by_tree(helper: Callable[..., object]) -> Callable[..., object]:
+    @wraps(helper)
+    def call(*arguments: Any, **named: object) -> object:  # noqa: ANN401 - those of the helper
+        if arguments and type(arguments[0]) is TracedState and not named:
+            return arguments[0].call(helper, arguments[1:])
+        return helper(*arguments, **named)
+
+    return call
+
+
+def _by_runs(plain: Callable[..., State]) -> Callable[..., State]:
+    @wraps(plain)
+    def run(state: State, frontends: tuple[str, ...], action: Action, *arguments: Any) -> State:  # noqa: ANN401 - those of the action
+        if type(state) is TracedState and action not in actions.MESSAGES:
+            after: State = state.after_run(frontends, action, arguments)
+            return after
+        return plain(state, frontends, action, *arguments)
+
+    return run

@@ -1,0 +1,191 @@
+"""Runs the machine's code on a traced state, whenever a tree of the search lacks a branch.
+
+A run that raises, or that cannot be followed, becomes a branch with the result `ERROR`. If the
+search gets there, the plain machine has to say what is wrong.
+
+The trees are tested as they grow. A trace must agree with the earlier ones of its step, and a
+sample of the runs is repeated on a plain state. With `watches_random`, which is slow, a run that
+draws a random number is an error too.
+"""
+
+import random
+from collections import Counter
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+from malachi_model.checker.model.malachi.machine.moves import Holding, harm_in
+from malachi_model.checker.model.malachi.machine.numbering import (
+    PLACES,
+    Numbering,
+    Task,
+    frozen,
+    thawed,
+)
+from malachi_model.checker.model.malachi.machine.traced_state import Recording, TracedState
+from malachi_model.checker.model.malachi.machine.variables import FIELDS, INBOXES, values_of
+from malachi_model.checker.search.compiled import tree_kernels as k
+from malachi_model.checker.search.compiled.tree_tables import Trees, instruction
+from malachi_model.checker.search.model import Law
+from malachi_model.checker.search.tables import require_bool
+from malachi_model.reference.machine import actions, invariants
+from malachi_model.reference.machine.state import FRONTENDS, State, Step
+from malachi_model.spec.maps import Map
+
+SAMPLED = frozenset(4**power for power in range(16))
+"""These runs of each function are repeated on a plain state."""
+
+
+@dataclass(frozen=True, slots=True)
+class Before:
+    """Stands for the state before a step, of which `actions.take` needs only this."""
+
+    restarts: Map[str, int]
+    begin: Callable[[Step], State]
+
+
+class Tracer:
+    """The trees of the machine's steps, and of some invariants."""
+
+    def __init__(
+        self, start: State, laws: Sequence[Law], folder: Path | None, *, watches_random: bool
+    ) -> None:
+        self.trees = Trees(len(PLACES), self._learn, folder)
+        self.numbering = numbering = Numbering(start, self.trees)
+        self.calls = 0
+        self._runs = Counter[object]()
+        self._seed = random.getstate() if watches_random else None
+        numbering.add_task(Task("question", self._first_message))
+        numbering.add_task(Task("change", invariants.settled))
+        numbering.add_task(Task("change", self._revived))
+        self.laws: dict[int, Law] = {}
+        """The invariant behind each step that is one. Those of `ALWAYS` have two steps."""
+        own = [law for law in laws if isinstance(law.holds, Holding)]
+        self._add_laws([it for it in laws if it not in own or _is_always(it)], k.REST_INVARIANTS)
+        self._add_laws(own, k.INVARIANTS_END)
+
+    def _add_laws(self, laws: Sequence[Law], end: int) -> None:
+        for law in laws:
+            self.laws[self.numbering.add_task(Task("question", partial(_verdict, law)))] = law
+        self.trees.fields[end] = len(self.numbering.tasks)
+
+    def put_start(self) -> None:
+        """Put the initial state into the search's first register."""
+        frame = self.trees.register_halves
+        values = values_of(self.numbering.start)
+        self.trees.halves[frame + k.MAIL] = self.trees.halves[frame + k.IDLE] = 0
+        for name, place in PLACES.items():
+            self.trees.halves[frame + place] = self.numbering.value_id(place, values[name])
+        state = TracedState(Recording(self.trees, self.numbering, frame))
+        state.network = self.numbering.start.network
+
+    def _first_message(self, state: TracedState) -> int:
+        """Return which message `invariants.run` tries first, by its place in the mail."""
+        mail = state.recording.read(0, k.MAIL)
+        texts = [str(self.numbering.message(it)) for it in self.trees.messages_in(mail)]
+        return k.DONE + texts.index(min(texts))
+
+    def _revived(self, state: State) -> State:
+        state.live = self.numbering.start.live
+        return state
+
+    def _learn(self, step: int, before: list[int], frame: int) -> None:
+        """Run a step on the state in a register, and add the trace to its tree."""
+        self.calls += 1
+        trees, task = self.trees, self.numbering.tasks[step]
+        for at, number in enumerate(before, frame):
+            trees.halves[at] = number
+        recording = Recording(trees, self.numbering, frame)
+        try:
+            result, register = self._run(task, TracedState(recording))
+            self._runs[task.function] += 1
+            if self._runs[task.function] in SAMPLED and step >= k.SETTLE and task.kind != "helper":
+                after = trees.register(frame + register * trees.register_halves)
+                recording.is_lost |= not self._is_confirmed(task, before, result, after)
+        except (KeyboardInterrupt, MemoryError):
+            raise
+        except BaseException:  # noqa: BLE001 - the plain machine will raise it again
+            recording.is_lost = True
+        if self._seed and random.getstate() != self._seed:
+            self._seed, recording.is_lost = random.getstate(), True
+        if recording.is_lost:
+            result, register = k.ERROR, 0
+        recording.trace.append(instruction(k.RETURN, register, recording.touched, result))
+        trees.add_trace(step, recording.trace)
+
+    def _run(self, task: Task, state: TracedState) -> tuple[int, int]:
+        """Return a task's result, and the register with the state after it."""
+        match task.kind:
+            case "action":
+                is_enabled = self._act(task, state)
+                return (k.DONE, state.flush()) if is_enabled else (k.DISABLED, 0)
+            case "helper":
+                return self._help(task, state), state.flush()
+            case "question":
+                return task.function(state), 0
+            case "change":
+                after = task.function(state)
+                if type(after) is TracedState:
+                    return k.DONE, after.flush()
+                for name in ("rules", "is_today", "frontends", "network", *FIELDS):
+                    setattr(state, name, getattr(after, name))
+                return k.DONE, state.flush()
+
+    @staticmethod
+    def _act(task: Task, state: TracedState) -> bool:
+        """Take an action by the machine's own `take`, and return whether it is enabled."""
+        restarts = state.restarts
+        if len(set(restarts.values())) > 1:
+            state.read_who()
+        step = _step_of(task, restarts, state.recording.who)
+        if step.restarts == restarts[step.frontend]:
+            state.recording.touched |= k.CURRENT
+        before = Before(restarts, partial(state.enter, step.restarts))
+        return actions.take(before, step) is not None  # type: ignore[arg-type] # see `Before`
+
+    def _help(self, task: Task, state: TracedState) -> int:
+        """Call a helper, and return the id of its result."""
+        arguments = tuple(map(thawed, task.arguments))
+        result = task.function(state.enter(task.restarts), *arguments)
+        if tuple(map(frozen, arguments)) != task.arguments or state.has_own_step:
+            state.recording.give_up()  # its caller would see that change
+        return self.numbering.value_id(task.function, frozen(result))
+
+    def _is_confirmed(self, task: Task, before: list[int], result: int, after: list[int]) -> bool:
+        """Return whether a task does on a plain state what it has done on a traced one."""
+        state = self.numbering.state_in(before)
+        if task.kind == "question":
+            return bool(task.function(state) == result)
+        if task.kind == "change":
+            found = task.function(state)
+        else:
+            found = actions.take(state, _step_of(task, state.restarts, before[k.WHO]))
+        if found is None or result == k.DISABLED:
+            return found is None and result == k.DISABLED
+        return values_of(found) == values_of(self.numbering.state_in(after))
+
+
+def _step_of(task: Task, restarts: Map[str, int], who: int) -> Step:
+    frontend = FRONTENDS[who]
+    began = restarts[frontend] if task.restarts is None else task.restarts
+    return Step(task.function, task.arguments, frontend, began)
+
+
+def _is_always(law: Law) -> bool:
+    return isinstance(law.holds, Holding) and law.holds.invariant in invariants.ALWAYS
+
+
+def _verdict(law: Law, state: State) -> int:
+    """Evaluate an invariant of the machine, or one that a user has added to the model."""
+    if isinstance(law.holds, Holding):
+        holds = harm_in(state, law.holds.invariant) is None
+    else:
+        holds = require_bool(law.name, law.holds(*(_variable(state, it) for it in law.reads)))
+    return k.DONE if holds else k.DISABLED
+
+
+def _variable(state: State, name: str) -> object:
+    if name in INBOXES:
+        return values_of(state)[name]
+    return state.frontends[name] if name in FRONTENDS else getattr(state, name)

@@ -1,0 +1,743 @@
+"""The inner loops for a model of nodes and messages, whose steps are cached as decision trees.
+
+Python runs a step once, and writes down its *trace*: what it read, what it got, and what it wrote.
+All traces of one step form a tree, which branches on the values read. For example, a step that
+reads `live`, and reads `disks` only if its broker is up, has this tree:
+
+    READ live ── 7 ── RETURN
+              └─ 8 ── READ disks ── 3 ── WRITE disks 4, SEND 12, RETURN
+
+The numbers are the ids of values and messages. Where a tree lacks a branch, the loop ends with the
+status `MISSED`. Python then adds that trace, and the loop repeats its work on the current state.
+
+A *world* is the id of the values of all variables. A *mail* is the id of a sorted list of messages,
+and 0 is the empty one. A *register* holds one state while a step works on it. A *move* is a step
+with the node that takes it, and a message is a move that waits. `compiling` says which part of
+Python these functions may use.
+
+There are three reductions. The loop ends with a status as soon as one of them does not apply.
+
+- *Symmetry* stores one of two states that differ in the names of the first two nodes. A step that
+  has touched a name is also taken in the mirror image, and has to give the mirrored result.
+- *Absorption* calls a message *idle* once it could arrive without any effect. An idle message may
+  or may not be under way. That is exact while no step looks at the network or blocks a message.
+- *Dominance* drops a state that was seen before with at least its budget. No step can see that.
+"""
+
+from malachi_model.checker.search.compiled.memory import (
+    load,
+    load_half,
+    product,
+    shifted,
+    store,
+    store_half,
+)
+
+# The words of a hash table. Its rows are numbered from 1, and each begins with its key.
+ROWS, ROW_BYTES, COUNT, ROOM, SLOTS, MASK, KEY_WORDS, KEY = range(8)
+TABLE_WORDS = 8
+
+# The words of the context. The first four are the addresses of the tables.
+WORLDS, CELLS, EDGES, VISITS = range(4)
+STATUS, RESULT, TOUCHED, INSTRUCTION, FRAME, TOP, STEP, MISSED_STEP, MISSED_STATE = range(4, 13)
+STACK, STACK_END, REGISTER_BYTES, WORLD_WORDS, VARIABLES, TWINS, ROOTS, CODE = range(13, 21)
+CODE_END, TRACE, CHOICES, CHOICE_COUNT, LOSS_PRICE, GUARDS, GOALS, GOAL_COUNT = range(21, 29)
+REST_INVARIANTS, INVARIANTS_END, BROKEN, SYMMETRY, ABSORPTION, DOMINANCE = range(29, 35)
+NEXT, END, STATES, TRANSITIONS, MOVES, CULPRIT, FAILS_AT_REST, ARRIVED, BLOCKED = range(35, 44)
+CONTEXT_WORDS = 44
+
+# The status with which a loop ends early.
+FULL, MISSED, RAISED, NOT_SYMMETRIC, NOT_ABSORBING = range(1, 6)
+
+# The halves of a register. The variables begin with one for each node.
+WHO, MAIL, IDLE, FIRST_VARIABLE = 0, 2, 3, 4
+WORLD_START = 4 * FIRST_VARIABLE
+"""Where the variables begin in a register, in bytes."""
+OWN = 0xFFFF
+"""In an instruction, stands for the node that takes the step, or for its variable."""
+
+# An instruction has an operation, a register, a place or node, and an id: 8, 8, 16 and 31 bits.
+# A trace branches on the results of `READ`, `CALL` and `RUN`.
+WRITE, SEND, CANCEL, COPY, READ, CALL, RUN, RETURN = range(8)
+
+# The results of a step. An invariant that is violated is `DISABLED`. Higher ids are values.
+DISABLED, ERROR, DONE = range(3)
+
+# What a trace has touched. `RETURN` has these bits in place of a node.
+NAMED, NETWORK, MAILED, CURRENT = 1, 2, 4, 8
+
+# The steps that every model has. Its invariants follow them.
+FIRST_MESSAGE, SETTLE, REVIVE, FIRST_INVARIANT = range(4)
+
+# A move has the kind of its message or else 0, its node, and its step: 5, 3 and 23 bits.
+WHO_SHIFT, KIND_SHIFT = 23, 26
+STEP_MASK, WHO_MASK = (1 << WHO_SHIFT) - 1, 7
+MOST_KINDS = 31
+
+# What is known of a world.
+IS_SAFE, RECOVERS, IS_RECOVERED = 1, 2, 4
+
+# The halves of a stored state. Its budget is the third word.
+AT_WORLD, AT_MAIL, AT_IDLE, AT_PARENT, BUDGET = 0, 1, 2, 3, 2
+
+LOW = 0xFFFF_FFFF
+GOLDEN = 0x1E37_79B9_7F4A_7C15
+MOST_ARRIVALS = 10_000
+"""After so many messages in a row, Python has to find out whether they ever end."""
+
+
+# Tables
+
+
+def stop(context: int, status: int) -> int:
+    """End the loop for this reason, unless there is an earlier one."""
+    if load(context, STATUS) == 0:
+        store(context, STATUS, status)
+    return ERROR
+
+
+def copy_words(target: int, source: int, words: int) -> None:
+    """Copy words from one address to another."""
+    for at in range(words):
+        store(target, at, load(source, at))
+
+
+def is_same(left: int, right: int, words: int) -> int:
+    """Return whether two addresses have the same words."""
+    difference = 0
+    for at in range(words):
+        difference |= load(left, at) ^ load(right, at)
+    return difference == 0
+
+
+def row_of(table: int, number: int) -> int:
+    """Return the address of a row."""
+    return load(table, ROWS) + number * load(table, ROW_BYTES)
+
+
+def hash_of(key: int, words: int) -> int:
+    """Return a hash of 32 bits."""
+    hashed = 0
+    for at in range(words):
+        hashed = product(hashed ^ load(key, at), GOLDEN)
+        hashed ^= shifted(hashed, 32)
+    return shifted(product(hashed, GOLDEN), 32)
+
+
+def add_row(context: int, table: int, slot: int, hashed: int) -> int:
+    """Put a new row into an empty slot, and return its number; 0 if the table is full."""
+    number = load(table, COUNT) + 1
+    if number >= load(table, ROOM):
+        stop(context, FULL)
+    # After a stop, the key may consist of ids that do not exist.
+    if load(context, STATUS):
+        return 0
+    store(table, COUNT, number)
+    store_half(load(table, SLOTS), 2 * slot, number)
+    store_half(load(table, SLOTS), 2 * slot + 1, hashed)
+    return number
+
+
+def intern(context: int, table: int, key: int, words: int) -> int:
+    """Return the number of the row with the key at this address, which is added if it is new."""
+    slots, mask, hashed = load(table, SLOTS), load(table, MASK), hash_of(key, words)
+    slot = hashed & mask
+    while load_half(slots, 2 * slot):
+        number = load_half(slots, 2 * slot)
+        if load_half(slots, 2 * slot + 1) == hashed and is_same(row_of(table, number), key, words):
+            return number
+        slot = (slot + 1) & mask
+    number = add_row(context, table, slot, hashed)
+    if number:
+        copy_words(row_of(table, number), key, words)
+    return number
+
+
+def intern_pair(context: int, table: int, first: int, second: int) -> int:
+    """Return the number of the row whose key is two ids."""
+    store(table, KEY, second << 32 | first)
+    return intern(context, table, table + 8 * KEY, 1)
+
+
+def reindex(table: int) -> None:
+    """Fill a table's empty slots from its rows."""
+    slots, mask = load(table, SLOTS), load(table, MASK)
+    for number in range(1, load(table, COUNT) + 1):
+        hashed = hash_of(row_of(table, number), load(table, KEY_WORDS))
+        slot = hashed & mask
+        while load(slots, slot):
+            slot = (slot + 1) & mask
+        store_half(slots, 2 * slot, number)
+        store_half(slots, 2 * slot + 1, hashed)
+
+
+# Mail. A cell has a message, the rest of the list, and its mirror image if that is known.
+
+
+def head_of(context: int, mail: int) -> int:
+    """Return the first message of a mail."""
+    return load_half(row_of(load(context, CELLS), mail), 0)
+
+
+def tail_of(context: int, mail: int) -> int:
+    """Return a mail without its first message."""
+    return load_half(row_of(load(context, CELLS), mail), 1)
+
+
+def with_message(context: int, mail: int, message: int) -> int:
+    """Return a mail with one more message."""
+    if mail == 0 or message < head_of(context, mail):
+        return intern_pair(context, load(context, CELLS), message, mail)
+    if message == head_of(context, mail):
+        return mail
+    rest = with_message(context, tail_of(context, mail), message)
+    return intern_pair(context, load(context, CELLS), head_of(context, mail), rest)
+
+
+def without_messages(context: int, mail: int, first: int, last: int) -> int:
+    """Return a mail without the messages from `first` to `last`."""
+    if mail == 0 or head_of(context, mail) > last:
+        return mail
+    rest = without_messages(context, tail_of(context, mail), first, last)
+    if head_of(context, mail) >= first:
+        return rest
+    if rest == tail_of(context, mail):
+        return mail
+    return intern_pair(context, load(context, CELLS), head_of(context, mail), rest)
+
+
+def drop(context: int, state: int, first: int, last: int) -> None:
+    """Take the messages from `first` to `last` out of a register."""
+    store_half(state, MAIL, without_messages(context, load_half(state, MAIL), first, last))
+    if load_half(state, IDLE):
+        store_half(state, IDLE, without_messages(context, load_half(state, IDLE), first, last))
+
+
+def includes(context: int, mail: int, part: int) -> int:
+    """Return whether a mail has every message of another."""
+    while mail and part and mail != part:
+        if head_of(context, mail) == head_of(context, part):
+            part = tail_of(context, part)
+        mail = tail_of(context, mail)
+    return part == 0 or mail == part  # noqa: PLR1714 - a kernel has no sets
+
+
+# Decision trees
+
+
+def copy_state(context: int, target: int, source: int) -> None:
+    """Copy a register, but leave the target its own node."""
+    copy_words(target + 8, source + 8, load(context, WORLD_WORDS) + 1)
+
+
+def branch_of(context: int, node: int, found: int) -> int:
+    """Return the address of the word that has a tree's next node, after it has found a value."""
+    edges = load(context, EDGES)
+    return row_of(edges, intern_pair(context, edges, node, found)) + 8
+
+
+def next_node(context: int, node: int, last: int, found: int) -> int:
+    """Return a tree's next node, or 0. `last` has the branch that this node took the last time."""
+    if load_half(last, 0) != found or load_half(last, 1) == 0:
+        store_half(last, 0, found)
+        store_half(last, 1, load(branch_of(context, node, found), 0))
+    return load_half(last, 1)
+
+
+def perform(context: int, step: int, source: int, frame: int) -> int:
+    """Walk a step's tree from the register `source`, and return its result.
+
+    The step may use the registers from `frame` on, and leaves the state after it in the first.
+    """
+    if frame > load(context, STACK_END):
+        return ERROR
+    size, code = load(context, REGISTER_BYTES), load(context, CODE)
+    copy_words(frame, source, size >> 3)
+    top = frame + size
+    node = at = load(load(context, ROOTS), step)
+    while node:
+        instruction = load(code, at)
+        operation = instruction & 0xFF
+        at += 1
+        if operation == RETURN:
+            if instruction >> 8 & 0xFF:
+                copy_state(context, frame, frame + (instruction >> 8 & 0xFF) * size)
+            store(context, TOUCHED, load(context, TOUCHED) | instruction >> 16 & 0xFFFF)
+            return ERROR if load(context, STATUS) else instruction >> 32
+        found = execute(context, instruction, frame, top)
+        if operation == COPY:
+            top += size
+        elif operation >= READ:
+            node = at = next_node(context, node, code + 8 * at, found)
+    if load(context, STATUS) == 0:
+        store(context, MISSED_STEP, step)
+        copy_words(load(context, MISSED_STATE), source, size >> 3)
+    return stop(context, MISSED)
+
+
+def execute(context: int, instruction: int, frame: int, top: int) -> int:
+    """Execute one instruction of a step whose registers lie between `frame` and `top`."""
+    operation, place, number = instruction & 0xFF, instruction >> 16 & 0xFFFF, instruction >> 32
+    state = frame + (instruction >> 8 & 0xFF) * load(context, REGISTER_BYTES)
+    if operation == READ or operation == WRITE:  # noqa: PLR1714, SIM109 - a kernel has no sets
+        place = FIRST_VARIABLE + load_half(frame, WHO) if place == OWN else place
+        if operation == WRITE:
+            store_half(state, place, number)
+        return load_half(state, place)
+    who = load_half(frame, WHO) if place == OWN else place
+    move = number | who << WHO_SHIFT
+    if operation == SEND:
+        if load_half(state, IDLE):
+            store_half(state, IDLE, without_messages(context, load_half(state, IDLE), move, move))
+        store_half(state, MAIL, with_message(context, load_half(state, MAIL), move))
+    elif operation == CANCEL:
+        drop(context, state, move, move | STEP_MASK)
+    elif operation == COPY:
+        copy_state(context, top, state)
+    elif operation == CALL:
+        return call(context, move, state, top)
+    else:
+        return run(context, move, state, top)
+    return DONE
+
+
+def take(context: int, move: int, state: int, frame: int) -> int:
+    """Take a move. The state after it is in the register that follows `frame`."""
+    copy_state(context, frame, state)
+    store(frame, WHO, move >> WHO_SHIFT & WHO_MASK)
+    if move >> KIND_SHIFT:
+        drop(context, frame, move, move)
+    return perform(context, move & STEP_MASK, frame, frame + load(context, REGISTER_BYTES))
+
+
+def call(context: int, move: int, state: int, frame: int) -> int:
+    """Let a function that has a tree of its own change a register, and return its result."""
+    result = take(context, move, state, frame)
+    if result > ERROR:
+        copy_state(context, state, frame + load(context, REGISTER_BYTES))
+    return result
+
+
+def run(context: int, move: int, state: int, frame: int) -> int:
+    """Take a move if it is enabled, and then deliver messages until none can arrive."""
+    above = frame + load(context, REGISTER_BYTES)
+    copy_state(context, frame, state)
+    result = call(context, move, frame, above)
+    for _ in range(MOST_ARRIVALS):
+        if result == DISABLED:
+            copy_state(context, state, frame)
+            return DONE
+        if result == ERROR:
+            break
+        result = deliver_one(context, frame, above)
+    return ERROR
+
+
+def deliver_one(context: int, state: int, frame: int) -> int:
+    """Deliver the first message that can arrive, in the model's own order."""
+    untried = load_half(state, MAIL)
+    while untried:
+        message = head_of(context, untried)
+        if tail_of(context, untried):
+            store(frame, WHO, 0)
+            copy_state(context, frame, state)
+            store_half(frame, MAIL, untried)
+            place = perform(context, FIRST_MESSAGE, frame, frame + load(context, REGISTER_BYTES))
+            if place == ERROR:
+                return ERROR
+            rest = untried
+            for _ in range(DONE, place):
+                rest = tail_of(context, rest)
+            message = head_of(context, rest)
+        result = call(context, message, state, frame)
+        if result != DISABLED:
+            return result
+        untried = without_messages(context, untried, message, message)
+    return DISABLED
+
+
+def execute_instruction(context: int) -> None:
+    """Execute an instruction for a step that is running in Python."""
+    frame, top = load(context, FRAME), load(context, TOP)
+    store(context, RESULT, execute(context, load(context, INSTRUCTION), frame, top))
+
+
+def add_trace(context: int) -> None:
+    """Add a trace to its step's tree. If it contradicts an earlier one, the step is an error."""
+    trace, code = load(context, TRACE), load(context, CODE)
+    branch = load(context, ROOTS) + 8 * load(context, STEP)
+    while load(context, STATUS) == 0:
+        words = 1
+        while load(trace, words - 1) & 0xFF < READ:
+            words += 1
+        if load(branch, 0) == 0:
+            store(branch, 0, load(context, CODE_END))
+            copy_words(code + 8 * load(branch, 0), trace, words)
+            store(
+                context, CODE_END, load(context, CODE_END) + words + 1
+            )  # with one for `next_node`
+        if is_same(code + 8 * load(branch, 0), trace, words) == 0:
+            store(code, load(branch, 0), RETURN | ERROR << 32)
+            return
+        if load(trace, words - 1) & 0xFF == RETURN:
+            return
+        branch = branch_of(context, load(branch, 0), load(trace, words))
+        trace += 8 * (words + 1)
+
+
+# Worlds. After its variables, a row has its mirror image if that is known, and what else is.
+
+
+def world_in(context: int, state: int) -> int:
+    """Return the world of a register."""
+    return intern(context, load(context, WORLDS), state + WORLD_START, load(context, WORLD_WORDS))
+
+
+def notes_of(context: int, world: int) -> int:
+    """Return the address of what is known of a world."""
+    return row_of(load(context, WORLDS), world) + 8 * load(context, WORLD_WORDS)
+
+
+def fill(context: int, state: int, world: int, mail: int, idle: int) -> None:
+    """Put a state into a register."""
+    store(state, WHO, 0)
+    store_half(state, MAIL, mail)
+    store_half(state, IDLE, idle)
+    copy_words(
+        state + WORLD_START, row_of(load(context, WORLDS), world), load(context, WORLD_WORDS)
+    )
+
+
+def mirrored_move(move: int) -> int:
+    """Return a move after the first two nodes have changed names."""
+    return move ^ 1 << WHO_SHIFT if move >> WHO_SHIFT & WHO_MASK <= 1 else move
+
+
+def mirrored_mail(context: int, mail: int) -> int:
+    """Return a mail after the first two nodes have changed names."""
+    cell = row_of(load(context, CELLS), mail)
+    if mail and load(cell, 1) == 0:
+        rest = mirrored_mail(context, tail_of(context, mail))
+        image = with_message(context, rest, mirrored_move(head_of(context, mail)))
+        if load(context, STATUS) == 0:
+            store(cell, 1, image)
+    return load(cell, 1)
+
+
+def mirrored_world(context: int, world: int, frame: int) -> int:
+    """Return a world after the first two nodes have changed names."""
+    notes = notes_of(context, world)
+    if load_half(notes, 0) == 0:
+        row = row_of(load(context, WORLDS), world)
+        fill(context, frame, world, 0, 0)
+        for at in range(load(context, VARIABLES)):
+            twin = load(load(context, TWINS), load_half(row, at))
+            store_half(frame, FIRST_VARIABLE + (1 - at if at <= 1 else at), twin)
+        image = world_in(context, frame)
+        if load(context, STATUS) == 0:
+            store_half(notes, 0, image)
+            store_half(notes_of(context, image), 0, world)
+    return load_half(notes, 0)
+
+
+# Invariants
+
+
+def all_hold(context: int, state: int, first: int, end: int) -> int:
+    """Return whether the invariants from `first` up to `end` hold. Note each that does not."""
+    is_kept = 1
+    for step in range(first, end):
+        result = perform(context, step, state, state + load(context, REGISTER_BYTES))
+        if result == ERROR:
+            stop(context, RAISED)
+            return 0
+        if result == DISABLED:
+            store(load(context, BROKEN), step, 1)
+            is_kept = 0
+    return is_kept
+
+
+def is_known(context: int, world: int, fact: int) -> int:
+    """Return whether a fact was noted of a world."""
+    return load_half(notes_of(context, world), 1) & fact
+
+
+def note(context: int, world: int, fact: int) -> None:
+    """Note a fact of a world."""
+    if load(context, STATUS) == 0:
+        store_half(notes_of(context, world), 1, load_half(notes_of(context, world), 1) | fact)
+
+
+def is_safe(context: int, world: int, mail: int, frame: int) -> int:
+    """Return whether a state keeps the invariants that every state has to keep."""
+    if is_known(context, world, IS_SAFE):
+        return 1
+    fill(context, frame, world, mail, 0)
+    store(context, TOUCHED, 0)
+    is_kept = all_hold(context, frame, FIRST_INVARIANT, load(context, REST_INVARIANTS))
+    if load(context, TOUCHED) & NETWORK:
+        forbid_absorption(context)
+    elif is_kept:
+        note(context, world, IS_SAFE)
+    return is_kept
+
+
+def recovers(context: int, world: int, mail: int, frame: int) -> int:
+    """Return whether a state at rest keeps the other invariants once it has settled."""
+    if mail == 0 and is_known(context, world, RECOVERS):
+        return 1
+    settled = frame + load(context, REGISTER_BYTES)
+    fill(context, frame, world, mail, 0)
+    if perform(context, SETTLE, frame, settled) != DONE:
+        stop(context, RAISED)
+        return 0
+    end, is_quiet = world_in(context, settled), load_half(settled, MAIL) == 0
+    if is_quiet == 0 or is_known(context, end, IS_RECOVERED) == 0:
+        first = load(context, REST_INVARIANTS)
+        if all_hold(context, settled, first, load(context, INVARIANTS_END)) == 0:
+            return 0
+    if is_quiet:
+        note(context, end, IS_RECOVERED)
+    if mail == 0:
+        note(context, world, RECOVERS)
+    return 1
+
+
+# The search
+
+
+def forbid_absorption(context: int) -> None:
+    """End a search with absorption, since a step depends on which messages are under way."""
+    if load(context, ABSORPTION):
+        stop(context, NOT_ABSORBING)
+
+
+def affords(context: int, budget: int, price: int) -> int:
+    """Return whether each count of a budget is at least that of a price.
+
+    Above each count is a spare bit, which survives the subtraction unless the count is too low.
+    """
+    guards = load(context, GUARDS)
+    return ((budget | guards) - price) & guards == guards
+
+
+def has_no_effect(context: int, result: int, before: int, after: int) -> int:
+    """Return whether the step that was just taken has changed no variable and sent nothing."""
+    if result != DONE or load(context, TOUCHED) & (MAILED | NETWORK):
+        return 0
+    return is_same(before + WORLD_START, after + WORLD_START, load(context, WORLD_WORDS))
+
+
+def absorb(context: int, state: int) -> None:
+    """Make each message of a register idle that could now arrive without any effect."""
+    size = load(context, REGISTER_BYTES)
+    source, after, mail = state + size, state + 2 * size, load_half(state, MAIL)
+    copy_state(context, source, state)
+    while mail:
+        message = head_of(context, mail)
+        store(source, WHO, message >> WHO_SHIFT & WHO_MASK)
+        store(source, 1, 0)
+        store(context, TOUCHED, 0)
+        if has_no_effect(
+            context, perform(context, message & STEP_MASK, source, after), state, after
+        ):
+            drop(context, state, message, message)
+            store_half(state, IDLE, with_message(context, load_half(state, IDLE), message))
+        mail = tail_of(context, mail)
+
+
+def covers(context: int, row: int, idle: int, budget: int) -> int:
+    """Return whether a stored state stands for another with the same world and mail."""
+    old = load(row, BUDGET)
+    is_richer = load(context, DOMINANCE) and affords(context, old, budget)
+    return (old == budget or is_richer) and includes(context, load_half(row, AT_IDLE), idle)
+
+
+def visit(context: int, state: int, world: int, budget: int) -> None:
+    """Store the state in a register and check its invariants, unless it is known."""
+    if load(context, ABSORPTION):
+        absorb(context, state)
+    frame = state + load(context, REGISTER_BYTES)
+    mail, idle = load_half(state, MAIL), load_half(state, IDLE)
+    key = image = mail << 32 | world
+    if load(context, SYMMETRY):
+        image = mirrored_mail(context, mail) << 32 | mirrored_world(context, world, frame)
+        if image < key or (image == key and mirrored_mail(context, idle) < idle):
+            key, image, idle = image, key, mirrored_mail(context, idle)
+    visits = load(context, VISITS)
+    store(visits, KEY, key)
+    slots, mask, hashed = load(visits, SLOTS), load(visits, MASK), hash_of(visits + 8 * KEY, 1)
+    slot, states = hashed & mask, 1 if image == key else 2
+    while load_half(slots, 2 * slot):
+        row = row_of(visits, load_half(slots, 2 * slot))
+        if load_half(slots, 2 * slot + 1) == hashed and load(row, 0) == key:
+            if covers(context, row, idle, budget):
+                return
+            if load(row, BUDGET) == budget:
+                states = 0  # the two differ only in idle messages, and so overlap
+        slot = (slot + 1) & mask
+    is_kept = is_safe(context, key & LOW, key >> 32, frame)
+    is_kept &= is_safe(context, image & LOW, image >> 32, frame)
+    number = add_row(context, visits, slot, hashed)
+    if number:
+        store(row_of(visits, number), 0, key)
+        store(row_of(visits, number), 1, load(context, NEXT) << 32 | idle)
+        store(row_of(visits, number), BUDGET, budget)
+        count_states(context, states, budget)
+        if is_kept == 0 and load(context, CULPRIT) == 0:
+            store(context, CULPRIT, number)
+
+
+def count_states(context: int, states: int, budget: int) -> None:
+    """Count new states, also for each goal. A goal has the mask of a count that has to be 0."""
+    store(context, STATES, load(context, STATES) + states)
+    goals = load(context, GOALS)
+    for goal in range(load(context, GOAL_COUNT)):
+        if budget & load(goals, 2 * goal) == 0:
+            store(goals, 2 * goal + 1, load(goals, 2 * goal + 1) + states)
+
+
+def require_mirrored(context: int, move: int, result: int, after: int, world: int) -> None:
+    """End a search with symmetry, unless a move does the same in the state's mirror image."""
+    size, row = load(context, REGISTER_BYTES), row_of(load(context, VISITS), load(context, NEXT))
+    image, image_after = after + size, after + 3 * size
+    mail = mirrored_mail(context, load_half(row, AT_MAIL))
+    idle = mirrored_mail(context, load_half(row, AT_IDLE))
+    fill(context, image, mirrored_world(context, load_half(row, AT_WORLD), image), mail, idle)
+    is_alike = take(context, mirrored_move(move), image, image + size) == result
+    if is_alike and result == DONE:
+        is_alike = (
+            world_in(context, image_after) == mirrored_world(context, world, image)
+            and load_half(image_after, MAIL) == mirrored_mail(context, load_half(after, MAIL))
+            and load_half(image_after, IDLE) == mirrored_mail(context, load_half(after, IDLE))
+        )
+    if is_alike == 0:
+        stop(context, NOT_SYMMETRIC)
+
+
+def note_blocked(context: int, message: int, state: int) -> None:
+    """Note the kind of a message that cannot arrive, even if all that has stopped is revived."""
+    size, kind = load(context, REGISTER_BYTES), 1 << (message >> KIND_SHIFT)
+    if (load(context, ARRIVED) | load(context, BLOCKED)) & kind == 0:
+        perform(context, REVIVE, state, state + size)
+        result = take(context, message, state + size, state + 2 * size)
+        if result != DONE and load(context, STATUS) == 0:
+            store(context, BLOCKED, load(context, BLOCKED) | kind)
+
+
+def follow(context: int, move: int, budget: int) -> int:
+    """Take a move in the state that is being expanded, and visit the next. Return if it could."""
+    size, state = load(context, REGISTER_BYTES), load(context, STACK)
+    after, kind = state + 2 * size, move >> KIND_SHIFT
+    store(context, TOUCHED, 0)
+    result = take(context, move, state, state + size)
+    if result == ERROR:
+        return stop(context, RAISED)
+    is_idle = has_no_effect(context, result, state, after)
+    world = load_half(row_of(load(context, VISITS), load(context, NEXT)), AT_WORLD)
+    if result == DONE and is_idle == 0:
+        world = world_in(context, after)
+    if load(context, SYMMETRY) and load(context, TOUCHED) & NAMED:
+        require_mirrored(context, move, result, after, world)
+    if load(context, TOUCHED) & NETWORK or (kind and result == DISABLED):
+        forbid_absorption(context)
+    is_current = kind and load(context, TOUCHED) & CURRENT
+    if result == DISABLED:
+        if is_current:
+            note_blocked(context, move, state)
+        return 0
+    if is_current:
+        store(context, ARRIVED, load(context, ARRIVED) | 1 << kind)
+    store(context, MOVES, load(context, MOVES) + 1)
+    # With absorption, the state itself stands for the one after an idle message.
+    if (kind and is_idle and load(context, ABSORPTION)) == 0:
+        visit(context, after, world, budget)
+    return 1
+
+
+def deliver_each(context: int, mail: int, budget: int) -> int:
+    """Visit the state after each message of a mail. Return whether any can arrive."""
+    can_arrive = 0
+    while mail and load(context, STATUS) == 0:
+        can_arrive |= follow(context, head_of(context, mail), budget)
+        mail = tail_of(context, mail)
+    return can_arrive
+
+
+def lose_each(context: int, world: int, mail: int, budget: int) -> None:
+    """Visit the state after the loss of each message of a mail."""
+    state = load(context, STACK)
+    after = state + load(context, REGISTER_BYTES)
+    while mail and load(context, STATUS) == 0:
+        copy_state(context, after, state)
+        drop(context, after, head_of(context, mail), head_of(context, mail))
+        store(context, MOVES, load(context, MOVES) + 1)
+        visit(context, after, world, budget)
+        mail = tail_of(context, mail)
+
+
+def expand(context: int, row: int) -> None:
+    """Visit the successors of a stored state, and let it settle if no message can arrive."""
+    world, mail, idle = load_half(row, AT_WORLD), load_half(row, AT_MAIL), load_half(row, AT_IDLE)
+    state, budget, choices = load(context, STACK), load(row, BUDGET), load(context, CHOICES)
+    fill(context, state, world, mail, idle)
+    store(context, MOVES, 0)
+    for choice in range(load(context, CHOICE_COUNT)):
+        price = load(choices, 2 * choice + 1)
+        if affords(context, budget, price) and load(context, STATUS) == 0:
+            follow(context, load(choices, 2 * choice), budget - price)
+    can_arrive = deliver_each(context, mail, budget)
+    deliver_each(context, idle, budget)
+    price = load(context, LOSS_PRICE)
+    if price and affords(context, budget, price):
+        lose_each(context, world, mail, budget - price)
+        lose_each(context, world, idle, budget - price)
+    other_world, other_mail = world, mail
+    if load(context, SYMMETRY) and load(context, STATUS) == 0:
+        other_world, other_mail = (
+            mirrored_world(context, world, state),
+            mirrored_mail(context, mail),
+        )
+    is_recovering = can_arrive or (
+        load(context, STATUS) == 0
+        and recovers(context, world, mail, state)
+        and recovers(context, other_world, other_mail, state)
+    )
+    if load(context, STATUS):
+        return
+    if is_recovering == 0:
+        note_failure_at_rest(context)
+    images = 1 if other_world == world and other_mail == mail else 2
+    store(context, TRANSITIONS, load(context, TRANSITIONS) + images * load(context, MOVES))
+
+
+def note_failure_at_rest(context: int) -> None:
+    """Count the settling of the current state as one more step, to a state of its own."""
+    store(context, MOVES, load(context, MOVES) + 1)
+    store(context, STATES, load(context, STATES) + 1)
+    if load(context, CULPRIT) == 0:
+        store(context, CULPRIT, load(context, NEXT))
+        store(context, FAILS_AT_REST, 1)
+
+
+def visit_first(context: int) -> None:
+    """Visit the state in the first register, with the budget that `RESULT` has."""
+    state = load(context, STACK)
+    visit(context, state, world_in(context, state), load(context, RESULT))
+
+
+def expand_states(context: int) -> None:
+    """Expand the stored states from `NEXT` up to `END`."""
+    while load(context, NEXT) < load(context, END):
+        expand(context, row_of(load(context, VISITS), load(context, NEXT)))
+        if load(context, STATUS):
+            return
+        store(context, NEXT, load(context, NEXT) + 1)
+
+
+CALLED = (
+    *(reindex, execute_instruction, add_trace, visit_first, expand_states),
+    *(with_message, without_messages, mirrored_mail, mirrored_world, perform, run, call),
+    *(is_safe, recovers, visit, follow),
+)
+"""The functions that Python calls, and then those that are recursive or too large to inline."""
