@@ -83,6 +83,10 @@ def test_a_plain_check_samples_only_the_slow_scopes_and_the_runs_of_malachi(plan
         assert any(scope.name.startswith(family) for scope in check.scopes)
 
 
+def test_new_seeds_are_all_played(plan):
+    assert runs_of_malachi(plan("--first-seed 1000")) == [108] * 3
+
+
 def test_ten_first_seeds_together_search_every_scope(plan):
     searched = {it.name for seed in range(10) for it in plan(f"--first-seed {seed}").scopes}
 

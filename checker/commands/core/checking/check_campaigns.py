@@ -31,6 +31,8 @@ class Campaign:
     """The result of all runs, once it is known."""
     failed_run: "ShrunkRun | None" = None
     """The scope that consists of the shrunk failing run, and its report."""
+    is_first_share: bool = True
+    """False in every shard but the first."""
 
     def samples(self) -> "list[Sample]":
         """Return the runs in batches."""
@@ -69,8 +71,8 @@ class Campaigns:
 
     @property
     def begun_here(self) -> list[Protocol]:
-        """The protocols whose first seed is played here, and not by another shard."""
-        return [each.protocol for each in self.campaigns if self.first_seed in each.seeds]
+        """The protocols whose first seed is not left to another shard."""
+        return [each.protocol for each in self.campaigns if each.is_first_share]
 
     def has_passed(self, protocol: Protocol) -> bool:
         """Return whether all runs of a protocol were played here, and none has failed."""
@@ -84,6 +86,7 @@ class Campaigns:
         """Drop the seeds that the other shards play."""
         for each in self.campaigns:
             each.seeds = each.seeds[shard.number - 1 :: shard.total]
+            each.is_first_share = shard.number == 1
         self.campaigns = [each for each in self.campaigns if each.seeds]
 
     def _owner_of(self, sample: "Sample") -> Campaign:

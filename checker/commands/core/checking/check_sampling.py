@@ -29,7 +29,9 @@ def choose_samples(run: CheckState) -> None:
             _sample_the_target(run)
         is_edited = run.are_rules_edited or edits or has_own_invariants()
         if not is_edited and MALACHI_INVARIANTS.are_recorded():
-            _sample_malachi(run)
+            _sample_slow_scopes(run)
+            if not run.campaigns.first_seed:  # no earlier check has played other seeds
+                _sample_runs_of_malachi(run)
     # A weakened invariant shows in nothing but a defect that it no longer catches.
     if any(edit.path.startswith("spec/") for edit in edits):
         return
@@ -53,7 +55,7 @@ def _sample_the_target(run: CheckState) -> None:
     campaign.seeds = campaign.seeds[:SAMPLED_RUNS]
 
 
-def _sample_malachi(run: CheckState) -> None:
+def _sample_slow_scopes(run: CheckState) -> None:
     # A scope without a recorded size is new, so no earlier check vouches for it.
     recorded = [scope.name for scope in run.scopes if scope.size]
     for family in COSTLY_SCOPES:
@@ -61,11 +63,15 @@ def _sample_malachi(run: CheckState) -> None:
         if names:
             run.unsampled_scopes += sorted(_left_out(run, names, min(STRIDE, len(names))))
     run.scopes = [scope for scope in run.scopes if scope.name not in run.unsampled_scopes]
+
+
+def _sample_runs_of_malachi(run: CheckState) -> None:
+    """Keep the last seeds. Today's seed 0 meets so many known bugs that it costs fifty runs."""
     for campaign in run.campaigns.campaigns:
         if campaign.protocol != TARGET:
             kept = max(FEWEST_RUNS, ceil(SHARE_OF_RUNS * len(campaign.seeds)))
-            run.unsampled_runs += len(campaign.seeds[kept:])
-            campaign.seeds = campaign.seeds[:kept]
+            run.unsampled_runs += len(campaign.seeds[:-kept])
+            campaign.seeds = campaign.seeds[-kept:]
 
 
 def _left_out(run: CheckState, names: list[str], stride: int = STRIDE) -> set[str]:
