@@ -1,6 +1,7 @@
 """A plain check takes samples only while the rules and the invariants are as recorded."""
 
 import json
+import re
 from dataclasses import replace
 from types import SimpleNamespace
 
@@ -9,7 +10,13 @@ import pytest
 
 from malachi_model.checker.commands.core.checking import check_sampling, check_selection
 from malachi_model.checker.commands.core.checking.check_selection import scopes_named
-from malachi_model.checker.commands.core.shared.protocols import RUNS, TARGET, TARGET_RUNS, Level
+from malachi_model.checker.commands.core.shared.protocols import (
+    RUNS,
+    TARGET,
+    TARGET_RUNS,
+    TODAY,
+    Level,
+)
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report.malachi.bugs import expectations
@@ -164,6 +171,20 @@ def test_an_edited_invariant_keeps_its_protocol_whole_without_git(
     file.write_text("LIMIT = 1\n")
 
     assert is_kept(plan())
+
+
+def test_a_sample_still_says_that_todays_protocol_loses_records(monkeypatch, capsys):
+    """Only the scope that is left out, and the known counterexample, lose a record."""
+    names = ("open-pair:acts=2,callers=today", "open-expired:acts=2,callers=today")
+    records = [it for it in TODAY.expected_searches() if it.bug == "refused-command"]
+    monkeypatch.setattr(check_selection, "SCOPES", [*map(scope_named, names)])
+    monkeypatch.setattr(expectations, "expected_records", lambda: records)
+    monkeypatch.setattr(check_sampling, "edited_definitions", list)
+    monkeypatch.setitem(RUNS, Level.QUICK, 1)
+
+    assert run(["check", "--jobs", "1"]) == Exit.OK
+
+    assert re.search(r"(?m)^today .* loses records: known bugs", capsys.readouterr().out)
 
 
 def test_each_report_says_what_the_sample_lacks(monkeypatch, tmp_path, capsys):

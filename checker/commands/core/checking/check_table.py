@@ -29,6 +29,8 @@ VIOLATED, CHANGED, UNFINISHED = "VIOLATES an invariant", "differs from the basel
 UNDECIDED, KNOWN_BUGS, CLEAN = "undecided", "only known bugs", "no violation found"
 KNOWN_LIMITS = "has known limits, none new"
 """Stored runs, which a check does not play, violate guarantees even with all repairs."""
+LOSS_IN_THE_MACHINE = "acknowledged_is_durable"
+"""The machine's invariant that a lost record violates. An edit may remove it, so it is a name."""
 EDIT_RESULTS = {
     "changed": "edited, no new violation found",
     "not exercised": UNDECIDED,
@@ -128,10 +130,12 @@ def _loss_result(
     """Return a protocol's result if its known bugs have lost a record, and otherwise None."""
     expected = run.expected if protocol == DOCUMENTED else None
     violations = check_summary.known_violations(searched, expected)
-    if not check_summary.losses(violations):
+    found_again = {it.caught_by for it in run.caught if it.record.protocol == protocol.name}
+    if not (check_summary.losses(violations) or LOSS_IN_THE_MACHINE in found_again):
         return None
     # We count the bugs of Malachi's code, which has fixed some design flaws and added others.
-    if protocol != TODAY:
+    # A sample meets too few of them for the count to mean anything.
+    if protocol != TODAY or run.unsampled_scopes or run.unsampled_runs:
         return "loses records: known bugs, none new"
     from malachi_model.checker.model.malachi.bugs.bugs import BUGS  # noqa: PLC0415 - slow to import
 
