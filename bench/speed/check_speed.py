@@ -2,13 +2,15 @@
 
     python -m bench.speed.check_speed RELEASE [--only PART] [--seed N]
 
-RELEASE is a checkout of d531cec6, and the rules of this checkout have to be recorded. Each check
+RELEASE is a checkout of 78e80300, and the rules of this checkout have to be recorded. Each check
 runs once, with one job and without the proof. The exit code is 1 if a ratio misses its goal.
 
-    cold  a check with an empty cache, and then an unchanged one
-    edit  both of those, and then a check after a correct edit of the target, with their cache
-    news  the median time until a check without -x first tells of a violation, for eight stored
-          harmful edits that the seed draws. A check is stopped once it cannot change the result.
+    machine  the five-way race of the machine, before and after its loops are compiled, and with a
+             failover, which is compared with the release's time for the race alone
+    cold     a check with an empty cache, and then an unchanged one
+    edit     both of those, and then a check after a correct edit of the target, with their cache
+    news     the median time until a check without -x first tells of a violation, for eight stored
+             harmful edits that the seed draws. A check is stopped once it cannot change the result.
 """
 
 import math
@@ -22,6 +24,7 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from random import Random
+from resource import RUSAGE_CHILDREN, getrusage
 from statistics import median, median_high
 from tempfile import TemporaryDirectory
 
@@ -36,23 +39,32 @@ from testbed.stored_edits import Edit, listed_edits
 
 CHECK = "check", "--jobs", "1", "--no-proof"
 PATCH = ROOT / "tests/data/earlier_changes/correct-followers-survive-restart.patch"
-GOALS = {"cold": 0.85, "unchanged": 1.2, "after a correct edit": 1.2, "first news": 1.2}
-"""A cold check has to be faster. The others must not be slower, beyond the noise."""
+RACE = "machine-repaired:produce=2,roll=1,stop=1,heal=1,refresh=1"
+GOALS = {
+    "race, empty cache": 1 / 7,
+    "race, loops compiled": 1 / 7,
+    "race with a failover": 2,
+    "cold": 0.55,
+    "unchanged": 1.2,
+    "after a correct edit": 1.2,
+    "first news": 1.2,
+}
+"""The highest ratios. One of 1.2 means that a check must not be slower, beyond the noise."""
 NEWS = re.compile(r".*(violates an invariant|an invariant is broken|FAIL \(broken\)).*")
 EDITS, MOST_SECONDS = 8, 90
 
 
 def meets_goal(title: str, new: float, old: float) -> bool:
     """Print a ratio, and return whether it is low enough."""
-    ratio = f"{new:.1f} / {old:.1f} CPU s = {new / old:.2f}"
-    print(f"{title}: {ratio} (goal {GOALS[title]})", flush=True)
+    ratio = f"{new:.1f} / {old:.1f} CPU s = {new / old:.3f}"
+    print(f"{title}: {ratio} (goal {GOALS[title]:.3g})", flush=True)
     return new <= GOALS[title] * old
 
 
-def cpu_seconds(copy: Checkout, verdict: str) -> float:
+def cpu_seconds(copy: Checkout, verdict: str, *scopes: str) -> float:
     """Measure a check. It has to end with the expected verdict, or its time says nothing."""
     begun = cpu_seconds_of_children()
-    done = copy.run(*CHECK)
+    done = copy.run(*CHECK, *scopes)
     seconds = cpu_seconds_of_children() - begun
     if f"\n{verdict}" not in done.stdout:
         said = done.stderr[-500:] + done.stdout[-2_000:]
@@ -64,6 +76,19 @@ def side_by_side(verdict: str, *copies: Checkout) -> list[float]:
     """Measure some checks at the same time, since a shared machine's speed drifts by a fifth."""
     with ProcessPoolExecutor(len(copies)) as pool:
         return list(pool.map(partial(cpu_seconds, verdict=verdict), copies))
+
+
+def races(new: Checkout, old: Checkout) -> Iterator[bool]:
+    """Measure the searches of the machine, and yield whether each meets its goal."""
+    for title in ("race, empty cache", "race, loops compiled"):
+        ours, theirs = (cpu_seconds(copy, "PASS", RACE) for copy in (new, old))
+        yield meets_goal(title, ours, theirs)
+        for copy in (new, old):
+            shutil.rmtree(copy.cache / "verdicts")
+    yield meets_goal("race with a failover", cpu_seconds(new, "PASS", f"{RACE},fail_over=1"), theirs)
+    print(f"  the largest of these processes: {getrusage(RUSAGE_CHILDREN).ru_maxrss >> 10:,} MB")
+    for copy in (new, old):
+        shutil.rmtree(copy.cache)
 
 
 def whole_checks(new: Checkout, old: Checkout, *, with_edit: bool) -> Iterator[bool]:
@@ -144,7 +169,7 @@ def main() -> None:
     """Print the times and their ratios, and fail if a ratio is too high."""
     parser = new_parser(__doc__)
     parser.add_argument("release", type=Path)
-    parser.add_argument("--only", choices=["cold", "edit", "news"])
+    parser.add_argument("--only", choices=["machine", "cold", "edit", "news"])
     parser.add_argument("--seed", type=int, default=0)
     given = parser.parse_args()
     if not has_sources(given.release):
@@ -155,9 +180,11 @@ def main() -> None:
     with TemporaryDirectory() as folder:
         new = Checkout(Path(folder) / "new")
         old = Checkout(Path(folder) / "old", given.release.resolve())
+        if given.only in {None, "machine"}:
+            results += races(new, old)
         if given.only in {None, "news"}:
             results.append(is_news_early(new, old, drawn_edits(given.release, given.seed)))
-        if given.only != "news":
+        if given.only not in {"machine", "news"}:
             results += whole_checks(new, old, with_edit=given.only != "cold")
     raise SystemExit(not all(results))
 
