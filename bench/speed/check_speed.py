@@ -85,7 +85,9 @@ def races(new: Checkout, old: Checkout) -> Iterator[bool]:
         yield meets_goal(title, ours, theirs)
         for copy in (new, old):
             shutil.rmtree(copy.cache / "verdicts")
-    yield meets_goal("race with a failover", cpu_seconds(new, "PASS", f"{RACE},fail_over=1"), theirs)
+    yield meets_goal(
+        "race with a failover", cpu_seconds(new, "PASS", f"{RACE},fail_over=1"), theirs
+    )
     print(f"  the largest of these processes: {getrusage(RUSAGE_CHILDREN).ru_maxrss >> 10:,} MB")
     for copy in (new, old):
         shutil.rmtree(copy.cache)

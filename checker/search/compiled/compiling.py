@@ -83,21 +83,23 @@ def host_cpu() -> tuple[str, str]:
 
 
 def compile_to_object(
-    source: str, constants: Mapping[str, object], called: Iterable[str], *, unrolls: bool = True
+    source: str, constants: Mapping[str, object], called: Iterable[str], level: int = 2
 ) -> bytes:
     """Compile Python source to an object file that exports the functions named in `called`.
 
     Each is exported as `kernel.NAME`. `constants` has the globals of the source's module, whose
-    integers are compiled in. The code is for this processor. Raises SyntaxError for a construct
-    that this compiler does not support.
+    integers are compiled in. The code is for this processor, and `level` says how much LLVM
+    optimises it. Raises SyntaxError for a construct that this compiler does not support.
     """
-    target = llvm.Target.from_default_triple().create_target_machine(*host_cpu(), opt=2, jit=True)
+    target = llvm.Target.from_default_triple().create_target_machine(
+        *host_cpu(), opt=level, jit=True
+    )
     module = llvm.parse_assembly(translate_to_ir(source, constants, set(called)))
     module.triple, module.data_layout = target.triple, str(target.target_data)
     module.verify()
-    options = llvm.create_pipeline_tuning_options(speed_level=2)
+    options = llvm.create_pipeline_tuning_options(speed_level=level)
     options.loop_vectorization = options.slp_vectorization = False  # measured to be no quicker
-    options.loop_unrolling = unrolls
+    options.loop_unrolling = level > 1
     passes = llvm.create_pass_builder(target, options)
     passes.getModulePassManager().run(module, passes)
     code: bytes = target.emit_object(module)

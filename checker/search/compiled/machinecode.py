@@ -133,8 +133,8 @@ def compile_kernels(words: int) -> bytes:
     source = (Path(tree_kernels.__file__) if words == TREES else KERNELS).read_text("utf-8")
     # `CALLED` lists the functions that Python calls. All others are inlined into them.
     called = (each.__name__ for each in kernels.CALLED)
-    # Unrolling pays only where the size of a state is compiled in.
-    return compile_to_object(source, vars(kernels), called, unrolls=words != TREES)
+    # The loops for trees run no faster at level 2, which takes longer to compile.
+    return compile_to_object(source, vars(kernels), called, level=1 if words == TREES else 2)
 
 
 def warn_once(what: str, warn: Callable[[str], None] | None) -> None:
