@@ -319,10 +319,12 @@ def call(context: int, move: int, state: int, frame: int) -> int:
 
 
 def run(context: int, move: int, state: int, frame: int) -> int:
-    """Take a move if it is enabled, and then deliver messages until none can arrive."""
+    """Take a move, and then deliver messages until none can arrive. Return the move's result."""
     above = frame + load(context, REGISTER_BYTES)
     copy_state(context, frame, state)
     result = call(context, move, frame, above)
+    if result == DISABLED:
+        return DISABLED
     for _ in range(MOST_ARRIVALS):
         if result == DISABLED:
             copy_state(context, state, frame)

@@ -10,7 +10,6 @@ from malachi_model.checker.model.malachi.machine.variables import VARIABLES
 from malachi_model.checker.search.compiled import tree_kernels as k
 from malachi_model.checker.search.compiled.tree_tables import Trees
 from malachi_model.checker.search.model import Goal, Model
-from malachi_model.checker.support.errors import ModelError
 from malachi_model.reference.machine import actions
 from malachi_model.reference.machine.state import FRONTENDS
 
@@ -68,9 +67,7 @@ class Budget:
 def _moves_of(rule: Acting, numbering: Numbering) -> Iterator[int]:
     who = FRONTENDS.index(rule.frontend) << k.WHO_SHIFT
     for arguments in sorted(actions.SPONTANEOUS[rule.action], key=str):
-        try:
-            yield who | numbering.action_id(rule.action, arguments)
-        except (TypeError, ModelError):
-            raise UnfollowedError(
-                f"the arguments of {rule.action.__name__} are no values"
-            ) from None
+        step = numbering.action_id(rule.action, arguments)
+        if step is None:
+            raise UnfollowedError(f"the arguments of {rule.action.__name__} are no values")
+        yield who | step

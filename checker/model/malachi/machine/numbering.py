@@ -7,7 +7,7 @@ from typing import Any, Literal, NamedTuple
 from malachi_model.checker.model.malachi.machine.variables import FIELDS
 from malachi_model.checker.search.compiled import tree_kernels as k
 from malachi_model.checker.search.compiled.tree_tables import Trees
-from malachi_model.checker.search.contract import Rechecks
+from malachi_model.checker.search.contract import Rechecks, why_mutable
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.reference.machine import actions
 from malachi_model.reference.machine.state import FRONTENDS, Action, State, Step
@@ -28,6 +28,10 @@ class Task(NamedTuple):
     arguments: tuple[Any, ...] = ()
     restarts: int | None = None
     """That of a message, or of the step that calls a helper."""
+
+
+def _key_of(task: Task) -> Hashable:
+    return task, tuple(map(type, task.arguments))  # 1 and True are equal, but not the same
 
 
 class Items(NamedTuple):
@@ -79,6 +83,10 @@ class Numbering:
         self._task_ids: dict[Hashable, int] = {}
         self._counts: dict[object, int] = {}
         self._watch = Rechecks()
+        self._constant: set[int] = set()
+        """The `id()` of each object that `_is_constant` has accepted."""
+        self._kept: list[object] = []
+        """Keeps those objects alive, so that no other gets such an `id()`."""
         self.network = cache(self._network)
 
     def _require_constant(self, owner: object, value: Hashable) -> None:
@@ -86,6 +94,11 @@ class Numbering:
         count = self._counts.get(owner, 0) + 1
         self._watch.check_immutable("", value, count, "")
         self._counts[owner] = count
+
+    def _is_constant(self, value: object) -> bool:
+        """Return whether a value cannot change. A closure can, and so has to run each time."""
+        self._kept.append(value)
+        return why_mutable(value, self._constant) is None
 
     def value_id(self, owner: object, value: Hashable) -> int:
         """Return the id of a value. Its `owner` is a variable's place, or a helper."""
@@ -95,7 +108,9 @@ class Numbering:
         if number := self._by_identity.get((owner, id(value))):
             return number
         ids = self._ids.setdefault(owner, {})
-        key = value if is_variable else (type(value), value)
+        key = type(value), value  # two kinds of named tuple may be equal, but not the same
+        if not is_variable and key not in ids and not self._is_constant(value):
+            raise ModelError("a helper's result is not constant")
         number = ids.setdefault(key, len(self.values))
         if number == len(self.values):
             try:
@@ -121,16 +136,28 @@ class Numbering:
         return len(self.tasks) - 1
 
     def _task_id(self, task: Task) -> int:
-        key = task, tuple(map(type, task.arguments))  # 1 and True are equal, but not the same
+        key = _key_of(task)
         number = self._task_ids.get(key)
         if number is None:
             self._require_constant((task.kind, task.function), task.arguments)
             number = self._task_ids[key] = self.add_task(task)
         return number
 
-    def action_id(self, action: Action, arguments: tuple[Hashable, ...]) -> int:
-        """Return the id of a spontaneous action with its arguments."""
-        return self._task_id(Task("action", action, arguments))
+    def _call_id(self, task: Task) -> int | None:
+        """Return the id of a call; None unless its arguments are values."""
+        try:
+            number = self._task_ids.get(_key_of(task))
+        except TypeError:
+            return None
+        if number is None and self._is_constant(task.arguments):
+            number = self._task_ids[_key_of(task)] = self.add_task(task)
+        return number
+
+    def action_id(self, action: Action, arguments: tuple[Hashable, ...]) -> int | None:
+        """Return the id of a spontaneous action with its arguments; None if it can have no tree."""
+        if action in actions.SPONTANEOUS or why_mutable(action) is None:
+            return self._call_id(Task("action", action, arguments))
+        return None
 
     @staticmethod
     def kind_of(action: Action) -> int:
@@ -145,10 +172,7 @@ class Numbering:
         self, helper: Callable[..., object], arguments: tuple[object, ...], restarts: int | None
     ) -> int | None:
         """Return the id of a helper's call; None if its arguments are not values."""
-        try:
-            return self._task_id(Task("helper", helper, arguments, restarts))
-        except (TypeError, ModelError):
-            return None
+        return self._call_id(Task("helper", helper, arguments, restarts))
 
     def message(self, move: int) -> Step:
         """Return the message that a move stands for."""

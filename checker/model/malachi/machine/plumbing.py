@@ -56,7 +56,9 @@ def is_replaced() -> bool:
     for module, owner, name in places:
         found = getattr(owner, name, None)
         function = found.fget if isinstance(found, property) else found
-        if getattr(function, "__globals__", None) is not vars(module) or function.__name__ != name:  # type: ignore[union-attr] # it has globals
+        if getattr(function, "__globals__", None) is not vars(module):
+            return True
+        if getattr(function, "__qualname__", "") != (name if owner is module else f"State.{name}"):
             return True
     return {*actions.ACTIONS} != {*actions.SPONTANEOUS, *actions.MESSAGES, actions.lose}
 

@@ -17,8 +17,8 @@ from malachi_model.checker.model.malachi.machine.confirming import confirmed_tra
 from malachi_model.checker.model.malachi.machine.moves import Arriving, Holding
 from malachi_model.checker.model.malachi.machine.numbering import Numbering
 from malachi_model.checker.model.malachi.machine.passes import REDUCTIONS, Passes
-from malachi_model.checker.model.malachi.machine.traced_state import UnfollowedError
-from malachi_model.checker.model.malachi.machine.variables import VARIABLES
+from malachi_model.checker.model.malachi.machine.traced_state import HIDDEN, UnfollowedError
+from malachi_model.checker.model.malachi.machine.variables import VARIABLES, values_of
 from malachi_model.checker.search.compiled import tree_kernels as k
 from malachi_model.checker.search.evaluation import with_verdict
 from malachi_model.checker.search.explore.options import Options
@@ -50,9 +50,12 @@ class TracedSearch:
         """Return the report; None if the model's own steps have to be searched."""
         if model.steps is not self.steps or not _has_only_known_checks(model):
             return None
+        if any(model.initial[name] != value for name, value in values_of(self.start).items()):
+            return None
         try:
             with _ONE_AT_A_TIME:
                 _require_known_plumbing()
+                _require_known_state(self.start)
                 return self._search(model, limits, options)
         except UnfollowedError as error:
             if options.warn is not None:
@@ -97,6 +100,13 @@ def _require_known_plumbing() -> None:
         raise UnfollowedError("a part of the machine was replaced")
     if len(FRONTENDS) > k.WHO_MASK + 1 or len(actions.MESSAGES) > k.MOST_KINDS:
         raise UnfollowedError("the machine has too many frontends or kinds of message")
+
+
+def _require_known_state(start: State) -> None:
+    if type(start) is not State:
+        raise UnfollowedError(f"the initial state is a `{type(start).__name__}`, not a `State`")
+    if HIDDEN:
+        raise UnfollowedError(f"the search itself needs the name of `State.{HIDDEN[0]}`")
 
 
 def _report(passes: Passes, trace: Trace | None) -> Report:

@@ -8,7 +8,7 @@ Code that uses only `front`, `send` and `cancel` never learns its frontend's nam
 serves every frontend. What cannot be followed raises `UnfollowedError`.
 """
 
-from collections.abc import Callable, Hashable, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import wraps
 from typing import Any, NoReturn, Self, SupportsIndex
@@ -292,24 +292,34 @@ class TracedState(State):
         return helper(self, *arguments)
 
     @_guarded
-    def after_run(
-        self, frontends: tuple[str, ...], action: Action, arguments: tuple[Hashable, ...]
-    ) -> "TracedState":
-        """Return what `invariants.run` does, for an action that is no message."""
+    def after_run(self, frontends: tuple[str, ...], step: int) -> "TracedState":
+        """Return what `invariants.run` does, given the id of an action that is no message."""
         recording = self.recording
         after = TracedState(recording, recording.copy_of(self.flush()))
-        step = recording.numbering.action_id(action, arguments)
         recording.touched |= k.NETWORK | k.MAILED
-        for frontend in frontends:
-            if recording.execute(k.RUN, after._register, FRONTENDS.index(frontend), step) != k.DONE:
-                recording.give_up()
-        return after
+        results = {
+            recording.execute(k.RUN, after._register, FRONTENDS.index(frontend), step)
+            for frontend in frontends
+        }
+        if k.ERROR in results:
+            recording.give_up()
+        # If nothing has happened, `run` returns the very state that it got.
+        return after if k.DONE in results else self
 
 
 def _variable(place: int) -> property:
     return property(lambda state: state.read(place), lambda state, new: state.write(place, new))
 
 
+STANDS_IN_FOR = ("front", "frontends", "step", "network", "send", "cancel")
+HIDDEN = sorted(
+    name
+    for name in {*vars(TracedState)} & {*dir(State)}
+    if name not in STANDS_IN_FOR and not name.startswith("__")
+)
+"""The members that an edit has added to `State`, and whose names `TracedState` needs itself."""
+
+TracedState.__slots__ = State.__slots__  # type: ignore[assignment] # code may loop over them
 for _name, _place in PLACES.items():
     if _name not in FRONTENDS:
         setattr(TracedState, _name, _variable(_place))
@@ -343,8 +353,10 @@ def _by_runs(plain: Callable[..., State]) -> Callable[..., State]:
     @wraps(plain)
     def run(state: State, frontends: tuple[str, ...], action: Action, *arguments: Any) -> State:  # noqa: ANN401 - those of the action
         if type(state) is TracedState and action not in actions.MESSAGES:
-            after: State = state.after_run(frontends, action, arguments)
-            return after
+            step = state.recording.numbering.action_id(action, arguments)
+            if step is not None:
+                after: State = state.after_run(frontends, step)
+                return after
         return plain(state, frontends, action, *arguments)
 
     return run

@@ -29,6 +29,7 @@ from malachi_model.checker.search.compiled import tree_kernels as k
 from malachi_model.checker.search.compiled.tree_tables import Trees, instruction
 from malachi_model.checker.search.model import Law
 from malachi_model.checker.search.tables import require_bool
+from malachi_model.reference import calling
 from malachi_model.reference.machine import actions, invariants
 from malachi_model.reference.machine.state import FRONTENDS, State, Step
 from malachi_model.spec.maps import Map
@@ -138,6 +139,8 @@ class Tracer:
         restarts = state.restarts
         if len(set(restarts.values())) > 1:
             state.read_who()
+        if not all(calling.is_heard(count, count) for count in restarts.values()):
+            state.recording.give_up()  # the search loses a message without asking `is_heard`
         step = _step_of(task, restarts, state.recording.who)
         if step.restarts == restarts[step.frontend]:
             state.recording.touched |= k.CURRENT
