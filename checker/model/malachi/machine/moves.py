@@ -53,6 +53,14 @@ def _state(start: State, values: tuple[Hashable, ...]) -> State:
     return state_of(start, dict(zip(VARIABLES, values, strict=False)))
 
 
+def _successors(state: State) -> Iterator[State]:
+    """Yield the states of an edited `successors`. Some step of the model has to find each."""
+    for after in actions.successors(state):
+        if after.step.action not in actions.ACTIONS:
+            raise slip(after.step.action, "is taken by `successors`: list it in SPONTANEOUS")
+        yield after
+
+
 @dataclass(frozen=True, slots=True)
 class Acting:
     """The rule that takes one action for one frontend. Its budget follows the variables."""
@@ -93,7 +101,7 @@ class Acting:
         if "successors" not in edited_plumbing():
             return actions.outcomes(state, self.action, self.frontend)
         own = self.action, self.frontend
-        return (it for it in actions.successors(state) if (it.step.action, it.step.frontend) == own)
+        return (it for it in _successors(state) if (it.step.action, it.step.frontend) == own)
 
     def _is_meant(self, step: Step) -> bool:
         return self.lost is None or step.arguments[0].action is self.lost
