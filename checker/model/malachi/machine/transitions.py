@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 from copy import copy
-from typing import NamedTuple, Self, cast
+from typing import ClassVar, NamedTuple, Self, cast
 
 from malachi_model.checker.model.malachi.machine.labels import call_text
 from malachi_model.checker.model.malachi.machine.moves import FAILED, Acting, Settling, harm_in
@@ -31,7 +31,7 @@ class Watched(State):
     path: tuple[Transition, ...] = ()
     commands: tuple[tuple[Command, CommandReply], ...] = ()
     """What its last step has told the control plane."""
-    begun: list["Watched"]
+    begun: ClassVar[list["Watched"]]
     """All states that were made from the same first one, in order."""
 
     def begin(self, step: Step) -> Self:
@@ -50,11 +50,11 @@ class Watched(State):
 
 
 def _watched(start: State, values: search.Parts) -> Watched:
-    state = state_of(
-        Watched(start.rules, start.is_today, start.control, start.frontends, start.restarts), values
-    )
+    # The list is in a class, so that a state from `dataclasses.replace` has it too.
+    kind = type("State", (Watched, type(start)), {"begun": []})
+    first = kind(start.rules, start.is_today, start.control, start.frontends, start.restarts)
+    state = state_of(first, values)
     assert isinstance(state, Watched)
-    state.begun = []
     return state
 
 
@@ -76,6 +76,8 @@ def transitions_in(
     assert isinstance(failed, tuple)
     name = invariant if invariant in failed else failed[0]
     harm_in(invariants.settled(state), INVARIANTS[name])
+    if not state.begun:
+        return ()
     path = state.begun[-1].path
     is_disabled = actions.take(path[-1].before, path[-1].after.step) is None
     return path[:-1] if is_disabled else path
