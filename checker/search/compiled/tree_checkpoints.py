@@ -75,6 +75,18 @@ class TreeKeeper:
             (self.folder / name).unlink(missing_ok=True)
         self._files, self._last = files, time.monotonic()
 
+    def discard(self) -> None:
+        """Remove this search's checkpoint, so that another search can use the folder."""
+        if self._files:
+            for name in (STATE, *self._files):
+                (self.folder / name).unlink(missing_ok=True)
+            self._files = {}
+
+    def is_of_another_search(self) -> bool:
+        """Return whether the folder has a checkpoint of this model by a search without trees."""
+        state = read_state(self.folder, self._model)
+        return state is not None and "traces" not in state
+
     def _file_of(self, field: int) -> str:
         return f"visits-{self._trees.passes}" if field == k.VISITS else f"table-{field}"
 

@@ -14,7 +14,7 @@ from typing import Any
 from malachi_model.checker.model.malachi.machine.budgets import Budget
 from malachi_model.checker.model.malachi.machine.moves import FAILED
 from malachi_model.checker.model.malachi.machine.numbering import mirror_image
-from malachi_model.checker.model.malachi.machine.traced_state import calling_trees
+from malachi_model.checker.model.malachi.machine.traced_state import UnfollowedError, calling_trees
 from malachi_model.checker.model.malachi.machine.tracer import Tracer
 from malachi_model.checker.model.malachi.machine.variables import FIELDS, values_of
 from malachi_model.checker.search.compiled import tree_kernels as k
@@ -87,6 +87,11 @@ class Passes:
             state = self.tracer.numbering.state(self.trees.tables[k.WORLDS].row(world), mail)
             path.append({**values_of(state), **self.budget.decode(high << 32 | low), FAILED: ()})
         return path[::-1]
+
+    def discard_checkpoint(self) -> None:
+        """Remove the checkpoint, from which the search of whole states could not resume."""
+        if self._keeper is not None:
+            self._keeper.discard()
 
     def _make_passes(self) -> int:
         self._choose_kernels()
@@ -201,6 +206,8 @@ class Passes:
         """Go on from the checkpoint, if that is asked for and there is one."""
         if self._keeper is None or not self.options.resume:
             return False
+        if self._keeper.is_of_another_search():
+            raise UnfollowedError("the search that wrote the checkpoint did not trace the code")
         position: dict[str, Any] | None = self._keeper.resume()
         if position is None:
             self._warn(f"no checkpoint in {self._keeper.folder}: the search begins anew")

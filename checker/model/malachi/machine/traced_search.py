@@ -73,12 +73,14 @@ class TracedSearch:
         fields = passes.fields
         if status == k.RAISED:
             raise_slip_after(model, passes.path_to(fields[k.NEXT]))
+            passes.discard_checkpoint()
             raise UnfollowedError("the search cannot follow some code of the machine")
         if not fields[k.CULPRIT] or passes.reductions:
             return _report(passes, None)
         path = passes.path_to(fields[k.CULPRIT])
         trace = confirmed_trace(model, path, is_settled=bool(fields[k.FAILS_AT_REST]))
         if trace is None:
+            passes.discard_checkpoint()
             raise UnfollowedError("the plain machine does not confirm a counterexample")
         return _report(passes, trace)
 
