@@ -110,3 +110,14 @@ def test_a_message_that_is_not_listed_gets_one_clear_line(copy):
     assert "internal error" not in done.stderr
     assert "add send_fences to TO_BROKERS or TO_FRONTENDS" in done.stderr
     assert "Traceback" not in done.stderr
+
+
+def test_the_report_shows_a_safety_invariant_that_fails_only_once_the_cluster_has_settled(copy):
+    erase = "    state.disks = type(state.disks)()\n"
+    with edit(copy, "actions", "    since = (state.front.journal", above=erase):
+        done = copy.run("check", "machine:produce=1", "--no-cache")
+
+    assert done.returncode == 1
+    assert "broken: acknowledged_is_durable" in done.stdout
+    assert "the cluster comes to rest" in done.stdout
+    assert "Harm: rec-1 was acknowledged, but the log has it on 0 of 3 replicas." in done.stdout
