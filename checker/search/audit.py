@@ -18,15 +18,17 @@ import dis
 import pickle
 import random
 import warnings
+from collections import Counter
 from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
-from functools import partial
-from types import BuiltinFunctionType, FunctionType, MethodType, ModuleType
+from functools import cache, partial
+from types import BuiltinFunctionType, CodeType, FunctionType, MethodType, ModuleType
 from typing import Literal, NamedTuple, cast
 
 from malachi_model.checker.search import contract, tables
 from malachi_model.checker.search.model import Guard, Model, Outcome, Parts, Step, StepLaw
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.support.rule_loader import codes_in
+from malachi_model.checker.support.values import values_in
 
 Kind = Literal[
     "names",
@@ -105,6 +107,48 @@ class AuditedCall(NamedTuple):
     answer: Answer
 
 
+class _KnownValues:
+    """Remembers a copy and the types of each argument, by the argument's identity.
+
+    A step that reads the whole state gets mostly the same objects in every call, and returns them.
+    """
+
+    def __init__(self) -> None:
+        self._copies: dict[int, object] = {}
+        self._types: dict[int, tuple[object, object]] = {}
+        """Each value is kept with its types, so that no other object gets its `id`."""
+
+    def copy_of(self, value: object) -> object:
+        """Return a deep copy of a value, in which sets iterate in reverse order."""
+        if id(value) not in self._copies:
+            copy = self._copies[id(value)] = contract.clone(value)
+            self._remember(value)
+            self._remember(copy)
+        return self._copies[id(value)]
+
+    def _remember(self, value: object) -> None:
+        if id(value) not in self._types:
+            for member in values_in(value):
+                self._remember(member)
+            self._types[id(value)] = value, self.types_of(value)
+
+    def types_of(self, value: object) -> object:
+        """Return something that is equal for two values only if their nested types are."""
+        if known := self._types.get(id(value)):
+            return known[1]
+        members = map(self.types_of, values_in(value))
+        if isinstance(value, frozenset | Mapping):
+            # A copy has a subclass of frozenset, and another order.
+            kind = frozenset if isinstance(value, frozenset) else type(value)
+            return kind.__qualname__, frozenset(Counter(members).items())
+        return type(value).__qualname__, *members
+
+    def forget(self) -> None:
+        """Forget all values, since a function has changed one."""
+        self._copies.clear()
+        self._types.clear()
+
+
 class CallAuditor:
     """Calls a model's rules and predicates, and checks that they are deterministic.
 
@@ -113,6 +157,7 @@ class CallAuditor:
 
     def __init__(self, errors: AuditErrors) -> None:
         self._errors = errors
+        self.known = _KnownValues()
         self._calls: dict[tuple[str, tuple[int, ...]], AuditedCall | None] = {}
         """Each call so far, by its function's description and its arguments' ids.
 
@@ -136,7 +181,7 @@ class CallAuditor:
         call_key = who, key
         if call_key not in self._calls:
             self._calls[call_key] = None
-            copies = tuple(map(contract.clone, arguments))
+            copies = tuple(map(self.known.copy_of, arguments))
             result = self._try_call(who, ask, arguments)
             self._check_unmodified(who, names, arguments, copies)
             if result is not None:
@@ -178,6 +223,7 @@ class CallAuditor:
             if value != copy:
                 text = f"{who} changes the value of {name} that it is given"
                 self._errors.add("undeclared write", who, text)
+                self.known.forget()
 
     def _check_same_result(
         self, who: str, first: Answer, second: Answer | None, kind: Kind
@@ -190,7 +236,7 @@ class CallAuditor:
         if second is None:
             # The repeated call failed, and `_try_call` has recorded that.
             return
-        if first == second and contract.nested_types(first) == contract.nested_types(second):
+        if first == second and self.known.types_of(first) == self.known.types_of(second):
             return
         when = "equal values" if kind == "answers differently" else "the same values, later"
         text = f"{who} answers {_format_result(first)}, and for {when} {_format_result(second)}"
@@ -221,21 +267,22 @@ def assigned_outer_names(rule: object) -> tuple[str, ...]:
 
     Only helper functions in the rule's own package are inspected.
     """
-    names = [
+    functions = (it for it in _reachable_functions(rule) if isinstance(it, FunctionType))
+    names = (name for it in functions for name in _outer_names_assigned_by(it.__code__))
+    return tuple(dict.fromkeys(names))
+
+
+@cache
+def _outer_names_assigned_by(outermost: CodeType) -> tuple[str, ...]:
+    return tuple(
         str(instruction.argval)
-        for function in _reachable_functions(rule)
-        if isinstance(function, FunctionType)
-        for code in codes_in(function.__code__)
+        for code in codes_in(outermost)
         for instruction in dis.get_instructions(code)
         if instruction.opname in {"STORE_GLOBAL", "DELETE_GLOBAL"}
         # STORE_DEREF also assigns a local variable that an inner function captures, which is
         # harmless. Only the free variables belong to an enclosing function.
-        or (
-            instruction.opname == "STORE_DEREF"
-            and instruction.argval in function.__code__.co_freevars
-        )
-    ]
-    return tuple(dict.fromkeys(names))
+        or (instruction.opname == "STORE_DEREF" and instruction.argval in outermost.co_freevars)
+    )
 
 
 def snapshot_bytes(value: object) -> bytes:
@@ -398,6 +445,8 @@ class _AuditWalk:
         self._names = tuple(model.initial)
         self._numbers: dict[tuple[str, Hashable], int] = {}
         """The id of each value seen so far, by the name of its state variable and the value."""
+        self._checked: dict[tuple[str, int], int] = {}
+        """The same for the immutable objects in `_values`, by their identity."""
         self._values: dict[str, list[Hashable]] = {name: [] for name in self._names}
         """For each state variable, its values in the order of their ids."""
         self._predicates = [
@@ -499,6 +548,8 @@ class _AuditWalk:
 
     def _try_value_id(self, who: str, variable: str, value: Hashable) -> int | None:
         """Return a value's id; if computing it raises, record a complaint and return None."""
+        if (variable, id(value)) in self._checked:
+            return self._checked[variable, id(value)]
         asked = f"{who}: the value of {variable}"
         try:
             return cast(
@@ -521,11 +572,13 @@ class _AuditWalk:
             hash(value)
         except TypeError:
             return None
-        values = self._values[variable]
+        values, types_of = self._values[variable], self.questions.known.types_of
         number = self._numbers.setdefault((variable, value), len(values))
         if number == len(values):
             values.append(value)
-        elif contract.nested_types(values[number]) != contract.nested_types(value):
+            if why is None:
+                self._checked[variable, id(value)] = number
+        elif types_of(values[number]) != types_of(value):
             # For example, True equals 1. The search would treat them as one value.
             text = (
                 f"{who}: {variable} takes {value!r}, equal to a value of another kind it has taken"
