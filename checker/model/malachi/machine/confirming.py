@@ -1,21 +1,31 @@
 """Replays on the plain machine the run at whose end the traced search has found something."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
+from itertools import islice
+from typing import NoReturn
 
+from malachi_model.checker.model.malachi.machine.labels import call_text
 from malachi_model.checker.model.malachi.machine.moves import Acting, Holding
 from malachi_model.checker.model.malachi.machine.slips import (
+    explained,
     require_repeatable,
     require_valid_state,
+    runs_line_of,
 )
 from malachi_model.checker.model.malachi.machine.variables import state_of
 from malachi_model.checker.search.contract import call_model_function
 from malachi_model.checker.search.model import Law, Model, Parts, Step
 from malachi_model.checker.search.report import InvariantReport, Move, Trace
 from malachi_model.checker.search.traces import failed_run, moves_of
-from malachi_model.checker.support.errors import ModelError
-from malachi_model.reference.machine import invariants
+from malachi_model.checker.support.errors import ModelError, RuleError
+from malachi_model.reference.machine import actions, invariants
+from malachi_model.reference.machine import state as machine
+from malachi_model.reference.machine.state import State
+
+STATES_FOR_A_RUN = 200
+"""Among so many states, `refuse_after_run` looks for a run. It traces each line, which is slow."""
 
 
 def confirmed_trace(model: Model, path: Sequence[Parts], *, is_settled: bool) -> Trace | None:
@@ -77,20 +87,75 @@ def _holds(law: Law, state: Parts) -> object:
 def _try_invariants(model: Model, state: Parts) -> None:
     for law in model.laws:
         function = law.holds.invariant if isinstance(law.holds, Holding) else law.holds
-        require_repeatable(function, partial(_holds, law, state))
+        call = partial(law.holds, *(state[name] for name in law.reads))
+        call_model_function(f"the invariant {law.name}", _try_call, function, call)
+
+
+def _try_call(function: object, call: Callable[[], object]) -> None:
+    explained(call)
+    require_repeatable(function, call)
 
 
 def _tried_moves(step: Step, state: Parts) -> list[Move]:
-    rule = step.rule
-    function = rule.action if isinstance(rule, Acting) else invariants.settled
-    try:
-        moves = moves_of(step, state)
-        if moves and isinstance(rule, Acting):
-            before = state_of(rule.start, state)
-            for after in rule.states_after(before):
-                require_valid_state(before, after, is_thorough=True)
-        require_repeatable(function, partial(moves_of, step, state))
-    except ModelError as error:
-        error.step = step.name
-        raise
-    return moves
+    """Return a step's moves. Raises ModelError, which names the call that goes wrong."""
+    rule, who = step.rule, f"step {step.name}"
+    if not isinstance(rule, Acting):
+        call = partial(rule, *(state[name] for name in step.reads))
+        call_model_function(who, _try_call, invariants.settled, call, on=step.name)
+    elif step.guard is None or step.guard.holds(*(state[name] for name in step.guard.reads)):
+        before = state_of(rule.start, state)
+        for taken in _choices_of(rule, before):
+            call_model_function(who, _try_step, before, taken, on=_label_of_failing(taken))
+    return moves_of(step, state)
+
+
+def _choices_of(rule: Acting, before: State) -> list[machine.Step]:
+    """Return the ways in which an action may happen, unless it is `lose`, which cannot fail."""
+    action, frontend = rule.action, rule.frontend
+    choices = [it for it in before.network if (it.action, it.frontend) == (action, frontend)]
+    listed, restarts = actions.SPONTANEOUS.get(action, ()), before.restarts[frontend]
+    choices += (machine.Step(action, arguments, frontend, restarts) for arguments in listed)
+    return sorted(choices, key=str)
+
+
+def _try_step(before: State, step: machine.Step) -> None:
+    take = partial(actions.take, before, step)
+    if isinstance(after := explained(take), State):
+        require_valid_state(before, after, is_thorough=True)
+    require_repeatable(step.action, take)
+
+
+def refuse_after_run(model: Model, error: RuleError) -> NoReturn:
+    """Raise an error of a line, with a shortest run that executes it, if there is a short one."""
+    states: list[tuple[Parts, tuple[str, ...]]] = [(model.initial, ())]
+    seen = set()
+    for state, labels in islice(states, STATES_FOR_A_RUN):
+        if (last := _step_that_runs(model, state, error)) is not None:
+            error.step = last
+            error.run = failed_run(model, labels, error)
+            break
+        for move in (move for step in model.steps for move in moves_of(step, state)):
+            if (values := tuple(move.parts.values())) not in seen:
+                seen.add(values)
+                states.append((move.parts, (*labels, move.label)))
+    raise error
+
+
+def _step_that_runs(model: Model, state: Parts, error: RuleError) -> str | None:
+    """Return the label of a step that runs an error's line; "" if an invariant does."""
+    if any(runs_line_of(error, partial(_holds, law, state)) for law in model.laws):
+        return ""
+    for step in model.steps:
+        if runs_line_of(error, partial(moves_of, step, state)):
+            if isinstance(step.rule, Acting):
+                before = state_of(step.rule.start, state)
+                for taken in _choices_of(step.rule, before):
+                    if runs_line_of(error, partial(actions.take, before, taken)):
+                        return _label_of_failing(taken)
+            return step.name
+    return None
+
+
+def _label_of_failing(step: machine.Step) -> str:
+    """Return a step's label without running it, as `label_of` would."""
+    return f"{step.frontend}: {call_text(step)}"

@@ -2,20 +2,29 @@
 
 import inspect
 import random
-from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+import re
+import traceback
+from collections.abc import Callable, Collection, Iterable, Iterator
+from contextlib import contextmanager, suppress
+from functools import cache
 from types import FrameType
 
 from malachi_model.checker.model.malachi.machine.variables import FIELDS
 from malachi_model.checker.search.contract import why_mutable
 from malachi_model.checker.support.checkouts import path_in_model
 from malachi_model.checker.support.errors import RuleError
+from malachi_model.checker.support.rule_errors import as_rule_error
+from malachi_model.checker.support.wording import unknown
 from malachi_model.checker.versions.tracing import tracing_lines
+from malachi_model.reference.machine import actions
 from malachi_model.reference.machine.actions import MESSAGES
-from malachi_model.reference.machine.state import FRONTENDS, ActionError, State
+from malachi_model.reference.machine.state import FRONTENDS, Action, ActionError, State, Step
 
 # These only locate a mistake, which ends the search without a result.
-_CACHE_IGNORES = ("inspect", "random", "path_in_model", "tracing_lines", "why_mutable", "hash")
+_CACHE_IGNORES = (
+    *("inspect", "random", "path_in_model", "tracing_lines", "why_mutable", "hash"),
+    *("_why_unfit", "_slip_in_list", "_at_line_of_step"),
+)
 
 IMMUTABLE = "use a tuple, a frozenset, a Map or a frozen dataclass"
 REPEATS = 30
@@ -65,32 +74,158 @@ def require_constant_start(start: State) -> None:
             raise initial_slip(field, f"is not constant, since {why}: {IMMUTABLE}")
 
 
+def require_fitting_arguments() -> None:
+    """Raise RuleError unless `SPONTANEOUS` lists arguments that each action can take."""
+    for action, choices in actions.SPONTANEOUS.items():
+        if not isinstance(choices, Collection) or not all(isinstance(it, tuple) for it in choices):
+            said = "needs a list of tuples in SPONTANEOUS, as in [()] or [(B1,), (B2,)]"
+            raise _slip_in_list(action, said)
+        for choice in choices:
+            if why := _why_unfit(action, len(choice)):
+                raise _slip_in_list(action, f"cannot take {choice} from SPONTANEOUS: {why}")
+            if not _has_hash(choice):
+                raise _slip_in_list(action, f"is listed with an argument {_changing(choice)}")
+
+
+@cache
+def _why_unfit(action: Action, count: int) -> str | None:
+    """Return why an action cannot take so many arguments after `state`, or None if it can."""
+    try:
+        inspect.signature(action).bind(None, *range(count))
+    except TypeError as error:
+        return str(error)
+    return None
+
+
+def _slip_in_list(action: Action, said: str) -> RuleError:
+    """Return an error at an action's entry in `SPONTANEOUS`, or else at the action."""
+    error = slip(action, said)
+    entry = re.compile(rf"\s+(\w+\.)?{re.escape(error.function)}: [\[({{]")
+    for number, line in enumerate(inspect.getsource(actions).splitlines(), 1):
+        if entry.match(line):
+            error.path, error.line = path_in_model(inspect.getfile(actions)), number
+    return error
+
+
 def require_valid_state(before: State, after: State, *, is_thorough: bool = False) -> None:
     """Raise RuleError if a step has left something that a search cannot store.
 
     Values that can change although they have a hash are found only with `is_thorough`.
     """
-    action = after.step.action
+    if said := _complaint(before, after, is_thorough=is_thorough):
+        raise _at_line_of_step(before, after.step, said)
+
+
+def _complaint(before: State, after: State, *, is_thorough: bool = True) -> str | None:
     if after.rules is not before.rules or after.is_today != before.is_today:
-        raise slip(action, "changes the protocol: add a variable, and let the actions read that")
+        return "changes the protocol: add a variable, and let the actions read that"
     if set(after.frontends) != set(FRONTENDS):
-        raise slip(action, "adds or removes a frontend: list them all in FRONTENDS")
+        return "adds or removes a frontend: list them all in FRONTENDS"
     for field in ("frontends", "network", *FIELDS):
         value = getattr(after, field)
-        if value is not getattr(before, field) and (is_thorough or not _has_hash(value)):  # noqa: SIM102 - the second test is slow
-            if why := _why_not_constant(value):
-                raise slip(
-                    action,
-                    f"stores a value in {field} that is not constant, since {why}: {IMMUTABLE}",
-                )
-    for message in after.network:
-        if message.action not in MESSAGES:
-            name = getattr(message.action, "__name__", "it")
-            raise slip(
-                action, f"sends an unknown message: add {name} to TO_BROKERS or TO_FRONTENDS"
-            )
-        if message.frontend not in FRONTENDS:
-            raise slip(action, f"sends a message for {message.frontend!r}, which is no frontend")
+        is_suspect = value is not getattr(before, field) and (is_thorough or not _has_hash(value))
+        if is_suspect and _why_not_constant(value):
+            return f"stores a value in {field} {_changing(value)}"
+    sent = (it for it in after.network if it not in before.network)
+    return min(filter(None, map(_complaint_of_message, sent)), default=None)
+
+
+def _complaint_of_message(message: Step) -> str | None:
+    name = getattr(message.action, "__name__", "it")
+    if message.action not in MESSAGES:
+        return f"sends an unknown message: add {name} to TO_BROKERS or TO_FRONTENDS"
+    if message.frontend not in FRONTENDS:
+        return f"sends a message for {message.frontend!r}, which is no frontend"
+    if why := _why_unfit(message.action, len(message.arguments)):
+        return f"sends {name} with the wrong arguments ({why}): pass each, without its name"
+    return None
+
+
+def _at_line_of_step(before: State, step: Step, said: str) -> RuleError:
+    """Take a step again, and return an error at the line since which the complaint has applied."""
+    error = slip(step.action, said)
+    after = before.begin(step)
+    running: list[FrameType] = []
+    lines: dict[FrameType, int] = {}
+    applies = False
+
+    def note_line(frame: FrameType, event: str, _value: object) -> None:
+        nonlocal applies
+        if not _is_users(frame):
+            return
+        applied, applies = applies, _complaint(before, after) == said
+        if applies and not applied and running:
+            error.path, error.line = _place_of(running[-1], lines[running[-1]])
+        lines[frame] = frame.f_lineno
+        if event == "call":
+            running.append(frame)
+        elif event == "return":
+            running.pop()
+
+    with suppress(Exception), tracing_lines(note_line):
+        step.action(after, *step.arguments)
+    return error
+
+
+def _is_users(frame: FrameType) -> bool:
+    """Whether a frame runs an action, an invariant or their helper, and no method of a value."""
+    module = frame.f_globals.get("__name__", "")
+    return module.startswith(f"{actions.__package__}.") and module != State.__module__
+
+
+def _place_of(frame: FrameType, line: int) -> tuple[str, int]:
+    return path_in_model(frame.f_code.co_filename) or frame.f_code.co_filename, line
+
+
+def explained(call: Callable[[], object]) -> object:
+    """Return the result of a call of the machine's code. Reword the errors that are usual slips."""
+    try:
+        with blaming_actions():
+            return call()
+    except RuleError as error:
+        _move_to_return(error, call)
+        raise
+    except AttributeError as error:
+        # Python names no object if an assignment fails.
+        found = re.match(rf"'{State.__name__}' object has no attribute '(\w+)'", str(error))
+        if found is None or found[1] == "step":
+            raise
+        variables = ("front", "frontends", "metadata", "network", "rules", *FIELDS)
+        said = unknown("variable", found[1], variables)
+        advice = "" if said.endswith("?") else ": add it as a field of State"
+        raise _at_users_line(error, f"uses state.{found[1]}, but {said}{advice}") from None
+    except TypeError as error:
+        rule = as_rule_error(error)
+        if rule is None or rule.function != "State.send" or "unhashable" not in str(error):
+            raise
+        said = f"sends a message with an argument that is not constant ({error}): {IMMUTABLE}"
+        raise _at_users_line(error, said) from None
+
+
+def _at_users_line(error: Exception, said: str) -> Exception:
+    """Return an error at the innermost line of an action or invariant in a traceback."""
+    found = error
+    for frame, line in traceback.walk_tb(error.__traceback__):
+        if _is_users(frame):
+            name = frame.f_code.co_qualname.partition(".<")[0]
+            found = RuleError(f"{name} {said}", *_place_of(frame, line), name)
+    return found
+
+
+def _move_to_return(error: RuleError, call: Callable[[], object]) -> None:
+    """Put a complaint about a function's result at the line that has returned it."""
+    function = error.function, error.line
+
+    def note_line(frame: FrameType, event: str, _value: object) -> None:
+        if event == "return" and (frame.f_code.co_name, frame.f_code.co_firstlineno) == function:
+            error.line = frame.f_lineno
+
+    with suppress(Exception), tracing_lines(note_line, path_in_model):
+        call()
+
+
+def _changing(value: object) -> str:
+    return f"that is not constant, since {_why_not_constant(value)}: {IMMUTABLE}"
 
 
 def _has_hash(value: object) -> bool:
@@ -133,3 +268,16 @@ def _use_of_random(call: Callable[[], object]) -> RuleError | None:
     path, line, name = lines[-1]
     advice = "make the choice an argument, and list its values, so that the search tries each"
     return RuleError(f"{name} calls `random`: {advice}", path, line, name)
+
+
+def runs_line_of(error: RuleError, call: Callable[[], object]) -> bool:
+    """Return whether a call executes the line of an error."""
+    found = []
+
+    def note_line(frame: FrameType, event: str, _value: object) -> None:
+        if event == "line" and frame.f_lineno == error.line:
+            found.append(frame.f_lineno)
+
+    with tracing_lines(note_line, lambda file: file.endswith(error.path or "")):
+        call()
+    return bool(found)
