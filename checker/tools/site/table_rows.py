@@ -38,6 +38,8 @@ def scope_row(scope: Scope) -> TableRow:
             f"{size.transitions:,} transitions",
             f"depth {size.depth:,}",
         ]
+    elif scope.machine and scope.level:
+        verdict = "not recorded, because its search does not count all the states that it covers"
     if scope.is_uncut:
         verdict = (
             "not recorded, because the scope has arbitrary message loss, delay and duplication"

@@ -119,7 +119,8 @@ def _record_invariants(passed: Collection[Protocol]) -> None:
 def note_unrecorded_numbers(run: CheckState, scope: Scope, report: Report) -> None:
     """Note for the verdict why a scope's numbers were not written, if the user expects them."""
     numbers = f"the numbers of {short_name(scope.name)} are not recorded, because"
-    if scope.is_uncut and not run.is_named:  # such a scope never has recorded numbers
+    is_reduced = report.is_reduced and report.stopped_by is None and scope.size is None
+    if (scope.is_uncut or is_reduced) and not run.is_named:  # it never has recorded numbers
         return
     if report.stopped_by is not None:
         _refuse(run, f"{numbers} its search did not end")

@@ -106,7 +106,7 @@ class RunStory:
         for number, step in enumerate(self.run.steps, 1):
             yield from (f"Step {number} triggers the known bug {bug.name}." for bug in step.bugs)
         # Where an edit has mattered, or in a scope that used to hold, no known bug is the news.
-        if self.scope.machine and not (self.run.numbers or self.scope.size):
+        if self.scope.machine and not (self.run.numbers or self.scope.level):
             for name, number in known_bugs_in(self.scope.machine, self.model, self.trace).items():
                 subject = "An action within step" if self.run.steps[number - 1].acts else "Step"
                 yield f"{subject} {number} triggers the known bug {name}."
