@@ -195,6 +195,15 @@ def test_a_worker_searches_a_generated_scope_as_the_caller_would(dask, copy):
     assert (code, report["scopes"][0]["engine"]) == (Exit.OK, "covering, wide")
 
 
+def test_a_worker_searches_the_machine_as_the_caller_would(dask, copy):
+    command = "check", "machine-stop", "machine:produce=1,fail_over=1"
+
+    code, report = reported(copy, *command, *dask.with_two_workers())
+
+    assert (code, report) == without_probes(*reported(copy, *command))
+    assert [scope["verdict"] for scope in report["scopes"]] == ["holds", "broken"]
+
+
 def test_a_search_whose_process_is_always_killed_is_missing_and_does_not_hold(dask, copy, golden):
     with dask.with_accident("process") as option:
         done = copy.run("check", BROKEN, *option, "--junit", "missing.xml")

@@ -22,6 +22,8 @@ GROWTH, SLACK = 2, 2_000
 
 def search_options_for(model: Model, expected_states: int | None, given: dict[str, Any]) -> Options:
     """Validate and return the options for searching a model, and create any checkpoint folder."""
+    if given["symmetry"] and model.traced_search:
+        raise CommandError(f"{model.name} uses symmetry by itself: search it without --symmetry")
     if given["symmetry"] and not model.symmetries:
         raise CommandError(f"{model.name} declares no symmetries: search it without --symmetry")
     if given["resume"] and given["checkpoint"] is None:

@@ -36,7 +36,9 @@ class SymbolicRun(CheckRun):
             each.name: why for each in scopes if (why := why_not_symbolic(each)) is not None
         }
         for name, why in self.refused.items() if are_named else ():
-            raise CommandError(f"{name} is not searched with --data symbolic: {why}")
+            raise CommandError(
+                f"{name} is not searched with --data symbolic: {why}; leave out --data"
+            )
         if self.refused:
             name = counted(len(self.refused), "other scope")
             self.untested.append(Untested(name, "not offered for symbolic data", is_optional=True))
