@@ -19,7 +19,7 @@ from malachi_model.checker.model.malachi.defects.defects import DEFECTS, UNNUMBE
 from malachi_model.checker.model.malachi.defects.seeding import Defect, judged_by
 from malachi_model.checker.model.malachi.invariants.bindings import all_invariants
 from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS
-from malachi_model.checker.model.malachi.scopes.naming import parse_name
+from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 from malachi_model.checker.model.scopes.counts import is_claimed
 from malachi_model.checker.model.scopes.defect_harms import HARMS
 from malachi_model.checker.model.scopes.scopes import SCOPES

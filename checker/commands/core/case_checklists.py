@@ -15,7 +15,7 @@ from malachi_model.checker.model.cases.case_types import (
 from malachi_model.checker.model.cases.replaying import ReplayResult
 from malachi_model.checker.model.common.own_design import limits_of_own_design
 from malachi_model.checker.model.malachi.calls.repairs import protocol_adjective
-from malachi_model.checker.model.malachi.scopes.naming import parse_name
+from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.model.target.simulator.revisions import LATEST
 from malachi_model.checker.support.exits import Exit

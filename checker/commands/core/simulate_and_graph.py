@@ -32,8 +32,9 @@ from malachi_model.checker.commands.options import FILE, int_option, seconds
 from malachi_model.checker.model.cases.scope_cases import NO_INVARIANT
 from malachi_model.checker.model.common.own_design import with_own_code
 from malachi_model.checker.model.malachi.scopes.naming import tolerated_counterexamples
+from malachi_model.checker.model.scopes.lookup import with_users_invariants
 from malachi_model.checker.model.scopes.scope_types import Scope
-from malachi_model.checker.model.scopes.scopes import reject_unmet_faults, with_users_invariants
+from malachi_model.checker.model.scopes.scopes import reject_unmet_faults
 from malachi_model.checker.report.common.endings import end_with_json, end_with_verdict
 from malachi_model.checker.report.malachi.runs import counterexamples
 from malachi_model.checker.search.breadth_first import search

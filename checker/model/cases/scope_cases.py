@@ -29,12 +29,9 @@ from malachi_model.checker.model.malachi.scopes.naming import (
     model_named,
     tolerated_counterexamples,
 )
+from malachi_model.checker.model.scopes.lookup import with_users_invariants
 from malachi_model.checker.model.scopes.scope_types import Scope
-from malachi_model.checker.model.scopes.scopes import (
-    no_such_scope,
-    scope_named,
-    with_users_invariants,
-)
+from malachi_model.checker.model.scopes.scopes import no_such_scope, scope_named
 from malachi_model.checker.search.contract import call_model_function
 from malachi_model.checker.search.model import (
     Law,

@@ -9,7 +9,6 @@ from functools import cache
 from typing import NamedTuple
 
 from malachi_model.checker.model.scopes.scope_types import Scope
-from malachi_model.checker.model.scopes.scopes import ALL_SCOPES
 from malachi_model.checker.search.report import InvariantReport, Report
 from malachi_model.checker.support.atomic_files import locked
 from malachi_model.checker.support.checkouts import GENERATED
@@ -218,6 +217,8 @@ def record_counts(scope: Scope, report: Report) -> None:
 
 
 def _rewrite_counts(scope: Scope, report: Report) -> None:
+    from malachi_model.checker.model.scopes.scopes import ALL_SCOPES  # noqa: PLC0415 - slow to import
+
     record = dict(recorded_counts())
     kept = {name: one for name, one in record.get(scope.name, {}).items() if name in scope.without}
     record[scope.name] = kept | report_counts(scope, report)

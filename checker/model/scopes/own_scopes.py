@@ -25,6 +25,7 @@ from malachi_model.checker.model.malachi.scopes.building import (
 )
 from malachi_model.checker.model.malachi.scopes.idle_faults import idle_faults
 from malachi_model.checker.model.malachi.scopes.malachi_settings import malachi_mistakes
+from malachi_model.checker.model.malachi.scopes.name_parts import RUN, parse_name
 from malachi_model.checker.model.malachi.scopes.naming import rules_for
 from malachi_model.checker.model.scopes.scope_types import MachineSettings, Scope
 from malachi_model.checker.model.scopes.scopes import formatter_of, scope_named
@@ -60,7 +61,7 @@ def definitions_in(file: str, chosen: str | None = None) -> list[Definition]:
         settings = _settings_in(entries)
         found = []
         for name in entries if chosen is None else [chosen]:
-            stem = naming.parse_name(name).base
+            stem = parse_name(name).base
             if stem not in entries:
                 raise DataFileError(f"{file}: {unknown('scope', stem, entries)}")
             if isinstance(own := settings[stem], ScopeSettings):
@@ -117,9 +118,9 @@ def _mistakes(name: str, entry: object) -> Iterator[tuple[str, str]]:
     yield from mistakes_in(entry)
     for key in (each for each in entry if each not in OWN_KEYS):
         yield key, f"`{key}` is only for the listed scopes: take it out"
-    if not NAME.fullmatch(name) or naming.parse_name(name).base != name:
+    if not NAME.fullmatch(name) or parse_name(name).base != name:
         yield "", "the name must have only letters, digits, _ and -, and no suffix such as -raft"
-    if name == naming.RUN or name in naming.scope_entries() or scope_named(name) is not None:
+    if name == RUN or name in naming.scope_entries() or scope_named(name) is not None:
         yield "", "the name is that of a listed scope: choose another"
     if "world" not in entry and "network" not in entry:
         yield "", "a table `world` or `network` is missing"
@@ -144,7 +145,7 @@ def _of_network(file: str, name: str, entries: Mapping[str, Table], bounds: Boun
 
 
 def _of_settings(file: str, name: str, entry: Table, settings: ScopeSettings) -> Definition:
-    parsed = naming.parse_name(name)
+    parsed = parse_name(name)
     if parsed.settings or parsed.stores:
         raise DataFileError(f"{file}: {name}: give these settings in the file, not in the name")
     if parsed.repairs and settings.script is None:
@@ -205,12 +206,12 @@ def _reject_impossible_faults(
             reason = f"what `{word}` allows happens in no run: take it out, or add what it can hit"
             raise error_at(name, word, reason)
 
-    stem = naming.parse_name(name).base
+    stem = parse_name(name).base
     with _locating_errors(file):
         try:
             require_faults(name, tolerated)
         except ScopeError as error:
-            if not naming.parse_name(name).repairs:
+            if not parse_name(name).repairs:
                 raise error_at(stem, error.words, error.reason) from None
             # To keep a fault from happening may be just what a repair is for.
             require_faults(stem, tuple(bug.name for bug in PROTOCOL_BUGS))

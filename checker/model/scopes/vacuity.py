@@ -4,7 +4,6 @@ from collections.abc import Iterator, Mapping
 from functools import cache
 from itertools import product
 
-from malachi_model.checker.model.malachi.scopes.naming import is_scripted
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.inputs import shipped_toml
@@ -30,6 +29,8 @@ def why_vacuous(scope: str, invariant: str) -> str:
 @cache
 def why_never_met(invariant: str) -> str:
     """Return the invariant's declared reason why no scope meets its precondition, or `""`."""
+    from malachi_model.spec import laws  # noqa: F401, PLC0415 - slow, and registers the invariants
+
     precondition = premises().get(invariant)
     return "" if precondition is None else precondition.never
 
@@ -46,7 +47,7 @@ def coverage_problems(scope: Scope, report: Report) -> Iterator[str]:
     for counterexample in () if scope.without else scope.findings:
         if counterexample not in report.but_for:
             yield f"{counterexample} is listed for {scope.name}, and does not occur there"
-    if is_scripted(scope.name):
+    if scope.script is not None:
         # a script is about few things; a test sees that each invariant applies in one of them
         return
     for invariant in report.laws:

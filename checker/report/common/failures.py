@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator
 
-from malachi_model.checker.model.malachi.guarantees import harm
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.report import InvariantReport, Trace
 from malachi_model.checker.support.wording import counted, wrapped
@@ -34,6 +33,8 @@ def heading_line(scope: Scope, trace: Trace, which: str = "", source: str = "") 
 
 def broken_lines(scope: Scope, invariant: InvariantReport, harm_done: str) -> Iterator[str]:
     """Yield the lines that name a broken invariant, with its sentence and the harm."""
+    from malachi_model.checker.model.malachi.guarantees import harm  # noqa: PLC0415 - slow to import
+
     yield f"broken: {invariant.name} [{invariant.clause}]"
     sentence = rule_sentence(invariant)
     # The rule of a promise is only one way to keep it.

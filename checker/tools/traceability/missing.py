@@ -10,7 +10,8 @@ from malachi_model.checker.model.malachi.calls.calls import CALLS
 from malachi_model.checker.model.malachi.cluster.acts.scripts import LINE, kinds_of_acts
 from malachi_model.checker.model.malachi.cluster.registry import ACTS
 from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
-from malachi_model.checker.model.malachi.scopes.naming import parse_name, settings_named
+from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
+from malachi_model.checker.model.malachi.scopes.naming import settings_named
 from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.report.common.endings import (
     exit_code_for_gaps,

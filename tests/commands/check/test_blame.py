@@ -8,9 +8,9 @@ import sys
 import pytest
 
 from malachi_model.checker.commands.core.checking.check_run import CheckRun
-from malachi_model.checker.commands.core.shared import failure_report
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.report import control
+from malachi_model.checker.report.malachi.runs import malachi_stories
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.versions import edits, recorded_rules
 from malachi_model.checker.versions.record_format import RulesRecord, encode_record
@@ -148,7 +148,7 @@ def test_only_the_same_record_clears_an_edit(before, result, monkeypatch, capsys
 @pytest.mark.usefixtures("edited")
 def test_a_violation_is_reported_although_its_control_and_its_story_fail(monkeypatch, capsys):
     monkeypatch.setattr(control, "call_on_recorded_rules", fail)
-    monkeypatch.setattr(failure_report, "story_of_scope", fail)
+    monkeypatch.setattr(malachi_stories, "story_of_scope", fail)
 
     assert run(["check", FAILING]) == Exit.BROKEN
     printed, complaints = capsys.readouterr()

@@ -9,7 +9,8 @@ from itertools import islice
 
 from malachi_model.checker.model.malachi.calls.calls import CALL_OF_RULE
 from malachi_model.checker.model.malachi.defects.seeding import judged_by, model_with
-from malachi_model.checker.model.malachi.scopes.naming import parse_name, settings_named
+from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
+from malachi_model.checker.model.malachi.scopes.naming import settings_named
 from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.support.output import write_file

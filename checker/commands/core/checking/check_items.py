@@ -10,7 +10,7 @@ from malachi_model.checker.commands.core.checking.check_state import CheckState
 from malachi_model.checker.commands.core.shared import blame, search_verdicts
 from malachi_model.checker.commands.core.shared.protocols import TARGET, protocol_of
 from malachi_model.checker.model.common.own_design import own_items
-from malachi_model.checker.model.malachi.scopes.naming import RUN, parse_name
+from malachi_model.checker.model.malachi.scopes.name_parts import RUN, parse_name
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.exits import Exit

@@ -1,30 +1,47 @@
 """Which scopes a command searches, given the names and options on its command line."""
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 
 from malachi_model.checker.commands.core.shared.protocols import chosen_protocol
 from malachi_model.checker.model.common.scope_levels import Level
-from malachi_model.checker.model.malachi.scopes import naming
-from malachi_model.checker.model.malachi.scopes.naming import is_scripted
-from malachi_model.checker.model.scopes.machine_scopes import MACHINE
-from malachi_model.checker.model.scopes.scope_types import Scope
-from malachi_model.checker.model.scopes.scopes import (
-    ALL_SCOPES,
+from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
+from malachi_model.checker.model.scopes.lookup import (
     IN_FILE,
-    MACHINE_SCOPES,
-    no_such_scope,
-    repaired_scope,
-    scope_named,
+    OF_A_VARIANT,
+    find_among,
+    listed_machine_scopes,
     with_users_invariants,
 )
+from malachi_model.checker.model.scopes.machine_scopes import MACHINE, is_of_machine, machine_scope
+from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.support.exits import CommandError, unknown_name
 from malachi_model.checker.support.output import complain
 
-SCOPES = ALL_SCOPES
+
+class _ListedScopes:
+    """All listed scopes. They are built when somebody first iterates over them."""
+
+    def __iter__(self) -> Iterator[Scope]:
+        """Return an iterator over the scopes."""
+        from malachi_model.checker.model.scopes.scopes import ALL_SCOPES  # noqa: PLC0415 - slow to import
+
+        return iter(ALL_SCOPES)
+
+
+SCOPES: Iterable[Scope] = _ListedScopes()
 """The scopes from which a check takes those of its level."""
+
+
+def scope_named(name: str) -> Scope | None:
+    """Return the scope of this name, or None. A scope of the machine loads no other model."""
+    if is_of_machine(name):
+        return find_among(listed_machine_scopes(), name) or machine_scope(name, OF_A_VARIANT)
+    from malachi_model.checker.model.scopes import scopes  # noqa: PLC0415 - slow to import
+
+    return scopes.scope_named(name)
 
 
 def scopes_named(
@@ -69,9 +86,11 @@ def _scopes_meant_by(name: str, *, reads_files: bool) -> list[Scope]:
 
         return [each.scope for each in definitions_in(*in_file.groups())]
     if name == MACHINE:
-        return [scope for scope in MACHINE_SCOPES if scope.level is Level.QUICK]
+        return [scope for scope in listed_machine_scopes() if scope.level is Level.QUICK]
     scope = scope_named(name)
     if scope is None:
+        from malachi_model.checker.model.scopes.scopes import no_such_scope  # noqa: PLC0415 - slow to import
+
         raise CommandError(no_such_scope(name))
     return [scope]
 
@@ -83,6 +102,9 @@ def with_repairs(
 
     If the user named no scopes, keep those with a script, and the machine's with these repairs.
     """
+    from malachi_model.checker.model.malachi.scopes.naming import is_scripted  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.model.scopes.scopes import repaired_scope  # noqa: PLC0415 - as above
+
     names = []
     for scope in scopes:
         if are_named or (is_scripted(scope.name) and _has_no_other_repairs(repairs, scope)):
@@ -97,7 +119,7 @@ def with_repairs(
 
 def _has_no_other_repairs(repairs: Collection[str], scope: Scope) -> bool:
     """Return whether all repairs that a scope already has are among the requested repairs."""
-    return naming.parse_name(scope.name).repairs <= {*repairs}
+    return parse_name(scope.name).repairs <= {*repairs}
 
 
 def with_chosen_invariants(scopes: Sequence[Scope], without: tuple[str, ...]) -> tuple[Scope, ...]:

@@ -7,25 +7,24 @@ from typing import TYPE_CHECKING
 from malachi_model.checker.commands.core.shared.failure_report import names_line
 from malachi_model.checker.commands.core.shared.protocols import TODAY, protocol_of
 from malachi_model.checker.commands.core.shared.search_verdicts import Searched, why_undetermined
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS, ProtocolBug
-from malachi_model.checker.model.malachi.scopes.naming import parse_name
+from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 from malachi_model.checker.model.scopes.counts import added_harm
 from malachi_model.checker.report.common.failures import MOST
 from malachi_model.checker.search.report import SAMPLED_COORDINATOR
 from malachi_model.checker.support.wording import counted
 from malachi_model.reference.repair_table import REPAIRS
-from malachi_model.spec.laws import harm, producing
 
 if TYPE_CHECKING:
+    from malachi_model.checker.model.malachi.bugs.protocol_bugs import ProtocolBug
     from malachi_model.checker.report.malachi.bugs.expectations import ResultsByKind
 
+
 LOSSES = frozenset(
-    each.__name__
-    for each in (
-        harm.no_acknowledged_record_is_lost,
-        harm.no_acknowledged_record_is_hidden,
-        producing.acknowledged_records_lie_below_the_edge,
-    )
+    {
+        "no_acknowledged_record_is_lost",
+        "no_acknowledged_record_is_hidden",
+        "acknowledged_records_lie_below_the_edge",
+    }
 )
 """The invariants that break only if an acknowledged record is lost, or hidden from consumers."""
 
@@ -45,8 +44,10 @@ def known_violations(searched: Searched, expected: "ResultsByKind | None" = None
     }
 
 
-def bugs_causing(violations: Violations) -> list[ProtocolBug]:
+def bugs_causing(violations: Violations) -> "list[ProtocolBug]":
     """Return the bugs that cause some of these violations, the most important first."""
+    from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS  # noqa: PLC0415 - slow to import
+
     names = {name for _, name in violations}
     return [bug for bug in PROTOCOL_BUGS if names & {bug.name, *bug.variants}]
 

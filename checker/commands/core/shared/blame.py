@@ -46,6 +46,8 @@ def _sort_key(broken: BrokenInvariant) -> tuple[bool, int, int]:
         from malachi_model.checker.model.target.invariants.ranking import rank_of  # noqa: PLC0415 - slow to import
 
         return True, rank_of(broken.invariant.name), len(broken.trace.moves)
+    from malachi_model.spec import laws  # noqa: F401, PLC0415 - slow, and registers the invariants
+
     module = getattr(laws_read().get(broken.invariant.name), "__module__", "")
     return (
         not module.endswith(".laws.harm"),

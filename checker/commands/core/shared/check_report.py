@@ -11,6 +11,7 @@ from malachi_model.checker.commands.core.shared.failure_report import (
     names_line,
     run_report,
 )
+from malachi_model.checker.commands.core.shared.search_json import shown_json
 from malachi_model.checker.commands.core.shared.search_verdicts import (
     Searched,
     applied_invariants,
@@ -20,15 +21,8 @@ from malachi_model.checker.commands.core.shared.search_verdicts import (
     why_idle,
     why_undetermined,
 )
-from malachi_model.checker.model.malachi.scopes.naming import tolerated_counterexamples
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.common.failures import MOST, wrap_sentence
-from malachi_model.checker.report.malachi.runs.counterexamples import (
-    displayed_trace,
-    steps_without_messages,
-    trace_json,
-    trace_report,
-)
 from malachi_model.checker.report.malachi.runs.known_causes import causes_text, with_counterexamples
 from malachi_model.checker.search.audit import AuditError
 from malachi_model.checker.search.report import GoalReport, InvariantReport, Report, Trace
@@ -153,7 +147,7 @@ class ExtraAnalyses:
         if self.complaints is not None:
             added["complaints"] = [each._asdict() for each in self.complaints]
         if self.traces:
-            added["traces"] = [trace_json(displayed_trace(scope, trace)) for trace in self.traces]
+            added["traces"] = [shown_json(scope, trace) for trace in self.traces]
         if self.difference:
             added["difference"] = list(self.difference)
         if self.parts is not None:
@@ -266,6 +260,8 @@ def detail_lines(
     if scope.machine and scope.machine.added:
         yield f"  new actions, each with a budget of 1: {', '.join(scope.machine.added)}"
     if is_verbose and report.trace is not None and not seen.traces:
+        from malachi_model.checker.report.malachi.runs.counterexamples import trace_report  # noqa: PLC0415 - slow to import
+
         if scope.is_target:
             yield "These are the search's own steps. The report below numbers the run differently."
         yield trace_report(scope, report.trace, scope.command)
@@ -287,6 +283,12 @@ def symbolic_lines(
     scope: Scope, report: Report, seen: ExtraAnalyses, *, is_whole: bool
 ) -> Iterator[str]:
     """Yield the text report of one symbolic search."""
+    from malachi_model.checker.model.malachi.scopes.naming import tolerated_counterexamples  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.report.malachi.runs.counterexamples import (  # noqa: PLC0415 - as above
+        steps_without_messages,
+        trace_report,
+    )
+
     result = seen.symbolic
     assert result is not None, f"{scope.name} was searched with unknown integers"
     verdict, let_pass = verdict_of(report), ""

@@ -10,7 +10,6 @@ from malachi_model.checker.commands.core.shared.blame import (
     is_inherited,
 )
 from malachi_model.checker.commands.core.shared.search_verdicts import Searched
-from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.common.failures import (
     MOST,
@@ -19,7 +18,6 @@ from malachi_model.checker.report.common.failures import (
     heading_line,
     wrap_sentence,
 )
-from malachi_model.checker.report.malachi.runs.counterexamples import trace_report
 from malachi_model.checker.report.malachi.runs.known_causes import (
     bugs_behind,
     counterexamples_shown_by,
@@ -27,8 +25,6 @@ from malachi_model.checker.report.malachi.runs.known_causes import (
     may_be_known,
     triggered_causes,
 )
-from malachi_model.checker.report.malachi.runs.malachi_stories import story_of_scope
-from malachi_model.checker.report.run_harm import describe_harm
 from malachi_model.checker.search.report import Report, Trace
 from malachi_model.checker.support.output import complain
 from malachi_model.checker.support.wording import counted, printable
@@ -96,6 +92,10 @@ def _story_lines(
     first: BrokenInvariant, which: str, *, is_whole: bool, is_named: bool
 ) -> Iterator[str]:
     """Yield the report on a counterexample. `which` is as in `heading_line`."""
+    from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.report.malachi.runs.malachi_stories import story_of_scope  # noqa: PLC0415 - as above
+    from malachi_model.checker.report.run_harm import describe_harm  # noqa: PLC0415 - as above
+
     invariant, scope, trace, source = first.invariant, first.scope, first.trace, ""
     if scope.script and not (is_named and scope.is_one_run):
         from malachi_model.checker.report.malachi.runs.shrunk_runs import shrunk_counterexample  # noqa: PLC0415 - slow to import
@@ -132,6 +132,8 @@ def _story_lines(
 
 def run_report(scope: Scope, trace: Trace, command: str) -> str:
     """Return a counterexample that is not shrunk, with its steps numbered as in its saved case."""
+    from malachi_model.checker.report.malachi.runs.counterexamples import trace_report  # noqa: PLC0415 - slow to import
+
     if scope.is_target:
         from malachi_model.checker.report.target.target_stories import story_in_scope  # noqa: PLC0415 - slow to import
 
@@ -171,6 +173,8 @@ def _experiment_lines(scope: Scope, invariant: str) -> Iterator[str]:
 
 def first_violation_lines(scope: Scope, report: Report) -> Iterator[str]:
     """Yield a short form of a report's counterexample, for use while the check goes on."""
+    from malachi_model.checker.report.malachi.runs.malachi_stories import story_of_scope  # noqa: PLC0415 - slow to import
+
     assert report.trace is not None, "an invariant is violated"
     invariant = report.trace.law
     yield from story_of_scope(scope, report.trace).step_lines(is_whole=False)

@@ -9,9 +9,8 @@ from malachi_model.checker.commands.core.shared.search_verdicts import (
     why_idle,
 )
 from malachi_model.checker.model.scopes.scope_types import Scope
-from malachi_model.checker.report.malachi.runs.counterexamples import displayed_trace, trace_json
 from malachi_model.checker.report.malachi.runs.known_causes import bugs_behind
-from malachi_model.checker.search.report import GoalReport, InvariantReport, Report
+from malachi_model.checker.search.report import GoalReport, InvariantReport, Report, Trace
 
 
 def as_json(scope: Scope, report: Report) -> dict[str, object]:
@@ -44,14 +43,24 @@ def as_json(scope: Scope, report: Report) -> dict[str, object]:
     if report.sampled:
         content["sampled"] = list(report.sampled)
     if report.stuck is not None:
-        content["stuck"] = trace_json(displayed_trace(scope, report.stuck))
+        content["stuck"] = shown_json(scope, report.stuck)
     if scope.without:
         content["without"] = list(scope.without)
     if report.trace is not None:
-        content["trace"] = trace_json(displayed_trace(scope, report.trace))
+        content["trace"] = shown_json(scope, report.trace)
         if report.trace.control:
             content["control"] = report.trace.control
     return content
+
+
+def shown_json(scope: Scope, trace: Trace) -> object:
+    """Return the JSON of a run, with its states formatted for people."""
+    from malachi_model.checker.report.malachi.runs.counterexamples import (  # noqa: PLC0415 - slow to import
+        displayed_trace,
+        trace_json,
+    )
+
+    return trace_json(displayed_trace(scope, trace))
 
 
 def invariant_json(scope: Scope, invariant: InvariantReport) -> dict[str, object]:

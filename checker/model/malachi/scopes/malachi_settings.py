@@ -2,16 +2,15 @@
 
 from collections.abc import Iterator, Mapping
 from dataclasses import fields
-from itertools import chain
 
 from malachi_model.checker.model.common.generated_scopes import generated_entries
 from malachi_model.checker.model.common.scopes_file import (
     Table,
-    entry_mistakes,
     error_at,
     generated_file,
     out_of_bounds,
     read_entries_of,
+    read_listed_entries,
     type_mistakes,
     unknown_words,
 )
@@ -89,15 +88,15 @@ Such a search has names for the records of only this many frontends.
 """
 
 
-def read_entries() -> Mapping[str, Table]:
+def read_entries(listed: Mapping[str, Table] | None = None) -> Mapping[str, Table]:
     """Read the table of each listed or generated scope, and validate all but its `network`.
 
     A scope's script (its list of client and cluster actions) is parsed only later, when its model
-    is built.
+    is built. Pass `listed` if `scopes.toml` has been read already.
     """
-    entries = read_entries_of("")
+    entries = listed or read_listed_entries()
     for name, entry in entries.items():
-        for word, reason in chain(entry_mistakes(entry), malachi_mistakes(entry)):
+        for word, reason in malachi_mistakes(entry):
             raise error_at(name, word, reason)
     return {**entries, **generated_entries(read_entries_of(generated_file()))}
 

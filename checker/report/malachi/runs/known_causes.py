@@ -1,24 +1,25 @@
-"""Says which known bug or edit, if any, explains a violation that a search has reported."""
+"""Says which known bug or edit, if any, explains a violation that a search has reported.
+
+A function imports the known bugs and the cluster itself, because a passing search needs neither.
+"""
+
+# ruff: noqa: PLC0415 - see above
 
 from collections.abc import Collection, Sequence
 from contextlib import suppress
+from typing import TYPE_CHECKING
 
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
-    ProtocolBug,
-    bugs_with_invariants,
-    open_bugs,
-    protocol_bug_of,
-)
-from malachi_model.checker.model.malachi.bugs.today import STATUSES, bugs_open_today
-from malachi_model.checker.model.malachi.scopes.naming import parse_name, tolerated_counterexamples
+from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 from malachi_model.checker.model.scopes.scope_types import Scope
-from malachi_model.checker.report.malachi.runs.messages import replay_steps
 from malachi_model.checker.search.model import Law, Model, Parts, StepLaw
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.search.traces import holds_at_the_end, is_move_possible
 from malachi_model.checker.versions.edits import Edit, edited_definitions, old_functions
 from malachi_model.checker.versions.patching import clear_caches
 from malachi_model.checker.versions.tracing import tracing_calls
+
+if TYPE_CHECKING:
+    from malachi_model.checker.model.malachi.bugs.protocol_bugs import ProtocolBug
 
 
 def with_counterexamples(verdict: str, causes: Sequence[str]) -> str:
@@ -30,7 +31,7 @@ def with_counterexamples(verdict: str, causes: Sequence[str]) -> str:
 
 def bugs_behind(causes: Sequence[str]) -> list[str]:
     """Return the known bugs behind some names, each of a counterexample or of a bug."""
-    from malachi_model.checker.model.malachi.bugs.bugs import bug_name_of  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.model.malachi.bugs.bugs import bug_name_of
 
     return list(dict.fromkeys(bug for cause in causes if (bug := bug_name_of(cause))))
 
@@ -49,6 +50,9 @@ def may_be_known(scope: Scope) -> bool:
     """
     if scope.size or scope.is_target or scope.machine:
         return False
+    from malachi_model.checker.model.malachi.bugs.protocol_bugs import open_bugs
+    from malachi_model.checker.model.malachi.scopes.naming import tolerated_counterexamples
+
     tolerated = tolerated_counterexamples(scope.name)
     return any(bug.name not in tolerated for bug in open_bugs(parse_name(scope.name).repairs))
 
@@ -57,23 +61,31 @@ def counterexamples_shown_by(scope: Scope) -> list[str]:
     """Return the known counterexamples that a scope's script was written to show,
     with any settings.
     """
+    from malachi_model.checker.model.malachi.bugs.today import STATUSES
+
     base = parse_name(scope.name).base
     return [name for name, each in STATUSES.items() if parse_name(each.scope).base == base]
 
 
 def triggered_causes(scope: Scope, trace: Trace) -> list[str]:
     """Return the known bugs that a script's run triggers, and that can cause its violation."""
+    from malachi_model.checker.model.malachi.bugs.protocol_bugs import bugs_with_invariants
+    from malachi_model.checker.model.malachi.bugs.today import bugs_open_today
+    from malachi_model.checker.report.malachi.runs.messages import replay_steps
+
     triggered = {bug for step in replay_steps(scope.build(), trace) for bug in step.triggered}
     is_today = scope.script is not None and scope.script.callers == "today"
     harms = bugs_open_today(triggered) if is_today else bugs_with_invariants(triggered)
     return [bug for bug, invariants in harms if trace.law.name in invariants]
 
 
-def explaining_bug(scope: Scope, trace: Trace) -> ProtocolBug | None:
+def explaining_bug(scope: Scope, trace: Trace) -> "ProtocolBug | None":
     """Return the bug that a scope was written to show, if the counterexample is that bug's.
 
     It is not if an edit has changed one of its steps.
     """
+    from malachi_model.checker.model.malachi.bugs.protocol_bugs import open_bugs, protocol_bug_of
+
     if not may_be_known(scope):
         return None
     still_open = open_bugs(parse_name(scope.name).repairs)

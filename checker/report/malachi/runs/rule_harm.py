@@ -14,7 +14,7 @@ from malachi_model.checker.model.malachi.defects.seeding import (
 from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS, broken_invariants
 from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.malachi.random.player import Player
-from malachi_model.checker.model.malachi.scopes.naming import parse_name
+from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 from malachi_model.checker.model.parallel.campaign import TRACED, ClusterSampler
 from malachi_model.checker.model.scopes.defect_harms import find_harm, why_harmless
 from malachi_model.checker.model.scopes.scope_types import Scope

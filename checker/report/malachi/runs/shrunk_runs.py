@@ -18,7 +18,8 @@ from malachi_model.checker.model.malachi.random.shrinking import (
     has_audit_acts,
     script_of,
 )
-from malachi_model.checker.model.malachi.scopes.naming import name_of_run, parse_name, rules_of
+from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
+from malachi_model.checker.model.malachi.scopes.naming import name_of_run, rules_of
 from malachi_model.checker.model.parallel.campaign import ClusterSampler
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import scope_with

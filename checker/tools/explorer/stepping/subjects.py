@@ -33,7 +33,8 @@ from malachi_model.checker.model.malachi.counterexamples.catalogue import (
 )
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS, defect_named
 from malachi_model.checker.model.malachi.defects.seeding import Defect
-from malachi_model.checker.model.malachi.scopes.naming import RUN, is_scripted, parse_name, rules_of
+from malachi_model.checker.model.malachi.scopes.name_parts import RUN, parse_name
+from malachi_model.checker.model.malachi.scopes.naming import is_scripted, rules_of
 from malachi_model.checker.model.scopes import scopes
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import (

@@ -23,8 +23,8 @@ from malachi_model.checker.model.malachi.cluster.search.model import scripted_mo
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.defects.seeding import judged_by
 from malachi_model.checker.model.malachi.invariants.known_counterexamples import Tolerance
+from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 from malachi_model.checker.model.malachi.scopes.naming import (
-    parse_name,
     rules_of,
     scope_entries,
     settings_named,

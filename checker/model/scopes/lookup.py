@@ -1,0 +1,66 @@
+"""The part of the list of scopes that a search of the machine needs.
+
+The module `scopes` builds all listed scopes, which loads the small models. This one does not.
+"""
+
+import re
+from collections.abc import Iterable
+from dataclasses import replace
+from functools import cache
+
+from malachi_model.checker.model.common.own_design import (
+    has_own_invariants,
+    refuse_unusable_invariants,
+)
+from malachi_model.checker.model.common.scope_levels import Level, Size
+from malachi_model.checker.model.common.scopes_file import Table, error_at, listed_entries
+from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
+from malachi_model.checker.model.scopes.machine_scopes import is_of_machine, machine_scope
+from malachi_model.checker.model.scopes.scope_types import Scope
+
+IN_FILE = re.compile(r"(.+\.toml)(?::(.+))?", re.IGNORECASE)
+"""Matches `FILE.toml` and `FILE.toml:NAME`, which name scopes in a user's own file."""
+OF_A_VARIANT = "a listed scope with other settings"
+
+
+def find_among(scopes: Iterable[Scope], name: str) -> Scope | None:
+    """Return the first of the scopes that has this name, in any of its spellings."""
+    for scope in scopes:
+        if scope.name == name or (scope.mode and parse_name(scope.name) == parse_name(name)):
+            return scope
+    return None
+
+
+@cache
+def listed_machine_scopes() -> tuple[Scope, ...]:
+    """Return the scopes of the machine that `scopes.toml` lists."""
+    return tuple(
+        with_record(name, machine_scope(name, entry["sentence"]), entry)
+        for name, entry in listed_entries().items()
+        if "sentence" in entry and is_of_machine(name)
+    )
+
+
+def with_record(name: str, scope: Scope | None, entry: Table) -> Scope:
+    """Return a scope with what its entry records about it. Raises DataFileError for None."""
+    if scope is None:
+        reason = "the name means no world: add a table `world`, or write as `roll:faults=2`"
+        raise error_at(name, "", reason)
+    return replace(
+        scope,
+        size=Size(*entry["size"]) if "size" in entry else None,
+        level=Level(entry["level"]) if "level" in entry else None,
+        needs=entry.get("needs", {}),
+        findings=tuple(entry.get("findings", ())),
+        wants_counts=entry.get("counted", False),
+    )
+
+
+def with_users_invariants(scope: Scope) -> Scope:
+    """Return a scope that checks `spec/own_invariants.py`, as those of the target always do."""
+    if not has_own_invariants():
+        return scope
+    from malachi_model.checker.model.scopes.added_invariants import extended  # noqa: PLC0415 - slow to import
+
+    refuse_unusable_invariants()
+    return extended(scope)

@@ -1,0 +1,51 @@
+"""A search of the machine loads no other model."""
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+from malachi_model.checker.commands.core.checking.check_summary import LOSSES
+from malachi_model.checker.model.malachi.invariants.bindings import all_invariants
+
+pytestmark = pytest.mark.slow
+SCOPE = "machine:produce=1,roll=1"
+PROBE = f"""
+import sys
+from malachi_model.checker.commands.main import run
+code = run(["check", "{SCOPE}"])
+print(*sys.modules)
+sys.exit(code)
+"""
+OTHER_MODELS = (
+    "reference.target.",
+    "spec.laws.",
+    "checker.model.target.",
+    "checker.model.scopes.scopes",
+    "checker.model.malachi.bugs.",
+    "checker.model.malachi.cluster.",
+    "checker.model.malachi.guarantees.",
+    "checker.model.malachi.mechanisms.",
+)
+ONLY_DATA = {
+    "checker.model.target.manifest",
+    "checker.model.malachi.cluster.settings",
+    "checker.model.malachi.cluster.state",
+}
+
+
+def test_a_passing_search_loads_no_other_model(tmp_path):
+    variables = os.environ | {"MALACHI_MODEL_CACHE": str(tmp_path), "MALACHI_MODEL_NO_CACHE": "0"}
+    for _cache in ("cold", "warm"):
+        done = subprocess.run(
+            [sys.executable, "-c", PROBE], env=variables, capture_output=True, text=True, check=True
+        )
+
+        loaded = {it.removeprefix("malachi_model.") for it in done.stdout.splitlines()[-1].split()}
+        assert "checker.model.malachi.machine.model" in loaded
+        assert {it for it in loaded if it.startswith(OTHER_MODELS)} <= ONLY_DATA
+
+
+def test_the_losses_that_the_summary_names_without_loading_them_are_invariants():
+    assert all_invariants().keys() >= LOSSES
