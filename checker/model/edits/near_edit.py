@@ -299,6 +299,8 @@ class NearEdit:
         """The places at which it has sent a message that violates its guarantee."""
         self._affinities = Affinities()
         self._unplayed = list(reversed(range(watcher.arranged_runs)))
+        self._paused: list[Trial] = []
+        """The trials of the current round that are still to be played."""
         self._passes: Counter[str] = Counter()
         self._reaching: list[tuple[int, Trial]] = []
         """Trials that ran edited code, each with how many had passed its rarest probe before."""
@@ -312,11 +314,7 @@ class NearEdit:
                 budget -= trial.cost
         return chosen
 
-    def play_round(self, most: int, workers: int) -> None:
-        """Play one round of trials, whose costs add up to at most `most`.
-
-        The round ends early at a violation or an interrupt.
-        """
+    def _draw_round(self, most: int) -> list[Trial]:
         trials: list[Trial] = []
         preferences = self._affinities.preferences()
         while most > 0 and len(trials) < ROUND:
@@ -324,6 +322,17 @@ class NearEdit:
             affordable = min(trial.follow_ups, most * FOLLOW_UPS_IN_A_RUN)
             trials.append(trial._replace(follow_ups=affordable))
             most -= trials[-1].cost
+        return trials
+
+    def play_round(self, most: int, workers: int, pause_after: int | None = None) -> None:
+        """Play one round of trials, whose costs add up to at most `most`.
+
+        After `pause_after` trials, the rest of the round is left to the next call. The round ends
+        early at a violation or an interrupt.
+        """
+        due = self._paused or self._draw_round(most)
+        trials = due[:pause_after]
+        self._paused = due[len(trials) :]
         ended: dict[int, Observation] = {}
         counted = 0
         with collector_paused():

@@ -39,6 +39,23 @@ def test_places_whose_continuations_end_in_a_known_bug_get_fewer_trials_but_some
     assert 0 < 5 * returns[0] < returns[1]
 
 
+def test_pauses_within_a_round_do_not_change_its_trials():
+    def trials(pause_after):
+        played = []
+
+        def watch(trial):
+            played.append(trial)
+            return Observation(False, set(), [Place("kind", trial.seed, at=1)])
+
+        watcher = SimpleNamespace(watch=watch, arranged_runs=0, follow_ups=0, fresh_share=0.3)
+        near = NearEdit(watcher, 0)
+        while near.tally.spent < 120:
+            near.play_round(120 - near.tally.spent, workers=1, pause_after=pause_after)
+        return played
+
+    assert trials(pause_after=7) == trials(pause_after=None)
+
+
 @pytest.fixture(scope="module")
 def edit():
     """An edit of the target's high-water mark, and of when Malachi sends a fence again."""
