@@ -8,12 +8,14 @@ it, so all of that runs within `best_effort`.
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from math import inf
 from typing import Generic, TypeVar
 
 from malachi_model.checker.support.errors import EndlessRuleError, InternalError, ModelError
 from malachi_model.checker.support.processes import REQUEST
 
-_CACHE_IGNORES = ("REQUEST", "best_effort")  # they only end the shrinking of a real failure
+# They only end the shrinking of a real failure.
+_CACHE_IGNORES = ("ALLOWANCE", "REQUEST", "best_effort")
 
 Step = TypeVar("Step")
 
@@ -49,10 +51,50 @@ def may_go_on(budget: int) -> bool:
     return budget > 0 and not REQUEST.is_made
 
 
+@dataclass(slots=True)
+class Allowance:
+    """The steps that several shrinkers may play together, as when a user waits for a failure.
+
+    It counts steps and not seconds, so that a report is the same on every machine.
+    """
+
+    steps: float = inf
+    has_run_out: bool = False
+    """Whether a shrinker has been refused a run that it wanted to try."""
+
+    @property
+    def is_limited(self) -> bool:
+        """Whether the steps can run out."""
+        return self.steps < inf
+
+    @contextmanager
+    def limited_to(self, steps: float) -> Iterator[None]:
+        """Allow so many steps within a block."""
+        before = self.steps, self.has_run_out
+        self.steps, self.has_run_out = steps, False
+        try:
+            yield
+        finally:
+            self.steps, self.has_run_out = before
+
+    def spend(self, steps: int) -> bool:
+        """Pay for a run of so many steps. Return False if nothing was left."""
+        self.has_run_out = self.steps <= 0
+        self.steps -= steps
+        return not self.has_run_out
+
+
+ALLOWANCE = Allowance()
+"""What is left to the shrinkers of Malachi's runs, whose steps are slow."""
+
+
 def limits_of_shrinking() -> list[str]:
-    """Return what a verdict has to add if an interrupt has ended the shrinking."""
-    said = "An interrupt cut the shrinking short, so the run may have needless steps."
-    return [said] if REQUEST.has_cut_shrinking else []
+    """Return what a verdict has to add if an interrupt or the allowance has ended the shrinking."""
+    if REQUEST.has_cut_shrinking:
+        return ["An interrupt cut the shrinking short, so the run may have needless steps."]
+    if ALLOWANCE.has_run_out:
+        return ["-x cut the shrinking short, so the run may have needless steps; --shrink goes on."]
+    return []
 
 
 @dataclass

@@ -2,6 +2,7 @@
 
 import shlex
 from collections.abc import Iterator, Sequence
+from math import inf
 from typing import NamedTuple
 
 from malachi_model.checker.commands.core.shared.protocols import Protocol
@@ -10,6 +11,7 @@ from malachi_model.checker.model.edits.cluster_watcher import ClusterWatcher
 from malachi_model.checker.model.edits.near_edit import NearEdit
 from malachi_model.checker.model.malachi.scopes.naming import name_of_run
 from malachi_model.checker.support.progress import METER
+from malachi_model.checker.support.shrinking import ALLOWANCE
 from malachi_model.checker.support.wording import counted
 
 
@@ -55,7 +57,8 @@ def worst_example(played: Sequence[tuple[Protocol, NearEdit]]) -> Example | None
             if effect in near.tally.examples and isinstance(near.watcher, ClusterWatcher):
                 METER.show("shrinking a run in which clients notice the edit")
                 _, trial = near.tally.examples[effect]
-                script, noticed = near.watcher.shrink_effect(trial)
+                with ALLOWANCE.limited_to(inf):  # it is no failure, so --shrink could not go on
+                    script, noticed = near.watcher.shrink_effect(trial)
                 return Example(noticed, script.steps, name_of_run(script, protocol.repairs))
     return None
 

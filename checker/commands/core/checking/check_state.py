@@ -93,6 +93,8 @@ class CheckState:
     """Whether to skip the searches of defects and counterexamples once an invariant is broken."""
     is_fail_fast: bool = False
     """Whether to stop at the first broken invariant."""
+    shrinks_fully: bool = False
+    """Whether a failing run is shrunk even if the user has named it."""
     campaigns: Campaigns = field(default_factory=Campaigns)
     """The random runs, and their results."""
     options: str = ""
@@ -226,10 +228,9 @@ class CheckState:
         """Return the report on the most harmful violation, which every format shows alike."""
         if self.failure is None:
             is_whole = self.is_named and len(self.reports) == 1 and not self.is_verbose
+            is_named = self.is_named and not self.shrinks_fully
             self.failure = list(
-                failure_report.failure_lines(
-                    self.reports, is_whole=is_whole, is_named=self.is_named
-                )
+                failure_report.failure_lines(self.reports, is_whole=is_whole, is_named=is_named)
             )
         return self.failure
 

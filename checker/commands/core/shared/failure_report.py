@@ -27,6 +27,7 @@ from malachi_model.checker.report.malachi.runs.known_causes import (
 )
 from malachi_model.checker.search.report import Report, Trace
 from malachi_model.checker.support.output import complain
+from malachi_model.checker.support.shrinking import ALLOWANCE
 from malachi_model.checker.support.wording import counted, printable
 from malachi_model.checker.versions import edits
 from malachi_model.checker.versions.edits import Edit
@@ -97,7 +98,7 @@ def _story_lines(
     from malachi_model.checker.report.run_harm import describe_harm  # noqa: PLC0415 - as above
 
     invariant, scope, trace, source = first.invariant, first.scope, first.trace, ""
-    if scope.script and not (is_named and scope.is_one_run):
+    if scope.script and not (is_named and scope.is_one_run) and not ALLOWANCE.has_run_out:
         from malachi_model.checker.report.malachi.runs.shrunk_runs import shrunk_counterexample  # noqa: PLC0415 - slow to import
 
         if shrunk := shrunk_counterexample(scope, trace):
@@ -127,6 +128,8 @@ def _story_lines(
     yield from edit_lines(edited, blamed or ())
     if not scope.again:
         yield f"To see which other invariants are violated, add --without {invariant.name}"
+    if ALLOWANCE.has_run_out and scope.script:
+        yield f"Shrink it further: {scope.command} --shrink"
     yield f"See it again{', with what each step changes' * is_abridged}: {scope.command}"
 
 

@@ -20,13 +20,17 @@ from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.random.arguments import is_offered
 from malachi_model.checker.model.malachi.random.footprints import named_steps
 from malachi_model.checker.model.malachi.random.player import Played, Player
-from malachi_model.checker.support.shrinking import Shrinker, best_effort, may_go_on
+from malachi_model.checker.support.shrinking import ALLOWANCE, Shrinker, best_effort, may_go_on
+
+_CACHE_IGNORES = ("ALLOWANCE",)  # it only ends the shrinking of a real failure
 
 Steps = Sequence[Played]
 MOST_STEPS = 30_000
 """Shrinking stops once the variants of a run have this many steps in all."""
 AUDIT_STEPS = 20
 """What the audit of a variant counts as."""
+COARSE_STRETCH = 4
+"""How many acts a hurried shrinker first tries to remove at once."""
 MOST_FRONTENDS = 8
 """More frontends than any run has."""
 SIMPLEST = Script(messages="apart")
@@ -48,6 +52,8 @@ class ScriptShrinker:
         """Remove acts, faults and settings while the run still fails; return the smallest run."""
         previous_size = None
         with best_effort():
+            if ALLOWANCE.is_limited:  # it may not last for one try of each act
+                Shrinker(self._act_numbers(), self._try_acts).remove_stretches(COARSE_STRETCH)
             while previous_size != _run_size(self.smallest):
                 previous_size = _run_size(self.smallest)
                 Shrinker(self._act_numbers(), self._try_acts).remove_stretches(1)
@@ -80,9 +86,10 @@ class ScriptShrinker:
 
         An act that its state does not offer is left out: it could fail for a reason of its own.
         """
-        if not may_go_on(self._budget):
+        cost = len(steps) + AUDIT_STEPS
+        if not (may_go_on(self._budget) and ALLOWANCE.spend(cost)):
             return False
-        self._budget -= len(steps) + AUDIT_STEPS
+        self._budget -= cost
         player = self._new_player(script or self.smallest.script)
         player.positions = self.smallest.positions
         for step, used in steps:
