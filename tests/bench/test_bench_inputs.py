@@ -1,15 +1,16 @@
 """The benchmarks still understand the stored bugs, and the reports of today's commands."""
 
+import math
 import sys
 from dataclasses import replace
 
 import pytest
 
-from bench.detection import default_catches, edits
+from bench.detection import default_catches, edits, first_failure
 from bench.peers import ours, pythons
 from bench.peers.measuring import run
 from bench.speed import release
-from testbed.checkouts import COMMAND, ROOT
+from testbed.checkouts import COMMAND, ROOT, Checkout
 from testbed.stored_edits import DATA, edits_in
 
 pytestmark = pytest.mark.slow
@@ -24,6 +25,15 @@ def test_only_harmful_changes_are_tried_and_each_on_the_protocols_that_it_edits(
     assert protocols["harmful-malachi-compact-journal"] == ["documented", "repaired"]
     assert protocols["harmful-late-move"] == ["target"]
     assert "documented-correct-ranges-in-arrival-order" not in protocols
+
+
+@pytest.mark.long
+def test_the_wait_for_a_failure_ends_with_its_report_or_counts_as_endless(tmp_path):
+    (edit,) = (it for it in first_failure.harmful_edits() if it.name.endswith("damaged-vote"))
+    copy = Checkout(tmp_path)
+
+    assert "a run violates" in first_failure.waiting_for(copy, edit, most_seconds=900).verdict
+    assert first_failure.waiting_for(copy, edit, most_seconds=0).cpu == math.inf
 
 
 @pytest.mark.long
