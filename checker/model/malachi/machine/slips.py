@@ -77,7 +77,7 @@ def require_constant_start(start: State) -> None:
 def require_fitting_arguments() -> None:
     """Raise RuleError unless `SPONTANEOUS` lists arguments that each action can take."""
     for action, choices in actions.SPONTANEOUS.items():
-        if not isinstance(choices, Collection) or not all(isinstance(it, tuple) for it in choices):
+        if not _are_tuples(choices):
             said = "needs a list of tuples in SPONTANEOUS, as in [()] or [(B1,), (B2,)]"
             raise _slip_in_list(action, said)
         for choice in choices:
@@ -85,6 +85,10 @@ def require_fitting_arguments() -> None:
                 raise _slip_in_list(action, f"cannot take {choice} from SPONTANEOUS: {why}")
             if not _has_hash(choice):
                 raise _slip_in_list(action, f"is listed with an argument {_changing(choice)}")
+
+
+def _are_tuples(choices: object) -> bool:
+    return isinstance(choices, Collection) and all(isinstance(it, tuple) for it in choices)
 
 
 @cache
@@ -169,7 +173,7 @@ def _at_line_of_step(before: State, step: Step, said: str) -> RuleError:
 
 def _is_users(frame: FrameType) -> bool:
     """Whether a frame runs an action, an invariant or their helper, and no method of a value."""
-    module = frame.f_globals.get("__name__", "")
+    module: str = frame.f_globals.get("__name__", "")
     return module.startswith(f"{actions.__package__}.") and module != State.__module__
 
 
