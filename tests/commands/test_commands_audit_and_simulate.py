@@ -212,3 +212,11 @@ def test_walks_excuse_only_the_bugs_that_the_repairs_leave_open(scope, bugs, cap
     verdict = capsys.readouterr().out.splitlines()[-2]
     assert code == Exit.OK
     assert {*re.findall(r"[\w-]+", verdict)} & {each.name for each in PROTOCOL_BUGS} == bugs
+
+
+@pytest.mark.slow
+def test_random_runs_of_the_machine_report_only_the_goals_of_its_budget(capsys):
+    assert run(["simulate", "machine:produce=1", "--runs", "3", "--format", "json"]) == 0
+
+    goals = json.loads(capsys.readouterr().out)["goals"]
+    assert goals == [{"name": "use up the budget produce=1", "reached": True}]

@@ -33,6 +33,7 @@ from malachi_model.checker.model.cases.scope_cases import NO_INVARIANT
 from malachi_model.checker.model.common.own_design import with_own_code
 from malachi_model.checker.model.malachi.scopes.naming import tolerated_counterexamples
 from malachi_model.checker.model.scopes.lookup import with_users_invariants
+from malachi_model.checker.model.scopes.machine_scopes import without_arrival_goals
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import reject_unmet_faults
 from malachi_model.checker.report.common.endings import end_with_json, end_with_verdict
@@ -173,7 +174,7 @@ def simulate_command(
     watched = WatchedEdits()
     with watched.probing(), gathering() as evidence:
         report = simulate(
-            scope.build(),
+            without_arrival_goals(scope.build()) if scope.machine else scope.build(),
             walks=walks,
             steps=steps,
             seed=seed,
