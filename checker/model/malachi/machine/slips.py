@@ -23,7 +23,8 @@ from malachi_model.reference.machine.state import FRONTENDS, Action, ActionError
 # These only locate a mistake, which ends the search without a result.
 _CACHE_IGNORES = (
     *("inspect", "random", "path_in_model", "tracing_lines", "why_mutable", "hash"),
-    *("_why_unfit", "_slip_in_list", "_at_line_of_step"),
+    *("traceback", "_why_unfit", "_slip_in_list", "_at_line_of_step", "explained", "runs_line_of"),
+    *("as_rule_error", "unknown", "re", "_is_users", "_at_users_line", "_move_to_return"),
 )
 
 IMMUTABLE = "use a tuple, a frozenset, a Map or a frozen dataclass"
