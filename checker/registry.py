@@ -63,6 +63,15 @@ class RecordedProof(Protocol):
         """Prove what an edit touches, and return the result as a `ProofNews`."""
 
 
+class SizeComparison(Protocol):
+    """Shows how the states of a scope have changed since its size was recorded."""
+
+    MOST_SECONDS: int
+
+    def state_change_lines(self, scope: Any, report: Any) -> tuple[str, ...]:  # noqa: ANN401 - a `Scope` and its `Report`
+        """Return the lines for the report of `check`."""
+
+
 COMMANDS: "Point[click.Command]" = Point("COMMANDS")
 CONFORM_COMMANDS: "Point[click.Command]" = Point("CONFORM_COMMANDS")
 """The subcommands of `conform`."""
@@ -71,6 +80,9 @@ SCHEMAS: Point[Callable[[], object]] = Point("SCHEMAS")
 EXPLAINERS: Point[Sequence[Any]] = Point("EXPLAINERS")
 """The ids that `explain` describes, each kind as a `Catalogue` of `report/lookup/catalogues.py`."""
 PROOFS: Point[RecordedProof] = Point("PROOFS")
+SIZE_COMPARISONS: Point[SizeComparison] = Point("SIZE_COMPARISONS")
+LIVE_SCENARIOS: Point[Callable[[], list[str]]] = Point("LIVE_SCENARIOS")
+"""The functions that return the names of the bugs which `conform live` can look for."""
 OWN_DESIGNS: Point[OwnDesign] = Point("OWN_DESIGNS")
 """To load one raises RuleError if it cannot use a function in `spec/own_invariants.py`."""
 

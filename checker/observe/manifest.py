@@ -12,3 +12,4 @@ CONFORM_COMMANDS = {
 }
 SCHEMAS = {"events": "checker.observe.logs.formats.log_schema:events_schema"}
 EXPLAINERS = {"observe": "checker.observe.observed_ids:CATALOGUES"}
+LIVE_SCENARIOS = {"shipped": "checker.observe.live.scenarios.files:shipped_names"}

@@ -8,3 +8,4 @@ COMMANDS = {
     "draw": "checker.commands.tools.site:draw",
 }
 EXPLAINERS = {"lessons": "checker.tools.explorer.lesson_ids:CATALOGUES"}
+SIZE_COMPARISONS = {"states": "checker.tools.compare.changed_sizes"}

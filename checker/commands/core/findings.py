@@ -50,6 +50,7 @@ from malachi_model.checker.model.malachi.counterexamples.catalogue import (
     counterexample_named,
 )
 from malachi_model.checker.model.malachi.fixes.declared_fixes import NO_FIXES, DeclaredFixes
+from malachi_model.checker.registry import LIVE_SCENARIOS
 from malachi_model.checker.report.common.endings import (
     end_listing,
     end_with_json,
@@ -320,9 +321,7 @@ def show_any_bug(
 
 def scenario_lines(bug: Bug) -> Iterator[str]:
     """Yield the commands that look for a bug in a running cluster, if it has a scenario."""
-    from malachi_model.checker.observe.live.scenarios import files  # noqa: PLC0415 - slow to import
-
-    if bug.name in files.shipped_names():
+    if any(bug.name in names() for names in LIVE_SCENARIOS.parts()):
         command = f"malachi-model conform live --scenario {bug.name}"
         yield f"In your cluster: {command} --user app --faults FILE HOST:PORT..."
         yield f"Without a cluster: {command} --demo"
