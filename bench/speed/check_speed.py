@@ -178,7 +178,7 @@ def main() -> None:
         parser.error(f"{given.release} is no checkout: make one with `git worktree add`")
     if edited_files():
         parser.error("a cold check would also try the edit of the rules: run `make record` first")
-    results = []
+    results: list[bool] = []
     with TemporaryDirectory() as folder:
         new = Checkout(Path(folder) / "new")
         old = Checkout(Path(folder) / "old", given.release.resolve())

@@ -1,4 +1,4 @@
-"""A search of the machine loads no other model."""
+"""A search of the machine loads no other model, and its cached verdict is never stale."""
 
 import os
 import subprocess
@@ -8,6 +8,7 @@ import pytest
 
 from malachi_model.checker.commands.core.checking.check_summary import LOSSES
 from malachi_model.checker.model.malachi.invariants.bindings import all_invariants
+from testbed.checkouts import Checkout
 
 pytestmark = pytest.mark.slow
 SCOPE = "machine:produce=1,roll=1"
@@ -37,15 +38,42 @@ ONLY_DATA = {
 
 def test_a_passing_search_loads_no_other_model(tmp_path):
     variables = os.environ | {"MALACHI_MODEL_CACHE": str(tmp_path), "MALACHI_MODEL_NO_CACHE": "0"}
-    for _cache in ("cold", "warm"):
+    for is_cached in (False, True):
         done = subprocess.run(
             [sys.executable, "-c", PROBE], env=variables, capture_output=True, text=True, check=True
         )
 
         loaded = {it.removeprefix("malachi_model.") for it in done.stdout.splitlines()[-1].split()}
+        assert (", cached" in done.stdout) == is_cached
         assert "checker.model.malachi.machine.model" in loaded
         assert {it for it in loaded if it.startswith(OTHER_MODELS)} <= ONLY_DATA
 
 
 def test_the_losses_that_the_summary_names_without_loading_them_are_invariants():
     assert all_invariants().keys() >= LOSSES
+
+
+@pytest.fixture(scope="module")
+def copy(tmp_path_factory):
+    """A copy of the checkout in which the scope's verdict is cached."""
+    checkout = Checkout(tmp_path_factory.mktemp("light"))
+    checkout.run("check", SCOPE)
+    assert ", cached" in checkout.run("check", SCOPE).stdout
+    return checkout
+
+
+@pytest.mark.parametrize(
+    ("name", "function"),
+    [
+        ("reference/producing.py", "produce_plan"),
+        ("reference/machine/actions.py", "produce"),
+        ("reference/machine/state.py", "require"),
+        ("checker/model/malachi/machine/traced_search.py", "_has_only_known_checks"),
+    ],
+)
+def test_an_edit_of_code_that_the_search_runs_leads_to_a_new_search(copy, name, function):
+    with copy.edited(name, copy.with_first_line(name, function, "_unused = 1")):
+        done = copy.run("check", SCOPE)
+
+    assert "129 states" in done.stdout
+    assert ", cached" not in done.stdout
