@@ -622,7 +622,10 @@ def note_blocked(context: int, message: int, state: int) -> None:
     size, kind = load(context, REGISTER_BYTES), 1 << (message >> KIND_SHIFT)
     if (load(context, ARRIVED) | load(context, BLOCKED)) & kind == 0:
         perform(context, REVIVE, state, state + size)
+        store(context, TOUCHED, 0)
         result = take(context, message, state + size, state + 2 * size)
+        if load(context, SYMMETRY) and load(context, TOUCHED) & NAMED:
+            stop(context, NOT_SYMMETRIC)  # the mirror image might have another answer
         if result != DONE and load(context, STATUS) == 0:
             store(context, BLOCKED, load(context, BLOCKED) | kind)
 
