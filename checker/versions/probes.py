@@ -195,10 +195,7 @@ class _Observing(ast.NodeTransformer):
 
 def _statement(place: ast.AST, label: Label) -> ast.stmt:
     """Return a statement that reports a label, at the line of `place`."""
-    # Python calls a method at the last line of its place, and a tracer would see that line run.
-    start = ast.copy_location(ast.Pass(), place)
-    start.end_lineno, start.end_col_offset = start.lineno, start.col_offset
-    return ast.copy_location(ast.Expr(_call("add", start, label)), start)
+    return ast.copy_location(ast.Expr(_call("add", place, label)), place)
 
 
 def _call(method: str, place: ast.AST, *arguments: ast.expr | Label) -> ast.expr:

@@ -277,12 +277,20 @@ def _use_of_random(call: Callable[[], object]) -> RuleError | None:
 
 def runs_line_of(error: RuleError, call: Callable[[], object]) -> bool:
     """Return whether a call executes the line of an error."""
-    found = []
+    lines: dict[FrameType, list[int]] = {}
 
     def note_line(frame: FrameType, event: str, _value: object) -> None:
-        if event == "line" and frame.f_lineno == error.line:
-            found.append(frame.f_lineno)
+        if event != "line":
+            return
+        ran = lines.setdefault(frame, [])
+        # A probe in edited code seems to run the first and the last line of its block, twice.
+        match ran[-4:]:
+            case [first, last, *again] if first < last and again == [first, last]:
+                del ran[-4:]
+            case _:
+                pass
+        ran.append(frame.f_lineno)
 
     with tracing_lines(note_line, lambda file: file.endswith(error.path or "")):
         call()
-    return bool(found)
+    return any(error.line in ran for ran in lines.values())
