@@ -7,13 +7,14 @@ from itertools import islice
 from typing import NoReturn
 
 from malachi_model.checker.model.malachi.machine.labels import call_text
-from malachi_model.checker.model.malachi.machine.moves import Acting, Holding
+from malachi_model.checker.model.malachi.machine.moves import SETTLING, Acting, Holding, Settling
 from malachi_model.checker.model.malachi.machine.slips import (
     explained,
     require_repeatable,
     require_valid_state,
     runs_line_of,
 )
+from malachi_model.checker.model.malachi.machine.transitions import steps_to_error_at_rest
 from malachi_model.checker.model.malachi.machine.variables import state_of
 from malachi_model.checker.search.contract import call_model_function
 from malachi_model.checker.search.model import Law, Model, Parts, Step
@@ -60,7 +61,13 @@ def raise_slip_after(model: Model, path: Sequence[Parts]) -> None:
                 _try_invariants(model, move.parts)
                 moves.pop()
     except ModelError as error:
-        error.run = failed_run(model, [move.label for move in moves], error)
+        labels = [move.label for move in moves]
+        last = model.steps[-1].rule
+        assert isinstance(last, Settling), "it is a model of the machine"
+        if error.step == SETTLING and (steps := steps_to_error_at_rest(last.start, state)):
+            *before, error.step = map(_label_of_failing, steps)
+            labels += SETTLING, *before
+        error.run = failed_run(model, labels, error)
         raise
 
 

@@ -142,7 +142,7 @@ def _complaint_of_message(message: Step) -> str | None:
     if message.frontend not in FRONTENDS:
         return f"sends a message for {message.frontend!r}, which is no frontend"
     if why := _why_unfit(message.action, len(message.arguments)):
-        return f"sends {name} with the wrong arguments ({why}): pass each, without its name"
+        return f"sends {name} with the wrong arguments ({why})"
     return None
 
 
@@ -193,16 +193,23 @@ def explained(call: Callable[[], object]) -> object:
     except AttributeError as error:
         # Python names no object if an assignment fails.
         found = re.match(rf"'{State.__name__}' object has no attribute '(\w+)'", str(error))
-        if found is None or found[1] == "step":
+        if found is None:
             raise
+        if found[1] == "step":
+            said = "runs for no frontend, and so has no `front` or `step`: use state.frontends"
+            raise _at_users_line(error, said) from None
         variables = ("front", "frontends", "metadata", "network", "rules", *FIELDS)
         said = unknown("variable", found[1], variables)
-        advice = "" if said.endswith("?") else ": add it as a field of State"
-        raise _at_users_line(error, f"uses state.{found[1]}, but {said}{advice}") from None
+        advice = " If not, add it" if said.endswith("?") else ": add it"
+        raise _at_users_line(
+            error, f"uses state.{found[1]}, but {said}{advice} as a field of State"
+        ) from None
     except TypeError as error:
         rule = as_rule_error(error)
-        if rule is None or rule.function != "State.send" or "unhashable" not in str(error):
+        if rule is None or rule.function != "State.send":
             raise
+        if "unhashable" not in str(error):
+            raise _at_users_line(error, f"calls send wrongly: {error}") from None
         said = f"sends a message with an argument that is not constant ({error}): {IMMUTABLE}"
         raise _at_users_line(error, said) from None
 

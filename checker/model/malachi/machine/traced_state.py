@@ -245,8 +245,10 @@ class TracedState(State):
         for message, who in sorted(messages):
             self.recording.execute(k.SEND, self._register, who, message)
 
-    def send(self, action: Action, *arguments: object, **_: object) -> None:
+    def send(self, action: Action, *arguments: object, **named: object) -> None:
         """Put a message into the network."""
+        if named:
+            self.recording.give_up()
         self._send(action, arguments)
 
     @_guarded

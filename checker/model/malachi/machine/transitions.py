@@ -1,11 +1,18 @@
 """Takes the steps of a counterexample again, to learn what the search has not kept of them."""
 
 from collections.abc import Iterable
+from contextlib import suppress
 from copy import copy
 from typing import ClassVar, NamedTuple, Self, cast
 
 from malachi_model.checker.model.malachi.machine.labels import call_text
-from malachi_model.checker.model.malachi.machine.moves import FAILED, Acting, Settling, harm_in
+from malachi_model.checker.model.malachi.machine.moves import (
+    FAILED,
+    Acting,
+    Settling,
+    all_invariants,
+    harm_in,
+)
 from malachi_model.checker.model.malachi.machine.variables import state_of, values_of
 from malachi_model.checker.search import model as search
 from malachi_model.checker.search.report import Trace
@@ -81,6 +88,22 @@ def transitions_in(
     path = state.begun[-1].path
     is_disabled = actions.take(path[-1].before, path[-1].after.step) is None
     return path[:-1] if is_disabled else path
+
+
+def steps_to_error_at_rest(start: State, values: search.Parts) -> list[Step]:
+    """Return the steps from a state at rest up to one that raises; none unless one does."""
+    state = _watched(start, values)
+    with suppress(Exception):
+        settled = invariants.settled(state)
+        for invariant in all_invariants():
+            invariant(copy(settled))
+    for after in state.begun:
+        try:
+            # A watched state takes any new attribute, so only a plain one shows each error.
+            actions.take(state_of(start, values_of(after.path[-1].before)), after.step)
+        except Exception:  # noqa: BLE001 - the caller has the error already
+            return [transition.after.step for transition in after.path]
+    return []
 
 
 def run_of(model: search.Model, trace: Trace) -> list[tuple[Transition, ...]]:

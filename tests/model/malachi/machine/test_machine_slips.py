@@ -122,8 +122,13 @@ STORIES = {
     ),
     "named argument": (
         action("state.send(install, state.control, journaled=0)  # here"),
+        "wipe calls send wrongly: pass each argument of a message without its name",
+    ),
+    "missing argument": (
+        action("state.send(install, state.control)  # here"),
         "wipe sends install with the wrong arguments (missing a required argument: 'journaled')",
     ),
+    "front in an invariant": (invariant("return state.front is None  # here"), "mine runs for no"),
     "misspelt field": (action("state.n_produced = 1  # here"), "did you mean produced?"),
     "undeclared field": (action("require(state.zzz)  # here"), "add it as a field of State"),
     "too few arguments": (
@@ -178,6 +183,16 @@ def test_a_slip_is_explained_with_its_line_and_the_run_that_leads_to_it(copy, st
     (error,) = (line for line in done.stderr.splitlines() if said in line)
     assert error.startswith(f"malachi-model: {place}: ")
     assert steps_in(done.stderr) == edit.run
+
+
+def test_a_slip_that_the_test_of_recovery_meets_first_has_the_steps_of_that_test(copy):
+    anchor = "    state.front, is_stored"
+
+    done, (place,) = check(copy, Edit("actions", anchor, "    state.acks = 1  # here\n", "", []))
+
+    assert f"{place}: acknowledge uses state.acks" in done.stderr
+    steps = steps_in(done.stderr)
+    assert [steps[0], *steps[-4:]] == ["the cluster comes to rest", *ACKNOWLEDGED]
 
 
 def test_a_local_variable_may_have_the_name_of_a_global_one(copy):
