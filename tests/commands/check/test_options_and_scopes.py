@@ -56,6 +56,7 @@ USES = {
     "--deep": each(Refused("chooses the scopes itself: leave out")),
     "--exhaustive": each(Refused("chooses the scopes itself: leave out")),
     "--fail-fast": {},
+    "--shrink": {},
     "--protocol documented": {"target": OTHER_PROTOCOL},
     "--protocol today": each(OTHER_PROTOCOL, OTHERS)
     | each(Refused("add the setting callers=today"), ("machine", "broken")),

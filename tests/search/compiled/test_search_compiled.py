@@ -285,7 +285,7 @@ def test_machine_code_is_compiled_once_and_read_from_then_on(
     # There is one version of the code for each number of words in a row.
     compiled_for = []
 
-    def compile_it(_source, constants, _called):
+    def compile_it(_source, constants, _called, **_options):
         compiled_for.append(constants["WORDS"])
         return b"code"
 
@@ -315,7 +315,7 @@ def test_a_search_says_once_why_its_machine_code_is_not_kept(
 ) -> None:
     """The cache folder lies below a regular file, so both writes fail."""
     (tmp_path / "file").write_text("", "utf-8")
-    monkeypatch.setattr(machinecode, "compile_to_object", lambda *_: b"code")
+    monkeypatch.setattr(machinecode, "compile_to_object", lambda *_, **__: b"code")
     monkeypatch.setattr(machinecode, "_said", set())
     monkeypatch.setenv(FOLDER_VARIABLE, str(tmp_path / "file" / "below"))
     said: list[str] = []
