@@ -21,7 +21,10 @@ from malachi_model.reference.machine import actions, invariants, variants
 from malachi_model.reference.machine.state import FRONTENDS, Action, State, Step
 from malachi_model.spec.maps import Map
 
-HELPERS = {actions: ("_catch_up", "_recover"), variants: ("replica_ends", "confirm_end")}
+HELPERS = {
+    actions: ("_catch_up", "_recover", "_consume_range"),
+    variants: ("replica_ends", "confirm_end"),
+}
 """Functions of a state that get trees of their own. Their callers then branch on their results, and
 not on all that they read. This choice affects only the speed."""
 
