@@ -19,9 +19,7 @@ import re
 import shutil
 import time
 from collections.abc import Iterator, Sequence
-from concurrent.futures import ProcessPoolExecutor
 from contextlib import suppress
-from functools import partial
 from pathlib import Path
 from random import Random
 from resource import RUSAGE_CHILDREN, getrusage
@@ -72,10 +70,9 @@ def cpu_seconds(copy: Checkout, verdict: str, *scopes: str) -> float:
     return seconds
 
 
-def side_by_side(verdict: str, *copies: Checkout) -> list[float]:
-    """Measure some checks at the same time, since a shared machine's speed drifts by a fifth."""
-    with ProcessPoolExecutor(len(copies)) as pool:
-        return list(pool.map(partial(cpu_seconds, verdict=verdict), copies))
+def in_turn(verdict: str, *copies: Checkout) -> list[float]:
+    """Measure one check after the other. Side by side, the longer would end on a quieter CPU."""
+    return [cpu_seconds(copy, verdict) for copy in copies]
 
 
 def races(new: Checkout, old: Checkout) -> Iterator[bool]:
@@ -96,11 +93,11 @@ def races(new: Checkout, old: Checkout) -> Iterator[bool]:
 def whole_checks(new: Checkout, old: Checkout, *, with_edit: bool) -> Iterator[bool]:
     """Measure the checks that run to their end, and yield whether each meets its goal."""
     for title in ("cold", "unchanged"):
-        yield meets_goal(title, *side_by_side("PASS", new, old))
+        yield meets_goal(title, *in_turn("PASS", new, old))
     if with_edit:
         for copy in (new, old):
             change_rules(copy.root, PATCH)
-        yield meets_goal("after a correct edit", *side_by_side("FAIL (changed)", new, old))
+        yield meets_goal("after a correct edit", *in_turn("FAIL (changed)", new, old))
 
 
 def first_news(copy: Checkout, edit: Edit, most_seconds: float) -> float:
