@@ -19,11 +19,13 @@ import re
 import shutil
 import time
 from collections.abc import Iterator, Sequence
+from concurrent.futures import ProcessPoolExecutor
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from random import Random
 from resource import RUSAGE_CHILDREN, getrusage
-from statistics import median, median_high
+from statistics import mean, median, median_high
 from tempfile import TemporaryDirectory
 
 import psutil
@@ -70,9 +72,10 @@ def cpu_seconds(copy: Checkout, verdict: str, *scopes: str) -> float:
     return seconds
 
 
-def in_turn(verdict: str, *copies: Checkout) -> list[float]:
-    """Measure one check after the other. Side by side, the longer would end on a quieter CPU."""
-    return [cpu_seconds(copy, verdict) for copy in copies]
+def side_by_side(verdict: str, *copies: Checkout) -> list[float]:
+    """Measure some checks at the same time, since a shared machine's speed drifts by a fifth."""
+    with ProcessPoolExecutor(len(copies)) as pool:
+        return list(pool.map(partial(cpu_seconds, verdict=verdict), copies))
 
 
 def races(new: Checkout, old: Checkout) -> Iterator[bool]:
@@ -86,18 +89,27 @@ def races(new: Checkout, old: Checkout) -> Iterator[bool]:
         "race with a failover", cpu_seconds(new, "PASS", f"{RACE},fail_over=1"), theirs
     )
     print(f"  the largest of these processes: {getrusage(RUSAGE_CHILDREN).ru_maxrss >> 10:,} MB")
-    for copy in (new, old):
-        shutil.rmtree(copy.cache)
+
+
+def cold_seconds(copy: Checkout, times: int) -> float:
+    """Return the mean time of some checks that each begin with an empty cache."""
+    seconds = []
+    for _ in range(times):
+        shutil.rmtree(copy.cache, ignore_errors=True)
+        seconds.append(cpu_seconds(copy, "PASS"))
+    return mean(seconds)
 
 
 def whole_checks(new: Checkout, old: Checkout, *, with_edit: bool) -> Iterator[bool]:
     """Measure the checks that run to their end, and yield whether each meets its goal."""
-    for title in ("cold", "unchanged"):
-        yield meets_goal(title, *in_turn("PASS", new, old))
+    # Ours takes about half as long. It runs twice, so that the release does not end on idle cores.
+    with ProcessPoolExecutor(2) as pool:
+        yield meets_goal("cold", *pool.map(cold_seconds, (new, old), (2, 1)))
+    yield meets_goal("unchanged", *side_by_side("PASS", new, old))
     if with_edit:
         for copy in (new, old):
             change_rules(copy.root, PATCH)
-        yield meets_goal("after a correct edit", *in_turn("FAIL (changed)", new, old))
+        yield meets_goal("after a correct edit", *side_by_side("FAIL (changed)", new, old))
 
 
 def first_news(copy: Checkout, edit: Edit, most_seconds: float) -> float:
