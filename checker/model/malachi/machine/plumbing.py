@@ -16,7 +16,7 @@ from malachi_model.reference.machine import actions, invariants, state
 
 PLUMBING = {
     "Step": (state, "2637f6a9"),
-    "State": (state, "0d53f8a8"),
+    "State": (state, "695c4487"),
     "lose": (actions, "3ca37fc4"),
     "ACTIONS": (actions, "2cb623c5"),
     "successors": (actions, "b95ba8f2"),
