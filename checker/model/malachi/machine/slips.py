@@ -192,7 +192,7 @@ def explained(call: Callable[[], object]) -> object:
         raise
     except AttributeError as error:
         # Python names no object if an assignment fails.
-        found = re.match(rf"'(?:[\w.]+\.)?State' object has no attribute '(\w+)'", str(error))
+        found = re.match(r"'(?:[\w.]+\.)?State' object has no attribute '(\w+)'", str(error))
         if found is None:
             raise
         if found[1] == "step":
