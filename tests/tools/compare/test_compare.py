@@ -237,6 +237,7 @@ def test_what_was_not_compared_is_listed_and_is_no_success(copy, compared):
     with (copy / "spec/rolling.md").open("a") as chapter:
         chapter.write(f"\n### {new} More\n\nA frontend is polite.\n")
     with (copy / "checker/model/scopes/scopes.py").open("a") as file:
+        file.write("from dataclasses import replace\n")
         file.write("scope_named = lambda name, f=scope_named: replace(f(name), findings=('F1',))\n")
 
     code, report = compared(ROOT, copy, SMALL, *SCOPES_ONLY)
