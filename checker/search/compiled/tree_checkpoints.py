@@ -1,6 +1,6 @@
 """Checkpoints of a search with decision trees. They use the files of `checkpoints`.
 
-A checkpoint holds the worlds, the mails and the visited states, and each step and state for which
+A checkpoint holds the vectors, the mails and the visited states, and each step and state for which
 Python has run. To resume, those runs are repeated. That gives each value its old id again, and
 shows that the code still does the same.
 """
@@ -28,7 +28,7 @@ from malachi_model.checker.search.compiled.tree_tables import Trees
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.support.errors import CheckpointError
 
-SAVED_TABLES = (k.WORLDS, k.CELLS, k.VISITS)
+SAVED_TABLES = (k.VECTORS, k.CELLS, k.VISITS)
 
 
 class TreeKeeper:

@@ -10,7 +10,7 @@ reads `live`, and reads `disks` only if its broker is up, has this tree:
 The numbers are the ids of values and messages. Where a tree lacks a branch, the loop ends with the
 status `MISSED`. Python then adds that trace, and the loop repeats its work on the current state.
 
-A *world* is the id of the values of all variables. A *mail* is the id of a sorted list of messages,
+A *vector* is the id of all variables' values. A *mail* is the id of a sorted list of messages,
 and 0 is the empty one. A *register* holds one state while a step works on it. A *move* is a step
 with the node that takes it, and a message is a move that waits. `compiling` says which part of
 Python these functions may use.
@@ -38,9 +38,9 @@ ROWS, ROW_BYTES, COUNT, ROOM, SLOTS, MASK, KEY_WORDS, KEY = range(8)
 TABLE_WORDS = 8
 
 # The words of the context. The first four are the addresses of the tables.
-WORLDS, CELLS, EDGES, VISITS = range(4)
+VECTORS, CELLS, EDGES, VISITS = range(4)
 STATUS, RESULT, TOUCHED, INSTRUCTION, FRAME, TOP, STEP, MISSED_STEP, MISSED_STATE = range(4, 13)
-STACK, STACK_END, REGISTER_BYTES, WORLD_WORDS, VARIABLES, TWINS, ROOTS, CODE = range(13, 21)
+STACK, STACK_END, REGISTER_BYTES, VECTOR_WORDS, VARIABLES, TWINS, ROOTS, CODE = range(13, 21)
 CODE_END, TRACE, CHOICES, CHOICE_COUNT, LOSS_PRICE, GUARDS, GOALS, GOAL_COUNT = range(21, 29)
 REST_INVARIANTS, INVARIANTS_END, BROKEN, SYMMETRY, ABSORPTION, DOMINANCE = range(29, 35)
 NEXT, END, STATES, TRANSITIONS, MOVES, CULPRIT, FAILS_AT_REST, ARRIVED, BLOCKED = range(35, 44)
@@ -51,7 +51,7 @@ FULL, MISSED, RAISED, NOT_SYMMETRIC, NOT_ABSORBING = range(1, 6)
 
 # The halves of a register. The variables begin with one for each node.
 WHO, MAIL, IDLE, FIRST_VARIABLE = 0, 2, 3, 4
-WORLD_START = 4 * FIRST_VARIABLE
+VECTOR_START = 4 * FIRST_VARIABLE
 """Where the variables begin in a register, in bytes."""
 OWN = 0xFFFF
 """In an instruction, stands for the node that takes the step, or for its variable."""
@@ -74,11 +74,11 @@ WHO_SHIFT, KIND_SHIFT = 23, 26
 STEP_MASK, WHO_MASK = (1 << WHO_SHIFT) - 1, 7
 MOST_KINDS = 31
 
-# What is known of a world.
+# What is known of a vector.
 IS_SAFE, RECOVERS, IS_RECOVERED = 1, 2, 4
 
 # The halves of a stored state. Its budget is the third word.
-AT_WORLD, AT_MAIL, AT_IDLE, AT_PARENT, BUDGET = 0, 1, 2, 3, 2
+AT_VECTOR, AT_MAIL, AT_IDLE, AT_PARENT, BUDGET = 0, 1, 2, 3, 2
 
 LOW = 0xFFFF_FFFF
 GOLDEN = 0x1E37_79B9_7F4A_7C15
@@ -227,7 +227,7 @@ def includes(context: int, mail: int, part: int) -> int:
 
 def copy_state(context: int, target: int, source: int) -> None:
     """Copy a register, but leave the target its own node."""
-    copy_words(target + 8, source + 8, load(context, WORLD_WORDS) + 1)
+    copy_words(target + 8, source + 8, load(context, VECTOR_WORDS) + 1)
 
 
 def branch_of(context: int, node: int, found: int) -> int:
@@ -387,26 +387,28 @@ def add_trace(context: int) -> None:
         trace += 8 * (words + 1)
 
 
-# Worlds. After its variables, a row has its mirror image if that is known, and what else is.
+# Vectors. After its variables, a row has its mirror image if that is known, and what else is.
 
 
-def world_in(context: int, state: int) -> int:
-    """Return the world of a register."""
-    return intern(context, load(context, WORLDS), state + WORLD_START, load(context, WORLD_WORDS))
+def vector_in(context: int, state: int) -> int:
+    """Return the vector of a register."""
+    return intern(
+        context, load(context, VECTORS), state + VECTOR_START, load(context, VECTOR_WORDS)
+    )
 
 
-def notes_of(context: int, world: int) -> int:
-    """Return the address of what is known of a world."""
-    return row_of(load(context, WORLDS), world) + 8 * load(context, WORLD_WORDS)
+def notes_of(context: int, vector: int) -> int:
+    """Return the address of what is known of a vector."""
+    return row_of(load(context, VECTORS), vector) + 8 * load(context, VECTOR_WORDS)
 
 
-def fill(context: int, state: int, world: int, mail: int, idle: int) -> None:
+def fill(context: int, state: int, vector: int, mail: int, idle: int) -> None:
     """Put a state into a register."""
     store(state, WHO, 0)
     store_half(state, MAIL, mail)
     store_half(state, IDLE, idle)
     copy_words(
-        state + WORLD_START, row_of(load(context, WORLDS), world), load(context, WORLD_WORDS)
+        state + VECTOR_START, row_of(load(context, VECTORS), vector), load(context, VECTOR_WORDS)
     )
 
 
@@ -426,19 +428,19 @@ def mirrored_mail(context: int, mail: int) -> int:
     return load(cell, 1)
 
 
-def mirrored_world(context: int, world: int, frame: int) -> int:
-    """Return a world after the first two nodes have changed names."""
-    notes = notes_of(context, world)
+def mirrored_vector(context: int, vector: int, frame: int) -> int:
+    """Return a vector after the first two nodes have changed names."""
+    notes = notes_of(context, vector)
     if load_half(notes, 0) == 0:
-        row = row_of(load(context, WORLDS), world)
-        fill(context, frame, world, 0, 0)
+        row = row_of(load(context, VECTORS), vector)
+        fill(context, frame, vector, 0, 0)
         for at in range(load(context, VARIABLES)):
             twin = load(load(context, TWINS), load_half(row, at))
             store_half(frame, FIRST_VARIABLE + (1 - at if at <= 1 else at), twin)
-        image = world_in(context, frame)
+        image = vector_in(context, frame)
         if load(context, STATUS) == 0:
             store_half(notes, 0, image)
-            store_half(notes_of(context, image), 0, world)
+            store_half(notes_of(context, image), 0, vector)
     return load_half(notes, 0)
 
 
@@ -459,41 +461,41 @@ def all_hold(context: int, state: int, first: int, end: int) -> int:
     return is_kept
 
 
-def is_known(context: int, world: int, fact: int) -> int:
-    """Return whether a fact was noted of a world."""
-    return load_half(notes_of(context, world), 1) & fact
+def is_known(context: int, vector: int, fact: int) -> int:
+    """Return whether a fact was noted of a vector."""
+    return load_half(notes_of(context, vector), 1) & fact
 
 
-def note(context: int, world: int, fact: int) -> None:
-    """Note a fact of a world."""
+def note(context: int, vector: int, fact: int) -> None:
+    """Note a fact of a vector."""
     if load(context, STATUS) == 0:
-        store_half(notes_of(context, world), 1, load_half(notes_of(context, world), 1) | fact)
+        store_half(notes_of(context, vector), 1, load_half(notes_of(context, vector), 1) | fact)
 
 
-def is_safe(context: int, world: int, mail: int, frame: int) -> int:
+def is_safe(context: int, vector: int, mail: int, frame: int) -> int:
     """Return whether a state keeps the invariants that every state has to keep."""
-    if is_known(context, world, IS_SAFE):
+    if is_known(context, vector, IS_SAFE):
         return 1
-    fill(context, frame, world, mail, 0)
+    fill(context, frame, vector, mail, 0)
     store(context, TOUCHED, 0)
     is_kept = all_hold(context, frame, FIRST_INVARIANT, load(context, REST_INVARIANTS))
     if load(context, TOUCHED) & NETWORK:
         forbid_absorption(context)
     elif is_kept:
-        note(context, world, IS_SAFE)
+        note(context, vector, IS_SAFE)
     return is_kept
 
 
-def recovers(context: int, world: int, mail: int, frame: int) -> int:
+def recovers(context: int, vector: int, mail: int, frame: int) -> int:
     """Return whether a state at rest keeps the other invariants once it has settled."""
-    if mail == 0 and is_known(context, world, RECOVERS):
+    if mail == 0 and is_known(context, vector, RECOVERS):
         return 1
     settled = frame + load(context, REGISTER_BYTES)
-    fill(context, frame, world, mail, 0)
+    fill(context, frame, vector, mail, 0)
     if perform(context, SETTLE, frame, settled) != DONE:
         stop(context, RAISED)
         return 0
-    end, is_quiet = world_in(context, settled), load_half(settled, MAIL) == 0
+    end, is_quiet = vector_in(context, settled), load_half(settled, MAIL) == 0
     if is_quiet == 0 or is_known(context, end, IS_RECOVERED) == 0:
         first = load(context, REST_INVARIANTS)
         if all_hold(context, settled, first, load(context, INVARIANTS_END)) == 0:
@@ -501,7 +503,7 @@ def recovers(context: int, world: int, mail: int, frame: int) -> int:
     if is_quiet:
         note(context, end, IS_RECOVERED)
     if mail == 0:
-        note(context, world, RECOVERS)
+        note(context, vector, RECOVERS)
     return 1
 
 
@@ -527,7 +529,7 @@ def has_no_effect(context: int, result: int, before: int, after: int) -> int:
     """Return whether the step that was just taken has changed no variable and sent nothing."""
     if result != DONE or load(context, TOUCHED) & (MAILED | NETWORK):
         return 0
-    return is_same(before + WORLD_START, after + WORLD_START, load(context, WORLD_WORDS))
+    return is_same(before + VECTOR_START, after + VECTOR_START, load(context, VECTOR_WORDS))
 
 
 def absorb(context: int, state: int) -> None:
@@ -549,21 +551,21 @@ def absorb(context: int, state: int) -> None:
 
 
 def covers(context: int, row: int, idle: int, budget: int) -> int:
-    """Return whether a stored state stands for another with the same world and mail."""
+    """Return whether a stored state stands for another with the same vector and mail."""
     old = load(row, BUDGET)
     is_richer = load(context, DOMINANCE) and affords(context, old, budget)
     return (old == budget or is_richer) and includes(context, load_half(row, AT_IDLE), idle)
 
 
-def visit(context: int, state: int, world: int, budget: int) -> None:
+def visit(context: int, state: int, vector: int, budget: int) -> None:
     """Store the state in a register and check its invariants, unless it is known."""
     if load(context, ABSORPTION):
         absorb(context, state)
     frame = state + load(context, REGISTER_BYTES)
     mail, idle = load_half(state, MAIL), load_half(state, IDLE)
-    key = image = mail << 32 | world
+    key = image = mail << 32 | vector
     if load(context, SYMMETRY):
-        image = mirrored_mail(context, mail) << 32 | mirrored_world(context, world, frame)
+        image = mirrored_mail(context, mail) << 32 | mirrored_vector(context, vector, frame)
         if image < key or (image == key and mirrored_mail(context, idle) < idle):
             key, image, idle = image, key, mirrored_mail(context, idle)
     visits = load(context, VISITS)
@@ -599,17 +601,17 @@ def count_states(context: int, states: int, budget: int) -> None:
             store(goals, 2 * goal + 1, load(goals, 2 * goal + 1) + states)
 
 
-def require_mirrored(context: int, move: int, result: int, after: int, world: int) -> None:
+def require_mirrored(context: int, move: int, result: int, after: int, vector: int) -> None:
     """End a search with symmetry, unless a move does the same in the state's mirror image."""
     size, row = load(context, REGISTER_BYTES), row_of(load(context, VISITS), load(context, NEXT))
     image, image_after = after + size, after + 3 * size
     mail = mirrored_mail(context, load_half(row, AT_MAIL))
     idle = mirrored_mail(context, load_half(row, AT_IDLE))
-    fill(context, image, mirrored_world(context, load_half(row, AT_WORLD), image), mail, idle)
+    fill(context, image, mirrored_vector(context, load_half(row, AT_VECTOR), image), mail, idle)
     is_alike = take(context, mirrored_move(move), image, image + size) == result
     if is_alike and result == DONE:
         is_alike = (
-            world_in(context, image_after) == mirrored_world(context, world, image)
+            vector_in(context, image_after) == mirrored_vector(context, vector, image)
             and load_half(image_after, MAIL) == mirrored_mail(context, load_half(after, MAIL))
             and load_half(image_after, IDLE) == mirrored_mail(context, load_half(after, IDLE))
         )
@@ -639,11 +641,11 @@ def follow(context: int, move: int, budget: int) -> int:
     if result == ERROR:
         return stop(context, RAISED)
     is_idle = has_no_effect(context, result, state, after)
-    world = load_half(row_of(load(context, VISITS), load(context, NEXT)), AT_WORLD)
+    vector = load_half(row_of(load(context, VISITS), load(context, NEXT)), AT_VECTOR)
     if result == DONE and is_idle == 0:
-        world = world_in(context, after)
+        vector = vector_in(context, after)
     if load(context, SYMMETRY) and load(context, TOUCHED) & NAMED:
-        require_mirrored(context, move, result, after, world)
+        require_mirrored(context, move, result, after, vector)
     if load(context, TOUCHED) & NETWORK or (kind and result == DISABLED):
         forbid_absorption(context)
     is_current = kind and load(context, TOUCHED) & CURRENT
@@ -656,7 +658,7 @@ def follow(context: int, move: int, budget: int) -> int:
     store(context, MOVES, load(context, MOVES) + 1)
     # With absorption, the state itself stands for the one after an idle message.
     if (kind and is_idle and load(context, ABSORPTION)) == 0:
-        visit(context, after, world, budget)
+        visit(context, after, vector, budget)
     return 1
 
 
@@ -669,7 +671,7 @@ def deliver_each(context: int, mail: int, budget: int) -> int:
     return can_arrive
 
 
-def lose_each(context: int, world: int, mail: int, budget: int) -> None:
+def lose_each(context: int, vector: int, mail: int, budget: int) -> None:
     """Visit the state after the loss of each message of a mail."""
     state = load(context, STACK)
     after = state + load(context, REGISTER_BYTES)
@@ -677,15 +679,15 @@ def lose_each(context: int, world: int, mail: int, budget: int) -> None:
         copy_state(context, after, state)
         drop(context, after, head_of(context, mail), head_of(context, mail))
         store(context, MOVES, load(context, MOVES) + 1)
-        visit(context, after, world, budget)
+        visit(context, after, vector, budget)
         mail = tail_of(context, mail)
 
 
 def expand(context: int, row: int) -> None:
     """Visit the successors of a stored state, and let it settle if no message can arrive."""
-    world, mail, idle = load_half(row, AT_WORLD), load_half(row, AT_MAIL), load_half(row, AT_IDLE)
+    vector, mail, idle = load_half(row, AT_VECTOR), load_half(row, AT_MAIL), load_half(row, AT_IDLE)
     state, budget, choices = load(context, STACK), load(row, BUDGET), load(context, CHOICES)
-    fill(context, state, world, mail, idle)
+    fill(context, state, vector, mail, idle)
     store(context, MOVES, 0)
     for choice in range(load(context, CHOICE_COUNT)):
         price = load(choices, 2 * choice + 1)
@@ -695,24 +697,24 @@ def expand(context: int, row: int) -> None:
     deliver_each(context, idle, budget)
     price = load(context, LOSS_PRICE)
     if price and affords(context, budget, price):
-        lose_each(context, world, mail, budget - price)
-        lose_each(context, world, idle, budget - price)
-    other_world, other_mail = world, mail
+        lose_each(context, vector, mail, budget - price)
+        lose_each(context, vector, idle, budget - price)
+    other_vector, other_mail = vector, mail
     if load(context, SYMMETRY) and load(context, STATUS) == 0:
-        other_world, other_mail = (
-            mirrored_world(context, world, state),
+        other_vector, other_mail = (
+            mirrored_vector(context, vector, state),
             mirrored_mail(context, mail),
         )
     is_recovering = can_arrive or (
         load(context, STATUS) == 0
-        and recovers(context, world, mail, state)
-        and recovers(context, other_world, other_mail, state)
+        and recovers(context, vector, mail, state)
+        and recovers(context, other_vector, other_mail, state)
     )
     if load(context, STATUS):
         return
     if is_recovering == 0:
         note_failure_at_rest(context)
-    images = 1 if other_world == world and other_mail == mail else 2
+    images = 1 if other_vector == vector and other_mail == mail else 2
     store(context, TRANSITIONS, load(context, TRANSITIONS) + images * load(context, MOVES))
 
 
@@ -728,7 +730,7 @@ def note_failure_at_rest(context: int) -> None:
 def visit_first(context: int) -> None:
     """Visit the state in the first register, with the budget that `RESULT` has."""
     state = load(context, STACK)
-    visit(context, state, world_in(context, state), load(context, RESULT))
+    visit(context, state, vector_in(context, state), load(context, RESULT))
 
 
 def expand_states(context: int) -> None:
@@ -742,7 +744,7 @@ def expand_states(context: int) -> None:
 
 CALLED = (
     *(reindex, execute_instruction, add_trace, visit_first, expand_states),
-    *(with_message, without_messages, mirrored_mail, mirrored_world, perform, run, call),
+    *(with_message, without_messages, mirrored_mail, mirrored_vector, perform, run, call),
     *(is_safe, recovers, visit, follow),
 )
 """The functions that Python calls, and then those that are recursive or too large to inline."""

@@ -73,7 +73,7 @@ class Table:
 
 
 class Trees:
-    """The decision trees of a model, with the worlds and states that a search has found."""
+    """The decision trees of a model, with the vectors and states that a search has found."""
 
     def __init__(self, variables: int, learn: Learn, folder: Path | None = None) -> None:
         """With a `folder`, the large tables are in files there."""
@@ -83,8 +83,8 @@ class Trees:
         self._context = Block(k.CONTEXT_WORDS)
         self.fields = self._context.view
         self._arrays: dict[int, Block] = {}
-        world_words = (variables + 1) // 2
-        self.register_bytes = k.WORLD_START + world_words * WORD
+        vector_words = (variables + 1) // 2
+        self.register_bytes = k.VECTOR_START + vector_words * WORD
         self._stack = Block(STACK_REGISTERS * self.register_bytes // WORD)
         self.halves = self._stack.view.cast("B").cast("I")
         """All registers. A *frame* is the index of one's first half."""
@@ -94,10 +94,13 @@ class Trees:
         self.fields[k.STACK] = self.address_of(self.register_halves)
         last_frame = (STACK_REGISTERS - 2 * STEP_REGISTERS) * self.register_halves
         self.fields[k.STACK_END] = self.address_of(last_frame)
-        self.fields[k.REGISTER_BYTES], self.fields[k.WORLD_WORDS] = self.register_bytes, world_words
+        self.fields[k.REGISTER_BYTES], self.fields[k.VECTOR_WORDS] = (
+            self.register_bytes,
+            vector_words,
+        )
         self.fields[k.VARIABLES], self.fields[k.CODE_END] = variables, 1
         self.tables: dict[int, Table] = {}
-        self._add_table(k.WORLDS, Table(world_words, world_words + 1, folder))
+        self._add_table(k.VECTORS, Table(vector_words, vector_words + 1, folder))
         self._add_table(k.CELLS, Table(1, 2, folder))
         self._add_table(k.EDGES, Table(1, 2))
         self.passes = 0

@@ -21,7 +21,7 @@ class Searched(NamedTuple):
     @property
     def broken(self):
         """The names of the violated invariants."""
-        return {law.name for law in self.report.laws if law.verdict == "broken"}
+        return {invariant.name for invariant in self.report.laws if invariant.verdict == "broken"}
 
 
 def searched(model, **options):

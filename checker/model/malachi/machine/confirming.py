@@ -38,9 +38,11 @@ def confirmed_trace(model: Model, path: Sequence[Parts], *, is_settled: bool) ->
     if len(moves) == len(path):
         with suppress(ModelError):
             ending = moves_of(model.steps[-1], _end_of(model, moves)) if is_settled else []
-            for law in model.laws:
-                if not _holds(law, _end_of(model, [*moves, *ending])):
-                    broken = InvariantReport(law.name, law.clause, law.sentence, "broken")
+            for invariant in model.laws:
+                if not _holds(invariant, _end_of(model, [*moves, *ending])):
+                    broken = InvariantReport(
+                        invariant.name, invariant.clause, invariant.sentence, "broken"
+                    )
                     return Trace(dict(model.initial), (*moves, *ending), broken)
     raise_slip_after(model, path)
     return None
@@ -86,16 +88,18 @@ def _moves_through(model: Model, path: Sequence[Parts]) -> list[Move]:
     return moves
 
 
-def _holds(law: Law, state: Parts) -> object:
-    values = (state[name] for name in law.reads)
-    return call_model_function(f"the invariant {law.name}", law.holds, *values)
+def _holds(invariant: Law, state: Parts) -> object:
+    values = (state[name] for name in invariant.reads)
+    return call_model_function(f"the invariant {invariant.name}", invariant.holds, *values)
 
 
 def _try_invariants(model: Model, state: Parts) -> None:
-    for law in model.laws:
-        function = law.holds.invariant if isinstance(law.holds, Holding) else law.holds
-        call = partial(law.holds, *(state[name] for name in law.reads))
-        call_model_function(f"the invariant {law.name}", _try_call, function, call)
+    for invariant in model.laws:
+        function = (
+            invariant.holds.invariant if isinstance(invariant.holds, Holding) else invariant.holds
+        )
+        call = partial(invariant.holds, *(state[name] for name in invariant.reads))
+        call_model_function(f"the invariant {invariant.name}", _try_call, function, call)
 
 
 def _try_call(function: object, call: Callable[[], object]) -> None:
@@ -150,7 +154,7 @@ def refuse_after_run(model: Model, error: RuleError) -> NoReturn:
 
 def _step_that_runs(model: Model, state: Parts, error: RuleError) -> str | None:
     """Return the label of a step that runs an error's line; "" if an invariant does."""
-    if any(runs_line_of(error, partial(_holds, law, state)) for law in model.laws):
+    if any(runs_line_of(error, partial(_holds, invariant, state)) for invariant in model.laws):
         return ""
     for step in model.steps:
         if runs_line_of(error, partial(moves_of, step, state)):

@@ -83,8 +83,8 @@ class Passes:
         """Return the states on the way to a stored one, without the initial state."""
         path: list[Parts] = []
         while number > 1:
-            world, mail, _, number, low, high = self.trees.tables[k.VISITS].row(number)
-            state = self.tracer.numbering.state(self.trees.tables[k.WORLDS].row(world), mail)
+            vector, mail, _, number, low, high = self.trees.tables[k.VISITS].row(number)
+            state = self.tracer.numbering.state(self.trees.tables[k.VECTORS].row(vector), mail)
             path.append({**values_of(state), **self.budget.decode(high << 32 | low), FAILED: ()})
         return path[::-1]
 

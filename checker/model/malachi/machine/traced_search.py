@@ -87,11 +87,14 @@ class TracedSearch:
 
 def _has_only_known_checks(model: Model) -> bool:
     """Whether a program has added nothing to the model but invariants of states."""
-    added = [law for law in model.laws if not isinstance(law.holds, Holding)]
+    added = [invariant for invariant in model.laws if not isinstance(invariant.holds, Holding)]
     return (
         not (model.step_laws or model.progress or model.limits or model.accepting)
         and all(isinstance(it.reached, Arriving) or it.reached is not_ for it in model.goals)
-        and all({*law.reads} <= {*VARIABLES} and not (law.speaks or law.but_for) for law in added)
+        and all(
+            {*invariant.reads} <= {*VARIABLES} and not (invariant.speaks or invariant.but_for)
+            for invariant in added
+        )
     )
 
 
@@ -118,9 +121,11 @@ def _report(passes: Passes, trace: Trace | None) -> Report:
     spans = pairwise([*passes.starts, fields[k.STATES]])
     layers = tuple(end - start for start, end in spans if end > start)
     marks = passes.trees.words_at(k.BROKEN, fields[k.INVARIANTS_END])
-    broken = {law.name for step, law in passes.tracer.laws.items() if trace and marks[step]}
+    broken = {
+        invariant.name for step, invariant in passes.tracer.checked.items() if trace and marks[step]
+    }
     otherwise: Verdict = "holds" if is_whole else "unfinished"
-    laws = (
+    results = (
         InvariantReport(
             it.name, it.clause, it.sentence, "broken" if it.name in broken else otherwise
         )
@@ -133,7 +138,7 @@ def _report(passes: Passes, trace: Trace | None) -> Report:
         transitions=fields[k.TRANSITIONS],
         depth=max(len(layers) - 1, 0),
         seconds=passes.limits.seconds(),
-        laws=tuple(laws),
+        laws=tuple(results),
         goals=tuple(_goal_report(passes, goal, is_exact=is_exact) for goal in model.goals),
         dead_rules=(),
         woken_rules=(),

@@ -50,7 +50,7 @@ class Tracer:
     """The trees of the machine's steps, and of some invariants."""
 
     def __init__(
-        self, start: State, laws: Sequence[Law], folder: Path | None, *, watches_random: bool
+        self, start: State, checked: Sequence[Law], folder: Path | None, *, watches_random: bool
     ) -> None:
         self.trees = Trees(len(PLACES), self._learn, folder)
         self.numbering = numbering = Numbering(start, self.trees)
@@ -60,15 +60,19 @@ class Tracer:
         numbering.add_task(Task("question", self._first_message))
         numbering.add_task(Task("change", invariants.settled))
         numbering.add_task(Task("change", self._revived))
-        self.laws: dict[int, Law] = {}
+        self.checked: dict[int, Law] = {}
         """The invariant behind each step that is one. Those of `ALWAYS` have two steps."""
-        own = [law for law in laws if isinstance(law.holds, Holding)]
-        self._add_laws([it for it in laws if it not in own or _is_always(it)], k.REST_INVARIANTS)
-        self._add_laws(own, k.INVARIANTS_END)
+        own = [invariant for invariant in checked if isinstance(invariant.holds, Holding)]
+        self._add_invariants(
+            [it for it in checked if it not in own or _is_always(it)], k.REST_INVARIANTS
+        )
+        self._add_invariants(own, k.INVARIANTS_END)
 
-    def _add_laws(self, laws: Sequence[Law], end: int) -> None:
-        for law in laws:
-            self.laws[self.numbering.add_task(Task("question", partial(_verdict, law)))] = law
+    def _add_invariants(self, checked: Sequence[Law], end: int) -> None:
+        for invariant in checked:
+            self.checked[
+                self.numbering.add_task(Task("question", partial(_verdict, invariant)))
+            ] = invariant
         self.trees.fields[end] = len(self.numbering.tasks)
 
     def put_start(self) -> None:
@@ -175,16 +179,18 @@ def _step_of(task: Task, restarts: Map[str, int], who: int) -> Step:
     return Step(task.function, task.arguments, frontend, began)
 
 
-def _is_always(law: Law) -> bool:
-    return isinstance(law.holds, Holding) and law.holds.invariant in invariants.ALWAYS
+def _is_always(invariant: Law) -> bool:
+    return isinstance(invariant.holds, Holding) and invariant.holds.invariant in invariants.ALWAYS
 
 
-def _verdict(law: Law, state: State) -> int:
+def _verdict(invariant: Law, state: State) -> int:
     """Evaluate an invariant of the machine, or one that a user has added to the model."""
-    if isinstance(law.holds, Holding):
-        holds = harm_in(state, law.holds.invariant) is None
+    if isinstance(invariant.holds, Holding):
+        holds = harm_in(state, invariant.holds.invariant) is None
     else:
-        holds = require_bool(law.name, law.holds(*(_variable(state, it) for it in law.reads)))
+        holds = require_bool(
+            invariant.name, invariant.holds(*(_variable(state, it) for it in invariant.reads))
+        )
     return k.DONE if holds else k.DISABLED
 
 

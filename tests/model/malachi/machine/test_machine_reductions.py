@@ -31,7 +31,7 @@ def covered(passes):
     keys = set()
     for number in range(1, passes.stored + 1):
         row = tables[k.VISITS].row(number)
-        state = numbering.state(tables[k.WORLDS].row(row[k.AT_WORLD]), row[k.AT_MAIL])
+        state = numbering.state(tables[k.VECTORS].row(row[k.AT_VECTOR]), row[k.AT_MAIL])
         mail, idle = state.network, numbering.network(row[k.AT_IDLE])
         for size in range(len(idle) + 1):
             for some in combinations(idle, size):
