@@ -22,7 +22,7 @@ $(PLAIN): requirements.lock pyproject.toml
 	@test -x $(BIN)/python || $(PYTHON) -m venv --clear .venv
 	@rm -f $@
 	$(PIP) --constraint requirements.lock --editable .
-	$(BIN)/python -m compileall -q spec reference checker src/malachi_model/*.py
+	$(BIN)/python -m compileall -q -x /tests/ spec reference checker extensions src/malachi_model/*.py
 	@touch $@
 
 $(READY): $(PLAIN)

@@ -3,10 +3,10 @@
     python -m bench.storage_variants [--times N] [--whole] [VARIANT...]
     python -m bench.storage_variants --cost RELEASE
 
-The stores are in tests/data/storage. Some of them have threads, so each is tested several times. A
-verdict is right only if a failure also names the file operation at fault. Without `--whole`, only
-the runs of durability are played. The stores in the folders `blind` and `recovery` were written
-without a look at the test, and their names say whether they are right or wrong.
+The stores are in extensions/target/tests/data/storage. Some of them have threads, so each is tested
+several times. A verdict is right only if a failure also names the file operation at fault. Without
+`--whole`, only the runs of durability are played. The stores in the folders `blind` and `recovery`
+were written without a look at the test, and their names say whether they are right or wrong.
 
 `--cost` compares the CPU time of the default test of `store.js` with that in a checkout of an
 earlier release. The exit code is 1 if a verdict is wrong, or if the test takes over 1.5 times as
@@ -20,8 +20,8 @@ import sys
 from pathlib import Path
 
 from bench.arguments import new_parser, one_of
-from malachi_model.checker.conform.roles.durability.fault_injection import NAMES
 from malachi_model.checker.support.exits import Exit
+from malachi_model.extensions.target.roles.durability.fault_injection import NAMES
 from testbed.checkouts import COMMAND, ROOT
 from testbed.defects.stores import STORE_JS, VARIANTS, Variant
 

@@ -2,7 +2,7 @@
 
 Each extension has a *manifest*, a module without imports that says where its parts are:
 
-    COMMANDS = {"judge": "checker.commands.observe.judge:judge"}
+    COMMANDS = {"judge": "extensions.observe.commands.judge:judge"}
 
 The core asks the *extension point* of the same name, here `COMMANDS`. A part is imported only when
 it is used, and an extension that is not installed provides nothing.
@@ -18,7 +18,11 @@ from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
 if TYPE_CHECKING:
     import click
 
-MANIFESTS = ("checker.model.target.manifest", "checker.observe.manifest", "checker.tools.manifest")
+MANIFESTS = (
+    "extensions.target.manifest",
+    "extensions.observe.manifest",
+    "extensions.tools.manifest",
+)
 
 Part = TypeVar("Part")
 

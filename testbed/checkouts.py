@@ -13,6 +13,7 @@ from malachi_model.checker.support.checkouts import FOLDERS
 
 ROOT = Path(__file__).resolve().parents[1]
 COMMAND = (sys.executable, "-m", "malachi_model.checker")
+NO_TESTS = shutil.ignore_patterns("tests")
 
 
 class Checkout:
@@ -22,7 +23,7 @@ class Checkout:
         self.root, self.cache = folder / "checkout", folder / "cache"
         for name in (*FOLDERS, "src"):
             if (source / name).is_dir():  # an earlier release has fewer source roots
-                shutil.copytree(source / name, self.root / name, symlinks=True)
+                shutil.copytree(source / name, self.root / name, symlinks=True, ignore=NO_TESTS)
         self.variables = {
             "PYTHONPATH": str(self.root / "src"),
             # Python would miss a second edit of the same size within one second.

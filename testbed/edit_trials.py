@@ -13,8 +13,8 @@ from typing import NamedTuple
 from malachi_model.checker.commands.core.checking.check_searches import recorded_states
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.scopes.scopes import TARGET_SCOPES
-from malachi_model.checker.model.target.simulator.revisions import LATEST
 from malachi_model.checker.support.exits import Exit
+from malachi_model.extensions.target.model.simulator.revisions import LATEST
 from testbed.checkouts import COMMAND, Checkout
 from testbed.outcomes import PATIENT, PROVE, broken_in, failures_of, outcome_of, verdict_of
 from testbed.pinned_patches import REVISION_AT, commit_of
@@ -25,8 +25,8 @@ FRONTEND_FILES = {f"reference/{name}.py" for name in (*OF_FRONTEND, *OF_VIEW, "h
 """The files of the reference that a frontend of the documented protocol runs."""
 ROLE_PROGRAM = """
 import sys
-from malachi_model.checker.conform.roles.under_test.serving import RoleServer, serve_role
-from malachi_model.checker.model.target.simulator.nodes import Roles
+from malachi_model.extensions.target.roles.under_test.serving import RoleServer, serve_role
+from malachi_model.extensions.target.model.simulator.nodes import Roles
 role, revision = sys.argv[1], int(sys.argv[2])
 server = RoleServer(role, Roles(), revision, syncs=role in ("store", "vnode"))
 serve_role(server, sys.stdin.buffer, sys.stdout.buffer)

@@ -2,11 +2,11 @@
 
 import zlib
 
-from malachi_model.checker.tools.explorer.screens import handle_request
-from malachi_model.checker.tools.explorer.stepping.screen_types import Screen, ScreenRequest
-from malachi_model.checker.tools.explorer.stepping.subjects import open_subject
-from malachi_model.checker.tools.explorer.terminal import box_lines
-from malachi_model.checker.tools.explorer.views.links import Link, checksum
+from malachi_model.extensions.tools.explorer.screens import handle_request
+from malachi_model.extensions.tools.explorer.stepping.screen_types import Screen, ScreenRequest
+from malachi_model.extensions.tools.explorer.stepping.subjects import open_subject
+from malachi_model.extensions.tools.explorer.terminal import box_lines
+from malachi_model.extensions.tools.explorer.views.links import Link, checksum
 from testbed.checkouts import ROOT
 
 FILE = ROOT / "diagrams" / "explorer.png"

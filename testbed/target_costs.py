@@ -4,10 +4,10 @@ import json
 from collections.abc import Callable
 
 from malachi_model import Cluster, Cursor, Offset, Page, Record
-from malachi_model.checker.library.cluster import InFlight
 from malachi_model.checker.library.requests import Pending
-from malachi_model.checker.model.target.formats.codecs import WIRE
-from malachi_model.checker.model.target.simulator.nodes import Roles
+from malachi_model.extensions.target.library.cluster import InFlight
+from malachi_model.extensions.target.model.formats.codecs import WIRE
+from malachi_model.extensions.target.model.simulator.nodes import Roles
 from malachi_model.reference.target.messages import (
     Consume,
     Holds,

@@ -13,8 +13,7 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from malachi_model.checker.commands import manual
-from malachi_model.checker.library import api_page
+from extensions.target.tests.support.target_chapter import derived_files
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.common.scopes_file import read_entries_of
 from malachi_model.checker.model.malachi.counterexamples.assumptions import ASSUMPTIONS
@@ -27,16 +26,16 @@ from malachi_model.checker.model.scopes.scope_types import SMALL_STATES
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES, BEYOND, OPEN, scope_named
 from malachi_model.checker.prove.contracts.claims import CLAIMS
 from malachi_model.checker.prove.contracts.record import recorded_claims
-from malachi_model.checker.prove.target.last_proof import LastProof
 from malachi_model.checker.support.atomic_files import locked
 from malachi_model.checker.support.output import write_file
 from malachi_model.checker.support.processes import cores
-from malachi_model.checker.tools.mutants.mutants import mutants_of, outdated_survivors, survivors
 from malachi_model.checker.tools.traceability.necessity import UNCOUNTED, read_entries
 from malachi_model.checker.versions import recorded_rules
+from malachi_model.extensions.target.prove.last_proof import LastProof
+from malachi_model.extensions.tools.mutants.mutants import mutants_of, outdated_survivors, survivors
+from malachi_model.extensions.tools.pages import api_page, manual
 from tests.support.pages import files as pages_of_results
 from tests.support.pages.function_races import record_races
-from tests.support.target.target_chapter import derived_files
 
 ROOT = Path(__file__).resolve().parents[1]
 SCOPES_FILE = "checker/model/scopes/scopes.toml"
@@ -46,7 +45,10 @@ NECESSITY_FILE = "checker/tools/traceability/necessity.toml"
 RECORDS = (
     *(SCOPES_FILE, "checker/generated/layers.txt", "checker/generated/counts.txt"),
     *(COUNTEREXAMPLES_FILE, ASSUMPTIONS_FILE, NECESSITY_FILE),
-    *("checker/generated/target_invariants.txt", "checker/generated/malachi_invariants.txt"),
+    *(
+        "extensions/target/generated/target_invariants.txt",
+        "checker/generated/malachi_invariants.txt",
+    ),
 )
 FEW_STATES = 3_000
 """Tests repeat the searches of `beyond` and of `necessity.toml` only below this size."""
@@ -131,7 +133,7 @@ def record_figures(chosen: list[Figure], root: Path = ROOT) -> None:
 
 def renumber_survivors() -> None:
     """Give each listed survivor whose number an edit has shifted the new name of its change."""
-    file, mutants = ROOT / "checker/tools/mutants/survivors.toml", mutants_of(ROOT / "reference")
+    file, mutants = ROOT / "extensions/tools/mutants/survivors.toml", mutants_of(ROOT / "reference")
     outdated, names = outdated_survivors(survivors(), mutants), {}
     for old in (each for each in survivors() if each.name in outdated):
         site = old.name.rpartition(":")[0] + ":"
@@ -224,7 +226,7 @@ def main(limit: int | None = None) -> str | None:
         # It comes last: a correct change may need a new guarantee before it can be proved.
         record_proof()
     except RefusedError as error:
-        return f"the sizes are recorded, but {error}: see docs/guides/prove-a-change.md"
+        return f"the sizes are recorded, but {error}: see extensions/target/docs/prove-a-change.md"
     finally:
         # Also after a failed proof, so that the table stops saying "proved".
         recorded_counts.cache_clear()

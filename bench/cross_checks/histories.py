@@ -39,8 +39,8 @@ from typing import Any
 
 from bench.arguments import new_parser
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.observe.histories.history_checker import judge_history
-from malachi_model.checker.observe.histories.native import read_events
+from malachi_model.extensions.observe.histories.history_checker import judge_history
+from malachi_model.extensions.observe.histories.native import read_events
 from testbed.checkouts import ROOT
 from testbed.histories.generated_histories import SHAPES, compared
 from testbed.histories.written_histories import many_keys, written

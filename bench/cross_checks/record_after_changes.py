@@ -31,19 +31,19 @@ CHANGES = (
 )
 TESTS = (
     # Revisions.
-    "tests/model/target/simulator/test_target_revisions.py",
+    "extensions/target/tests/model/simulator/test_target_revisions.py",
     "tests/project/test_released.py::test_every_released_name_can_be_used_as_it_was",
     "tests/project/test_released.py::test_every_released_link_leads_to_the_same_state",
     "tests/project/test_released_programs.py",
-    "tests/library/test_library_older_functions.py",
+    "extensions/target/tests/library/test_library_older_functions.py",
     # Stored patches.
     "tests/project/test_pinned_patches.py",
-    "tests/model/edits/test_target_edit_outcomes.py",
-    "tests/prove/target/test_edited_proofs.py",
+    "extensions/target/tests/edits/test_target_edit_outcomes.py",
+    "extensions/target/tests/prove/test_edited_proofs.py",
     # Records.
     "tests/project/test_record.py",
     "tests/project/test_recorded_rules.py",
-    "tests/prove/target/test_target_inputs.py",
+    "extensions/target/tests/prove/test_target_inputs.py",
 )
 PYTEST = (sys.executable, "-m", "pytest", "-q", "-m", "not long")
 NOT_COPIED = shutil.ignore_patterns(".git", ".venv", ".*_cache", "__pycache__")

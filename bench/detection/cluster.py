@@ -1,7 +1,7 @@
 """The figures of `cluster` and `judge`: `python -m bench.detection.cluster --help` lists them.
 
 `harm` and `detection` take `--brokers FILE.py`: a module whose `FAULTY_BROKERS` are used in place
-of those that ship. tests/support/clusters/more_brokers.py is an example.
+of those that ship. extensions/observe/tests/support/more_brokers.py is an example.
 """
 
 import os
@@ -24,17 +24,17 @@ import psutil
 
 from malachi_model.checker.conform.frontend.stand_ins.defective import FAULTY_BROKERS, FaultyBroker
 from malachi_model.checker.model.common.terms import to_json_line
-from malachi_model.checker.observe.logs.formats.log_format import KINDS, RECOMMENDED
-from malachi_model.checker.observe.logs.log_checker import EventLogChecker, judge_events
-from malachi_model.checker.observe.logs.reading.lines import events_from_files
-from malachi_model.checker.observe.logs.results.log_report import LogReport
-from malachi_model.checker.observe.simulation.campaign import Campaign, Damage
-from malachi_model.checker.observe.simulation.event_log import event_log_lines
-from malachi_model.checker.observe.simulation.implementations import LocalMember
-from malachi_model.checker.observe.simulation.run_types import SeedRun
-from malachi_model.checker.observe.simulation.schedule import Shape
 from malachi_model.checker.support.garbage import infrequent_gc
 from malachi_model.checker.support.processes import map_in_workers
+from malachi_model.extensions.observe.logs.formats.log_format import KINDS, RECOMMENDED
+from malachi_model.extensions.observe.logs.log_checker import EventLogChecker, judge_events
+from malachi_model.extensions.observe.logs.reading.lines import events_from_files
+from malachi_model.extensions.observe.logs.results.log_report import LogReport
+from malachi_model.extensions.observe.simulation.campaign import Campaign, Damage
+from malachi_model.extensions.observe.simulation.event_log import event_log_lines
+from malachi_model.extensions.observe.simulation.implementations import LocalMember
+from malachi_model.extensions.observe.simulation.run_types import SeedRun
+from malachi_model.extensions.observe.simulation.schedule import Shape
 from testbed.histories.cluster_logs import (
     anomalies_in,
     endless_log,

@@ -22,8 +22,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from bench.arguments import new_parser
-from malachi_model.checker.observe.live.examples import nats_jetstream
-from malachi_model.checker.observe.live.fault_evidence import Traffic
+from malachi_model.extensions.observe.live.examples import nats_jetstream
+from malachi_model.extensions.observe.live.fault_evidence import Traffic
 
 HOST = "127.0.0.1"
 FAULTS = {

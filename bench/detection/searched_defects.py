@@ -15,14 +15,14 @@ from malachi_model.checker.commands.core.checking.check_searches import recorded
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.malachi.scopes.naming import scope_entries
 from malachi_model.checker.model.scopes.scopes import TARGET_SCOPES
-from malachi_model.checker.model.scopes.target_scopes import bounds_of
-from malachi_model.checker.model.target.defects.catalogue import TARGET_DEFECTS
-from malachi_model.checker.model.target.invariants.invariant_checker import SAFETY_INVARIANTS
-from malachi_model.checker.model.target.scope_model import build_model
-from malachi_model.checker.model.target.simulator.nodes import Roles
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.errors import ModelError
+from malachi_model.extensions.target.model.defects.catalogue import TARGET_DEFECTS
+from malachi_model.extensions.target.model.invariants.invariant_checker import SAFETY_INVARIANTS
+from malachi_model.extensions.target.model.scope_model import build_model
+from malachi_model.extensions.target.model.simulator.nodes import Roles
+from malachi_model.extensions.target.scopes.target_scopes import bounds_of
 
 MOST_SECONDS = 90
 """A defect can make a search far larger. After so long, that scope counts as a miss."""

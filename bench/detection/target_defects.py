@@ -13,13 +13,13 @@ from dataclasses import fields
 from typing import Any
 
 from bench.arguments import new_parser, one_of
-from malachi_model.checker.model.target.defects.catalogue import TARGET_DEFECTS
-from malachi_model.checker.model.target.defects.seeding import TargetDefect
-from malachi_model.checker.model.target.playing.role_errors import StepFunction
-from malachi_model.checker.model.target.random.swarm_runs import play_sampled_seed
-from malachi_model.checker.model.target.simulator.nodes import Event, Node, Roles
 from malachi_model.checker.search.report import collector_paused
 from malachi_model.checker.support.errors import ModelError
+from malachi_model.extensions.target.model.defects.catalogue import TARGET_DEFECTS
+from malachi_model.extensions.target.model.defects.seeding import TargetDefect
+from malachi_model.extensions.target.model.playing.role_errors import StepFunction
+from malachi_model.extensions.target.model.random.swarm_runs import play_sampled_seed
+from malachi_model.extensions.target.model.simulator.nodes import Event, Node, Roles
 
 
 def defects_that_differ(seed: int, defects: Sequence[TargetDefect]) -> list[TargetDefect]:

@@ -10,7 +10,7 @@ from threading import Thread
 from playwright.sync_api import Browser, sync_playwright
 
 from bench.arguments import new_parser
-from malachi_model.checker.tools.explorer.server import ExplorerServer
+from malachi_model.extensions.tools.explorer.server import ExplorerServer
 from testbed.screenshots import FILE, HEADER, TARGET_FILE, mark, screen, target_screen
 
 WIDTH = 1150

@@ -17,7 +17,8 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from bench.arguments import new_parser
-from malachi_model.checker.conform.roles.default_runs import (
+from malachi_model.checker.support.garbage import infrequent_gc
+from malachi_model.extensions.target.roles.default_runs import (
     SELECTED,
     case_names,
     edge_names,
@@ -25,9 +26,8 @@ from malachi_model.checker.conform.roles.default_runs import (
     races_for,
     seeded_names,
 )
-from malachi_model.checker.support.garbage import infrequent_gc
-from malachi_model.checker.tools.mutants.mutants import Mutant
-from malachi_model.checker.tools.mutants.operators import last_line
+from malachi_model.extensions.tools.mutants.mutants import Mutant
+from malachi_model.extensions.tools.mutants.operators import last_line
 from testbed.mutants.role_mutants import ROLES, MutatedRole, Outcome, Recording, target_mutants
 from testbed.mutants.run_selection import select
 

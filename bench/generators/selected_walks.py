@@ -49,7 +49,7 @@ from malachi_model.checker.conform.frontend.scenarios.walks import (
 from malachi_model.checker.model.malachi.calls.calls import PROFILES, Mode
 from malachi_model.checker.model.malachi.calls.environment import new_backend
 from malachi_model.checker.model.malachi.calls.rules import Profile
-from malachi_model.checker.tools.mutants.mutants import Mutant
+from malachi_model.extensions.tools.mutants.mutants import Mutant
 from malachi_model.reference import refreshing
 from malachi_model.reference.today import keep_unlisted_heads
 from malachi_model.spec.commands import CreateTopic

@@ -18,24 +18,24 @@ from malachi_model.checker.conform.frontend.scenarios.selected_walks import (
     encode_walk,
     selected_walk_names,
 )
-from malachi_model.checker.conform.roles.default_runs import CASES, SELECTED, plays_named
-from malachi_model.checker.conform.roles.trials import Play, Trial, play_saved
 from malachi_model.checker.model.cases.case_files import StepError
 from malachi_model.checker.model.cases.transcripts import RecordingError
 from malachi_model.checker.model.malachi.random.shrinking import script_of
 from malachi_model.checker.model.malachi.scopes.naming import name_of_run
 from malachi_model.checker.model.parallel.campaign import ClusterSampler
-from malachi_model.checker.model.target.playing.player import Player
-from malachi_model.checker.model.target.random.random_runs import Run, play_seed
-from malachi_model.checker.model.target.random.simplifying import (
+from malachi_model.extensions.target.model.playing.player import Player
+from malachi_model.extensions.target.model.random.random_runs import Run, play_seed
+from malachi_model.extensions.target.model.random.simplifying import (
     MOST_STEPS,
     Simplifier,
     Variant,
     variant_of,
 )
-from malachi_model.checker.model.target.simulator.nodes import Roles
-from malachi_model.checker.report.target.target_runs import save_run
-from malachi_model.checker.tools.mutants.mutants import Mutant
+from malachi_model.extensions.target.model.simulator.nodes import Roles
+from malachi_model.extensions.target.report.target_runs import save_run
+from malachi_model.extensions.target.roles.default_runs import CASES, SELECTED, plays_named
+from malachi_model.extensions.target.roles.trials import Play, Trial, play_saved
+from malachi_model.extensions.tools.mutants.mutants import Mutant
 from testbed.checkouts import ROOT
 from testbed.mutants.mutant_watch import function_of, mutated_code, with_code
 from testbed.mutants.role_mutants import ROLES, InMemory, MutatedRole, case_name_of, target_mutants

@@ -21,7 +21,7 @@ from bench.arguments import new_parser
 from bench.generators.role_runs import update
 from bench.generators.survivor_gaps import DocumentedGaps, Gaps, TargetGaps
 from malachi_model.checker.support.garbage import infrequent_gc
-from malachi_model.checker.tools.mutants.mutants import Mutant
+from malachi_model.extensions.tools.mutants.mutants import Mutant
 from testbed.mutants.mutant_watch import MutantWatch, function_of, mutated_code, with_code
 
 SORTED = Path(__file__).with_name("sorted_survivors.json")

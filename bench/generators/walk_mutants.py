@@ -33,9 +33,9 @@ from malachi_model.checker.model.malachi.calls.calls import (
 )
 from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
 from malachi_model.checker.search.report import collector_paused
-from malachi_model.checker.tools.mutants.mutants import Mutant, mutants_of
-from malachi_model.checker.tools.mutants.operators import Edit, Module, executed_nodes
-from malachi_model.checker.tools.mutants.patches import REFERENCE
+from malachi_model.extensions.tools.mutants.mutants import Mutant, mutants_of
+from malachi_model.extensions.tools.mutants.operators import Edit, Module, executed_nodes
+from malachi_model.extensions.tools.mutants.patches import REFERENCE
 from malachi_model.reference.frontend import Frontend
 from testbed.mutants.mutant_watch import mutated_code
 from testbed.walks.conditions import OF_FRONTEND, module_named

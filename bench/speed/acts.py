@@ -14,7 +14,7 @@ from bench.arguments import new_parser
 from bench.peers.race import machine
 from malachi_model.checker.commands.core.checking.check_selection import scopes_named
 from malachi_model.checker.search.explore import search
-from malachi_model.checker.tools.distribution.search_parts import Part, split_search
+from malachi_model.extensions.tools.distribution.search_parts import Part, split_search
 
 HEADING = """\
 | scope | acts | parts | states | CPU seconds | states of the largest | its CPU seconds | peak MB |

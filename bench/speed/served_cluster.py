@@ -18,8 +18,8 @@ from tempfile import TemporaryDirectory
 
 from bench.arguments import new_parser
 from malachi_model import Record, connect
-from malachi_model.checker.runtime.folders import SEGMENT_BYTES
-from malachi_model.checker.runtime.served_cluster import ServedCluster
+from malachi_model.extensions.target.runtime.folders import SEGMENT_BYTES
+from malachi_model.extensions.target.runtime.served_cluster import ServedCluster
 from malachi_model.reference.producing import encoded_size
 
 BATCH = [b"x" * 100] * 100

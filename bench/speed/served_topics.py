@@ -17,7 +17,7 @@ import psutil
 
 from bench.arguments import new_parser
 from malachi_model import connect
-from malachi_model.checker.runtime.served_cluster import ServedCluster
+from malachi_model.extensions.target.runtime.served_cluster import ServedCluster
 
 FEW, MANY, MOST_GROWTH = 100, 1_000, 1.3
 STORES = ("b1", "b2", "b3")

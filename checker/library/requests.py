@@ -36,7 +36,10 @@ class RequestError(Exception):
         self.may_have_taken_effect = not (refusal.is_definite or is_read)
 
     def __str__(self) -> str:
-        from malachi_model.checker.model.target.playing.wording import operation_text, result_text  # noqa: PLC0415 - slow to import
+        from malachi_model.extensions.target.model.playing.wording import (  # noqa: PLC0415 - slow to import
+            operation_text,
+            result_text,
+        )
 
         operation, refusal = self.args
         if self._is_under_way:

@@ -30,7 +30,7 @@ from malachi_model.checker.versions.edits import Edit, old_functions
 from malachi_model.spec.answers import Consumed, Holding
 
 if TYPE_CHECKING:
-    from malachi_model.checker.model.target.random.simplifying import Variant
+    from malachi_model.extensions.target.model.random.simplifying import Variant
 
 Replay = Callable[[], set[Hashable] | None]
 """It returns None if it cannot tell."""
@@ -74,8 +74,8 @@ def _changes_a_default() -> bool:
 def _replay_of(scope: Scope, trace: Trace) -> Replay:
     model, invariant = scope.build(), trace.law.name
     if scope.is_target:
-        from malachi_model.checker.model.target.random.simplifying import variant_of  # noqa: PLC0415 - slow to import
-        from malachi_model.checker.model.target.scopes.scope_runs import run_of  # noqa: PLC0415 - as above
+        from malachi_model.extensions.target.model.random.simplifying import variant_of  # noqa: PLC0415 - slow to import
+        from malachi_model.extensions.target.model.scopes.scope_runs import run_of  # noqa: PLC0415 - as above
 
         if invariant in (run := run_of(model, trace)).broken:
             return partial(_replay_of_target, variant_of(run), invariant)
@@ -88,14 +88,14 @@ def _replay_of(scope: Scope, trace: Trace) -> Replay:
 
 
 def _replay_of_target(variant: "Variant", invariant: str) -> set[Hashable]:
-    from malachi_model.checker.model.target.simulator.nodes import Roles  # noqa: PLC0415 - slow to import
+    from malachi_model.extensions.target.model.simulator.nodes import Roles  # noqa: PLC0415 - slow to import
 
     violations = variant.play(Roles()).player.violations
     return {_subject_in_target(name, harm) for name, harm in violations if name == invariant}
 
 
 def _subject_in_target(invariant: str, harm: str) -> Hashable:
-    from malachi_model.checker.model.target.invariants import harms, ranking  # noqa: PLC0415 - slow to import
+    from malachi_model.extensions.target.model.invariants import harms, ranking  # noqa: PLC0415 - slow to import
 
     # The subject of a loss is a whole segment, and only the sentence names the records.
     if ranking.rank_of(invariant) is ranking.Rank.LOST_DATA:
@@ -115,7 +115,7 @@ def _search_again(
         return None
     if not is_target:
         return {tuple(move.step for move in trace.moves)}
-    from malachi_model.checker.model.target.scopes.scope_runs import harm_of  # noqa: PLC0415 - slow to import
+    from malachi_model.extensions.target.model.scopes.scope_runs import harm_of  # noqa: PLC0415 - slow to import
 
     return {_subject_in_target(invariant, harm_of(model, trace))}
 

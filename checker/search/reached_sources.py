@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from malachi_model.checker.registry import modules_behind
-from malachi_model.checker.support.checkouts import EXTENDING, PROGRAM_FOLDERS
+from malachi_model.checker.support.checkouts import EXTENDING, NO_SOURCE, PROGRAM_FOLDERS
 
 PACKAGE = "malachi_model"
 REGISTRY = f"{PACKAGE}.checker.registry"
@@ -54,7 +54,8 @@ def reached_sources(root: Path, module: str) -> dict[Path, bytes]:
 
 def _modules_in(root: Path) -> Iterator[tuple[str, Path]]:
     """Yield the import name and the path of each module in `PROGRAM_FOLDERS`."""
-    for folder, _, names in (it for top in PROGRAM_FOLDERS for it in os.walk(root / top)):
+    for folder, below, names in (it for top in PROGRAM_FOLDERS for it in os.walk(root / top)):
+        below[:] = {*below} - NO_SOURCE
         path = Path(folder)
         package = ".".join((PACKAGE, *path.relative_to(root).parts))
         for name in names:

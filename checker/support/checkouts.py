@@ -1,22 +1,26 @@
 """Finds the installed sources, and the git checkout in which the user is working."""
 
+import os
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
 REQUIRED = ("spec", "reference", "checker")
 """The source roots that every checkout of every release has."""
-EXTENDING: tuple[str, ...] = ()
+EXTENDING: tuple[str, ...] = ("extensions",)
 """The further source roots, which a checkout may lack."""
 FOLDERS = (*REQUIRED, *EXTENDING)
 """All source roots. Whatever hashes, compares or ships the sources takes its folders from here."""
 PROGRAM_FOLDERS = ("checker", *EXTENDING)
 """The source roots with the code that checks the rules."""
+NO_SOURCE = frozenset({"__pycache__", "tests", "docs"})
+"""The folders in a source root on which no verdict depends."""
 SCOPED = (
     *(f"checker/model/malachi/{each}" for each in ("mechanisms", "scopes", "defects")),
     *(f"checker/model/malachi/{each}" for each in ("bugs", "counterexamples", "fixes")),
     "checker/model/scopes",
-    "checker/model/target/defects",
+    "extensions/target/model/defects",
+    "extensions/target/scopes",
 )
 """The folders of the scopes, with their steps, defects and known counterexamples."""
 MACHINE = "reference/machine/"
@@ -25,13 +29,14 @@ MODELLED = ("spec", "reference", *SCOPED)
 """The source folders that define the models."""
 CHECKED = ("spec", "reference", "checker/model", "checker/generated", *EXTENDING)
 """The source folders on which a verdict about the protocol depends."""
-FROZEN = "checker/versions/released"
+FROZEN = "extensions/target/released"
 """The folder with the archive of each earlier revision of the target protocol."""
 DATA = (".py", ".toml", ".md", ".txt")
 """The suffixes of their code, scopes, chapters and recorded numbers."""
 INSTALLED = Path(__file__).resolve().parents[2]
 GENERATED = INSTALLED / "checker/generated"
 """The folder of the data that commands write."""
+TARGET_GENERATED = INSTALLED / "extensions/target/generated"
 
 
 def has_sources(folder: Path) -> bool:
@@ -77,9 +82,21 @@ def differing_file(root: Path) -> Path | None:
 
 
 def _model_files(root: Path, suffixes: tuple[str, ...]) -> Iterator[Path]:
-    """Yield the files of `CHECKED` with these suffixes, apart from the hidden ones of editors."""
-    for folder in CHECKED:
-        yield from (each for each in (root / folder).rglob("[!.]*") if each.suffix in suffixes)
+    """Yield the files of `CHECKED` with these suffixes."""
+    return (file for file in source_files(root, *CHECKED) if file.suffix in suffixes)
+
+
+def source_files(root: Path, *folders: str) -> Iterator[Path]:
+    """Yield the files of some source folders, without `NO_SOURCE` and editors' hidden files."""
+    for top in folders:
+        for folder, below, names in os.walk(root / top, followlinks=True):
+            below[:] = sorted({*below} - NO_SOURCE)
+            yield from (Path(folder, name) for name in sorted(names) if not name.startswith("."))
+
+
+def folders_named(name: str, root: Path = INSTALLED) -> list[Path]:
+    """Return the core's folder `tests` or `docs`, and then that of each extension."""
+    return [root / name, *sorted(it for top in EXTENDING for it in root.glob(f"{top}/*/{name}"))]
 
 
 def module_name(path: str, package: str = "malachi_model") -> str:

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from types import FrameType
 
-from malachi_model.checker.support.checkouts import path_in_model
+from malachi_model.checker.support.checkouts import PROGRAM_FOLDERS, path_in_model
 from malachi_model.checker.support.errors import EndlessRuleError, FailedRun, ModelError, RuleError
 
 PACKAGE = "malachi_model."
@@ -48,7 +48,7 @@ def rule_frames(stack: Iterable[FrameType]) -> list[FrameType]:
 def _is_checker(module: str) -> bool:
     """Return whether a module is the checker's, apart from those that supervise the rules."""
     supervisors = ("checker.support.", "checker.versions.")
-    return module.startswith("checker.") and not module.startswith(supervisors)
+    return module.partition(".")[0] in PROGRAM_FOLDERS and not module.startswith(supervisors)
 
 
 def _places(error: BaseException) -> list[Place]:

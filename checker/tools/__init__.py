@@ -1,1 +1,1 @@
-"""Tools that build on all other parts: the explorer, the site, `compare` and `mutants`."""
+"""`explain`, and the links from each rule to its code and tests."""

@@ -30,7 +30,12 @@ from malachi_model.checker.versions.definitions import (
 from malachi_model.checker.versions.patching import Patch, patched, register_cache
 from malachi_model.checker.versions.recorded_rules import differing_texts, recorded_text
 
-UNRECORDED = ("spec/*.py", "checker/model/*.py", *(f"{root}/*.py" for root in EXTENDING))
+UNRECORDED = (
+    "spec/*.py",
+    "checker/model/*.py",
+    *(f"{root}/*.py" for root in EXTENDING),
+    ":!*/tests/*",
+)
 """The files that are compared with a commit, as patterns of git: `*` also matches folders."""
 MOST = 4
 """The most edits that a sentence names."""

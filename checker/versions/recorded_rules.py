@@ -20,7 +20,11 @@ from functools import cache
 from zipfile import BadZipFile
 
 from malachi_model.checker.support.atomic_files import locked
-from malachi_model.checker.support.checkouts import GENERATED, INSTALLED, module_name
+from malachi_model.checker.support.checkouts import (
+    INSTALLED,
+    TARGET_GENERATED,
+    module_name,
+)
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.output import write_file
 from malachi_model.checker.versions.definitions import form_of, parse_stripped
@@ -72,7 +76,7 @@ def lack_a_proof() -> bool:
     unproved = _read_record().unproved
     # Every check asks this, and the prover's own reader takes seconds to import.
     with suppress(OSError, ValueError, LookupError, TypeError):
-        proof = json.loads((GENERATED / "last_proof.json").read_bytes())
+        proof = json.loads((TARGET_GENERATED / "last_proof.json").read_bytes())
         if proof["source"]["reference/"] == unproved:
             return False
     return bool(unproved)

@@ -1,4 +1,4 @@
-"""The stores in `tests/data/storage`: how each is started, and whether it is correct."""
+"""The stores in the folder `STORES`: how each is started, and whether it is correct."""
 
 import sys
 from importlib.util import find_spec
@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from testbed.checkouts import ROOT
 
-STORES = ROOT / "tests/data/storage"
+STORES = ROOT / "extensions/target/tests/data/storage"
 STORE_JS = Path("checker/conform/adapters/store.js")
 
 

@@ -15,35 +15,35 @@ from malachi_model.checker.model.common.terms import to_json_line
 from malachi_model.checker.model.malachi.calls.environment import ReplicateEffect
 from malachi_model.checker.model.malachi.cluster.registry import ACTS
 from malachi_model.checker.model.malachi.random.dice import Dice
-from malachi_model.checker.observe.histories import native
-from malachi_model.checker.observe.histories.anomalies import Anomaly
-from malachi_model.checker.observe.histories.history_checker import judge_history
-from malachi_model.checker.observe.logs.checks.segment_facts import (
+from malachi_model.extensions.observe.histories import native
+from malachi_model.extensions.observe.histories.anomalies import Anomaly
+from malachi_model.extensions.observe.histories.history_checker import judge_history
+from malachi_model.extensions.observe.logs.checks.segment_facts import (
     SegmentFacts,
     permanent_losses,
     provisional_losses,
 )
-from malachi_model.checker.observe.logs.checks.segments import Segments
-from malachi_model.checker.observe.logs.formats.log_format import KINDS
-from malachi_model.checker.observe.logs.log_checker import EventLogChecker, judge_events
-from malachi_model.checker.observe.logs.reading.lines import events_from_lines
-from malachi_model.checker.observe.logs.results.log_report import LogReport
-from malachi_model.checker.observe.simulation.detailed import DetailedSimulation
-from malachi_model.checker.observe.simulation.event_log import Unlogged, event_log_lines
-from malachi_model.checker.observe.simulation.implementations import BROKERS, LocalMember
-from malachi_model.checker.observe.simulation.run_types import (
+from malachi_model.extensions.observe.logs.checks.segments import Segments
+from malachi_model.extensions.observe.logs.formats.log_format import KINDS
+from malachi_model.extensions.observe.logs.log_checker import EventLogChecker, judge_events
+from malachi_model.extensions.observe.logs.reading.lines import events_from_lines
+from malachi_model.extensions.observe.logs.results.log_report import LogReport
+from malachi_model.extensions.observe.simulation.detailed import DetailedSimulation
+from malachi_model.extensions.observe.simulation.event_log import Unlogged, event_log_lines
+from malachi_model.extensions.observe.simulation.implementations import BROKERS, LocalMember
+from malachi_model.extensions.observe.simulation.run_types import (
     CallRecord,
     PlaneEntry,
     SeedRun,
     StoreStep,
 )
-from malachi_model.checker.observe.simulation.schedule import (
+from malachi_model.extensions.observe.simulation.schedule import (
     SeedSettings,
     Shape,
     draw_actions,
     schedule_of,
 )
-from malachi_model.checker.observe.simulation.seeded_run import (
+from malachi_model.extensions.observe.simulation.seeded_run import (
     client_history_lines,
     create_topics,
     open_frontends,

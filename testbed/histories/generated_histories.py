@@ -6,10 +6,10 @@ from itertools import count
 from random import Random
 from typing import Any
 
-from malachi_model.checker.observe.histories.anomalies import HistoryVerdict
-from malachi_model.checker.observe.histories.history_checker import judge_history
-from malachi_model.checker.observe.histories.native import FORMAT, parse_events
 from malachi_model.checker.support.exits import Exit
+from malachi_model.extensions.observe.histories.anomalies import HistoryVerdict
+from malachi_model.extensions.observe.histories.history_checker import judge_history
+from malachi_model.extensions.observe.histories.native import FORMAT, parse_events
 from testbed.histories import history_oracle
 from testbed.histories.history_oracle import Line
 

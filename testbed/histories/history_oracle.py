@@ -1,6 +1,6 @@
 """What a client history shows, found by trying every order in which its records may be stored.
 
-Written from docs/reference/histories.md, and with no code of the checker.
+Written from extensions/observe/docs/histories.md, and with no code of the checker.
 It is for small histories of one topic, with delivery exactly once, in which every cursor is the
 beginning or one that somebody was answered. A history with `skipped` has one key.
 """
@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from malachi_model.checker.observe.histories.anomalies import AffectedRecord
+from malachi_model.extensions.observe.histories.anomalies import AffectedRecord
 
 FOR_EVER = 10**9
 Line = dict[str, Any]

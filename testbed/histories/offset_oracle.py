@@ -1,6 +1,7 @@
 """What a history with offsets shows, found by trying every send for each record that was read.
 
-Written from docs/reference/histories.md, and with no code of the checker. A time is a line number.
+Written from extensions/observe/docs/histories.md, and with no code of the checker. A time is a line
+number.
 """
 
 from collections import Counter

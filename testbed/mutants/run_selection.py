@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from malachi_model.checker.conform.roles.default_runs import (
+from malachi_model.extensions.target.roles.default_runs import (
     fixed_names,
     plays_named,
 )

@@ -13,9 +13,9 @@ from pathlib import Path
 from typing import Any, TypeVar, cast
 
 from malachi_model import reference
-from malachi_model.checker.tools.mutants.operators import Module
-from malachi_model.checker.tools.mutants.patches import mutated
 from malachi_model.checker.versions.probes import insert_observers, observed_by
+from malachi_model.extensions.tools.mutants.operators import Module
+from malachi_model.extensions.tools.mutants.patches import mutated
 from testbed.walks.circumstances import circumstances, distance, size_class
 
 Value = TypeVar("Value")

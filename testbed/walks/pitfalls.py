@@ -17,8 +17,8 @@ from typing import Any, TypeVar
 
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
-from malachi_model.checker.tools.mutants.patches import mutated
 from malachi_model.checker.versions.probes import insert_observers, observed_by
+from malachi_model.extensions.tools.mutants.patches import mutated
 from testbed.walks.conditions import OF_FRONTEND, OF_VIEW, Observed, module_named
 from testbed.walks.walk_draft import Coverage, Draft
 

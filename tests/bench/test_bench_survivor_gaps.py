@@ -9,10 +9,10 @@ from functools import partial
 import pytest
 
 from bench.generators.survivor_gaps import short_run_that_kills
-from malachi_model.checker.conform.roles.trials import play_saved
-from malachi_model.checker.model.target.playing.stage import Stage, small_layout
-from malachi_model.checker.model.target.random.random_runs import Run
-from malachi_model.checker.model.target.simulator.actions import Stop
+from malachi_model.extensions.target.model.playing.stage import Stage, small_layout
+from malachi_model.extensions.target.model.random.random_runs import Run
+from malachi_model.extensions.target.model.simulator.actions import Stop
+from malachi_model.extensions.target.roles.trials import play_saved
 from testbed.mutants.role_mutants import FOLDER, MutatedRole
 from tests.support.harness.named_mutants import mutant_named
 

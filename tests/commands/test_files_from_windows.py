@@ -13,6 +13,7 @@ from malachi_model.checker.support.exits import Exit
 from tests.support.cases.recordings import path_of
 
 DATA = Path(__file__).parents[1] / "data"
+OBSERVED = DATA.parents[1] / "extensions/observe/tests/data"
 KNOWN = """# Grüße
 [[known]]
 id = "core-a-topic-needs-a-name"
@@ -30,7 +31,7 @@ FILES: dict[str, tuple[list[str], str]] = {
     "recording": (["replay"], path_of("189").read_text("utf-8")),
     "history": (
         ["conform", "history"],
-        (DATA / "histories" / "tail-lost-after-it-was-read.jsonl").read_text("utf-8"),
+        (OBSERVED / "histories" / "tail-lost-after-it-was-read.jsonl").read_text("utf-8"),
     ),
     "case": (["run"], (DATA / "cases" / "calls" / "other-offset-is-adopted.toml").read_text()),
     "known failures": (["conform", "known"], KNOWN),

@@ -12,10 +12,10 @@ import pytest
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.cases.case_files import case_to_toml
 from malachi_model.checker.model.cases.case_types import Heading
-from malachi_model.checker.model.cases.target_cases import case_of_run
-from malachi_model.checker.model.target.defects.catalogue import target_defect_named
-from malachi_model.checker.model.target.playing.liveness_options import CONDITIONAL_OPTIONS
-from malachi_model.checker.model.target.simulator.revisions import FIRST, LATEST, REVISIONS
+from malachi_model.extensions.target.model.defects.catalogue import target_defect_named
+from malachi_model.extensions.target.model.playing.liveness_options import CONDITIONAL_OPTIONS
+from malachi_model.extensions.target.model.simulator.revisions import FIRST, LATEST, REVISIONS
+from malachi_model.extensions.target.model.target_cases import case_of_run
 from tests.commands.verdicts.of_judge import SERVE, STOP, TARGET
 
 RESTART = STOP.replace("Stop", "Restart")

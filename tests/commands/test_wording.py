@@ -6,9 +6,9 @@ from types import SimpleNamespace
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.observe.histories.streams import ordinal_word
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.wording import in_brief
+from malachi_model.extensions.observe.histories.streams import ordinal_word
 
 CASE = Path(__file__).parents[1] / "data" / "cases" / "calls" / "other-offset-is-adopted.toml"
 

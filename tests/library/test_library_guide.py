@@ -14,7 +14,7 @@ from itertools import pairwise
 import pytest
 
 import malachi_model
-from malachi_model.checker.library import api_page
+from malachi_model.extensions.tools.pages import api_page
 from tests.project.test_docs import DOCS, blocks_of, is_shown
 from tests.support.harness.installs import PLAIN, environment, run_there, variables, wheel
 
@@ -85,7 +85,7 @@ def test_the_api_page_is_made_from_the_docstrings():
     written = (DOCS / "reference" / "python.md").read_text("utf-8")
 
     assert written == api_page.page(), (
-        "python -m malachi_model.checker.library.api_page > docs/reference/python.md"
+        "python -m malachi_model.extensions.tools.pages.api_page > docs/reference/python.md"
     )
     assert [name for name in malachi_model.__all__ if f"## {name}\n" not in written] == []
 

@@ -17,8 +17,8 @@ import pytest
 from malachi_model import Roles, check
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.malachi.scopes import idle_faults
-from malachi_model.checker.model.target.scopes.history_variables import SAFETY
 from malachi_model.checker.support.exits import Exit
+from malachi_model.extensions.target.model.scopes.history_variables import SAFETY
 
 NETWORK = "[mine.network]\nbrokers = 1\nreplicas = 1\n"
 PRODUCE = 'requests = ["p1 asks f1 to produce a"]\n'

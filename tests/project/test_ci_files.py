@@ -13,7 +13,7 @@ import pytest
 import yaml
 from markdown_it import MarkdownIt
 
-from malachi_model.checker.conform.roles.under_test.skeleton import role_skeleton
+from malachi_model.extensions.target.roles.under_test.skeleton import role_skeleton
 from testbed.checkouts import commit_all
 
 ROOT = Path(__file__).resolve().parents[2]

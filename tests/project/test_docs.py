@@ -22,23 +22,24 @@ from pathlib import Path
 import click
 import pytest
 
-from malachi_model.checker.commands import manual
 from malachi_model.checker.commands.main import cli
+from malachi_model.extensions.tools.pages import manual
 
 ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
 TARGET = [ROOT / "spec/target.md", *sorted((ROOT / "spec/target").glob("*.md"))]
 PAGES = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted(DOCS.rglob("*.md")), *TARGET]
 PAGES.append(ROOT / "spec/machine.md")
+PAGES += sorted([*ROOT.glob("extensions/*/README.md"), *ROOT.glob("extensions/*/docs/*.md")])
 LONG_PAGES = (
     "guides/change-a-rule",
-    "guides/test-a-broker",
-    "guides/try-a-design-change",
-    "reference/roles",
-    "reference/target-scopes",
+    "docs/test-a-broker",
+    "docs/try-a-design-change",
+    "docs/roles",
+    "docs/target-scopes",
 )
 """These check several edits or run the target, which takes too long for CI."""
-SOURCES = ("spec", "reference", "checker", "src")
+SOURCES = ("spec", "reference", "checker", "extensions", "src")
 FOLDERS = (*SOURCES, "tests", "bench", "testbed", "docs", "diagrams", ".ci")
 
 BLOCK = re.compile(r"(?:^`([^`\n]+)`:\n\n)?^```(\w*)\n(.*?)^```$", re.DOTALL | re.MULTILINE)
@@ -48,7 +49,7 @@ SHELLS = frozenset({"sh", "bash", "shell", "yaml"})
 """The kinds of block that always hold commands. The manual's YAML is workflows."""
 COMMAND = re.compile(r"""^\$ |(?:^\s*|["'])(?:malachi-model|docker|kubectl) """, re.MULTILINE)
 NOT_RUN = re.compile(r"not\s+run\s+by\s+the\s+tests|tests\s+do\s+not\s+run")
-RUN_BY = re.compile(r"<!-- run by (tests/[\w/]+\.py)::(\w+) -->")
+RUN_BY = re.compile(r"<!-- run by ([\w/]+\.py)::(\w+) -->")
 CALL = re.compile(r"(?:^|[\s(]|bin/)malachi-model ([^|;&<>#)\n]*)")
 
 
@@ -139,7 +140,7 @@ def page_with_marks(page: Path):
     """A page that shows the default `check` runs after CI's cold one, and takes its verdicts."""
     is_checking = "$ malachi-model check\n" in page.read_text("utf-8")
     marks = [pytest.mark.after_check] if is_checking else []
-    if name_of(page) in LONG_PAGES:
+    if name_of(page).endswith(LONG_PAGES):
         marks.append(pytest.mark.long)
     return pytest.param(page, id=name_of(page), marks=marks)
 
@@ -330,7 +331,7 @@ def test_the_paths_that_a_page_names_exist(page: Path) -> None:
         ("`tests/test_docs.py`", True),
         ("`tests/reference/CHAPTER/test_CHAPTER.py`", False),
         ("`tests/test_CHAPTER_laws.py`", True),
-        ("`model/target/`", False),
+        ("`model/malachi/`", False),
         ("`model/gone/`", True),
         ("`gone.py`", True),
         ("`python -m bench.gone`", True),
@@ -353,5 +354,5 @@ def test_the_page_of_commands_is_made_from_the_program() -> None:
     written = (ROOT / "docs" / "reference" / "commands.md").read_text("utf-8")
 
     assert written == manual.page(), (
-        "python -m malachi_model.checker.commands.manual > docs/reference/commands.md"
+        "python -m malachi_model.extensions.tools.pages.manual > docs/reference/commands.md"
     )

@@ -45,8 +45,13 @@ CASES = [
     pytest.param(extra, name, marks=[] if (extra, name) in IN_CI else pytest.mark.long)
     for extra in (PLAIN, *EXTRAS)
     for name in names_in(cli)
-    if name not in {SERVER, "serve"}  # tests/runtime/test_serve_manual.py runs the wheel's `serve`
-    if (extra, name) != ("site", "site")  # tests/tools/site/test_site.py reads what that writes
+    if name
+    not in {
+        SERVER,
+        "serve",
+    }  # extensions/target/tests/runtime/test_serve_manual.py runs the wheel's `serve`
+    if (extra, name)
+    != ("site", "site")  # extensions/tools/tests/site/test_site.py reads what that writes
 ]
 """CI runs a few commands without an extra, and imports every module in a test below. For `prove`,
 it runs a shorter test, and `.ci/lowest` runs the proof of Malachi's protocol."""

@@ -16,7 +16,7 @@ from malachi_model.checker.search.compiled import machinecode, memory
 from malachi_model.checker.search.compiled.memory import HUGE, WORD, Block
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.support import cgroups, process_memory, processes
-from tests import conftest
+from tests.support.harness import settings as conftest
 from tests.support.searches.search_models import counters
 
 V1 = "cpu/docker/1/cpu.cfs_quota_us", "cpu/docker/1/cpu.cfs_period_us"

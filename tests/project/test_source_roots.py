@@ -19,7 +19,7 @@ import hashlib, json, math, pathlib, sys
 from malachi_model.checker.commands.core.checking import last_report
 from malachi_model.checker.search.verdict_cache import VerdictCache
 from malachi_model.checker.support.checkouts import differing_file
-from malachi_model.checker.tools.explorer.bundle import zip_sources
+from malachi_model.extensions.tools.explorer.bundle import zip_sources
 from malachi_model.reference.model.toy import answer as rule
 from malachi_model.spec.model.toy import answer as invariant
 

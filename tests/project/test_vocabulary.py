@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
-FOLDERS = ("bench", "checker", "reference", "spec", "testbed", "tests")
+FOLDERS = ("bench", "checker", "extensions", "reference", "spec", "testbed", "tests")
 MANUAL_WORDS = {
     "breach": "violation",
     "clause": "rule",

@@ -12,13 +12,6 @@ from playwright.sync_api import sync_playwright
 
 from malachi_model.checker.model.malachi.bugs.bugs import RANKED_PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.bugs.today import status_of
-from malachi_model.checker.report.diagrams import (
-    GraphDrawing,
-    draw_arrows,
-    draw_split_and_merge,
-    drawings,
-    render_svg,
-)
 from malachi_model.checker.report.malachi.bugs.stories import Story, initial_fields, stories
 from malachi_model.checker.report.malachi.runs.sequence_diagrams import (
     SequenceDiagram,
@@ -27,6 +20,13 @@ from malachi_model.checker.report.malachi.runs.sequence_diagrams import (
 from malachi_model.checker.report.malachi.runs.shown_steps import Message, ShownStep
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.tools.explain.by_name import explanation_of
+from malachi_model.extensions.tools.pages.diagrams import (
+    GraphDrawing,
+    draw_arrows,
+    draw_split_and_merge,
+    drawings,
+    render_svg,
+)
 from testbed import screenshots
 
 FOLDER = Path(__file__).resolve().parents[2] / "diagrams"

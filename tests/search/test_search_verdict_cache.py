@@ -356,10 +356,18 @@ def test_a_key_covers_what_its_value_reaches_whatever_was_asked_for_before():
         ("from {}.far import (\n    a,  # (why)\n    b,\n)", "far/b.py", True),
         ("import_module('{}.far.b')", "far/b.py", True),
         ("", "far/ignored_by_a_model.py", True),
-        ("from {}.registry import SCHEMAS", "observe/manifest.py", True),
-        ("from {}.registry import SCHEMAS", "observe/logs/formats/log_schema.py", True),
-        ("from {}.registry import SCHEMAS as ADDED", "model/target/formats/codecs.py", True),
-        ("from {}.registry import SCHEMAS", "commands/observe/judge.py", False),
+        ("from {}.registry import SCHEMAS", "../extensions/observe/manifest.py", True),
+        (
+            "from {}.registry import SCHEMAS",
+            "../extensions/observe/logs/formats/log_schema.py",
+            True,
+        ),
+        (
+            "from {}.registry import SCHEMAS as ADDED",
+            "../extensions/target/model/formats/codecs.py",
+            True,
+        ),
+        ("from {}.registry import SCHEMAS", "../extensions/observe/commands/judge.py", False),
     ],
 )
 def test_the_key_has_the_files_that_the_runner_reaches(line, edited, is_reached, tmp_path):
@@ -393,11 +401,11 @@ def files_in_the_key(runner):
 
 @pytest.mark.parametrize(("runner", "others"), [(parallel_searches, ()), (proof_run, ("prove",))])
 def test_the_key_has_the_search_and_no_part_that_it_cannot_reach(runner, others):
-    parts = {each.relative_to(ROOT / "checker").parts[0] for each in files_in_the_key(runner)}
+    parts = {each.relative_to(ROOT).parts[1] for each in files_in_the_key(runner)}
 
     assert {"search", "model", *others} <= parts
     at_top = {"__init__.py", "registry.py"}
-    assert parts <= {*at_top, "support", "versions", "search", "model", "report", *others}
+    assert parts <= {*at_top, "support", "versions", "search", "model", "report", "target", *others}
 
 
 def test_the_key_has_every_file_of_the_engines():

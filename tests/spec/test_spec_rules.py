@@ -115,7 +115,9 @@ def test_a_title_is_a_phrase_and_no_sentence() -> None:
     ] == []
 
 
-@pytest.mark.parametrize("folder", ["spec", "reference", "checker", "testbed", "tests"])
+@pytest.mark.parametrize(
+    "folder", ["spec", "reference", "checker", "extensions", "testbed", "tests"]
+)
 def test_every_rule_that_is_cited_is_written(folder: str) -> None:
     written = {spec_rule.id for spec_rule in clauses()}
 

@@ -11,9 +11,9 @@ from malachi_model.checker.model.common.wire_codecs import Memoized
 from malachi_model.checker.model.malachi.invariants.projection import IdentityCached
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search.explore import search
-from malachi_model.checker.tools.mutants.patches import mutated
 from malachi_model.checker.versions.edits import Edit, OldVersion, old_functions
 from malachi_model.checker.versions.patching import Patch, code_patches, patched
+from malachi_model.extensions.tools.mutants.patches import mutated
 from malachi_model.reference import hashing, store
 
 WRONG = "def phash2(*_):\n    return -1\n"

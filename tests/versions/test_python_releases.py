@@ -8,13 +8,13 @@ import shutil
 
 import pytest
 
-from malachi_model.checker.commands.proofs.target import prove_until_refuted
 from malachi_model.checker.model.common.scope_levels import Size
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.prove.proof_run import ProofSetup
-from malachi_model.checker.prove.target import last_proof
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.support.exits import Exit
+from malachi_model.extensions.target.commands.prove import prove_until_refuted
+from malachi_model.extensions.target.prove import last_proof
 from testbed.checkouts import Checkout
 
 pytestmark = [

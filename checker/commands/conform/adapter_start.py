@@ -44,7 +44,7 @@ def read_welcome(adapter: AdapterSpec, bench: Bench) -> Welcome:
 def refuse_role_program(adapter: AdapterSpec, limits: Limits) -> None:
     """Raise StartError if a program that gave no welcome turns out to need `--role`."""
     if adapter.argv and adapter.is_installed:
-        from malachi_model.checker.conform.roles.under_test.detection import role_hint  # noqa: PLC0415 - slow to import
+        from malachi_model.extensions.target.roles.under_test.detection import role_hint  # noqa: PLC0415 - slow to import
 
         if hint := role_hint(adapter, limits):
             raise StartError(hint) from None

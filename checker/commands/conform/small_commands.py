@@ -188,7 +188,7 @@ def list_command(role: str | None, *, wrong: bool, caught: bool, is_covered: boo
 
 def print_role_runs(role: str, *, has_other_options: bool) -> int:
     """Print the runs that test a role of the target protocol."""
-    from malachi_model.checker.commands.conform.roles import list_runs  # noqa: PLC0415 - slow to import
+    from malachi_model.extensions.target.commands.roles import list_runs  # noqa: PLC0415 - slow to import
 
     if has_other_options:
         raise CommandError("--wrong, --caught and --coverage do not apply to --role")
@@ -232,7 +232,7 @@ def init_command(lang: str | None, role: str | None, folder: Path) -> None:
     """
     language = None if lang is None else ALIASES.get(lang.lower(), lang.lower())
     if role is not None:
-        from malachi_model.checker.conform.roles.under_test.skeleton import role_skeleton  # noqa: PLC0415 - slow to import
+        from malachi_model.extensions.target.roles.under_test.skeleton import role_skeleton  # noqa: PLC0415 - slow to import
 
         if language not in {None, "python"}:
             raise CommandError("the skeleton of a role is in Python: leave --lang out")

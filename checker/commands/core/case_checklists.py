@@ -17,7 +17,6 @@ from malachi_model.checker.model.common.own_design import limits_of_own_design
 from malachi_model.checker.model.malachi.calls.repairs import protocol_adjective
 from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 from malachi_model.checker.model.scopes.scopes import scope_named
-from malachi_model.checker.model.target.simulator.revisions import LATEST
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.verdicts import (
     Checklist,
@@ -28,6 +27,7 @@ from malachi_model.checker.support.verdicts import (
     protocol_title,
 )
 from malachi_model.checker.support.wording import counted
+from malachi_model.extensions.target.model.simulator.revisions import LATEST
 from malachi_model.reference.repair_table import REPAIRS
 
 FROZEN = (
@@ -110,7 +110,7 @@ def frozen_revision(case: Case) -> int | None:
     """Return the frozen revision on which a case runs, or None if it runs today's rules."""
     if not isinstance(case, TargetCase):
         return None
-    from malachi_model.checker.model.cases.target_cases import revision_of  # noqa: PLC0415 - slow to import
+    from malachi_model.extensions.target.model.target_cases import revision_of  # noqa: PLC0415 - slow to import
 
     revision = revision_of(case)
     return None if revision == LATEST else revision
@@ -166,7 +166,7 @@ def optional_replay_items(result: ReplayResult) -> Iterator[Untested]:
         recordings = counted(len(result.without_footer), "recording")
         yield Untested(f"the completeness of {recordings}", "no footer", is_optional=True)
     if names := unrecorded_repairs(result):
-        from malachi_model.checker.observe.logs.results import repair_coverage  # noqa: PLC0415 - not of the core
+        from malachi_model.extensions.observe.logs.results import repair_coverage  # noqa: PLC0415 - not of the core
 
         yield repair_coverage.unchecked_repairs(names, "no recording can show a difference")
 
@@ -176,6 +176,6 @@ def unrecorded_repairs(result: ReplayResult) -> list[str]:
     declared = {name for repairs in result.repair_sets for name in repairs}
     if not declared:
         return []
-    from malachi_model.checker.observe.logs.results.repair_coverage import IN_RECORDINGS  # noqa: PLC0415 - not of the core
+    from malachi_model.extensions.observe.logs.results.repair_coverage import IN_RECORDINGS  # noqa: PLC0415 - not of the core
 
     return [name for name in REPAIRS if name in declared - IN_RECORDINGS]

@@ -24,7 +24,6 @@ from malachi_model.checker.model.common.own_design import (
     with_overruled,
 )
 from malachi_model.checker.model.parallel.campaign import Sample, Tally
-from malachi_model.checker.model.target.simulator.new_requests import NEW_FIELDS, NEW_REQUESTS
 from malachi_model.checker.report.common.endings import end_with_json, end_with_verdict
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.output import say
@@ -42,6 +41,7 @@ from malachi_model.checker.support.verdicts import (
 )
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.versions.watched_edits import WatchedEdits
+from malachi_model.extensions.target.model.simulator.new_requests import NEW_FIELDS, NEW_REQUESTS
 
 RUNS = 2_000
 """The number of runs if neither a number nor a time is given."""

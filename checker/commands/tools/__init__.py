@@ -1,1 +1,1 @@
-"""The commands of the tools."""
+"""The command `explain`."""

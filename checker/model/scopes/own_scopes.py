@@ -29,12 +29,16 @@ from malachi_model.checker.model.malachi.scopes.name_parts import RUN, parse_nam
 from malachi_model.checker.model.malachi.scopes.naming import rules_for
 from malachi_model.checker.model.scopes.scope_types import MachineSettings, Scope
 from malachi_model.checker.model.scopes.scopes import formatter_of, scope_named
-from malachi_model.checker.model.scopes.target_scopes import bounds_of, target_model, target_scope
-from malachi_model.checker.model.target.scopes.bounds import Bounds
-from malachi_model.checker.model.target.scopes.target_settings import network_mistakes
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Limits
 from malachi_model.checker.support.wording import DataFileError, unknown
+from malachi_model.extensions.target.model.scopes.bounds import Bounds
+from malachi_model.extensions.target.model.scopes.target_settings import network_mistakes
+from malachi_model.extensions.target.scopes.target_scopes import (
+    bounds_of,
+    target_model,
+    target_scope,
+)
 
 OWN_KEYS = ("sentence", "findings", "world", "network")
 NAME = re.compile(r"[A-Za-z0-9_-]+")

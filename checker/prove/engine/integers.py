@@ -17,10 +17,11 @@ from math import gcd
 from traceback import walk_stack
 from typing import Literal, NamedTuple, NoReturn, Protocol, cast
 
+from malachi_model.checker.support.checkouts import PROGRAM_FOLDERS
 from malachi_model.checker.support.formulas import Formula
 
 _CACHE_IGNORES = ("is_asked_by_the_reference",)  # it tells which module formats a number
-_CALLERS = ("malachi_model.reference.", "malachi_model.checker.")
+_CALLERS = tuple(f"malachi_model.{root}." for root in ("reference", *PROGRAM_FOLDERS))
 _WORDING = ("_too_few",)
 """The functions of the reference that only word an error, and so may show an unknown's name."""
 

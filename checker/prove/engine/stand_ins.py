@@ -286,6 +286,7 @@ KEEPING = tuple(
         "checker/model/malachi/guarantees",
         *SCOPED,
         "checker/prove",
+        "extensions/target/prove",
     )
 )
 """The name prefixes of the modules whose caches symbolic execution must bypass.

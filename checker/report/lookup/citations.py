@@ -54,7 +54,7 @@ Cited = Mapping[str, tuple[SourcePlace, ...]]
 
 def is_checkout(root: Path = ROOT) -> bool:
     """Return whether `root` is a source checkout, which also contains the tests."""
-    return (root / "tests" / "conftest.py").is_file()
+    return (root / "tests/support/harness/settings.py").is_file()
 
 
 def require_checkout(what: str, root: Path = ROOT) -> None:
@@ -112,13 +112,13 @@ def code_by_spec_rule(root: Path = ROOT) -> Cited:
 
 def invariants_by_spec_rule(root: Path = ROOT) -> Cited:
     """Map each rule to the invariants that check it, those of the target protocol included."""
-    of_target = sorted(root.glob("checker/model/target/invariants/*_invariants.py"))
+    of_target = sorted(root.glob("extensions/target/model/invariants/*_invariants.py"))
     return gather_citations(root, (*python_files(root, "spec/laws"), *of_target))
 
 
 def citing_tests_by_spec_rule(root: Path = ROOT) -> Cited:
     """Map each rule to the tests that cite it."""
-    pages = python_files(root, "tests")
+    pages = files_of_tests(root)
     return filter_citations(
         lambda place: place.function.startswith("test_"), gather_citations(root, pages)
     )
@@ -142,7 +142,13 @@ def filter_citations(wanted: Callable[[SourcePlace], bool], cited: Cited) -> Cit
 
 def python_files(root: Path, folder: str) -> tuple[Path, ...]:
     """Return the Python files under a folder, sorted by path."""
-    return tuple(sorted((root / folder).rglob("*.py")))
+    return tuple(sorted(it for it in checkouts.source_files(root, folder) if it.suffix == ".py"))
+
+
+def files_of_tests(root: Path) -> list[Path]:
+    """Return the Python files of all tests, the core's first."""
+    folders = checkouts.folders_named("tests", root)
+    return [file for folder in folders for file in sorted(folder.rglob("*.py"))]
 
 
 def relative_path(page: Path, root: Path) -> str:

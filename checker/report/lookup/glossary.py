@@ -7,12 +7,13 @@ from functools import cache
 from pathlib import Path
 
 from malachi_model.checker.report.lookup.citations import ROOT
+from malachi_model.checker.support.checkouts import folders_named
 
 CONCEPTS = "docs/guides/concepts.md"
 COMPARISON = "docs/guides/kafka-and-raft.md"
 MORE_WORDS = Path(__file__).with_suffix(".toml")
 OVERVIEW = "spec/index.md"
-LIVE = "docs/reference/live.md"
+LIVE = "extensions/observe/docs/live.md"
 PROMISES = "docs/reference/promises.md"
 ITALIC = re.compile(r"(?<![*\w])\*(\w[\w -]*)\*(?!\*)")
 ENDINGS = (("s", ""), ("es", ""), ("ies", "y"), ("d", ""), ("ed", ""), ("ing", ""), ("ing", "e"))
@@ -24,7 +25,8 @@ Definitions = Mapping[str, tuple[tuple[str, str], ...]]
 
 def manual_pages() -> list[str]:
     """Return the paths of the specification's pages, and then those of the manual."""
-    pages = [*sorted((ROOT / "spec").rglob("*.md")), *sorted((ROOT / "docs").rglob("*.md"))]
+    folders = (ROOT / "spec", *folders_named("docs", ROOT))
+    pages = [page for folder in folders for page in sorted(folder.rglob("*.md"))]
     return [page.relative_to(ROOT).as_posix() for page in pages]
 
 

@@ -18,7 +18,11 @@ from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.report.common.endings import (
     exit_code_for_gaps,
 )
-from malachi_model.checker.report.lookup.citations import ROOT, is_checkout, python_files
+from malachi_model.checker.report.lookup.citations import (
+    ROOT,
+    files_of_tests,
+    is_checkout,
+)
 from malachi_model.checker.report.lookup.guarantees import verdict_facts
 from malachi_model.checker.report.lookup.spec_lookup import properties
 from malachi_model.checker.search.model import Law, ProgressGoal
@@ -61,7 +65,7 @@ class Guarantee:
 
 def properties_with_checks(root: Path = ROOT) -> tuple[Guarantee, ...]:
     """Return each property with its checks. Only a checkout has the tests among them."""
-    pinned = tests_by_property(python_files(root, "tests") if is_checkout(root) else ())
+    pinned = tests_by_property(files_of_tests(root) if is_checkout(root) else ())
     return tuple(
         Guarantee(
             name, sentence, {**checks_by_property().get(name, {}), "pinned": pinned.get(name, ())}

@@ -12,7 +12,6 @@ from typing import Literal, get_args
 from malachi_model.checker.model.cases.case_files import toml_string
 from malachi_model.checker.model.malachi.calls.calls import CALLS
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS
-from malachi_model.checker.model.target.defects.catalogue import TARGET_DEFECTS
 from malachi_model.checker.report.common.endings import exit_code_for_gaps
 from malachi_model.checker.report.lookup.citations import (
     ID,
@@ -35,8 +34,9 @@ from malachi_model.checker.support.inputs import read_toml
 from malachi_model.checker.support.output import say, write_file, write_json
 from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.wording import counted
-from malachi_model.checker.tools.mutants.mutants import Mutant, mutants_of
-from malachi_model.checker.tools.mutants.mutation_run import Pool, mutant_request
+from malachi_model.extensions.target.model.defects.catalogue import TARGET_DEFECTS
+from malachi_model.extensions.tools.mutants.mutants import Mutant, mutants_of
+from malachi_model.extensions.tools.mutants.mutation_run import Pool, mutant_request
 from malachi_model.spec.clauses import Clause, clauses
 from malachi_model.spec.commands import Command, OtherCommand
 from malachi_model.spec.replies import Refusal

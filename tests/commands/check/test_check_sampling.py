@@ -154,7 +154,7 @@ def test_a_scope_without_a_recorded_size_is_never_left_out(plan, monkeypatch):
 
 @pytest.mark.parametrize(
     ("folder", "is_kept"),
-    [("checker/model/target/invariants", is_whole), ("spec/laws", is_malachi_whole)],
+    [("extensions/target/model/invariants", is_whole), ("spec/laws", is_malachi_whole)],
 )
 def test_an_edited_invariant_keeps_its_protocol_whole_without_git(
     plan, monkeypatch, tmp_path, folder, is_kept

@@ -22,7 +22,7 @@ sys.exit(code)
 OTHER_MODELS = (
     "reference.target.",
     "spec.laws.",
-    "checker.model.target.",
+    "extensions.target.model.",
     "checker.model.scopes.scopes",
     "checker.model.malachi.bugs.",
     "checker.model.malachi.cluster.",
@@ -30,7 +30,7 @@ OTHER_MODELS = (
     "checker.model.malachi.mechanisms.",
 )
 ONLY_DATA = {
-    "checker.model.target.manifest",
+    "extensions.target.manifest",
     "checker.model.malachi.cluster.settings",
     "checker.model.malachi.cluster.state",
 }

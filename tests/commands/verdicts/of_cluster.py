@@ -3,8 +3,8 @@
 import sys
 
 from malachi_model.checker.conform.transport.channel import ChannelError
-from malachi_model.checker.observe.simulation import campaign
-from malachi_model.checker.observe.simulation.implementations import AdapterMember
+from malachi_model.extensions.observe.simulation import campaign
+from malachi_model.extensions.observe.simulation.implementations import AdapterMember
 from tests.commands.verdicts.example import Example
 
 SHORT = ["--runs=1", "--actions=2"]

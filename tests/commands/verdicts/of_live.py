@@ -2,11 +2,11 @@
 
 from itertools import count
 
-from malachi_model.checker.commands.observe import live_runner
-from malachi_model.checker.observe.live.fault_commands import FaultError
+from extensions.observe.tests.support.simulated_programs import NODES, Broker, serving
+from extensions.observe.tests.support.simulated_time import simulated_time
+from malachi_model.extensions.observe.commands import live_runner
+from malachi_model.extensions.observe.live.fault_commands import FaultError
 from tests.commands.verdicts.example import Example
-from tests.support.clusters.simulated_programs import NODES, Broker, serving
-from tests.support.clusters.simulated_time import simulated_time
 
 FORMATS = ("json", "junit", "markdown")
 

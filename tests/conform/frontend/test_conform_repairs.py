@@ -20,10 +20,10 @@ from malachi_model.checker.conform.transport.channel import InProcess
 from malachi_model.checker.conform.transport.messages import Limits, protocol_schema
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
-from malachi_model.checker.observe.simulation.campaign import Campaign
-from malachi_model.checker.observe.simulation.implementations import AdapterMember, LocalMember
-from malachi_model.checker.observe.simulation.schedule import Shape
 from malachi_model.checker.support.exits import Exit
+from malachi_model.extensions.observe.simulation.campaign import Campaign
+from malachi_model.extensions.observe.simulation.implementations import AdapterMember, LocalMember
+from malachi_model.extensions.observe.simulation.schedule import Shape
 from malachi_model.reference.repair_table import REPAIRS
 from tests.support.adapters.conformance import SERVE
 

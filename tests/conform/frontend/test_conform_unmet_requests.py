@@ -4,11 +4,11 @@ from pathlib import Path
 
 import pytest
 
+from extensions.target.tests.roles.test_role_cases import write_case
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.frontend.scenarios.scenarios import case_of, shipped_scenario
 from malachi_model.checker.model.cases.case_files import case_to_toml
 from malachi_model.checker.support.exits import Exit
-from tests.conform.roles.test_role_cases import write_case
 
 ONE = "core-a-topic-needs-a-name"
 

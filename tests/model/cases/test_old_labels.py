@@ -13,8 +13,8 @@ from malachi_model.checker.model.cases.old_labels import accepted_wordings, is_s
 from malachi_model.checker.model.malachi.scopes.building import build_model
 from malachi_model.checker.model.malachi.scopes.naming import settings_named
 from malachi_model.checker.model.scopes.scopes import scope_named
-from malachi_model.checker.tools.explorer.screens import ScreenRequest, handle_request
-from malachi_model.checker.tools.explorer.stepping.stages import ModelStepper
+from malachi_model.extensions.tools.explorer.screens import ScreenRequest, handle_request
+from malachi_model.extensions.tools.explorer.stepping.stages import ModelStepper
 from testbed.releases import released
 
 BATCH = r"f\d\.\d"

@@ -6,7 +6,6 @@ from types import SimpleNamespace
 import pytest
 
 from malachi_model.checker.commands.core.shared.protocols import REPAIRED
-from malachi_model.checker.model.edits.compared_runs import ComparingPlayer, Versions
 from malachi_model.checker.model.edits.near_edit import NearEdit, Observation, Place, Trial
 from malachi_model.checker.model.malachi.cluster.registry import ACTS
 from malachi_model.checker.model.malachi.cluster.search.ordered import RunStep
@@ -15,12 +14,13 @@ from malachi_model.checker.model.malachi.random import mixes
 from malachi_model.checker.model.malachi.random.act_runner import ActRunner
 from malachi_model.checker.model.malachi.random.dice import Dice as ClusterDice
 from malachi_model.checker.model.malachi.random.player import Player
-from malachi_model.checker.model.target.playing.stage import Stage, small_layout
-from malachi_model.checker.model.target.random.mixes import HEALING, Dice, draw_mix
-from malachi_model.checker.model.target.random.victims import Victims
-from malachi_model.checker.model.target.simulator.nodes import Roles
 from malachi_model.checker.versions.recorded_rules import current_sources
 from malachi_model.checker.versions.rule_edits import RuleEdit
+from malachi_model.extensions.target.edits.compared_runs import ComparingPlayer, Versions
+from malachi_model.extensions.target.model.playing.stage import Stage, small_layout
+from malachi_model.extensions.target.model.random.mixes import HEALING, Dice, draw_mix
+from malachi_model.extensions.target.model.random.victims import Victims
+from malachi_model.extensions.target.model.simulator.nodes import Roles
 
 
 def test_places_whose_continuations_end_in_a_known_bug_get_fewer_trials_but_some():

@@ -35,7 +35,7 @@ from malachi_model.checker.prove.repaired import (
     scenes,
     symbols,
 )
-from malachi_model.checker.prove.target.symbolic import records
+from malachi_model.extensions.target.prove.symbolic import records
 from malachi_model.reference import frontend
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.store import Latch, Log

@@ -14,7 +14,6 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.cases.scope_cases import NO_INVARIANT
 from malachi_model.checker.model.malachi.defects.seeding import model_with
 from malachi_model.checker.model.scopes.scopes import scope_with
-from malachi_model.checker.model.target.invariants.truth import segment_name
 from malachi_model.checker.report.malachi.runs.malachi_stories import story_of
 from malachi_model.checker.report.malachi.runs.marked_steps import defect_in
 from malachi_model.checker.report.malachi.runs.notation import (
@@ -24,7 +23,8 @@ from malachi_model.checker.report.malachi.runs.notation import (
 )
 from malachi_model.checker.report.malachi.runs.state_texts import label_text, state_text
 from malachi_model.checker.search.traces import trace_of_moves
-from malachi_model.checker.tools.explorer.screens import ScreenRequest, handle_request
+from malachi_model.extensions.target.model.invariants.truth import segment_name
+from malachi_model.extensions.tools.explorer.screens import ScreenRequest, handle_request
 from malachi_model.spec.vocabulary import RangeId, SegmentId
 
 

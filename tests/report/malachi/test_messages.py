@@ -29,7 +29,7 @@ from malachi_model.checker.report.malachi.runs.sequence_diagrams import (
 from malachi_model.checker.report.malachi.runs.shown_steps import Message
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.report import Move
-from malachi_model.checker.tools.explorer.screens import ScreenRequest, handle_request
+from malachi_model.extensions.tools.explorer.screens import ScreenRequest, handle_request
 from tests.support.outputs.diagram_grammar import faults_of
 from tests.support.searches.traces_by_hand import taken
 

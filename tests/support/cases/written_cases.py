@@ -17,10 +17,10 @@ from malachi_model.checker.report.malachi.runs.sequence_diagrams import (
     sequence_svg,
 )
 from malachi_model.checker.search.report import Trace
-from malachi_model.checker.tools.explorer.screens import ScreenRequest, handle_request
-from malachi_model.checker.tools.explorer.stepping import subjects
-from malachi_model.checker.tools.explorer.stepping.open_run import Walk
-from malachi_model.checker.tools.explorer.views.links import parse_link
+from malachi_model.extensions.tools.explorer.screens import ScreenRequest, handle_request
+from malachi_model.extensions.tools.explorer.stepping import subjects
+from malachi_model.extensions.tools.explorer.stepping.open_run import Walk
+from malachi_model.extensions.tools.explorer.views.links import parse_link
 from tests.support.outputs.diagram_grammar import faults_of
 
 

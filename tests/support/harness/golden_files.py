@@ -19,13 +19,15 @@ from tempfile import gettempdir
 
 import pytest
 
+from malachi_model.checker.support.checkouts import folders_named
+
 TESTS = Path(__file__).resolve().parents[2]
 FOLDER = TESTS / "golden"
 INDENT = "    "
 VARYING = (
     (r"\b(127\.0\.0\.1|localhost):\d{4,5}\b", r"\1:PORT"),
     (r" *\b\d+\.\d+ s\b", " TIME s"),
-    (r"\b((?:spec|reference|checker|tests)/[\w/]+\.(?:py|md)):\d+", r"\1:LINE"),
+    (r"\b((?:spec|reference|checker|extensions|tests)/[\w/]+\.(?:py|md)):\d+", r"\1:LINE"),
     (r"\b0x[0-9a-f]{9,}\b", "ADDRESS"),
     (r"\([0-9a-f]{12}\)", "(HASH)"),
     (r"\bcommit [0-9a-f]{7,}\b", "commit HASH"),
@@ -109,11 +111,13 @@ def function_of(name):
 
 def orphans(files):
     """The path and name of each entry whose test function is gone or no longer takes `golden`."""
+    folders = {TESTS, *folders_named("tests", TESTS.parent)}
 
     @cache
     def users(file):
         """Return the test functions of a file that have the parameter `golden`."""
-        source = "".join(each.read_text("utf-8") for each in TESTS.rglob(file))
+        found = (it for folder in folders for it in folder.rglob(file))
+        source = "".join(each.read_text("utf-8") for each in found)
         return re.findall(r"(?ms)^def (test_\w+)\((?:(?!:\n).)*?\bgolden\b", source)
 
     return [

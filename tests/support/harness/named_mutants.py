@@ -1,8 +1,8 @@
 """Finds one mutant by its name. Making the mutants of all modules would take seconds."""
 
-from malachi_model.checker.tools.mutants.mutants import mutants_in
-from malachi_model.checker.tools.mutants.mutation_run import ROOT
-from malachi_model.checker.tools.mutants.operators import Module
+from malachi_model.extensions.tools.mutants.mutants import mutants_in
+from malachi_model.extensions.tools.mutants.mutation_run import ROOT
+from malachi_model.extensions.tools.mutants.operators import Module
 
 
 def mutant_named(name, folder=ROOT / "reference"):

@@ -11,7 +11,7 @@ from collections import defaultdict
 from contextlib import suppress
 from pathlib import Path
 
-FOLDERS = ("spec", "reference", "checker", "bench", "testbed", "tests")
+FOLDERS = ("spec", "reference", "checker", "extensions", "bench", "testbed", "tests")
 IMPORT = re.compile(r"^ *(?:from ([\w.]+) )?import (\([^)]*|.*)", re.MULTILINE)
 
 

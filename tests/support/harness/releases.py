@@ -12,8 +12,8 @@ from copy import deepcopy
 from dataclasses import MISSING, fields, is_dataclass
 from hashlib import sha256
 
-from malachi_model.checker.tools.explorer.screens import ScreenRequest, handle_request
-from malachi_model.checker.tools.explorer.views.links import parse_link
+from malachi_model.extensions.tools.explorer.screens import ScreenRequest, handle_request
+from malachi_model.extensions.tools.explorer.views.links import parse_link
 from testbed.releases import DATA, RELEASES, released
 
 DIFFERENCES = tomllib.loads((DATA / "differences.toml").read_text("utf-8"))["difference"]

@@ -6,7 +6,7 @@ from tests.support.harness import sharing
 
 pytest_plugins = ["pytester"]
 
-HOOK = "from tests.conftest import pytest_pycollect_makeitem"
+HOOK = "from tests.support.harness.settings import pytest_pycollect_makeitem"
 CASES = """
 import pytest
 

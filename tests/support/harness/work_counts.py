@@ -6,6 +6,8 @@ To show that an algorithm is linear, compare its work on a small input and on a 
 import sys
 import tracemalloc
 
+from malachi_model.checker.support.checkouts import PROGRAM_FOLDERS
+
 
 def lines_run(function, *arguments):
     """Return how many lines of the checker a call runs. Any other Python function counts as one."""
@@ -40,7 +42,8 @@ def _sum_over_lines(cost, function, arguments):
     def trace(frame, _event, _argument):
         nonlocal total
         total += cost()
-        return trace if "checker" in frame.f_code.co_filename else None
+        is_ours = any(root in frame.f_code.co_filename for root in PROGRAM_FOLDERS)
+        return trace if is_ours and "/tests/" not in frame.f_code.co_filename else None
 
     before = sys.gettrace()
     sys.settrace(trace)

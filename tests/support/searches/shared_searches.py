@@ -10,7 +10,7 @@ from malachi_model.checker.model.malachi.defects.defects import DEFECTS
 from malachi_model.checker.model.parallel.parallel_searches import Searches
 from malachi_model.checker.report.malachi.exunit import todays_runs
 from malachi_model.checker.search.breadth_first import search
-from malachi_model.checker.tools.explorer.stepping import subjects
+from malachi_model.extensions.tools.explorer.stepping import subjects
 from tests.support.harness.sharing import shared
 
 BUILDS = {each.name: each.build for each in (*DEFECTS, *COUNTEREXAMPLES)}

@@ -26,14 +26,6 @@ from malachi_model.checker.model.malachi.guarantees.excuses import EXCUSES
 from malachi_model.checker.model.malachi.random.whole_runs import OF_WHOLE_RUNS
 from malachi_model.checker.model.scopes.defect_harms import HARMS
 from malachi_model.checker.model.scopes.scopes import SCOPES
-from malachi_model.checker.model.target.invariants.retired_invariants import RETIRED_INVARIANTS
-from malachi_model.checker.model.target.invariants.statements import (
-    INVARIANTS as TARGET_INVARIANTS,
-)
-from malachi_model.checker.observe.histories import anomalies
-from malachi_model.checker.observe.live.live_run import Generation
-from malachi_model.checker.observe.logs.formats.log_format import KIND_OF
-from malachi_model.checker.observe.logs.results.log_report import INVARIANTS
 from malachi_model.checker.prove.documented.obligations import invariant_names
 from malachi_model.checker.prove.repaired.proof import PARTS
 from malachi_model.checker.report.lookup.citations import spec_invariant_names
@@ -41,7 +33,15 @@ from malachi_model.checker.report.lookup.guarantees import WHILE_A_FAULT_LASTS
 from malachi_model.checker.report.lookup.spec_lookup import properties
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.tools.explain import known_ids
-from malachi_model.checker.tools.explorer.stepping.lessons import all_lessons
+from malachi_model.extensions.observe.histories import anomalies
+from malachi_model.extensions.observe.live.live_run import Generation
+from malachi_model.extensions.observe.logs.formats.log_format import KIND_OF
+from malachi_model.extensions.observe.logs.results.log_report import INVARIANTS
+from malachi_model.extensions.target.model.invariants.retired_invariants import RETIRED_INVARIANTS
+from malachi_model.extensions.target.model.invariants.statements import (
+    INVARIANTS as TARGET_INVARIANTS,
+)
+from malachi_model.extensions.tools.explorer.stepping.lessons import all_lessons
 from malachi_model.reference.machine.invariants import ALWAYS, AT_REST
 from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.target.messages import Message

@@ -28,14 +28,14 @@ from malachi_model.checker.versions.watched_edits import WatchedEdits
 
 if TYPE_CHECKING:
     from malachi_model.checker.commands.core.checking.check_edit import EditCheck, EditRuns
-    from malachi_model.checker.model.target.role_coverage import RoleCoverage
     from malachi_model.checker.report.malachi.bugs.expectations import (
         ExpectedSearch,
         RecordResult,
         ResultsByKind,
     )
-    from malachi_model.checker.report.target.target_defects import TargetResult
     from malachi_model.checker.versions.rule_edits import RuleEdit
+    from malachi_model.extensions.target.model.role_coverage import RoleCoverage
+    from malachi_model.extensions.target.report.target_defects import TargetResult
 
 
 @dataclass(slots=True)

@@ -8,7 +8,7 @@ else is not repeated. It still finds its searches and runs in the cache, whose k
 import ast
 import os
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from contextlib import suppress
 from functools import wraps
 from hashlib import blake2b
@@ -21,7 +21,7 @@ from click.core import ParameterSource
 from malachi_model.checker.search.cache import read_file, write_file
 from malachi_model.checker.search.fingerprints import IMPURE_BUILTINS, PURE, digest
 from malachi_model.checker.support.byte_code import has_stale_byte_code
-from malachi_model.checker.support.checkouts import FOLDERS, INSTALLED
+from malachi_model.checker.support.checkouts import FOLDERS, INSTALLED, source_files
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.output import complain, say
 from malachi_model.checker.support.processes import STARTED
@@ -68,7 +68,7 @@ def _hash_of_sources() -> str | None:
     """Return None if a file cannot be read, or was saved after this process began."""
     key = blake2b()
     try:
-        for path in _files_in(*FOLDERS):
+        for path in source_files(INSTALLED, *FOLDERS):
             content = path.read_bytes()
             if path.stat().st_ctime >= STARTED:  # the code that runs may be older
                 return None
@@ -97,7 +97,7 @@ def store(code: Exit, report: str) -> None:
     key, sources = context.meta[__name__]
     content = f"{int(code)}\n{report}"
     with suppress(OSError, SyntaxError, ValueError):
-        modules = (path for path in _files_in(*FOLDERS) if path.suffix == ".py")
+        modules = (path for path in source_files(INSTALLED, *FOLDERS) if path.suffix == ".py")
         if stale := next(filter(has_stale_byte_code, modules), None):
             complain(
                 f"the byte code of {stale} is out of date, and this report may be too:"
@@ -123,17 +123,9 @@ def _is_plain_command() -> bool:
     )
 
 
-def _files_in(*folders: str) -> Iterator[Path]:
-    """Yield the files of some source folders, without byte code and the hidden ones of editors."""
-    for top in folders:
-        for folder, below, names in os.walk(INSTALLED / top, followlinks=True):
-            below[:] = sorted({*below} - {"__pycache__"})
-            yield from (Path(folder, name) for name in sorted(names) if not name.startswith("."))
-
-
 def are_rules_self_contained() -> bool:
     """Return whether the rules and invariants use only the sources and pure libraries."""
-    return all(map(_is_self_contained, _files_in("spec", "reference")))
+    return all(map(_is_self_contained, source_files(INSTALLED, "spec", "reference")))
 
 
 def _is_self_contained(path: Path) -> bool:

@@ -22,8 +22,8 @@ from malachi_model.checker.support.output import Show, TaskCounts, complain
 from malachi_model.checker.support.processes import REQUEST, map_in_workers
 from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.wording import counted
-from malachi_model.checker.tools.distribution.scheduler import Scheduler, connect_scheduler
-from malachi_model.checker.tools.distribution.search_parts import (
+from malachi_model.extensions.tools.distribution.scheduler import Scheduler, connect_scheduler
+from malachi_model.extensions.tools.distribution.search_parts import (
     Part,
     merge_broken_reports,
     merge_reports,

@@ -43,7 +43,7 @@ def _sort_key(broken: BrokenInvariant) -> tuple[bool, int, int]:
     Invariants of harm come first: they show the damage that the others only make possible.
     """
     if broken.scope.is_target:
-        from malachi_model.checker.model.target.invariants.ranking import rank_of  # noqa: PLC0415 - slow to import
+        from malachi_model.extensions.target.model.invariants.ranking import rank_of  # noqa: PLC0415 - slow to import
 
         return True, rank_of(broken.invariant.name), len(broken.trace.moves)
     from malachi_model.spec import laws  # noqa: F401, PLC0415 - slow, and registers the invariants

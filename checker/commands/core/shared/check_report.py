@@ -266,7 +266,7 @@ def detail_lines(
             yield "These are the search's own steps. The report below numbers the run differently."
         yield trace_report(scope, report.trace, scope.command)
     if report.stuck is not None:
-        from malachi_model.checker.report.target.target_stories import stuck_lines  # noqa: PLC0415 - slow to import
+        from malachi_model.extensions.target.report.target_stories import stuck_lines  # noqa: PLC0415 - slow to import
 
         yield from stuck_lines(scope, report.stuck)
     yield from seen.lines(scope)

@@ -138,7 +138,7 @@ def run_report(scope: Scope, trace: Trace, command: str) -> str:
     from malachi_model.checker.report.malachi.runs.counterexamples import trace_report  # noqa: PLC0415 - slow to import
 
     if scope.is_target:
-        from malachi_model.checker.report.target.target_stories import story_in_scope  # noqa: PLC0415 - slow to import
+        from malachi_model.extensions.target.report.target_stories import story_in_scope  # noqa: PLC0415 - slow to import
 
         if told := story_in_scope(scope, trace, is_named=True):
             story, harm = told
@@ -149,7 +149,7 @@ def run_report(scope: Scope, trace: Trace, command: str) -> str:
 
 def _target_story_lines(broken: BrokenInvariant, *, is_named: bool) -> list[str]:
     """Return the report on a counterexample of the target, or nothing if it has no story."""
-    from malachi_model.checker.report.target.target_stories import story_in_scope  # noqa: PLC0415 - slow to import
+    from malachi_model.extensions.target.report.target_stories import story_in_scope  # noqa: PLC0415 - slow to import
 
     invariant, scope = broken.invariant, broken.scope
     if (told := story_in_scope(scope, broken.trace, is_named=is_named)) is None:

@@ -3,7 +3,6 @@
 from collections.abc import Iterator, Mapping
 from dataclasses import fields
 
-from malachi_model.checker.model.common.generated_scopes import generated_entries
 from malachi_model.checker.model.common.scopes_file import (
     Table,
     error_at,
@@ -17,6 +16,7 @@ from malachi_model.checker.model.common.scopes_file import (
 from malachi_model.checker.model.malachi.cluster.settings import CHOICES, UNRELIABLE, Script
 from malachi_model.checker.model.malachi.mechanisms.settings import Duty, FaultKind, ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.variables import Left, Troubles
+from malachi_model.extensions.target.scopes.generated_scopes import generated_entries
 
 BESIDE_A_SCRIPT: Table = {"script": {}, "faults": 0, "is_sure": False, "like": ""}
 BOUNDS_OF_A_SCRIPT = {

@@ -49,7 +49,7 @@ from malachi_model.checker.report.malachi.bugs.bug_reports import bug_report
 from malachi_model.checker.report.malachi.bugs.bug_tests import reach_of_test, server_test
 from malachi_model.checker.report.malachi.bugs.expectations import RecordResults
 from malachi_model.checker.search.explore import search
-from malachi_model.checker.tools.site.evidence import known_bugs_page
+from malachi_model.extensions.tools.site.evidence import known_bugs_page
 from malachi_model.reference.repair_table import REPAIRS
 from tests.support.outputs.schemas import validator
 from tests.support.searches.shared_searches import shortest_run

@@ -31,7 +31,7 @@ from malachi_model.checker.report.malachi.bugs.bug_reports import bug_report
 from malachi_model.checker.report.malachi.bugs.expectations import RecordResults
 from malachi_model.checker.report.malachi.bugs.explanations import counterexample_facts
 from malachi_model.checker.tools.explain.known_ids import describe_repair
-from malachi_model.checker.tools.site.evidence import known_bugs_page
+from malachi_model.extensions.tools.site.evidence import known_bugs_page
 from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.today_table import ADOPTED
 

@@ -24,11 +24,11 @@ from malachi_model.checker.model.malachi.defects.seeding import (
 from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.malachi.scopes.naming import settings_named
 from malachi_model.checker.model.scopes.scopes import scope_named
-from malachi_model.checker.observe.simulation import simulator
-from malachi_model.checker.observe.simulation.implementations import LocalMember
-from malachi_model.checker.observe.simulation.schedule import Shape, schedule_of
-from malachi_model.checker.observe.simulation.seeded_run import create_topics, open_frontends
 from malachi_model.checker.search.explore import search
+from malachi_model.extensions.observe.simulation import simulator
+from malachi_model.extensions.observe.simulation.implementations import LocalMember
+from malachi_model.extensions.observe.simulation.schedule import Shape, schedule_of
+from malachi_model.extensions.observe.simulation.seeded_run import create_topics, open_frontends
 from malachi_model.reference import vnodes
 from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.store import Log

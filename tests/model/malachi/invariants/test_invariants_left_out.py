@@ -20,11 +20,15 @@ from malachi_model.checker.model.malachi.invariants.bindings import all_invarian
 from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.malachi.invariants.run_checker import RunChecker, why_not_judged
 from malachi_model.checker.model.malachi.invariants.run_history import Instant
-from malachi_model.checker.observe.simulation.implementations import LocalMember
-from malachi_model.checker.observe.simulation.monitor import violations_in
-from malachi_model.checker.observe.simulation.schedule import Shape, schedule_of
-from malachi_model.checker.observe.simulation.seeded_run import create_topics, open_frontends, play
-from malachi_model.checker.observe.simulation.simulator import Simulation
+from malachi_model.extensions.observe.simulation.implementations import LocalMember
+from malachi_model.extensions.observe.simulation.monitor import violations_in
+from malachi_model.extensions.observe.simulation.schedule import Shape, schedule_of
+from malachi_model.extensions.observe.simulation.seeded_run import (
+    create_topics,
+    open_frontends,
+    play,
+)
+from malachi_model.extensions.observe.simulation.simulator import Simulation
 from malachi_model.spec.premises import is_tempting
 from malachi_model.spec.values import replace
 

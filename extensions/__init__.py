@@ -1,0 +1,1 @@
+"""What builds on the core, which finds it through `checker/registry.py`."""

@@ -1,0 +1,443 @@
+"""`malachi-model judge`: detects the kind of each file,
+and passes it to the checker of that kind.
+"""
+
+import os
+import shlex
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass, field, replace
+from importlib.resources import files
+from pathlib import Path
+from typing import Any, get_args
+
+import click
+
+from malachi_model.checker.commands.file_verdicts import (
+    UNKNOWN_PROTOCOL,
+    JudgeOutcome,
+    combined_checklist,
+)
+from malachi_model.checker.commands.options import (
+    FILE,
+    Format,
+    complete_option,
+    format_option,
+    output_option,
+    repair_options,
+)
+from malachi_model.checker.support.exits import CommandError, Exit
+from malachi_model.checker.support.inputs import files_below
+from malachi_model.checker.support.output import complain, flush_stdout, say, write_json
+from malachi_model.checker.support.processes import INTERRUPTED
+from malachi_model.checker.support.verdicts import (
+    Checklist,
+    Untested,
+    conclude,
+)
+from malachi_model.checker.support.wording import cut_middle, printable
+from malachi_model.extensions.observe.commands.judge_logs import judge_logs
+from malachi_model.extensions.observe.file_kinds import Input, Kind, detect_input, is_regular_file
+from malachi_model.extensions.observe.inputs.pipes import STANDARD_INPUT
+from malachi_model.extensions.observe.logs.reading.mapping import PACKAGE
+from malachi_model.extensions.observe.logs.results.log_report import INVARIANTS
+
+WORDS: Mapping[Kind, tuple[str, str]] = {
+    "case": ("a case", "cases"),
+    "recording": ("a recording", "recordings"),
+    "history": ("a client history", "client histories"),
+    "events": ("an event log", "event logs"),
+    "kafka": ("a log of Kafka's verifiable tools", "logs of Kafka's verifiable tools"),
+    "jepsen": ("a history of Jepsen or Maelstrom", "histories of Jepsen or Maelstrom"),
+}
+"""The name of each kind of file in messages, in the singular and the plural."""
+OPTIONS: Mapping[str, tuple[Kind, ...]] = {
+    **dict.fromkeys(("mapping", "clients", "is_all", "require", "allow_harm"), ("events",)),
+    "repairs": ("events", "recording"),
+    "is_complete": ("kafka", "jepsen"),
+    **dict.fromkeys(("is_told", "folder"), ("case",)),
+}
+"""Maps each option's parameter name to the kinds of files to which the option applies."""
+ALONE: tuple[Kind, ...] = ("history", "jepsen")
+"""The kinds of files that are judged one file at a time."""
+OF_ONE_RUN: tuple[Kind, ...] = ("events", "kafka")
+"""The kinds of files that are judged together, as the logs of one run.
+
+The verdict is right only if all files of the run are given.
+"""
+IN_FOLDERS: tuple[Kind, ...] = ("case", "recording")
+NAMED = 3
+"""The most file names that are listed in the heading of a report."""
+
+
+@dataclass(slots=True)
+class FileGroup:
+    """Files that are judged together and get one report."""
+
+    kind: Kind | None
+    inputs: list[Input]
+    names: list[str] = field(default_factory=list)
+    """The command-line arguments that named these files or their folders."""
+
+    @property
+    def unrecognised_inputs(self) -> list[Input]:
+        """The inputs whose kind was not detected; among a run's logs, they may be damaged logs."""
+        return [each for each in self.inputs if each.kind is None]
+
+    def heading_lines(self) -> list[str]:
+        """Return the report's first lines: the files, their kind, and any unrecognised ones."""
+        assert self.kind
+        strays = {each.name: each.refusal for each in self.unrecognised_inputs}
+        names = [each for each in dict.fromkeys(self.names) if each not in strays]
+        more = f" and {len(names) - NAMED:,} more" if len(names) > NAMED else ""
+        is_plural = len(self.inputs) - len(strays) > 1 or is_folder(self.inputs[0].path)
+        lines = [f"{', '.join(names[:NAMED])}{more}: checked as {WORDS[self.kind][is_plural]}"]
+        lines += (f"not checked: {each}" for each in strays.values())
+        return [printable(cut_middle(each)) for each in lines]
+
+
+@click.command()
+@click.argument("paths", nargs=-1, metavar="FILE...")
+@click.option(
+    "--kind",
+    type=click.Choice(get_args(Kind)),
+    metavar="KIND",
+    help="Do not detect the kind of each FILE, but read it as this kind:"
+    f" {', '.join(get_args(Kind))}.",
+)
+@click.option(
+    "--story", "is_told", is_flag=True, help="For cases, show each step and what it changed."
+)
+@output_option(
+    "--out",
+    "folder",
+    help="For cases, save each run in this folder as a recording (.jsonl) and as states in the"
+    " Informal Trace Format (.itf.json).",
+)
+@complete_option
+@click.option(
+    "--mapping",
+    metavar="FILE",
+    help="Convert logs of another format into an event log, using this mapping file. The built-in"
+    " mapping `otlp` reads OpenTelemetry's JSON.",
+)
+@click.option(
+    "--history",
+    "clients",
+    type=FILE,
+    help="For event logs, find the event that caused each lost, duplicated or reordered record in"
+    " this client history.",
+)
+@click.option(
+    "--all",
+    "is_all",
+    is_flag=True,
+    help="For event logs, continue after the first event that the protocol does not allow.",
+)
+@click.option(
+    "--require",
+    multiple=True,
+    type=click.Choice(list(INVARIANTS)),
+    metavar="CHECK",
+    help="For event logs, require only this check, such as `lengths`. The log then passes even if"
+    " it lacks the events that other checks need. May be repeated.",
+)
+@click.option(
+    "--allow-harm",
+    is_flag=True,
+    help="For event logs, do not fail because of lost records, as long as every event follows the"
+    " specification.",
+)
+@repair_options("omit this option, because a case names its own protocol")
+@click.option(
+    "--recorder",
+    is_flag=True,
+    help="Instead of checking files, print Elixir code that makes Malachi write an event log.",
+)
+@format_option
+def judge(
+    paths: tuple[str, ...],
+    recorder: bool,
+    form: Format,
+    **options: Any,  # noqa: ANN401 - each goes to the checker of its kind
+) -> Exit:
+    """Check files against the specification, and show what is wrong.
+
+    FILE can be a case (the steps of a run), a recording (the calls of one frontend), a history
+    (what clients sent and received), or an event log (what the nodes did). It can also be a log of
+    Kafka's verifiable producer or consumer, or a history from Jepsen or Maelstrom. The command
+    detects the kind of each file from its content. Pass `-` for standard input, or a folder for all
+    .toml and .jsonl files below it.
+
+    Several event logs are merged by time and checked as one run, and so are several Kafka logs. If
+    you pass files of different kinds, each kind gets its own report, and the verdict at the end is
+    the worst of their results. The aliases `run`, `replay` and `conform history` accept only
+    cases, recordings and histories, respectively.
+    """
+    if recorder:
+        parts = (files(PACKAGE) / name for name in ("recorder.ex", "events.ex"))
+        say("\n".join(each.read_text("utf-8") for each in parts), nl=False)
+        return Exit.OK
+    if not paths or "" in paths:
+        raise CommandError("name a file to check, a folder, or - for standard input")
+    with ExitStack() as stack:
+        # Only its mapping can tell that a log of another format holds events.
+        kind: Kind | None = options["kind"] or ("events" if options["mapping"] else None)
+        groups = group_files(paths, kind, stack)
+        refuse_unused_options(options, groups)
+        if len(groups) == 1 and groups[0].kind:
+            return with_heading(groups[0], judge_or_refuse(groups[0], options)).show(form)
+        if form == "json" and not any(each.kind for each in groups):
+            return show_empty_report(groups, options)
+        return judge_and_show_all(groups, options, form)
+
+
+def is_folder(path: Path) -> bool:
+    """Return whether a path names an existing folder; `-` (standard input) never does."""
+    return path != STANDARD_INPUT and os.path.isdir(path)  # noqa: PTH112 - Path raises where access is denied
+
+
+def group_files(arguments: Sequence[str], kind: Kind | None, stack: ExitStack) -> list[FileGroup]:
+    """Detect each file's kind and group those judged together; raise if a log is given twice."""
+    paths = list(map(Path, arguments))
+    has_repeats = len({*paths}) < len(paths)
+    repeated = {each for each in paths if paths.count(each) > 1} if has_repeats else ()
+    for path in repeated:
+        is_known = is_regular_file(path) and detect_input(path, stack, kind).kind in IN_FOLDERS
+        if not (is_known or is_folder(path)):
+            raise CommandError(f"{path} is given twice: name each log once")
+    found: list[FileGroup] = []
+    for path in paths:
+        if not is_folder(path):
+            one = detect_input(path, stack, kind)
+            found.append(FileGroup(one.kind, [one], [one.name]))
+        elif kind:
+            found.append(FileGroup(kind, [Input(path, kind)], [str(path)]))
+        else:
+            found += groups_in_folder(path, stack)
+    # An empty or damaged part of a run must not be left out: the rest might look like a loss.
+    run = next((each for each in OF_ONE_RUN if any(one.kind == each for one in found)), None)
+    groups: dict[object, FileGroup] = {}
+    for at, part in enumerate(found):
+        taken = part.kind or (run if part.names else None)
+        key = at if taken is None or taken in ALONE else taken
+        group = groups.setdefault(key, FileGroup(taken, []))
+        group.inputs += part.inputs
+        group.names += part.names
+    # Event logs come last, because a pipe of events may stay open.
+    return sorted(groups.values(), key=lambda each: each.kind == "events")
+
+
+def groups_in_folder(folder: Path, stack: ExitStack) -> Iterator[FileGroup]:
+    """Yield the .toml and .jsonl files below a folder as groups to judge; logs are refused.
+
+    A file that cannot be judged gives a group with an error message.
+    """
+    from malachi_model.checker.model.cases.recordings import find_recordings  # noqa: PLC0415 - only folders need it
+
+    below = find_recordings(folder)
+    paths = [*files_below(folder, {".toml"}).files, *below.files]
+    refusals = [each.text() for each in below.malformed]
+    logs: list[Input] = []
+    for path in paths:
+        if not is_regular_file(path):
+            refusals.append(f"{path}: not a regular file")
+        elif (one := detect_input(path, stack)).kind in OF_ONE_RUN:
+            logs.append(one)
+        elif one.kind is None:
+            refusals.append(one.refusal)
+        else:
+            yield FileGroup(one.kind, [one], [one.name if one.kind in ALONE else str(folder)])
+    if logs:
+        said = f"{folder} holds logs such as {logs[0].name}, which may be of different runs"
+        refusals.append(f"{said}: name the logs of one run, and not their folder")
+    yield from (FileGroup(None, [Input(folder, None, each)]) for each in refusals)
+    if not paths and not refusals:
+        said = f"{folder}: no .toml or .jsonl file in this folder: name the files to check"
+        yield FileGroup(None, [Input(folder, None, said)])
+
+
+def refuse_unused_options(options: Mapping[str, object], groups: Sequence[FileGroup]) -> None:
+    """Raise CommandError for an option that applies to none of the files."""
+    known = [(each.kind, each.inputs[0]) for each in groups if each.kind]
+    for parameter in judge.params if known else ():
+        kinds = OPTIONS.get(parameter.name or "")
+        is_given = options.get(parameter.name or "")
+        if kinds and is_given and not any(each in kinds for each, _ in known):
+            meant, (kind, first) = " and ".join(WORDS[each][1] for each in kinds), known[0]
+            option = "--repaired or --repairs" if parameter.name == "repairs" else parameter.opts[0]
+            said = f"{option} is for {meant}, and {first.name} is {WORDS[kind][0]}"
+            if parameter.name == "repairs" and kind == "case":
+                if is_target_case(first.content_path):
+                    raise CommandError(
+                        f"{first.name} is a case of the target protocol, which has no repairs:"
+                        f" leave out {option}"
+                    )
+                raise CommandError(f"{said}. {way_to_repair(first.path)}")
+            raise CommandError(f"{said}: leave it out")
+
+
+def is_target_case(path: Path) -> bool:
+    """Return whether a file is a valid case of the target protocol."""
+    from malachi_model.checker.model.cases import case_files, case_types  # noqa: PLC0415 - logs need none
+    from malachi_model.checker.model.common.terms import MalformedError  # noqa: PLC0415 - as below
+
+    try:
+        return isinstance(case_files.parse(case_files.read(path)), case_types.TargetCase)
+    except MalformedError:
+        return False
+
+
+def way_to_repair(case: Path) -> str:
+    """Return the sentence that says how to try the repairs on a case."""
+    recording = shlex.quote(f"runs/{case.stem}.jsonl")
+    return (
+        "To see where the repaired protocol behaves differently, record the case and check the"
+        f" recording: malachi-model judge {shlex.quote(str(case))} --out runs; malachi-model judge"
+        f" {recording} --repaired"
+    )
+
+
+def judge_or_refuse(group: FileGroup, options: Mapping[str, Any]) -> JudgeOutcome:
+    """Judge a group of files; if the logs of one run cannot be judged, the error names them all."""
+    try:
+        return judge_group(group, options)
+    except CommandError as error:
+        if group.kind not in OF_ONE_RUN or len(group.inputs) == 1:
+            raise
+        names = ", ".join(each.name for each in group.inputs)
+        strays = ", ".join(each.name for each in group.unrecognised_inputs)
+        said = f"{error}. Not checked, because a run needs all its logs: {names}"
+        advice = f". Leave out or replace {strays}" if strays else ""
+        raise CommandError(said + advice, error.code, error.details) from None
+
+
+def judge_group(group: FileGroup, options: Mapping[str, Any]) -> JudgeOutcome:
+    """Judge a group of files, importing only the checker of their kind. Raises CommandError."""
+    if group.kind is None:
+        raise CommandError(group.inputs[0].refusal)
+    own = {name: options[name] for name, kinds in OPTIONS.items() if group.kind in kinds}
+    if group.kind == "events":
+        return judge_event_logs(group.inputs, own)
+    if refusal := next((each.refusal for each in group.inputs if each.refusal), None):
+        raise CommandError(refusal)
+    copies = {each.path: each.content_path for each in group.inputs if each.pipe}
+    paths = [each.path for each in group.inputs]
+    if group.kind in IN_FOLDERS:
+        from malachi_model.checker.commands.core import run_and_replay  # noqa: PLC0415 - slow to import
+
+        names = [each.name for each in group.inputs]
+        named = {each.name: each.content_path for each in group.inputs if each.pipe}
+        if group.kind == "case":
+            return run_and_replay.run_cases(names, named, **own)
+        return run_and_replay.replay_recordings(names, named, **own)
+    from malachi_model.extensions.observe.commands.history import judge_histories  # noqa: PLC0415 - slow to import
+
+    tool = group.kind if options["kind"] else None
+    return judge_histories(paths, copies, tool=tool, **own)
+
+
+def judge_event_logs(inputs: Sequence[Input], options: Mapping[str, Any]) -> JudgeOutcome:
+    """Judge event logs. Raises CommandError if --mapping was used on another kind of file."""
+    begun = {each.path: each.pipe.stream_from_start() for each in inputs if each.pipe}
+    outcome = judge_logs([each.path for each in inputs], begun, **options)
+    if options["mapping"] and not outcome.content()["events"]:
+        regular = (
+            detect_input(each.path, ExitStack()) for each in inputs if is_regular_file(each.path)
+        )
+        refuse_unused_options(options, [FileGroup(each.kind, [each]) for each in regular])
+    return outcome
+
+
+def with_heading(group: FileGroup, outcome: JudgeOutcome) -> JudgeOutcome:
+    """Return the outcome with the files' kind in its JSON, and a heading above its text."""
+    return replace(
+        outcome.with_first_items(map(unrecognised_item, group.unrecognised_inputs)),
+        content=lambda: {"kind": group.kind, **outcome.content()},
+        lines=(line for part in (group.heading_lines(), outcome.lines) for line in part),
+    )
+
+
+def unrecognised_item(file: Input) -> Untested:
+    """Return the item for a file whose kind was not detected."""
+    return Untested(file.name, "it is empty, unreadable or of an unknown kind", Exit.USAGE)
+
+
+def show_empty_report(groups: Sequence[FileGroup], options: Mapping[str, Any]) -> Exit:
+    """Report an error for each file of unknown kind, and print an empty JSON event log report.
+
+    A script that expects the report of an event log then gets one even if the log is empty.
+    """
+    inputs = [one for each in groups for one in each.inputs]
+    for each in inputs:
+        complain(cut_middle(each.refusal))
+    with suppress(CommandError):
+        outcome = judge_or_refuse(FileGroup("events", inputs), options)
+        return outcome.with_first_items(map(unrecognised_item, inputs)).show("json")
+    return Exit.USAGE
+
+
+def judge_and_show_all(
+    groups: Sequence[FileGroup], options: Mapping[str, Any], form: Format
+) -> Exit:
+    """Judge each group, and print the reports (as one object in JSON) with one verdict on all."""
+    entries: list[dict[str, object]] = []
+    checklists: list[Checklist] = []
+    has_report = False
+    for group, result in judge_each(groups, options):
+        report, error = None, None
+        if isinstance(result, CommandError):
+            error = cut_middle(str(result))
+            complain(error)
+            checklist = refused_checklist(group, result)
+        else:
+            checklist = result.checklist
+            has_report = True
+            result.show_details(form)
+            if form == "json":
+                report = {"schema": f"malachi-model/{result.schema}/1", **result.as_json()}
+            else:
+                say(f"result: {result.conclusion.verdict.lower()}\n")
+                flush_stdout()
+        checklists.append(checklist)
+        names = [each.name for each in group.inputs]
+        code = conclude(checklist).exit_code
+        entries.append(
+            {"files": names, "kind": group.kind, "exit": code, "report": report, "error": error}
+        )
+    conclusion = conclude(combined_checklist(checklists))
+    if form == "json":
+        content = {"exit": conclusion.exit_code, "reports": entries}
+        write_json("judge-several", {**content, "conclusion": conclusion.as_json()})
+    elif has_report:
+        conclusion.show()
+    return conclusion.exit_code
+
+
+def judge_each(
+    groups: Sequence[FileGroup], options: Mapping[str, Any]
+) -> Iterator[tuple[FileGroup, JudgeOutcome | CommandError]]:
+    """Yield each group with its outcome, or with the reason why it was not judged."""
+    is_interrupted = False
+    for group in groups:
+        result: JudgeOutcome | CommandError
+        result = CommandError(f"{group.inputs[0].name}: {INTERRUPTED}", Exit.UNFINISHED)
+        if not is_interrupted:
+            try:
+                result = with_heading(group, judge_or_refuse(group, options))
+                is_interrupted = result.is_interrupted
+            except CommandError as refusal:
+                result = refusal
+            except KeyboardInterrupt:
+                is_interrupted = True
+        yield group, result
+
+
+def refused_checklist(group: FileGroup, error: CommandError) -> Checklist:
+    """Return the checklist of files that got an error message in place of a report."""
+    reason = "interrupted" if error.code is Exit.UNFINISHED else "an error prevented the check"
+    items = [
+        Untested(f"files in {file.name}" if is_folder(file.path) else file.name, reason, error.code)
+        for file in group.inputs
+    ]
+    return Checklist(UNKNOWN_PROTOCOL, "the files can be checked", items)

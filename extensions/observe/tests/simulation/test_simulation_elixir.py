@@ -1,0 +1,108 @@
+"""The Elixir broker in a cluster beside the reference, while the recorder that ships logs it."""
+
+import json
+from contextlib import redirect_stdout
+from io import StringIO
+
+import pytest
+
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.support.exits import Exit
+from malachi_model.extensions.observe.logs.formats.log_format import RECOMMENDED
+from testbed.histories.cluster_logs import judged
+from tests.conform.adapters.test_conform_elixir import BROKER, TODAY
+from tests.support.adapters.elixir import ADAPTER, ELIXIRC, compiled
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(ELIXIRC is None, reason="elixir is not installed: apt-get install elixir"),
+]
+CALL = "Calls.call(op, brokers[name], args, effects)"
+SERVE = "Conform.Serve.run(checkout)"
+EDITS = {
+    "apply(module, name, args)": "Recorded.called(module, name, args)",
+    "def horizon?, do: ": "def horizon?, do: false and ",  # it records `read_consume`
+    CALL: f"Recorded.at(name, fn -> {CALL} end)",
+    SERVE: f"Recorded.start(__DIR__)\n{SERVE}\nMalachi.Recorder.stop()",
+}
+"""Replacements in the adapter's source that pass its calls through the recorder."""
+
+
+def printed(*arguments):
+    """Run a command, and return its exit code and its output."""
+    with redirect_stdout(StringIO()) as out:
+        return run(arguments), out.getvalue()
+
+
+@pytest.fixture(
+    scope="module",
+    params=[pytest.param(BROKER / TODAY.name, marks=pytest.mark.long), TODAY],
+    ids=["document", "today"],
+)
+def played(request, tmp_path_factory):
+    """The folder with the recorder's logs, and what `cluster` ended with, for each signature."""
+    folder = tmp_path_factory.mktemp("recorded")
+    (folder / "recorder.ex").write_text(printed("judge", "--recorder")[1], "utf-8")
+    sources = [each for each in BROKER.glob("*.ex") if each.name != TODAY.name]
+    recording = BROKER.parent / "telemetry.ex", folder / "recorder.ex"
+    compiled(folder / "ebin", *sources, request.param, *recording)
+    adapter = ADAPTER.read_text("utf-8")
+    for before, after in EDITS.items():
+        assert adapter.count(before) == 1
+        adapter = adapter.replace(before, after)
+    (folder / "adapter.exs").write_text(adapter, "utf-8")
+    config = folder / "malachi-conform.toml"
+    program = json.dumps(["elixir", "--erl", "-noinput", "-pa", "ebin", "adapter.exs"])
+    config.write_text(f"program = {program}\nstart_ms = 120000\nturn_ms = 60000\n", "utf-8")
+    frontends = ("--frontends", "adapter,adapter,adapter,reference")
+    return folder, *printed("cluster", "--config", str(config), *frontends, "--runs", "3")
+
+
+def lines_of(path):
+    return [json.loads(line) for line in path.read_text("utf-8").splitlines()]
+
+
+def test_three_frontends_in_elixir_keep_the_protocol_beside_the_reference(played):
+    _, code, said = played
+
+    assert code == Exit.OK, said
+    assert said.count("Malachi.Broker in Elixir") == 3
+    assert "\nPASS: every call follows the specification" in said
+
+
+def test_the_recorder_logs_the_recommended_kinds_so_that_all_are_judged(played):
+    path = played[0] / "frontends.jsonl"
+
+    report = judged(lines_of(path))
+
+    assert not report.impossible, list(report.report_lines())
+    shares = {each.invariant: each for each in report.coverage()}
+    for invariant in (*RECOMMENDED, "continuity"):
+        assert shares[invariant].judged == shares[invariant].of > 0, shares[invariant]
+    # The adapter may be ended before its footer, and its runs reuse the same offsets.
+    assert report.flaws.keys() <= {"open", "passed"}
+    assert '"value"' not in path.read_text("utf-8")
+
+
+def test_the_recorder_logs_the_options_that_placed_a_segment(played):
+    header, *events = lines_of(played[0] / "frontends.jsonl")
+    placing = next(each for each in events if "options" in each)
+    placing["options"]["brokers"] = ["elsewhere"]
+
+    assert judged([header, placing]).impossible[0].invariant == "produce"
+
+
+def test_the_recorder_counts_the_calls_that_it_does_not_log(played):
+    events = [each for each in lines_of(played[0] / "frontends.jsonl") if "event" in each]
+
+    # Three probes of the control plane come first. Each heals once.
+    assert events[0]["unlogged"] == {"heal": 3}
+    assert any(each["unlogged"]["heal"] > 6 for each in events)
+
+
+def test_the_recorder_turns_telemetry_into_events_by_its_table(played):
+    report = judged(lines_of(played[0] / "stores.jsonl"))
+
+    (found,) = report.impossible
+    assert (found.rule_id, found.place.line, found.contradicts[0].name) == ("ROL-3", 6, "fence")
+    assert not report.flaws

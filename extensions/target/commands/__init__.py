@@ -1,0 +1,1 @@
+"""`serve`, and the target's parts of the other commands."""

@@ -1,0 +1,1 @@
+"""The edit-guided runs, which compare two versions of the roles."""

@@ -1,0 +1,1 @@
+"""`Cluster`, `connect` and the state machine for Hypothesis."""

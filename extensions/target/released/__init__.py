@@ -1,0 +1,1 @@
+"""The archive of each earlier revision, and the code that runs it."""

@@ -1,0 +1,321 @@
+"""A run that is open in the explorer: taking steps, searching, comparing rules and saving."""
+
+import sys
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from difflib import SequenceMatcher
+
+from malachi_model.checker.model.cases import scope_cases
+from malachi_model.checker.model.cases.case_files import case_to_toml
+from malachi_model.checker.model.cases.case_types import Breaks, Heading, ScopeCase, Violated
+from malachi_model.checker.model.cases.old_labels import in_old_wording, with_old_records
+from malachi_model.checker.model.common.terms import MalformedError
+from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
+from malachi_model.checker.model.malachi.defects.seeding import judged_by
+from malachi_model.checker.report.malachi.runs.known_causes import causes_text
+from malachi_model.checker.search.explore import Options, search
+from malachi_model.checker.search.model import Model
+from malachi_model.checker.search.report import Trace
+from malachi_model.checker.support.wording import counted
+from malachi_model.extensions.tools.explorer.stepping import stages
+from malachi_model.extensions.tools.explorer.stepping.case_stepping import CallStepper
+from malachi_model.extensions.tools.explorer.stepping.harms import harm_of
+from malachi_model.extensions.tools.explorer.stepping.known_violations import without_excuses
+from malachi_model.extensions.tools.explorer.stepping.subjects import (
+    open_subject,
+    refuse_long_run,
+    setup_for,
+)
+from malachi_model.extensions.tools.explorer.views.links import (
+    ExplorerError,
+    Link,
+    checksum,
+    version,
+)
+
+SECONDS, MOST_SECONDS = 5, 80
+"""The time limit of the first search, and the highest limit of repeated searches, in seconds."""
+
+
+@dataclass(frozen=True, slots=True)
+class ViolationSearch:
+    """The result of searching for a violation from the current state."""
+
+    words: str
+    way: tuple[str, ...] = ()
+    """The ids of the steps on the shortest path to the violation."""
+    labels: tuple[str, ...] = ()
+    longer: int = 0
+    """The time limit in seconds to offer next, if the search did not finish."""
+
+
+def violations_of_run(path: stages.Path) -> dict[str, Violated]:
+    """Return the invariants that a run breaks, each with the first step that breaks it.
+
+    A violation that no known bug excuses takes the place of an earlier one that has an excuse.
+    """
+    found: dict[str, Violated] = {}
+    for number, visit in enumerate(path):
+        for each in visit.broken:
+            if each.invariant in found and found[each.invariant].excuse and not each.excuse:
+                del found[each.invariant]
+            found.setdefault(each.invariant, replace(each, step=number))
+    return found
+
+
+def _known_causes(model: Model, last: stages.Visit, invariant: str) -> list[str]:
+    """Return why a scope tolerates the violation or the missed liveness goal at a run's end."""
+    for goal in model.progress:
+        if goal.name == invariant:
+            values = [last.variables[name] for name in goal.reads]
+            return [cause for cause, occurs in goal.but_for if occurs(*values)]
+    excuses = [each.excuse for each in last.broken if each.invariant == invariant]
+    return excuses if all(excuses) else []
+
+
+def replays_as_trace(case: ScopeCase, trace: Trace) -> bool:
+    """Return whether `malachi-model judge` takes the same steps for a case as the trace has."""
+    run = scope_cases.new_scope_run(case)
+    with suppress(MalformedError):
+        run.result()
+    return tuple(run.moves) == trace.moves
+
+
+def version_warning(link: Link) -> str:
+    """Return a warning if a link comes from another version of the rules, else an empty string."""
+    if link.version in {"", version()}:
+        return ""
+    return f"This link was made with version {link.version} of the model, and this is {version()}."
+
+
+class Walk:
+    """A run that is open in the explorer, and the position in it that the user is looking at."""
+
+    def __init__(self, link: Link) -> None:
+        self.given, self.beside = link, link.beside
+        self.subject = subject = open_subject(link.open or link.scope, link.case)
+        self.rule = link.rule or subject.rule
+        self.stage = subject.stepper_for(self.rule)
+        self.path = [self.stage.first]
+        self.notices: list[str] = []
+        begun = len(subject.lesson.given) if subject.lesson else 0
+        recorded = subject.recorded[:begun] if subject.lesson else subject.recorded
+        self.extend(recorded if link.steps is None else link.steps)
+        if subject.failure is not None and link.steps is None:
+            begun = subject.failure.step
+        # Show the step that the link names, or else its last step. Without steps, show where the
+        # lesson begins or the saved case fails.
+        wanted = link.at if link.at is not None else len(link.steps) if link.steps else begun
+        self.at = min(wanted, len(self.path) - 1)
+        self._warn_if_link_differs(wanted)
+
+    def _warn_if_link_differs(self, wanted: int) -> None:
+        """Add notices if the scope, state, version or run length differs from the link's."""
+        link, notices = self.given, self.notices
+        if link.scope not in {"", self.subject.scope}:
+            notices.insert(0, f"The scope was {link.scope}, and is {self.subject.scope} now.")
+        if wanted > self.at:
+            notices.append(f"The link leads to step {wanted}, and the run ends at step {self.at}.")
+        elif link.state not in {"", self.link.state}:
+            notices.append("The state here is not the one that the link was made in.")
+        if other := version_warning(link):
+            same = ", and lead to the same state" * bool(link.state)
+            fits = "It no longer fits." if notices else f"Its steps can all be taken{same}."
+            notices.insert(0, f"{other} {fits}")
+
+    @property
+    def past(self) -> stages.Path:
+        """The states from the initial one up to the current position."""
+        return self.path[: self.at + 1]
+
+    @property
+    def tokens(self) -> tuple[str, ...]:
+        """The ids of all steps of the run, as a link writes them."""
+        return tuple(each.token for each in self.path[1:])
+
+    @property
+    def link(self) -> Link:
+        """The link to the current position."""
+        values = self.stage.values(self.path[self.at])
+        if self.subject.scope.startswith("open-"):
+            values = {name: with_old_records(text) for name, text in values.items()}
+        return replace(
+            self.given,
+            open="" if self.given.open == self.subject.scope else self.given.open,
+            scope=self.subject.scope,
+            rule="" if self.rule == self.subject.rule else self.rule,
+            beside=self.beside,
+            version=version(),
+            state=checksum(str(sorted((name, in_old_wording(values[name])) for name in values))),
+            at=self.at,
+            steps=None if self.given.case and self.tokens == self.subject.recorded else self.tokens,
+        )
+
+    def extend(self, tokens: tuple[str, ...]) -> None:
+        """Append steps to the run, and stop with a notice at one that cannot be taken."""
+        refuse_long_run(len(self.path) - 1 + len(tokens))
+        for token in tokens:
+            # An id is `step-name~checksum`, where the checksum picks one outcome. If that outcome
+            # is gone and the step has only one now, that one is taken.
+            step = f"Step {len(self.path)}, “{token.partition('~')[0].replace('-', ' ')}”,"
+            try:
+                visit = self.stage.take(self.path, token)
+            except ExplorerError as error:
+                self.notices.append(f"The run stops before {error}")
+                return
+            if (
+                visit is None
+                and len(same := stages.matching_choices(self.stage.choices(self.path), token)) == 1
+            ):
+                visit = self.stage.take(self.path, same[0].token)
+                self.notices += [f"{step} has another outcome here: {same[0].label}."] * (
+                    "~" in token
+                )
+            if visit is None:
+                self.notices.append(f"{step} cannot be taken here, so the run stops before it.")
+                return
+            self.path.append(visit)
+
+    def take(self, tokens: tuple[str, ...]) -> None:
+        """Take the steps with these ids from here; replace the later steps if they differ."""
+        if self.tokens[self.at : self.at + len(tokens)] != tokens:
+            del self.path[self.at + 1 :]
+            self.extend(tokens)
+        self.at = min(self.at + len(tokens), len(self.path) - 1)
+
+    def replay_under(self, rule: str) -> tuple[stages.Path, list[str]]:
+        """Replay the run so far under other rules; return its states and notes on differences.
+
+        A step that cannot be taken under those rules is skipped, and the state before it is
+        repeated.
+        """
+        stage = self.subject.stepper_for(rule)
+        taken, aligned, notes = [stage.first], [stage.first], []
+        for number, own in enumerate(self.past[1:], 1):
+            same_token = stages.matching_choices(self.stage.choices(self.path[:number]), own.token)
+            is_fault = same_token[0].group == stages.FAULTS
+            # Of the step's outcomes under the other rules, prefer the same one, and then the most
+            # similar label. A fault only stands in for a fault.
+            ranked = [
+                (
+                    each.token == own.token,
+                    SequenceMatcher(None, each.label, own.text).ratio(),
+                    each,
+                )
+                for each in stages.matching_choices(stage.choices(taken), own.token)
+                if (each.group == stages.FAULTS) == is_fault
+            ]
+            try:
+                visit = stage.take(taken, max(ranked)[2].token) if ranked else None
+            except ExplorerError:
+                visit = None
+            if visit is None:
+                notes.append(f"Step {number} cannot happen here: {own.text}.")
+            else:
+                taken.append(visit)
+                notes += [f"Step {number} here: {visit.text}."] * (visit.label != own.label)
+            aligned.append(taken[-1])
+        return aligned, notes
+
+    def swap_rules(self) -> None:
+        """Switch to the rules shown for comparison, and replay the run up to here under them."""
+        self.path = list(dict.fromkeys(self.replay_under(self.beside)[0]))
+        self.rule, self.beside = self.beside, self.rule
+        self.stage, self.at = self.subject.stepper_for(self.rule), len(self.path) - 1
+
+    def search(self, seconds: float) -> ViolationSearch:
+        """Search for the nearest new violation. In a case of calls, only follow its own steps."""
+        if not isinstance(self.stage, stages.ModelStepper):
+            return self._next_violation()
+        broken = violations_of_run(self.past)
+        model = judged_by(self.stage.model, self.stage.invariants.keys() - broken.keys())
+        from_here = replace(
+            without_excuses(model),
+            initial=self.path[self.at].variables,
+            accepting=None,
+            symmetries=(),
+        )
+        options = Options(engine="plain" if sys.platform == "emscripten" else "auto")
+        report = search(from_here, max_seconds=min(seconds, MOST_SECONDS), options=options)
+        if report.trace is not None:
+            moves, invariant = report.trace.moves, report.trace.law
+            way = self.stage.replay(self.path[self.at], moves)
+            failure = self._failure(way, invariant.name, invariant.sentence, invariant.clause)
+            if causes := _known_causes(model, way[-1], invariant.name):
+                failure += f" The cause is known: {causes_text(causes)}."
+            return ViolationSearch(
+                f"Yes, in {counted(len(moves), 'step')}. {failure}",
+                tuple(each.token for each in way[1:]),
+                tuple(stages.readable(each.text) for each in way[1:]),
+            )
+        states, other = counted(report.states, "state"), " other" * bool(broken)
+        if report.stopped_by is not None:
+            said = f"Not known. The search stopped after {states}, and no{other} invariant broke."
+            return ViolationSearch(
+                said, longer=int(max(SECONDS, seconds * 4)) * (seconds < MOST_SECONDS)
+            )
+        said = (
+            f"No. Every{other} invariant holds in the {states} that this scope reaches from here."
+        )
+        known = [
+            e.name for e in COUNTEREXAMPLES if e.scope == self.subject.scope and e.name != self.rule
+        ]
+        see = (
+            " Known counterexamples in this scope, which have their own invariant or mode:"
+            f" {', '.join(known)}."
+        )
+        return ViolationSearch(said + see * bool(known))
+
+    def _failure(self, way: stages.Path, invariant: str, sentence: str, rule_id: str) -> str:
+        """Say what goes wrong at the end of some steps, and then which property that violates."""
+        harm = harm_of(self.stage, way, invariant)
+        violated = f"That violates the property “{sentence.removesuffix('.')}” ({rule_id})."
+        return f"{harm.text} {violated}" if harm else violated
+
+    def _next_violation(self) -> ViolationSearch:
+        """Look for a violation in the remaining steps of a case file that lists frontend calls.
+
+        Unlike a scope, such a case has no bounds, so other runs cannot be searched.
+        """
+        for each in violations_of_run(self.path).values():
+            if each.step > self.at:
+                way = self.path[: each.step + 1]
+                failure = self._failure(way, each.invariant, each.sentence, each.rule_id)
+                return ViolationSearch(
+                    f"Yes, at step {each.step} of this run. {failure}",
+                    self.tokens[self.at : each.step],
+                    tuple(one.label for one in self.path[self.at + 1 : each.step + 1]),
+                )
+        return ViolationSearch(
+            "Not known. No step ahead in this run breaks an invariant that has held so far. Other"
+            " runs are not searched: a case of calls has no bounds, as a scope has."
+        )
+
+    def as_case(self) -> str:
+        """Return the text of a case file that replays the run so far. Raises ExplorerError."""
+        if not self.at:
+            raise ExplorerError("a case has at least one step: take one first")
+        heading, own = Heading(self.subject.title, "Saved from the explorer."), self.subject.case
+        # A case is judged with the excuses of its scope.
+        first = next((it for it in violations_of_run(self.past).values() if not it.excuse), None)
+        breaks = None if first is None else Breaks(first.invariant, first.step)
+        if isinstance(self.stage, CallStepper):
+            pairs = zip(self.stage.steps(self.past), self.past[1:], strict=True)
+            steps = tuple(replace(one, expected={}) if at.notes else one for one, at in pairs)
+            return case_to_toml(
+                replace(self.stage.case, heading=heading, steps=steps, breaks=breaks)
+            )
+        if breaks is not None and breaks.invariant not in self.stage.invariants:
+            # What never comes about is said of a whole run.
+            breaks = own.breaks if own is not None and breaks.step == self.at else None
+        trace = stages.trace_of(self.past)
+        setup = setup_for(self.subject.scope, self.rule)
+        case = scope_cases.case_of(trace, setup, self.stage.show, heading.name, heading.about)
+        # A twin is a later outcome with the same label. A case names outcomes by their labels.
+        twins = [at for at, each in enumerate(self.past) if each.token.endswith(stages.TWIN)]
+        if twins and not replays_as_trace(case, trace):
+            raise ExplorerError(
+                f"step {twins[0]} has the same words as another outcome, which a case would take"
+                " instead: keep this run as a link"
+            )
+        return case_to_toml(replace(case, breaks=breaks))

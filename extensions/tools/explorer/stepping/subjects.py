@@ -1,0 +1,477 @@
+"""The things that the explorer can open, called subjects.
+
+They are scopes, lessons, defects, bugs, known counterexamples, assumptions and case files.
+"""
+
+import re
+from collections.abc import Collection, Iterator
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from functools import lru_cache
+from importlib.resources import files
+from typing import NamedTuple
+
+from malachi_model.checker.model.cases import scope_cases
+from malachi_model.checker.model.cases.case_files import case_to_toml, parse
+from malachi_model.checker.model.cases.case_types import (
+    CallCase,
+    Case,
+    ScopeCase,
+    Setup,
+    TargetCase,
+)
+from malachi_model.checker.model.cases.scope_cases import fits_scope
+from malachi_model.checker.model.common.terms import MalformedError
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS, RANKED_PROTOCOL_BUGS, Bug
+from malachi_model.checker.model.malachi.bugs.today import status_of
+from malachi_model.checker.model.malachi.counterexamples import assumptions
+from malachi_model.checker.model.malachi.counterexamples.assumptions import ASSUMPTIONS
+from malachi_model.checker.model.malachi.counterexamples.catalogue import (
+    COUNTEREXAMPLES,
+    KnownCounterexample,
+    counterexample_named,
+)
+from malachi_model.checker.model.malachi.defects.defects import DEFECTS, defect_named
+from malachi_model.checker.model.malachi.defects.seeding import Defect
+from malachi_model.checker.model.malachi.scopes.name_parts import RUN, parse_name
+from malachi_model.checker.model.malachi.scopes.naming import is_scripted, rules_of
+from malachi_model.checker.model.scopes import scopes
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.model.scopes.scopes import (
+    SCOPES,
+    TARGET_SCOPES,
+    repaired_scope,
+    scope_named,
+)
+from malachi_model.checker.search.explore import search
+from malachi_model.checker.search.model import Model
+from malachi_model.checker.search.report import Trace
+from malachi_model.checker.support.exits import PROGRAM
+from malachi_model.checker.support.wording import unknown
+from malachi_model.extensions.tools.explorer.stepping.case_stepping import (
+    NEXT,
+    CallStepper,
+    Stepper,
+)
+from malachi_model.extensions.tools.explorer.stepping.lessons import Lesson, lessons, target_lessons
+from malachi_model.extensions.tools.explorer.stepping.stages import (
+    ModelStepper,
+    outcome_id,
+    readable,
+    slug,
+)
+from malachi_model.extensions.tools.explorer.views.links import MOST_STEPS, ExplorerError, unpack
+from malachi_model.reference.repair_table import REPAIRS
+
+SPECIFIED, REMEDY = "specified", "-remedy"
+"""The explorer's name for the unchanged rules, and its suffix for the rules with a remedy.
+
+For example, `F6-remedy` means the rules with the remedy of counterexample F6.
+"""
+REPAIRED = "repaired"
+"""The name of the rules with all repairs. A subset of repairs is named `repaired:NAME+NAME`."""
+SANDBOX = "sandbox"
+TARGET = "target"
+"""The name of the cluster in which a user steps through the target protocol."""
+MODES = ("raft", "authoritative")
+RECORDED = "recorded"
+"""The folder of stored counterexamples, which the site's explorer loads instead of searching."""
+SCENARIOS = "conform/suites"
+"""The folder of the conformance scenarios, in `checker/`."""
+Evidence = Defect | KnownCounterexample | assumptions.Assumption
+
+
+class MenuEntry(NamedTuple):
+    """An entry of a menu, with its group, name and description."""
+
+    group: str
+    name: str
+    words: str
+
+
+class SavedFailure(NamedTuple):
+    """What went wrong in the run that `cluster` or `conform run` saved as a case."""
+
+    step: int
+    text: str
+    rule_id: str
+    verb: str
+
+
+@dataclass(slots=True)
+class ExplorerSubject:
+    """A scope, lesson, defect or case opened in the explorer, with its recorded run if any."""
+
+    title: str
+    about: str
+    scope: str
+    """The name of the scope. It is empty for a case file that lists frontend calls."""
+    rule: str = SPECIFIED
+    case: Case | None = None
+    lesson: Lesson | None = None
+    recorded: tuple[str, ...] = ()
+    failure: SavedFailure | None = None
+    stages: dict[str, Stepper] = field(default_factory=dict)
+
+    def stepper_for(self, rule: str) -> Stepper:
+        """Return the object that executes the opened scope or case under the named rules."""
+        if rule not in self.stages:
+            if not isinstance(self.case, CallCase):
+                scope = require_scope(self.scope)
+                if scope.machine:
+                    raise ExplorerError(
+                        "the explorer cannot draw a scope of the state machine:"
+                        f" search it with `{scope.command}`"
+                    )
+                self.stages[rule] = ModelStepper(model_of(scope, rule), scope.show)
+            elif rule in {self.rule, *MODES}:
+                plane = replace(self.case.plane, mode=rule)  # type: ignore[arg-type] # the condition above admits only modes
+                self.stages[rule] = CallStepper(replace(self.case, plane=plane))
+            else:
+                raise ExplorerError(unknown("mode", rule, MODES))
+        return self.stages[rule]
+
+
+def require_scope(name: str) -> Scope:
+    """Return the scope with this name. Raises ExplorerError if there is none."""
+    scope = scope_named(name)
+    if scope is None:
+        raise ExplorerError(scopes.no_such_scope(name))
+    return scope
+
+
+def evidence_named(name: str) -> Evidence | None:
+    """Return the defect, known counterexample or assumption with this name or title, or None."""
+    return defect_named(name) or counterexample_named(name) or assumptions.assumption_named(name)
+
+
+def rule_set_name(repairs: Collection[str]) -> str:
+    """Return the explorer's name for the rules with these repairs, such as `repaired`."""
+    return REPAIRED if len(repairs) == len(REPAIRS) else f"{REPAIRED}:{'+'.join(repairs)}"
+
+
+def repairs_in(rule: str) -> Collection[str]:
+    """Return the repairs that `repaired:A+B` names, all for `repaired`, none for other names."""
+    kind, _, named = rule.partition(":")
+    names = named.split("+") if named else list(REPAIRS)
+    return names if kind == REPAIRED and {*names} <= REPAIRS.keys() else ()
+
+
+def setup_for(scope: str, rule: str) -> Setup:
+    """Return the `Setup` entry by which a case file names this scope and the rules `rule`.
+
+    `rule` is the name of a set of rules, such as a defect or `repaired`.
+    """
+    if repairs_in(rule) and is_scripted(scope):
+        return Setup(repaired_scope(require_scope(scope), repairs_in(rule))[0])
+    match evidence_named(rule.removesuffix(REMEDY)):
+        case KnownCounterexample(name=name) if rule.endswith(REMEDY):
+            return Setup(scope, remedy=name)
+        case KnownCounterexample(name=name):
+            return Setup(scope, finding=name)
+        case Defect(name=name) if not rule.endswith(REMEDY):
+            return Setup(scope, defect=name)
+        case assumptions.Assumption(name=name):
+            raise ExplorerError(
+                f"{name} is an assumption: only a link to {name} itself holds its runs"
+            )
+        case _ if rule == SPECIFIED:
+            return Setup(scope)
+        case _:
+            known = [each.name for each in rule_menu(scope, SPECIFIED)]
+            raise ExplorerError(unknown(f"rule for {scope} called", rule, known))
+
+
+def model_of(scope: Scope, rule: str) -> Model:
+    """Return the model of a scope under the named rules, with all its invariants."""
+    assumption = assumptions.assumption_named(rule)
+    if assumption is not None and assumption.scope == scope.name:
+        return assumption.build()
+    setup = setup_for(scope.name, rule)
+    return scope_cases.model_and_target(setup, require_scope(setup.scope))[0]
+
+
+def rule_in_words(rule: str, scope: str = "") -> str:
+    """Return the label of a set of rules, such as `With all repairs` or `As specified`."""
+    repairs = [each for each in REPAIRS if each in {*repairs_in(rule), *parse_name(scope).repairs}]
+    match evidence_named(rule.removesuffix(REMEDY)):
+        case Defect() as defect:
+            return f"{defect.name}: {defect.change}"
+        case KnownCounterexample(name=name, remedy=remedy) if remedy is not None and rule.endswith(
+            REMEDY
+        ):
+            return f"Experimental fix for {name}: {remedy.rule}"
+        case assumptions.Assumption() as assumption:
+            return f"Without {assumption.name}: {assumption.without}"
+        case None if repairs:
+            return f"With {'all repairs' if len(repairs) == len(REPAIRS) else ', '.join(repairs)}"
+        case None if rule != SPECIFIED:
+            return f"Mode {rule}"
+        case _:
+            return "As specified"
+
+
+@lru_cache(maxsize=32)
+def rule_menu(scope: str, rule: str) -> list[MenuEntry]:
+    """Return menu entries for the sets of rules that a run can use, including the current one."""
+    counterexample = counterexample_named(rule.removesuffix(REMEDY))
+    if not scope:
+        # A case of calls has no scope. Only the mode of its control plane can be switched.
+        groups = {"Modes": list(dict.fromkeys((rule, *MODES)))}
+    elif counterexample is not None:
+        groups = {
+            "Rules": [
+                counterexample.name,
+                *[counterexample.name + REMEDY] * bool(counterexample.remedy),
+            ]
+        }
+    else:
+        groups = {
+            "Rules": list(dict.fromkeys((SPECIFIED, rule))),
+            "Defects": [e.name for e in DEFECTS if fits_scope(e.scope, scope) and e.name != rule],
+            "Remedies": [
+                each.name + REMEDY
+                for each in COUNTEREXAMPLES
+                if each.remedy is not None
+                and each.remedy.functions
+                and fits_scope(each.scope, scope)
+                if each.mode != "raft" or rules_of(scope).is_raft
+            ],
+        }
+    lacks_repairs = REPAIRS.keys() - parse_name(scope).repairs
+    if scope and is_scripted(scope) and lacks_repairs and REPAIRED not in groups["Rules"]:
+        groups["Rules"].append(REPAIRED)
+    return [
+        MenuEntry(group, each, rule_in_words(each, scope))
+        for group in groups
+        for each in groups[group]
+    ]
+
+
+def catalog() -> Iterator[MenuEntry]:
+    """Yield a menu entry for each scope, lesson or other item that the explorer opens by name."""
+    yield from (MenuEntry("Lessons", name, each.title) for name, each in lessons().items())
+    yield from (MenuEntry("Scopes", each.name, each.sentence) for each in SCOPES)
+    yield from (MenuEntry("Bugs", it.name, it.title) for it in BUGS.values() if not it.no_run)
+    yield from (
+        MenuEntry("Counterexamples", each.name, each.seen_as or each.meaning)
+        for each in COUNTEREXAMPLES
+    )
+    yield from (MenuEntry("Defects", each.name, each.change) for each in DEFECTS)
+    yield from (MenuEntry("Assumptions", each.name, each.without) for each in ASSUMPTIONS)
+
+    from malachi_model.extensions.target.model.defects.catalogue import TARGET_DEFECTS  # noqa: PLC0415 - slow to import
+
+    for name, lesson in target_lessons().items():
+        yield MenuEntry("Target lessons", name, lesson.title)
+    yield MenuEntry("Target protocol", SANDBOX, "A small cluster with a producer and a consumer.")
+    yield MenuEntry("Target protocol", TARGET, "A large, idle cluster. You make each request.")
+    yield from (MenuEntry("Target protocol", each.name, each.sentence) for each in TARGET_SCOPES)
+    yield from (MenuEntry("Target protocol", each.name, each.change) for each in TARGET_DEFECTS)
+
+
+@lru_cache(maxsize=16)
+def is_of_target(name: str, packed_case: str = "") -> bool:
+    """Return whether a link opens a run of the target protocol, which `target_walk` plays."""
+    if packed_case:
+        return isinstance(parse(unpack(packed_case)), TargetCase)
+    return re.fullmatch(rf"{SANDBOX}|{TARGET}(-.*)?|T\d+", name, re.IGNORECASE) is not None
+
+
+@lru_cache(maxsize=16)
+def open_subject(name: str, packed_case: str = "") -> ExplorerSubject:
+    """Return what the explorer opens: the case file embedded in a link, if any, or else `name`.
+
+    The name is that of a lesson, a bug, a defect, a known counterexample, an assumption or a scope.
+    """
+    if packed_case:
+        return case_subject(parse(unpack(packed_case)))
+    if name in lessons():
+        return lesson_subject(name, lessons()[name])
+    if name.lower() in BUGS:
+        return bug_subject(BUGS[name.lower()])
+    first_counterexamples = {
+        protocol_bug.name: next(iter(protocol_bug.variants))
+        for protocol_bug in RANKED_PROTOCOL_BUGS
+    }
+    found = (
+        None if scope_named(name) else evidence_named(first_counterexamples.get(name.lower(), name))
+    )
+    if found is not None:
+        return evidence_subject(found)
+    if ":" in name and parse_name(name).base == RUN:
+        return ExplorerSubject("One run", "Its steps are fixed.", require_scope(name).name)
+    if scope_named(name.partition(":")[0]) is None:
+        names = [each.name for each in catalog()]
+        kind = "scope, lesson, bug, defect or counterexample"
+        raise ExplorerError(unknown(kind, name, names, "malachi-model explore --list"))
+    return ExplorerSubject(f"Scope {name}", require_scope(name).sentence, name)
+
+
+def lesson_subject(name: str, lesson: Lesson) -> ExplorerSubject:
+    """Replay a lesson's steps, and return it ready to open. Raises ExplorerError if one fails."""
+    title = f"{name.replace('-', ' ').capitalize()}: {lesson.title}"
+    subject = ExplorerSubject(title, lesson.story, lesson.scope, lesson=lesson)
+    stage = subject.stepper_for(SPECIFIED)
+    path = [stage.first]
+    for label in (*lesson.given, *(task.step for task in lesson.tasks)):
+        tokens = {readable(each.label): each.token for each in stage.choices(path)}
+        visit = stage.take(path, tokens.get(label, ""))
+        if visit is None:
+            said = scope_cases.possible_steps_text([repr(each) for each in tokens])
+            raise ExplorerError(f"{name} of lessons.toml needs the step {label!r}; {said}")
+        path.append(visit)
+    return replace(subject, recorded=tuple(each.token for each in path[1:]))
+
+
+def bug_subject(bug: Bug) -> ExplorerSubject:
+    """Open the run that shows one of Malachi's bugs. Raises ExplorerError if there is none."""
+    if bug.no_run:
+        raise ExplorerError(
+            f"{bug.name} has no run, because {bug.no_run}:"
+            f" `{PROGRAM} findings {bug.name}` gives its steps in words"
+        )
+    counterexample = counterexample_named(
+        status_of(bug.protocol_bug).counterexample if bug.protocol_bug else bug.finding
+    )
+    if counterexample is not None:
+        return counterexample_subject(bug, counterexample)
+    return scenario_subject(bug) if bug.scenarios else script_subject(bug)
+
+
+def counterexample_subject(bug: Bug, counterexample: KnownCounterexample) -> ExplorerSubject:
+    """Open the run of a bug's known counterexample under the bug's name,
+    and say which run that is.
+    """
+    about = (
+        f"{bug.seen_as} This is the bug's shortest counterexample, {counterexample.name}:"
+        f" {counterexample.meaning}."
+    )
+    if bug.protocol_bug:
+        about += (
+            f" The command “{PROGRAM} findings {bug.name}” prints a run with the calls of today's"
+            " Malachi, whose cluster and steps may differ."
+        )
+    return replace(evidence_subject(counterexample), title=f"{bug.name}: {bug.title}", about=about)
+
+
+def script_subject(bug: Bug) -> ExplorerSubject:
+    """Open the script of a bug, with its shortest run that breaks a promise, if it has one."""
+    scope = require_scope(bug.model_run or f"{bug.scripts[0]}:callers=today")
+    subject = ExplorerSubject(f"{bug.name}: {bug.title}", bug.seen_as, scope.name)
+    trace = search(model_of(scope, SPECIFIED)).trace
+    if trace is None:
+        return subject
+    case = scope_cases.case_of(trace, Setup(scope.name), scope.show, bug.name)
+    return with_recorded_run(subject, case)
+
+
+def scenario_subject(bug: Bug) -> ExplorerSubject:
+    """Open a bug's first scenario, at the step that Malachi answers unlike the reference."""
+    assert bug.wrong_step is not None, "bugs.toml names it beside the scenarios"
+    file = files("malachi_model.checker").joinpath(SCENARIOS, f"{bug.scenarios[0]}.toml")
+    case = parse(file.read_text("utf-8"))
+    rule_id = case.heading.rule_ids[0]
+    return replace(
+        case_subject(case),
+        title=f"{bug.name}: {bug.title}",
+        about=f"{bug.seen_as} This is the conformance scenario {case.heading.name}.",
+        failure=SavedFailure(bug.wrong_step, f"{bug.wrong_answer}.", rule_id, "goes wrong"),
+    )
+
+
+def counterexample_case(found: Evidence, trace: Trace) -> str:
+    """Return the run of a defect, known counterexample or assumption as the text of a case."""
+    show = require_scope(found.scope).show
+    return case_to_toml(scope_cases.case_of(trace, Setup(found.scope), show, found.name))
+
+
+def evidence_subject(found: Evidence) -> ExplorerSubject:
+    """Open a defect, known counterexample or assumption, with a stored or searched run, if any."""
+    match found:
+        case Defect():
+            about = f"A fault that is built in on purpose: {found.change}."
+        case KnownCounterexample():
+            about = f"The documented protocol allows this: {found.meaning}."
+        case assumptions.Assumption():
+            about = f"Assumed: {found.sentence}. Without it: {found.without}."
+    subject = ExplorerSubject(f"{found.name} {found.title}", about, found.scope, found.name)
+    kept = files("malachi_model.extensions.tools.explorer") / RECORDED / f"{found.name}.toml"
+    if kept.is_file():
+        text = kept.read_text("utf-8")
+    elif found.steps and (trace := search(found.build()).trace):
+        text = counterexample_case(found, trace)
+    else:
+        return subject
+    case = parse(text)
+    assert isinstance(case, ScopeCase), "a search takes the steps of a scope"
+    return with_recorded_run(subject, case)
+
+
+def case_subject(case: Case) -> ExplorerSubject:
+    """Return the subject that replays a case. Raises ExplorerError if the case is too long."""
+    name, about = case.heading.name, case.heading.about
+    refuse_long_run(len(case.steps))
+    assert not isinstance(case, TargetCase), "`target_walk` plays it"
+    if isinstance(case, CallCase):
+        subject = ExplorerSubject(name, about, "", case.plane.mode, case, failure=failure_in(case))
+        return replace(subject, recorded=(NEXT,) * len(case.steps))
+    setup = case.setup
+    rule = setup.defect or setup.finding or (setup.remedy + REMEDY if setup.remedy else SPECIFIED)
+    return with_recorded_run(ExplorerSubject(name, about, setup.scope, rule), case)
+
+
+def failure_in(case: CallCase) -> SavedFailure | None:
+    """Return the failure that the heading of a saved case records, or None.
+
+    A saved run ends at the step that fails.
+    """
+    heading, last, verb = case.heading, len(case.steps), "fails in the implementation"
+    if said := re.fullmatch(r"The broker failed in (\w+) \((.*?)\): (.*)", heading.about):
+        # The groups are the call, the id of the violated rule, and what was wrong.
+        return SavedFailure(last, f"{said[1]}: {said[3]}", said[2], verb)
+    if not (heading.name.startswith("cluster seed ") and heading.rule_ids):
+        return None
+    verb = verb if re.match(r"\w+: ", heading.about) else "ends a run that harmed clients"
+    return SavedFailure(last, heading.about, heading.rule_ids[0], verb)
+
+
+def refuse_long_run(steps: int, most: int = MOST_STEPS, unit: str = "steps") -> None:
+    """Raise ExplorerError if a run has too many steps to show."""
+    if steps > most:
+        raise ExplorerError(
+            f"this run has {steps:,} {unit}, and the explorer takes {most:,}: `malachi-model"
+            " judge --story` replays longer cases"
+        )
+
+
+def with_recorded_run(subject: ExplorerSubject, case: ScopeCase) -> ExplorerSubject:
+    """Play a case file as `malachi-model judge` does, and return `subject` with that run stored.
+
+    Some results need the whole run: outcomes that differ from what the case expects, and liveness
+    goals that are never reached. They are attached as notes to the steps concerned.
+    """
+    stage = subject.stepper_for(subject.rule)
+    assert isinstance(stage, ModelStepper), "the case names a scope"
+    names = {each.name for each in stage.model.steps}
+    # Play up to the first step that the model lacks, and without invariants, so that a violation
+    # does not end the run. The stepper checks them when it replays the moves.
+    known = next((at for at, e in enumerate(case.steps) if e.step not in names), len(case.steps))
+    unjudged = scope_cases.CaseModel(replace(stage.model, laws=(), step_laws=()), stage.show)
+    run = scope_cases.ScopeRun(replace(case, steps=case.steps[:known]), unjudged)
+    with suppress(MalformedError):  # a step that cannot be taken is told when it is tried
+        run.result()
+    path = stage.replay(stage.first, run.moves)
+    for each in run.mismatches:
+        path[min(each.step, len(run.moves))].notes += (f"Not as the case says: {each.text()}",)
+    if run.broken and case.breaks is not None:
+        loop = case.breaks.loop
+        is_round = loop is not None and loop < len(run.moves)
+        how = f"The steps after step {loop} can repeat" if is_round else "It can stay like this"
+        path[-1].broken += run.broken
+        path[-1].notes += (f"{how} for ever, and the required progress never happens.",)
+    rest = (
+        outcome_id(each.step, each.outcome) if each.outcome else slug(each.step)
+        for each in case.steps[len(run.moves) :]
+    )
+    return replace(subject, case=case, recorded=(*(each.token for each in path[1:]), *rest))
