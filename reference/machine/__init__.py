@@ -1,6 +1,6 @@
 """Malachi as one small state machine, which `malachi-model check machine` searches.
 
-Two frontends write one topic. Each segment has three replicas, on four brokers.
+By default, two frontends write one topic. Each segment has three replicas, on four brokers.
 
     state.py        the variables, and the initial state
     actions.py      what can happen; the lists at its end are `Next` in TLA+

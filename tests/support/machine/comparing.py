@@ -37,10 +37,10 @@ def reduced(machine, model, **options):
         return searched(model, **options)
 
 
-def compared(machine, budget, protocol="documented"):
+def compared(machine, budget, protocol="documented", **constants):
     """Search a machine in four ways, assert that they agree, and return the usual search."""
-    model = machine.model_of(budget, protocol)
-    plain = walk(machine, machine.start(protocol), budget)
+    model = machine.model_of(budget, protocol, **constants)
+    plain = walk(machine, machine.start(protocol, **constants), budget)
     size = plain.states, plain.transitions, plain.depth
     assert textbook.search(model) == (*size, plain.broken), "the model's steps are wrong"
 

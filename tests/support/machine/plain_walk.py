@@ -23,7 +23,7 @@ def key_of(state):
     return tuple(getattr(state, it.name) for it in fields(state) if it.name not in NO_VARIABLES)
 
 
-NO_VARIABLES = ("rules", "is_today", "step")
+NO_VARIABLES = ("rules", "is_today", "constants", "step")
 
 
 def walk(machine, start, budget):

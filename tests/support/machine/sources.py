@@ -111,11 +111,11 @@ class Machine(SimpleNamespace):
         for name in ("model", "passes", "transitions"):
             setattr(self, name, import_module(f"{ITS_SEARCH}.{name}"))
 
-    def start(self, protocol):
+    def start(self, protocol, **constants):
         """Return the initial state of one of the `PROTOCOLS`."""
         rules = rules_for_callers(*PROTOCOLS[protocol])
-        return self.state.initial(rules, is_today=protocol == "today")
+        return self.state.initial(rules, is_today=protocol == "today", **constants)
 
-    def model_of(self, budget, protocol="documented"):
+    def model_of(self, budget, protocol="documented", **constants):
         """Return the model with a budget, such as `{"produce": 1}`."""
-        return self.model.machine_model("machine", self.start(protocol), budget)
+        return self.model.machine_model("machine", self.start(protocol, **constants), budget)

@@ -6,12 +6,11 @@ from operator import not_
 from malachi_model.checker.model.malachi.machine.moves import FAILED, Acting
 from malachi_model.checker.model.malachi.machine.numbering import Numbering
 from malachi_model.checker.model.malachi.machine.traced_state import UnfollowedError
-from malachi_model.checker.model.malachi.machine.variables import VARIABLES
+from malachi_model.checker.model.malachi.machine.variables import variables_of
 from malachi_model.checker.search.compiled import tree_kernels as k
 from malachi_model.checker.search.compiled.tree_tables import Trees
 from malachi_model.checker.search.model import Goal, Model
 from malachi_model.reference.machine import actions
-from malachi_model.reference.machine.state import FRONTENDS
 
 MOST_BITS = 62
 
@@ -25,7 +24,7 @@ class Budget:
         """The bits of each variable with a budget. The one above them is spare."""
         self.initial = used = 0
         for name, times in model.initial.items():
-            if name not in {*VARIABLES, FAILED}:
+            if name not in {*variables_of(numbering.start), FAILED}:
                 assert isinstance(times, int), "it is a budget"
                 self._bits[name] = range(used, used + times.bit_length())
                 self.initial += times << used
@@ -65,7 +64,7 @@ class Budget:
 
 
 def _moves_of(rule: Acting, numbering: Numbering) -> Iterator[int]:
-    who = FRONTENDS.index(rule.frontend) << k.WHO_SHIFT
+    who = numbering.frontends.index(rule.frontend) << k.WHO_SHIFT
     for arguments in sorted(actions.SPONTANEOUS[rule.action], key=str):
         step = numbering.action_id(rule.action, arguments)
         if step is None:

@@ -18,7 +18,7 @@ from malachi_model.checker.model.malachi.machine.slips import (
     require_valid_state,
     slip,
 )
-from malachi_model.checker.model.malachi.machine.variables import VARIABLES, state_of, values_of
+from malachi_model.checker.model.malachi.machine.variables import state_of, values_of, variables_of
 from malachi_model.checker.search.model import Outcome
 from malachi_model.reference.machine import actions, invariants
 from malachi_model.reference.machine.state import Action, State, Step
@@ -50,7 +50,7 @@ def harm_in(state: State, invariant: Invariant) -> str | None:
 
 def _state(start: State, values: tuple[Hashable, ...]) -> State:
     """Return the state whose variables come first in `values`."""
-    return state_of(start, dict(zip(VARIABLES, values, strict=False)))
+    return state_of(start, dict(zip(variables_of(start), values, strict=False)))
 
 
 def _successors(state: State) -> Iterator[State]:
@@ -73,7 +73,7 @@ class Acting:
 
     def __call__(self, *values: Any) -> list[Outcome]:  # noqa: ANN401 - variables of any type
         """Return the outcomes, given the values of the step's variables."""
-        budget = [left - 1 for left in values[len(VARIABLES) :]]
+        budget = [left - 1 for left in values[len(variables_of(self.start)) :]]
         if budget == [-1]:
             return []
         state = _state(self.start, values)

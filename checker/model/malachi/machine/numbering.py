@@ -10,13 +10,11 @@ from malachi_model.checker.search.compiled.tree_tables import Trees
 from malachi_model.checker.search.contract import Rechecks, why_mutable
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.reference.machine import actions
-from malachi_model.reference.machine.state import FRONTENDS, Action, State, Step
+from malachi_model.reference.machine.state import Action, State, Step
 from malachi_model.spec.maps import Map
 
-PLACES = {name: place for place, name in enumerate((*FRONTENDS, *FIELDS), k.FIRST_VARIABLE)}
-"""Where a register has each frontend and each field."""
-OTHER = dict(zip(FRONTENDS[:2], FRONTENDS[1::-1], strict=True))
-"""The two frontends that change names in a mirror image."""
+OTHER = {"f1": "f2", "f2": "f1"}
+"""The two frontends that change names in a mirror image. Any others keep theirs."""
 
 
 class Task(NamedTuple):
@@ -73,6 +71,10 @@ class Numbering:
 
     def __init__(self, start: State, trees: Trees) -> None:
         self.start, self._trees = start, trees
+        self.frontends = start.constants.frontends
+        names = (*self.frontends, *FIELDS)
+        self.places = {name: place for place, name in enumerate(names, k.FIRST_VARIABLE)}
+        """Where a register has each frontend and each field."""
         self.values: list[Any] = [None] * (k.DONE + 1)
         self.twins = list(range(len(self.values)))
         """For each value, the id of its mirror image."""
@@ -103,7 +105,7 @@ class Numbering:
     def value_id(self, owner: object, value: Hashable) -> int:
         """Return the id of a value. Its `owner` is a variable's place, or a helper."""
         is_variable = isinstance(owner, int)
-        if owner == k.OWN or (isinstance(owner, int) and owner < PLACES[FIELDS[0]]):
+        if owner == k.OWN or (isinstance(owner, int) and owner < self.places[FIELDS[0]]):
             owner = k.OWN  # the frontends share their ids
         if number := self._by_identity.get((owner, id(value))):
             return number
@@ -178,17 +180,18 @@ class Numbering:
         """Return the message that a move stands for."""
         _, action, arguments, restarts = self.tasks[move & k.STEP_MASK]
         assert restarts is not None, "it is a message"
-        return Step(action, arguments, FRONTENDS[move >> k.WHO_SHIFT & k.WHO_MASK], restarts)
+        return Step(action, arguments, self.frontends[move >> k.WHO_SHIFT & k.WHO_MASK], restarts)
 
     def _network(self, mail: int) -> frozenset[Step]:
         return frozenset(map(self.message, self._trees.messages_in(mail)))
 
     def state(self, variables: Sequence[int], mail: int) -> State:
         """Return the plain state with these ids."""
-        values = dict(zip(PLACES, map(self.values.__getitem__, variables), strict=False))
+        values = dict(zip(self.places, map(self.values.__getitem__, variables), strict=False))
         state = object.__new__(State)
         state.rules, state.is_today = self.start.rules, self.start.is_today
-        state.frontends = Map({name: values[name] for name in FRONTENDS})
+        state.constants = self.start.constants
+        state.frontends = Map({name: values[name] for name in self.frontends})
         state.network = self.network(mail)
         for name in FIELDS:
             setattr(state, name, values[name])

@@ -26,7 +26,7 @@ from malachi_model.checker.search.model import Model, Parts
 from malachi_model.checker.search.report import Limits, Progress
 from malachi_model.checker.support.errors import NoMachineCodeError
 from malachi_model.checker.support.process_memory import resident_bytes
-from malachi_model.reference.machine.state import FRONTENDS, State
+from malachi_model.reference.machine.state import State
 
 EXACT_STATES = 1_000_000
 INTERPRETED_STATES = 100
@@ -241,7 +241,7 @@ class Passes:
 
 def _is_symmetric(start: State) -> bool:
     """Whether the initial state is its own mirror image."""
-    fronts = [start.frontends[name] for name in FRONTENDS[:2]]
+    fronts = [start.frontends[name] for name in start.constants.frontends[:2]]
     values = [*fronts, *(getattr(start, name) for name in FIELDS)]
     is_pair = len(fronts) > 1 and fronts[0] == fronts[1] and not start.network
     return is_pair and all(mirror_image(value) == value for value in values)

@@ -19,7 +19,7 @@ PLUMBING = {
     "State": (state, "695c4487"),
     "lose": (actions, "3ca37fc4"),
     "ACTIONS": (actions, "2cb623c5"),
-    "successors": (actions, "b95ba8f2"),
+    "successors": (actions, "a957b811"),
     "outcomes": (actions, "6c7ce3c2"),
     "take": (actions, "737e6e35"),
     "is_at_rest": (invariants, "b3d2febf"),

@@ -22,7 +22,7 @@ from malachi_model.checker.model.malachi.guarantees import facts
 from malachi_model.checker.model.malachi.machine.transitions import Transition
 from malachi_model.reference.frontend import without
 from malachi_model.reference.machine import actions
-from malachi_model.reference.machine.state import FRONTENDS, NOW, TOPIC, State, Step
+from malachi_model.reference.machine.state import NOW, TOPIC, State, Step
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Appended, Sealed
 from malachi_model.spec.vocabulary import Record
@@ -77,9 +77,10 @@ class Replay:
     """A cluster that follows the machine step by step."""
 
     def __init__(self, start: State, rules: Rules) -> None:
-        fronts = [start.frontends[name] for name in FRONTENDS]
+        names = start.constants.frontends
+        fronts = [start.frontends[name] for name in names]
         setup = Setup(
-            FRONTENDS,
+            names,
             fronts[0].options,
             (),
             window=actions.NO_DELAY,
@@ -158,7 +159,7 @@ class Replay:
         }
         cursors = {range_id: cursor for (_, range_id), cursor in cluster.callers.cursors.items()}
         are_equal = {
-            "frontends": dict(zip(FRONTENDS, cluster.variables, strict=False))
+            "frontends": dict(zip(state.constants.frontends, cluster.variables, strict=False))
             == dict(state.frontends),
             "control": cluster.control == state.control,
             "live": tuple(cluster.live) == state.live,

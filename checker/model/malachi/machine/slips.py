@@ -18,7 +18,7 @@ from malachi_model.checker.support.wording import unknown
 from malachi_model.checker.versions.tracing import tracing_lines
 from malachi_model.reference.machine import actions
 from malachi_model.reference.machine.actions import MESSAGES
-from malachi_model.reference.machine.state import FRONTENDS, Action, ActionError, State, Step
+from malachi_model.reference.machine.state import Action, ActionError, State, Step
 
 # These only locate a mistake, which ends the search without a result.
 _CACHE_IGNORES = (
@@ -124,22 +124,24 @@ def require_valid_state(before: State, after: State, *, is_thorough: bool = Fals
 def _complaint(before: State, after: State, *, is_thorough: bool = True) -> str | None:
     if after.rules is not before.rules or after.is_today != before.is_today:
         return "changes the protocol: add a variable, and let the actions read that"
-    if set(after.frontends) != set(FRONTENDS):
-        return "adds or removes a frontend: list them all in FRONTENDS"
+    if after.constants != before.constants:
+        return "changes the constants: add a variable, and let the actions read that"
+    if set(after.frontends) != set(before.frontends):
+        return "adds or removes a frontend: give their number in the scope, as in frontends=3"
     for field in ("frontends", "network", *FIELDS):
         value = getattr(after, field)
         is_suspect = value is not getattr(before, field) and (is_thorough or not _has_hash(value))
         if is_suspect and _why_not_constant(value):
             return f"stores a value in {field} {_changing(value)}"
     sent = (it for it in after.network if it not in before.network)
-    return min(filter(None, map(_complaint_of_message, sent)), default=None)
+    return min(filter(None, (_complaint_of_message(after, it) for it in sent)), default=None)
 
 
-def _complaint_of_message(message: Step) -> str | None:
+def _complaint_of_message(state: State, message: Step) -> str | None:
     name = getattr(message.action, "__name__", "it")
     if message.action not in MESSAGES:
         return f"sends an unknown message: add {name} to TO_BROKERS or TO_FRONTENDS"
-    if message.frontend not in FRONTENDS:
+    if message.frontend not in state.frontends:
         return f"sends a message for {message.frontend!r}, which is no frontend"
     if why := _why_unfit(message.action, len(message.arguments)):
         return f"sends {name} with the wrong arguments ({why})"

@@ -18,7 +18,7 @@ from malachi_model.checker.model.malachi.machine.moves import Arriving, Holding
 from malachi_model.checker.model.malachi.machine.numbering import Numbering
 from malachi_model.checker.model.malachi.machine.passes import REDUCTIONS, Passes
 from malachi_model.checker.model.malachi.machine.traced_state import HIDDEN, UnfollowedError
-from malachi_model.checker.model.malachi.machine.variables import VARIABLES, values_of
+from malachi_model.checker.model.malachi.machine.variables import values_of, variables_of
 from malachi_model.checker.search.compiled import tree_kernels as k
 from malachi_model.checker.search.evaluation import with_verdict
 from malachi_model.checker.search.explore.options import Options
@@ -33,7 +33,7 @@ from malachi_model.checker.search.report import (
     Verdict,
 )
 from malachi_model.reference.machine import actions
-from malachi_model.reference.machine.state import FRONTENDS, State
+from malachi_model.reference.machine.state import State
 
 _ONE_AT_A_TIME = threading.RLock()
 """`calling_trees` changes the machine's modules for all threads."""
@@ -48,7 +48,7 @@ class TracedSearch:
 
     def __call__(self, model: Model, limits: Limits, options: Options) -> Report | None:
         """Return the report; None if the model's own steps have to be searched."""
-        if model.steps is not self.steps or not _has_only_known_checks(model):
+        if model.steps is not self.steps or not _has_only_known_checks(model, self.start):
             return None
         if any(model.initial[name] != value for name, value in values_of(self.start).items()):
             return None
@@ -85,14 +85,15 @@ class TracedSearch:
         return _report(passes, trace)
 
 
-def _has_only_known_checks(model: Model) -> bool:
+def _has_only_known_checks(model: Model, start: State) -> bool:
     """Whether a program has added nothing to the model but invariants of states."""
     added = [invariant for invariant in model.laws if not isinstance(invariant.holds, Holding)]
     return (
         not (model.step_laws or model.progress or model.limits or model.accepting)
         and all(isinstance(it.reached, Arriving) or it.reached is not_ for it in model.goals)
         and all(
-            {*invariant.reads} <= {*VARIABLES} and not (invariant.speaks or invariant.but_for)
+            {*invariant.reads} <= {*variables_of(start)}
+            and not (invariant.speaks or invariant.but_for)
             for invariant in added
         )
     )
@@ -103,13 +104,13 @@ def _require_known_plumbing() -> None:
         raise UnfollowedError(f"the machine's `{edited[0]}` was edited")
     if plumbing.is_replaced():
         raise UnfollowedError("a part of the machine was replaced")
-    if len(FRONTENDS) > k.WHO_MASK + 1 or len(actions.MESSAGES) > k.MOST_KINDS:
-        raise UnfollowedError("the machine has too many frontends or kinds of message")
 
 
 def _require_known_state(start: State) -> None:
     if type(start) is not State:
         raise UnfollowedError(f"the initial state is a `{type(start).__name__}`, not a `State`")
+    if len(start.frontends) > k.WHO_MASK + 1 or len(actions.MESSAGES) > k.MOST_KINDS:
+        raise UnfollowedError("the machine has too many frontends or kinds of message")
     if HIDDEN:
         raise UnfollowedError(f"the search itself needs the name of `State.{HIDDEN[0]}`")
 

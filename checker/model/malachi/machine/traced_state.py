@@ -13,12 +13,13 @@ from contextlib import contextmanager
 from functools import wraps
 from typing import Any, NoReturn, Self, SupportsIndex
 
-from malachi_model.checker.model.malachi.machine.numbering import PLACES, Numbering, frozen, thawed
+from malachi_model.checker.model.malachi.machine.numbering import Numbering, frozen, thawed
+from malachi_model.checker.model.malachi.machine.variables import FIELDS
 from malachi_model.checker.search.compiled import tree_kernels as k
 from malachi_model.checker.search.compiled.tree_tables import STEP_REGISTERS, Trees, instruction
 from malachi_model.checker.versions.patching import Patch, replaced
 from malachi_model.reference.machine import actions, invariants, variants
-from malachi_model.reference.machine.state import FRONTENDS, Action, State, Step
+from malachi_model.reference.machine.state import Action, State, Step
 from malachi_model.spec.maps import Map
 
 HELPERS = {
@@ -38,6 +39,7 @@ class Recording:
 
     def __init__(self, trees: Trees, numbering: Numbering, frame: int) -> None:
         self.trees, self.numbering, self.frame = trees, numbering, frame
+        self.places, self.names = numbering.places, numbering.frontends
         self.trace: list[int] = []
         self.touched = 0
         self.registers = 1
@@ -108,6 +110,7 @@ class TracedState(State):
         self.recording, self._register = recording, register
         self.rules = recording.numbering.start.rules
         self.is_today = recording.numbering.start.is_today
+        self.constants = recording.numbering.start.constants
         self._known: dict[int, Any] = {}
         """The values that were read or written, by their places."""
         self._written: dict[int, Any] = {}
@@ -142,6 +145,8 @@ class TracedState(State):
         """Put the writes that wait into the trace, and return the register."""
         recording, numbering = self.recording, self.recording.numbering
         if self.rules is not numbering.start.rules or self.is_today != numbering.start.is_today:
+            recording.give_up()
+        if self.constants is not numbering.start.constants:
             recording.give_up()
         for place, value in self._written.items():
             number = numbering.value_id(place, value)
@@ -180,19 +185,19 @@ class TracedState(State):
         """All frontends, by their names."""
         self._forget()  # `front` is one of them under another place
         self.recording.touched |= k.NAMED
-        found = Map({name: self.read(PLACES[name]) for name in FRONTENDS})
+        found = Map({name: self.read(self.recording.places[name]) for name in self.recording.names})
         self._forget()
         return found
 
     @frontends.setter
     @_guarded
     def frontends(self, frontends: Any) -> None:  # noqa: ANN401 - as in `State`
-        if type(frontends) is not Map or len(frontends) != len(FRONTENDS):
+        if type(frontends) is not Map or len(frontends) != len(self.recording.names):
             self.recording.give_up()
         self._forget()
         self.recording.touched |= k.NAMED
-        for name in FRONTENDS:
-            self.write(PLACES[name], frontends[name])
+        for name in self.recording.names:
+            self.write(self.recording.places[name], frontends[name])
         self._forget()
 
     @property
@@ -209,7 +214,8 @@ class TracedState(State):
     def step(self, step: Step) -> None:
         self._forget()
         self.recording.touched |= k.NAMED
-        self._step, self._who, self._restarts = step, FRONTENDS.index(step.frontend), step.restarts
+        self._step, self._restarts = step, step.restarts
+        self._who = self.recording.names.index(step.frontend)
 
     @property
     def has_own_step(self) -> bool:
@@ -241,7 +247,7 @@ class TracedState(State):
         messages = [
             (
                 numbering.message_id(it.action, it.arguments, it.restarts),
-                FRONTENDS.index(it.frontend),
+                self.recording.names.index(it.frontend),
             )
             for it in network
         ]
@@ -303,7 +309,7 @@ class TracedState(State):
         after = TracedState(recording, recording.copy_of(self.flush()))
         recording.touched |= k.NETWORK | k.MAILED
         results = {
-            recording.execute(k.RUN, after._register, FRONTENDS.index(frontend), step)
+            recording.execute(k.RUN, after._register, recording.names.index(frontend), step)
             for frontend in frontends
         }
         if k.ERROR in results:
@@ -312,8 +318,11 @@ class TracedState(State):
         return after if k.DONE in results else self
 
 
-def _variable(place: int) -> property:
-    return property(lambda state: state.read(place), lambda state, new: state.write(place, new))
+def _variable(name: str) -> property:
+    return property(
+        lambda state: state.read(state.recording.places[name]),
+        lambda state, new: state.write(state.recording.places[name], new),
+    )
 
 
 STANDS_IN_FOR = ("front", "frontends", "step", "network", "send", "cancel")
@@ -325,9 +334,8 @@ HIDDEN = sorted(
 """The members that an edit has added to `State`, and whose names `TracedState` needs itself."""
 
 TracedState.__slots__ = State.__slots__  # type: ignore[assignment] # code may loop over them
-for _name, _place in PLACES.items():
-    if _name not in FRONTENDS:
-        setattr(TracedState, _name, _variable(_place))
+for _name in FIELDS:
+    setattr(TracedState, _name, _variable(_name))
 
 
 @contextmanager

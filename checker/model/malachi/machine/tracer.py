@@ -16,22 +16,16 @@ from functools import partial
 from pathlib import Path
 
 from malachi_model.checker.model.malachi.machine.moves import Holding, harm_in
-from malachi_model.checker.model.malachi.machine.numbering import (
-    PLACES,
-    Numbering,
-    Task,
-    frozen,
-    thawed,
-)
+from malachi_model.checker.model.malachi.machine.numbering import Numbering, Task, frozen, thawed
 from malachi_model.checker.model.malachi.machine.traced_state import Recording, TracedState
-from malachi_model.checker.model.malachi.machine.variables import FIELDS, INBOXES, values_of
+from malachi_model.checker.model.malachi.machine.variables import CONSTANTS, FIELDS, values_of
 from malachi_model.checker.search.compiled import tree_kernels as k
 from malachi_model.checker.search.compiled.tree_tables import Trees, instruction
 from malachi_model.checker.search.model import Law
 from malachi_model.checker.search.tables import require_bool
 from malachi_model.reference import calling
 from malachi_model.reference.machine import actions, invariants
-from malachi_model.reference.machine.state import FRONTENDS, State, Step
+from malachi_model.reference.machine.state import State, Step
 from malachi_model.spec.maps import Map
 
 SAMPLED = frozenset(4**power for power in range(16))
@@ -52,7 +46,7 @@ class Tracer:
     def __init__(
         self, start: State, checked: Sequence[Law], folder: Path | None, *, watches_random: bool
     ) -> None:
-        self.trees = Trees(len(PLACES), self._learn, folder)
+        self.trees = Trees(len(start.frontends) + len(FIELDS), self._learn, folder)
         self.numbering = numbering = Numbering(start, self.trees)
         self.calls = 0
         self._runs = Counter[object]()
@@ -80,7 +74,7 @@ class Tracer:
         frame = self.trees.register_halves
         values = values_of(self.numbering.start)
         self.trees.halves[frame + k.MAIL] = self.trees.halves[frame + k.IDLE] = 0
-        for name, place in PLACES.items():
+        for name, place in self.numbering.places.items():
             self.trees.halves[frame + place] = self.numbering.value_id(place, values[name])
         state = TracedState(Recording(self.trees, self.numbering, frame))
         state.network = self.numbering.start.network
@@ -133,7 +127,7 @@ class Tracer:
                 after = task.function(state)
                 if type(after) is TracedState:
                     return k.DONE, after.flush()
-                for name in ("rules", "is_today", "frontends", "network", *FIELDS):
+                for name in (*CONSTANTS, "frontends", "network", *FIELDS):
                     setattr(state, name, getattr(after, name))
                 return k.DONE, state.flush()
 
@@ -145,7 +139,7 @@ class Tracer:
             state.read_who()
         if not all(calling.is_heard(count, count) for count in restarts.values()):
             state.recording.give_up()  # the search loses a message without asking `is_heard`
-        step = _step_of(task, restarts, state.recording.who)
+        step = _step_of(task, restarts, state.constants.frontends[state.recording.who])
         if step.restarts == restarts[step.frontend]:
             state.recording.touched |= k.CURRENT
         before = Before(restarts, partial(state.enter, step.restarts))
@@ -167,14 +161,14 @@ class Tracer:
         if task.kind == "change":
             found = task.function(state)
         else:
-            found = actions.take(state, _step_of(task, state.restarts, before[k.WHO]))
+            frontend = self.numbering.frontends[before[k.WHO]]
+            found = actions.take(state, _step_of(task, state.restarts, frontend))
         if found is None or result == k.DISABLED:
             return found is None and result == k.DISABLED
         return values_of(found) == values_of(self.numbering.state_in(after))
 
 
-def _step_of(task: Task, restarts: Map[str, int], who: int) -> Step:
-    frontend = FRONTENDS[who]
+def _step_of(task: Task, restarts: Map[str, int], frontend: str) -> Step:
     began = restarts[frontend] if task.restarts is None else task.restarts
     return Step(task.function, task.arguments, frontend, began)
 
@@ -195,6 +189,6 @@ def _verdict(invariant: Law, state: State) -> int:
 
 
 def _variable(state: State, name: str) -> object:
-    if name in INBOXES:
-        return values_of(state)[name]
-    return state.frontends[name] if name in FRONTENDS else getattr(state, name)
+    if name in FIELDS:
+        return getattr(state, name)
+    return state.frontends[name] if name in state.constants.frontends else values_of(state)[name]

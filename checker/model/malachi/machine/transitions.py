@@ -60,6 +60,7 @@ def _watched(start: State, values: search.Parts) -> Watched:
     # The list is in a class, so that a state from `dataclasses.replace` has it too.
     kind = type("State", (Watched, type(start)), {"begun": []})
     first = kind(start.rules, start.is_today, start.control, start.frontends, start.restarts)
+    first.constants = start.constants
     state = state_of(first, values)
     assert isinstance(state, Watched)
     return state

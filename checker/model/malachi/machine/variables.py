@@ -6,13 +6,15 @@ Each field is a variable, except for two. Each frontend is one, such as `f1`. Th
 
 from collections.abc import Hashable, Mapping
 from dataclasses import fields
+from functools import cache
 from typing import Any
 
 from malachi_model.reference.machine.actions import MESSAGES
-from malachi_model.reference.machine.state import FRONTENDS, Action, State, Step
+from malachi_model.reference.machine.state import Action, State, Step
 from malachi_model.spec.maps import Map
 
-NO_VARIABLES = ("rules", "is_today", "step", "frontends", "network")
+CONSTANTS = ("rules", "is_today", "constants")
+NO_VARIABLES = (*CONSTANTS, "step", "frontends", "network")
 FIELDS = tuple(field.name for field in fields(State) if field.name not in NO_VARIABLES)
 
 
@@ -21,19 +23,34 @@ def inbox_of(frontend: str, action: Action) -> str:
     return f"{frontend} {action.__name__}"
 
 
-INBOXES = tuple(
-    dict.fromkeys(inbox_of(frontend, action) for frontend in FRONTENDS for action in MESSAGES)
-)
-VARIABLES = (*FRONTENDS, *FIELDS, *INBOXES)
+@cache
+def inboxes_of(frontends: tuple[str, ...]) -> tuple[str, ...]:
+    """Return the names of all variables with messages."""
+    names = (inbox_of(frontend, action) for frontend in frontends for action in MESSAGES)
+    return tuple(dict.fromkeys(names))
+
+
+def variables_of(state: State) -> tuple[str, ...]:
+    """Return the names of a state's variables."""
+    frontends = state.constants.frontends
+    return (*frontends, *FIELDS, *inboxes_of(frontends))
+
+
+def frontends_in(values: Mapping[str, Any]) -> tuple[str, ...]:
+    """Return the names of the frontends in a state of a search."""
+    return tuple(sorted(values["restarts"]))
 
 
 def state_of(start: State, values: Mapping[str, Any]) -> State:
-    """Return the state with these variables, and with the protocol of `start`."""
+    """Return the state with these variables, and with the protocol and settings of `start`."""
     state = object.__new__(type(start))
     state.rules = start.rules
     state.is_today = start.is_today
-    state.frontends = Map({name: values[name] for name in FRONTENDS})
-    state.network = frozenset().union(*(values[name] for name in INBOXES))
+    state.constants = start.constants
+    state.frontends = Map({name: values[name] for name in state.constants.frontends})
+    state.network = frozenset().union(
+        *(values[name] for name in inboxes_of(state.constants.frontends))
+    )
     for name in FIELDS:
         setattr(state, name, values[name])
     return state
@@ -41,8 +58,8 @@ def state_of(start: State, values: Mapping[str, Any]) -> State:
 
 def values_of(state: State) -> dict[str, Hashable]:
     """Return the variables of a state."""
-    inboxes = dict.fromkeys(INBOXES, frozenset[Step]())
+    inboxes = dict.fromkeys(inboxes_of(state.constants.frontends), frozenset[Step]())
     for message in state.network:
         inboxes[inbox_of(message.frontend, message.action)] |= {message}
-    frontends = {name: state.frontends[name] for name in FRONTENDS}
+    frontends = {name: state.frontends[name] for name in state.constants.frontends}
     return {**frontends, **{name: getattr(state, name) for name in FIELDS}, **inboxes}

@@ -10,7 +10,7 @@ from typing import Any
 from malachi_model.checker.model.malachi.cluster.reporting import error_of
 from malachi_model.checker.model.malachi.cluster.state import Disks, Surroundings
 from malachi_model.checker.model.malachi.machine.model import is_machine
-from malachi_model.checker.model.malachi.machine.variables import FIELDS
+from malachi_model.checker.model.malachi.machine.variables import FIELDS, frontends_in
 from malachi_model.checker.model.malachi.mechanisms import fencecore
 from malachi_model.checker.report.malachi.runs.notation import (
     range_text,
@@ -22,7 +22,6 @@ from malachi_model.checker.report.malachi.runs.notation import (
 from malachi_model.checker.search.model import Parts
 from malachi_model.checker.support.wording import counted
 from malachi_model.reference.frontend import Frontend
-from malachi_model.reference.machine.state import FRONTENDS
 from malachi_model.reference.repairs import horizon
 from malachi_model.reference.vnodes import View, merged
 from malachi_model.spec import commands, replies
@@ -72,7 +71,9 @@ def state_text(state: Parts, show: Show = dict) -> Parts:
 def machine_text(state: Mapping[str, Any]) -> Parts:
     """Return a state of the machine in words, without what its steps already tell."""
     words = dict(
-        entry for name in (*FRONTENDS, "control", "disks") for entry in _entries(name, state[name])
+        entry
+        for name in (*frontends_in(state), "control", "disks")
+        for entry in _entries(name, state[name])
     )
     acks = sorted(state["acknowledged"])
     words["acknowledged"] = _joined(f"{it.value.decode()} at {it.offset}" for it in acks)

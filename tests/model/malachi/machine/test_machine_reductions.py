@@ -17,8 +17,9 @@ ALL = {k.SYMMETRY, k.ABSORPTION, k.DOMINANCE}
 REFRESH = {"produce": 1, "refresh": 1}
 
 
-def reduced_passes(machine, budget, protocol):
-    model, start = machine.model_of(budget, protocol), machine.start(protocol)
+def reduced_passes(machine, budget, protocol, **constants):
+    model = machine.model_of(budget, protocol, **constants)
+    start = machine.start(protocol, **constants)
     passes = machine.passes.Passes(model, start, Limits(), Options(), watches_random=False)
     with patch.object(machine.passes, "EXACT_STATES", 0):
         assert passes.search() == 0
@@ -76,6 +77,30 @@ def test_the_stored_states_stand_for_exactly_the_reachable_ones(protocol, action
     assert passes.reductions == reductions
     assert covered(passes) == plain.reached.keys()
     assert passes.stored < len(plain.reached)
+
+
+@pytest.mark.long_except("roll")
+@pytest.mark.parametrize("actions", ["roll", "restart lose", "roll refresh stop"])
+def test_the_stored_states_stand_for_the_reachable_ones_with_three_frontends(actions):
+    machine, budget = Machine(), dict.fromkeys(["produce", *actions.split()], 1)
+
+    passes = reduced_passes(machine, budget, "repaired", frontends=3)
+    plain = walk(machine, machine.start("repaired", frontends=3), budget)
+
+    assert passes.reductions == ALL
+    assert covered(passes) == plain.reached.keys()
+
+
+@pytest.mark.parametrize("frontend", ["f2", "f3"])
+def test_a_mistake_of_one_frontend_among_three_is_found(tmp_path, frontend):
+    sources = Sources()
+    code = f"if state.step.frontend == {frontend!r}:\n    offset += 1"
+    sources.begin_with("actions.acknowledge", code)
+
+    with sources.imported(tmp_path) as machine:
+        found = compared(machine, {"produce": 1}, frontends=3)
+
+    assert (found.broken, found.fallbacks) == ({"acknowledged_is_durable"}, [])
 
 
 def test_a_reduced_search_says_which_reductions_it_has_used():

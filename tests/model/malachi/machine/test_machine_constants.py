@@ -1,0 +1,61 @@
+"""The machine with other numbers of frontends, brokers and replicas."""
+
+import pytest
+
+from malachi_model import check
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.model.malachi.calls.rules import RAFT
+from malachi_model.reference.machine import actions, invariants
+from malachi_model.reference.machine.state import initial
+from tests.support.machine.comparing import compared
+from tests.support.machine.sources import Machine
+
+
+@pytest.mark.parametrize("replicas", range(1, 6))
+def test_a_record_is_acknowledged_as_soon_as_a_majority_has_it(replicas):
+    state = initial(RAFT, replicas=replicas)
+    for action in (actions.produce, actions.append, *[actions.replicate] * (replicas // 2)):
+        assert not any(actions.outcomes(state, actions.acknowledge, "f1"))
+        state = next(actions.outcomes(state, action, "f1"))
+
+    assert any(actions.outcomes(state, actions.acknowledge, "f1"))
+    assert check(f"machine:produce=1,replicas={replicas}").verdict == "holds"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("protocol", "action", "constants"),
+    [
+        ("documented", "roll", {"frontends": 1, "brokers": 1, "replicas": 1}),
+        ("documented", "restart", {"frontends": 3, "replicas": 1}),
+        ("today", "roll", {"frontends": 3, "replicas": 2}),
+    ],
+)
+def test_the_search_finds_what_a_plain_walk_finds(protocol, action, constants):
+    found = compared(Machine(), {"produce": 1, action: 1}, protocol, **constants)
+
+    assert (found.report.verdict, found.fallbacks) == ("holds", [])
+
+
+@pytest.mark.parametrize(("replicas", "stops"), [(1, 1), (2, 1), (3, 1), (4, 1), (5, 2)])
+def test_a_second_broker_stops_only_if_a_majority_is_left(replicas, stops):
+    state = initial(RAFT, brokers=6, replicas=replicas)
+    for broker in state.live:
+        state = invariants.run(state, ("f1",), actions.stop, broker)
+
+    assert len(state.live) == 6 - stops
+
+
+@pytest.mark.parametrize("constants", [{"frontends": 0}, {"replicas": 0}, {"brokers": 2}])
+def test_an_impossible_cluster_is_refused(constants):
+    with pytest.raises(ValueError, match="a machine needs"):
+        initial(RAFT, **constants)
+
+
+@pytest.mark.slow
+def test_a_counterexample_with_other_constants_names_its_bug_and_plays_again(tmp_path, capsys):
+    name = "machine:produce=2,roll=1,frontends=3,replicas=1"
+
+    assert run(["check", name, "--jobs", "1", "--out", str(tmp_path)]) == 1
+    assert "refused-command" in capsys.readouterr().out
+    assert run(["run", *map(str, tmp_path.glob("*.toml"))]) == 0
