@@ -2,7 +2,7 @@
 
 Each extension has a *manifest*, a module without imports that says where its parts are:
 
-    COMMANDS = {"judge": "extensions.observe.commands.judge:judge"}
+    COMMANDS = {"judge": "extensions.NAME.commands.judge:judge"}
 
 The core asks the *extension point* of the same name, here `COMMANDS`. A part is imported only when
 it is used, and an extension that is not installed provides nothing.
@@ -12,11 +12,14 @@ all the code behind that point into its key.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
 
 if TYPE_CHECKING:
     import click
+
+    from malachi_model.reference.target.messages import Operation, Result
 
 MANIFESTS = (
     "extensions.target.manifest",
@@ -42,6 +45,22 @@ class Point(Generic[Part]):
     def parts(self) -> list[Part]:
         """Import and return all parts."""
         return [load(place) for place in self.places().values()]
+
+    def part(self, name: str) -> Part:
+        """Import and return one part. Raises CommandError if no extension provides it."""
+        if (place := self.places().get(name)) is None:
+            raise not_installed(name)
+        found: Part = load(place)
+        return found
+
+
+def not_installed(name: str) -> Exception:
+    """Return the error for something that only a missing extension could do."""
+    from malachi_model.checker.support.exits import CommandError  # noqa: PLC0415 - slow to import
+
+    return CommandError(
+        f"`{name}` needs the folder extensions/, which this copy lacks: install the whole package"
+    )
 
 
 class OwnDesign(Protocol):
@@ -76,9 +95,21 @@ class SizeComparison(Protocol):
         """Return the lines for the report of `check`."""
 
 
+class RequestWording(Protocol):
+    """Puts the requests of an extension's protocol into words."""
+
+    def operation_text(self, operation: "Operation", /) -> str:
+        """Return what a client has asked."""
+
+    def result_text(self, result: "Result", /) -> str:
+        """Return what it was told."""
+
+
 COMMANDS: "Point[click.Command]" = Point("COMMANDS")
 CONFORM_COMMANDS: "Point[click.Command]" = Point("CONFORM_COMMANDS")
 """The subcommands of `conform`."""
+OPTIONS: Point[Callable[..., Any]] = Point("OPTIONS")
+"""What carries out an option of one of the core's commands, such as `conform run --role`."""
 SCHEMAS: Point[Callable[[], object]] = Point("SCHEMAS")
 """The functions that generate the JSON Schema of a file format."""
 EXPLAINERS: Point[Sequence[Any]] = Point("EXPLAINERS")
@@ -89,6 +120,24 @@ LIVE_SCENARIOS: Point[Callable[[], list[str]]] = Point("LIVE_SCENARIOS")
 """The functions that return the names of the bugs which `conform live` can look for."""
 OWN_DESIGNS: Point[OwnDesign] = Point("OWN_DESIGNS")
 """To load one raises RuleError if it cannot use a function in `spec/own_invariants.py`."""
+RULES_OF_DEFECTS: Point[Callable[[], Mapping[str, list[str]]]] = Point("RULES_OF_DEFECTS")
+"""The functions that return the ids of the rules which each seeded defect breaks."""
+REQUEST_WORDINGS: Point[RequestWording] = Point("REQUEST_WORDINGS")
+SUCCESSORS: Point[object] = Point("SUCCESSORS")
+"""For a module of the core, the module that has those of its released names which it lacks."""
+
+# A protocol has one object for each layer of the core, under the protocol's name. The class of
+# each is defined in that layer, which this module lies below.
+SCOPE_KINDS: Point[Any] = Point("SCOPE_KINDS")
+"""A `ScopeKind` of `model/scopes/scope_kinds.py`."""
+CASE_PLAYERS: Point[Any] = Point("CASE_PLAYERS")
+"""A `CasePlayer` of `model/cases/case_types.py`."""
+NARRATORS: Point[Any] = Point("NARRATORS")
+"""A `Narrator` of `report/common/narrators.py`."""
+MODEL_BUILDERS: Point[Any] = Point("MODEL_BUILDERS")
+"""A `ModelBuilder` of `library/model_builders.py`."""
+ADDED_PROTOCOLS: Point[Any] = Point("ADDED_PROTOCOLS")
+"""A `Protocol` of `commands/core/shared/protocols.py`."""
 
 
 def load(place: str) -> Any:  # noqa: ANN401 - its point has the type
@@ -96,6 +145,20 @@ def load(place: str) -> Any:  # noqa: ANN401 - its point has the type
     name, _, attribute = place.partition(":")
     module = import_module(name)
     return getattr(module, attribute) if attribute else module
+
+
+def keep_moved_names(module: dict[str, Any]) -> None:
+    """Let programs still import from a module, given by its globals, what its successor has."""
+    module["__getattr__"] = partial(moved_name, module["__name__"])
+
+
+def moved_name(module: str, name: str) -> object:
+    """Return a public name of a module's successor. Raises AttributeError."""
+    if not name.startswith("_"):
+        place = SUCCESSORS.places().get(module.removeprefix("malachi_model."))
+        if place and hasattr(successor := load(place), name):
+            return getattr(successor, name)
+    raise AttributeError(f"module {module!r} has no attribute {name!r}")
 
 
 def modules_behind(point: str) -> Iterator[str]:

@@ -46,6 +46,7 @@ RECORDS = (
     *(SCOPES_FILE, "checker/generated/layers.txt", "checker/generated/counts.txt"),
     *(COUNTEREXAMPLES_FILE, ASSUMPTIONS_FILE, NECESSITY_FILE),
     *(
+        "extensions/target/scopes/scopes.toml",
         "extensions/target/generated/target_invariants.txt",
         "checker/generated/malachi_invariants.txt",
     ),

@@ -42,7 +42,6 @@ from malachi_model.checker.commands.core.checking.check_searches import job_of, 
 from malachi_model.checker.commands.core.shared.protocols import (
     DOCUMENTED,
     REPAIRED,
-    TARGET,
     Protocol,
     protocol_of,
 )
@@ -57,6 +56,7 @@ from malachi_model.checker.model.scopes.scopes import ALL_SCOPES
 from malachi_model.checker.search.report import collector_paused
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.versions.rule_edits import rule_edit
+from malachi_model.extensions.target.commands.protocol import TARGET
 from malachi_model.reference.variants import add_repairs
 from testbed.checkouts import ROOT, Checkout, cpu_seconds_of_children, reported_faults
 from testbed.defects import blind_defects, large_defects

@@ -16,10 +16,10 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from bench.arguments import new_parser
-from malachi_model.checker.commands.core.shared.protocols import TARGET
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.edits.near_edit import NearEdit, Trial
 from malachi_model.checker.versions.rule_edits import rule_edit
+from malachi_model.extensions.target.commands.protocol import TARGET
 from testbed.checkouts import ROOT, Checkout
 from testbed.pinned_patches import patched
 

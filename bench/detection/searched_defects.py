@@ -13,7 +13,6 @@ from bench.arguments import new_parser, one_of
 from bench.detection.target_defects import watching
 from malachi_model.checker.commands.core.checking.check_searches import recorded_states
 from malachi_model.checker.model.common.scope_levels import Level
-from malachi_model.checker.model.malachi.scopes.naming import scope_entries
 from malachi_model.checker.model.scopes.scopes import TARGET_SCOPES
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.search.report import Report
@@ -22,7 +21,7 @@ from malachi_model.extensions.target.model.defects.catalogue import TARGET_DEFEC
 from malachi_model.extensions.target.model.invariants.invariant_checker import SAFETY_INVARIANTS
 from malachi_model.extensions.target.model.scope_model import build_model
 from malachi_model.extensions.target.model.simulator.nodes import Roles
-from malachi_model.extensions.target.scopes.target_scopes import bounds_of
+from malachi_model.extensions.target.scopes.target_scopes import bounds_of, target_entries
 
 MOST_SECONDS = 90
 """A defect can make a search far larger. After so long, that scope counts as a miss."""
@@ -30,7 +29,7 @@ MOST_SECONDS = 90
 
 def searched(name: str, roles: Roles, max_seconds: float | None = None) -> Report:
     """Search a listed scope with these roles."""
-    bounds = replace(bounds_of(name, scope_entries()), service_samples=0)
+    bounds = replace(bounds_of(name, target_entries()), service_samples=0)
     model = build_model(name, bounds, roles)
     return search(model, max_seconds=max_seconds, options=Options(workers=1))
 

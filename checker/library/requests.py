@@ -2,6 +2,7 @@
 
 from dataclasses import astuple, dataclass
 
+from malachi_model.checker.registry import REQUEST_WORDINGS
 from malachi_model.reference.target.messages import (
     CheckHealth,
     Consume,
@@ -36,19 +37,16 @@ class RequestError(Exception):
         self.may_have_taken_effect = not (refusal.is_definite or is_read)
 
     def __str__(self) -> str:
-        from malachi_model.extensions.target.model.playing.wording import (  # noqa: PLC0415 - slow to import
-            operation_text,
-            result_text,
-        )
-
         operation, refusal = self.args
-        if self._is_under_way:
-            return f"{operation_text(operation)}: there is no answer yet; call deliver or settle"
         effect = "may have taken" if self.may_have_taken_effect else "has had no"
         if isinstance(operation, str):  # the name of a call of a `Broker`
             said = " ".join(map(str, (refusal.name, *astuple(refusal))))
             return f"{operation}: {said}; it {effect} effect"
-        return f"{operation_text(operation)}: {result_text(refusal)}; it {effect} effect"
+        wording = REQUEST_WORDINGS.part("target")
+        asked = wording.operation_text(operation)
+        if self._is_under_way:
+            return f"{asked}: there is no answer yet; call deliver or settle"
+        return f"{asked}: {wording.result_text(refusal)}; it {effect} effect"
 
 
 @dataclass(slots=True, eq=False)

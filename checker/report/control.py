@@ -14,13 +14,13 @@ from contextlib import suppress
 from dataclasses import replace
 from difflib import SequenceMatcher
 from functools import partial
-from typing import TYPE_CHECKING
 
 from malachi_model.checker.model.malachi.cluster.search.checked_model import JudgedRule
 from malachi_model.checker.model.malachi.cluster.search.model import answers_in
 from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS, broken_invariants
 from malachi_model.checker.model.malachi.random.replaying import call_on_recorded_rules
 from malachi_model.checker.model.scopes.scope_types import SMALL_STATES, Scope
+from malachi_model.checker.report.common.narrators import Narrator, Replay, narrator_of
 from malachi_model.checker.report.malachi.runs.answer_harm import describe_answer
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Law, Model, Parts, Step, StepLaw
@@ -28,12 +28,6 @@ from malachi_model.checker.search.report import Control, Move, Trace
 from malachi_model.checker.search.traces import holds_at_the_end, moves_of
 from malachi_model.checker.versions.edits import Edit, old_functions
 from malachi_model.spec.answers import Consumed, Holding
-
-if TYPE_CHECKING:
-    from malachi_model.extensions.target.model.random.simplifying import Variant
-
-Replay = Callable[[], set[Hashable] | None]
-"""It returns None if it cannot tell."""
 
 
 def control_of(scope: Scope, trace: Trace, edits: Sequence[Edit]) -> Control:
@@ -49,7 +43,7 @@ def control_of(scope: Scope, trace: Trace, edits: Sequence[Edit]) -> Control:
         if not subjects <= before:
             return "new"
         # A run of the target holds its settings, so the recorded rules get an edited default too.
-        if not (scope.is_target and _changes_a_default()):
+        if not (scope.extension and _changes_a_default()):
             return "inherited"
     return "undecided"
 
@@ -73,38 +67,19 @@ def _changes_a_default() -> bool:
 
 def _replay_of(scope: Scope, trace: Trace) -> Replay:
     model, invariant = scope.build(), trace.law.name
-    if scope.is_target:
-        from malachi_model.extensions.target.model.random.simplifying import variant_of  # noqa: PLC0415 - slow to import
-        from malachi_model.extensions.target.model.scopes.scope_runs import run_of  # noqa: PLC0415 - as above
-
-        if invariant in (run := run_of(model, trace)).broken:
-            return partial(_replay_of_target, variant_of(run), invariant)
+    if narrator := narrator_of(scope):
+        if replay := narrator.replay(model, trace):
+            return replay
     elif _invariants_named(model, invariant):
         # States stay behind, because the recorded rules may lack their classes.
         moves = tuple(replace(move, parts={}) for move in trace.moves)
         bare = replace(trace, initial={}, moves=moves)
         return partial(_replay_of_malachi, scope.build, bare, is_one_run=scope.is_one_run)
-    return partial(_search_again, scope.build, invariant, is_target=scope.is_target)
-
-
-def _replay_of_target(variant: "Variant", invariant: str) -> set[Hashable]:
-    from malachi_model.extensions.target.model.simulator.nodes import Roles  # noqa: PLC0415 - slow to import
-
-    violations = variant.play(Roles()).player.violations
-    return {_subject_in_target(name, harm) for name, harm in violations if name == invariant}
-
-
-def _subject_in_target(invariant: str, harm: str) -> Hashable:
-    from malachi_model.extensions.target.model.invariants import harms, ranking  # noqa: PLC0415 - slow to import
-
-    # The subject of a loss is a whole segment, and only the sentence names the records.
-    if ranking.rank_of(invariant) is ranking.Rank.LOST_DATA:
-        return str(harm)
-    return harms.subject_of(harm) or str(harm)
+    return partial(_search_again, scope.build, invariant, narrator)
 
 
 def _search_again(
-    build: Callable[[], Model], invariant: str, *, is_target: bool
+    build: Callable[[], Model], invariant: str, narrator: Narrator | None
 ) -> set[Hashable] | None:
     """Search the scope, for a violation of liveness that no single run can show."""
     model = build()
@@ -113,11 +88,9 @@ def _search_again(
         return None if report.stopped_by else set()
     if trace.law.name != invariant:
         return None
-    if not is_target:
+    if narrator is None:
         return {tuple(move.step for move in trace.moves)}
-    from malachi_model.extensions.target.model.scopes.scope_runs import harm_of  # noqa: PLC0415 - slow to import
-
-    return {_subject_in_target(invariant, harm_of(model, trace))}
+    return {narrator.subject(invariant, narrator.harm(model, trace))}
 
 
 def _replay_of_malachi(

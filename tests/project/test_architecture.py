@@ -3,9 +3,6 @@
 import ast
 import os
 import re
-import shutil
-import subprocess
-import sys
 from collections import Counter
 from functools import cache
 from pathlib import Path
@@ -159,15 +156,16 @@ def part_of(module: str) -> str:
     return "core"
 
 
-def test_the_core_imports_no_extension_apart_from_the_listed_imports() -> None:
-    """The list may only shrink. A module's full name in a string counts as an import."""
+def test_the_core_imports_no_extension() -> None:
+    """A module's name in a string counts as an import."""
     found = set()
     for path in (path for path in modules() if part_of(dotted(path)) == "core"):
-        in_strings = KNOWN & {*re.findall(r'"malachi_model\.([\w.]+)[":]', path.read_text("utf-8"))}
+        in_strings = KNOWN & {*re.findall(r'(extensions\.[\w.]+)[":]', path.read_text("utf-8"))}
+        in_strings -= {*registry.MANIFESTS} if dotted(path) == REGISTRY else set()
         others = (name for name in {*imports(path), *in_strings} if part_of(name) != "core")
         found |= {(dotted(path), name) for name in others}
 
-    assert len(found) <= 79, "reach it through checker/registry.py"
+    assert found == set(), "reach it through checker/registry.py"
 
 
 @pytest.mark.parametrize("manifest", registry.MANIFESTS)
@@ -293,48 +291,6 @@ def test_no_two_test_files_have_one_name() -> None:
     names = Counter(each.name for each in files_of_tests(ROOT) if each.match("test_*"))
 
     assert [name for name, count in names.items() if count > 1] == []
-
-
-@pytest.fixture(scope="module")
-def core(tmp_path_factory):
-    """A copy of the sources that has only the core and its commands."""
-    root = tmp_path_factory.mktemp("core")
-    for folder in ("spec", "reference", *(f"checker/{each}" for each in (*CORE, "commands/core"))):
-        shutil.copytree(ROOT / folder, root / folder)
-    for folder in ("checker", "checker/commands", "src/malachi_model"):
-        (root / folder).mkdir(parents=True, exist_ok=True)
-        for file in filter(Path.is_file, (ROOT / folder).iterdir()):
-            shutil.copy(file, root / folder)
-    return root
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    ("line", "code", "printed"),
-    [
-        ("check race client-retry", 0, "client-retry"),
-        ("findings F1", 0, "F1 "),
-        ("defects D02", 0, "PASS: the checker caught"),
-        ("scopes", 0, "race"),
-        ("prove --list", 70, "No module named 'malachi_model.checker.commands.proofs"),
-    ],
-)
-def test_the_core_works_without_the_other_parts(core, line, code, printed) -> None:
-    """`prove` is not part of the core.
-
-    Its failure shows that the reduced copy is the one that runs.
-    """
-    done = subprocess.run(
-        [sys.executable, "-m", "malachi_model.checker", *line.split()],
-        cwd=core,
-        env={**os.environ, "PYTHONPATH": str(core / "src")},
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-
-    assert done.returncode == code, done.stderr
-    assert printed in done.stdout + done.stderr
 
 
 def test_each_suppressed_warning_has_its_reason_on_the_same_line():

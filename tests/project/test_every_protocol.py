@@ -6,11 +6,11 @@ import subprocess
 import pytest
 
 from malachi_model.checker.commands.core.checking.check_selection import scopes_named
-from malachi_model.checker.commands.core.shared.protocols import PROTOCOLS, protocol_of
+from malachi_model.checker.commands.core.shared.protocols import all_protocols, protocol_of
 from malachi_model.checker.support.exits import Exit
 from testbed.checkouts import COMMAND
 
-each_protocol = pytest.mark.parametrize("protocol", PROTOCOLS, ids=lambda each: each.name)
+each_protocol = pytest.mark.parametrize("protocol", all_protocols(), ids=lambda each: each.name)
 
 
 def default_scopes_of(protocol):

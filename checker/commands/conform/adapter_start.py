@@ -13,6 +13,7 @@ from malachi_model.checker.conform.transport.channel import (
 )
 from malachi_model.checker.conform.transport.messages import Limits, Welcome
 from malachi_model.checker.conform.transport.pipes_and_sockets import StartError
+from malachi_model.checker.registry import OPTIONS
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.verdicts import (
     Failed,
@@ -43,11 +44,10 @@ def read_welcome(adapter: AdapterSpec, bench: Bench) -> Welcome:
 
 def refuse_role_program(adapter: AdapterSpec, limits: Limits) -> None:
     """Raise StartError if a program that gave no welcome turns out to need `--role`."""
-    if adapter.argv and adapter.is_installed:
-        from malachi_model.extensions.target.roles.under_test.detection import role_hint  # noqa: PLC0415 - slow to import
-
-        if hint := role_hint(adapter, limits):
-            raise StartError(hint) from None
+    mistake = "conform run without --role"
+    can_tell = adapter.argv and adapter.is_installed and mistake in OPTIONS.places()
+    if can_tell and (hint := OPTIONS.part(mistake)(adapter, limits)):
+        raise StartError(hint) from None
 
 
 def adapter_error(error: ChannelError, adapter: AdapterSpec, bench: Bench) -> CommandError:

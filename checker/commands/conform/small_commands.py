@@ -47,6 +47,7 @@ from malachi_model.checker.conform.transport.messages import PROTOCOL, Limits
 from malachi_model.checker.conform.transport.pipes_and_sockets import StartError
 from malachi_model.checker.model.malachi.calls.calls import PROFILES
 from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
+from malachi_model.checker.registry import OPTIONS
 from malachi_model.checker.report.common.endings import end_with_verdict
 from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
 from malachi_model.checker.support.output import complain, say
@@ -188,11 +189,9 @@ def list_command(role: str | None, *, wrong: bool, caught: bool, is_covered: boo
 
 def print_role_runs(role: str, *, has_other_options: bool) -> int:
     """Print the runs that test a role of the target protocol."""
-    from malachi_model.extensions.target.commands.roles import list_runs  # noqa: PLC0415 - slow to import
-
     if has_other_options:
         raise CommandError("--wrong, --caught and --coverage do not apply to --role")
-    list_runs(role)
+    OPTIONS.part("conform list --role")(role)
     return Exit.OK
 
 
@@ -232,11 +231,9 @@ def init_command(lang: str | None, role: str | None, folder: Path) -> None:
     """
     language = None if lang is None else ALIASES.get(lang.lower(), lang.lower())
     if role is not None:
-        from malachi_model.extensions.target.roles.under_test.skeleton import role_skeleton  # noqa: PLC0415 - slow to import
-
         if language not in {None, "python"}:
             raise CommandError("the skeleton of a role is in Python: leave --lang out")
-        found = {f"{role}.py": role_skeleton(role)}
+        found = {f"{role}.py": OPTIONS.part("conform init --role")(role)}
         arguments = ["--role", role, "--", "python3", str(folder / f"{role}.py")]
     elif lang is None or language is None:
         raise click.UsageError("Missing option '--lang' or '--role'")

@@ -11,6 +11,7 @@ from malachi_model.checker.model.cases.case_types import (
     CaseResult,
     ScopeCase,
     TargetCase,
+    target_player,
 )
 from malachi_model.checker.model.cases.replaying import ReplayResult
 from malachi_model.checker.model.common.own_design import limits_of_own_design
@@ -27,12 +28,11 @@ from malachi_model.checker.support.verdicts import (
     protocol_title,
 )
 from malachi_model.checker.support.wording import counted
-from malachi_model.extensions.target.model.simulator.revisions import LATEST
 from malachi_model.reference.repair_table import REPAIRS
 
 FROZEN = (
     "A frozen revision is a released copy of the rules, without your edits. To run the code in"
-    f" reference/target, set `revision = {LATEST}` under `[target]`."
+    " reference/target, set `revision = {}` under `[target]`."
 )
 
 
@@ -43,7 +43,8 @@ def cases_checklist(
     results = [result for _, result in played]
     items = [case_item(str(path), result) for path, result in played]
     left_out = dict.fromkeys(item for result in results for item in optional_items(result))
-    limits = [FROZEN] if any(frozen_revision(result.case) for result in results) else []
+    is_frozen = any(frozen_revision(result.case) for result in results)
+    limits = [FROZEN.format(target_player().latest)] if is_frozen else []
     if any(isinstance(result.case, TargetCase) for result in results):
         limits += limits_of_own_design()
     next_step = ""
@@ -110,10 +111,8 @@ def frozen_revision(case: Case) -> int | None:
     """Return the frozen revision on which a case runs, or None if it runs today's rules."""
     if not isinstance(case, TargetCase):
         return None
-    from malachi_model.extensions.target.model.target_cases import revision_of  # noqa: PLC0415 - slow to import
-
-    revision = revision_of(case)
-    return None if revision == LATEST else revision
+    revision = target_player().revision_of(case)
+    return None if revision == target_player().latest else revision
 
 
 def protocol_of_case(case: Case) -> str:
@@ -166,9 +165,9 @@ def optional_replay_items(result: ReplayResult) -> Iterator[Untested]:
         recordings = counted(len(result.without_footer), "recording")
         yield Untested(f"the completeness of {recordings}", "no footer", is_optional=True)
     if names := unrecorded_repairs(result):
-        from malachi_model.extensions.observe.logs.results import repair_coverage  # noqa: PLC0415 - not of the core
+        from malachi_model.checker.conform.frontend.checking import shown_repairs  # noqa: PLC0415 - slow to import
 
-        yield repair_coverage.unchecked_repairs(names, "no recording can show a difference")
+        yield shown_repairs.unchecked_repairs(names, "no recording can show a difference")
 
 
 def unrecorded_repairs(result: ReplayResult) -> list[str]:
@@ -176,6 +175,6 @@ def unrecorded_repairs(result: ReplayResult) -> list[str]:
     declared = {name for repairs in result.repair_sets for name in repairs}
     if not declared:
         return []
-    from malachi_model.extensions.observe.logs.results.repair_coverage import IN_RECORDINGS  # noqa: PLC0415 - not of the core
+    from malachi_model.checker.conform.frontend.checking.shown_repairs import IN_RECORDINGS  # noqa: PLC0415 - slow to import
 
     return [name for name in REPAIRS if name in declared - IN_RECORDINGS]

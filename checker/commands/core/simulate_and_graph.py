@@ -22,7 +22,6 @@ from malachi_model.checker.commands.core.checking.check_summary import pass_clai
 from malachi_model.checker.commands.core.shared.failure_report import edit_lines, run_report
 from malachi_model.checker.commands.core.shared.protocols import (
     DOCUMENTED,
-    TARGET,
     TODAY,
     Protocol,
     chosen_protocol,
@@ -37,6 +36,7 @@ from malachi_model.checker.model.scopes.machine_scopes import without_arrival_go
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import reject_unmet_faults
 from malachi_model.checker.report.common.endings import end_with_json, end_with_verdict
+from malachi_model.checker.report.common.narrators import narrator_of
 from malachi_model.checker.report.malachi.runs import counterexamples
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.explore import search_failed_run
@@ -189,7 +189,7 @@ def simulate_command(
     again = f"malachi-model simulate {shlex.quote(scope.name)} --runs {walks}"
     again += f" --steps {steps} --seed {seed}"
     checklist = walk_checklist(scope, report, repairs)
-    checklist = with_own_code(checklist, evidence, watched, ran_target=scope.is_target)
+    checklist = with_own_code(checklist, evidence, watched, ran_target=bool(scope.extension))
     if form == "json":
         return end_with_json(checklist, "simulate", walk_json(scope, report))
     print_walk_report(scope, report, again)
@@ -228,8 +228,8 @@ def refuse_misplaced_options(name: str | None, protocol: Protocol, *, is_verbose
         raise click.UsageError("--steps is for a SCOPE: a random run draws its own length")
     if is_verbose and (name is not None or not protocol.counts_races):
         raise click.UsageError("-v is for the random runs of --protocol target, without a SCOPE")
-    if protocol == TARGET and name is not None and not name.startswith("target-"):
-        raise click.UsageError(f"{name} is no scope of the target protocol: leave it out")
+    if not protocol.is_of_malachi and name is not None and not name.startswith(f"{protocol.name}-"):
+        raise click.UsageError(f"{name} is no scope of the {protocol.name} protocol: leave it out")
 
 
 def save_walk(folder: Path, scope: Scope, report: WalkReport) -> None:
@@ -254,7 +254,7 @@ def print_walk_report(scope: Scope, report: WalkReport, again: str) -> None:
         say(f"  not fired   {name}")
     if report.trace is None:
         return
-    if not scope.is_target:  # its story counts the steps itself
+    if not narrator_of(scope):  # its story counts the steps itself
         walked, kept = counted(report.walked or 0, "step"), counted(len(report.trace.moves), "step")
         say(f"  a run of {walked} violated an invariant; these {kept} are enough to show it:")
     say(run_report(scope, report.trace, again))

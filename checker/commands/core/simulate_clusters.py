@@ -11,7 +11,7 @@ from malachi_model.checker.commands.core.checking.check_items import unfinished
 from malachi_model.checker.commands.core.checking.check_summary import pass_claim
 from malachi_model.checker.commands.core.shared import random_runs
 from malachi_model.checker.commands.core.shared.long_runs import abridged
-from malachi_model.checker.commands.core.shared.protocols import TARGET, Protocol
+from malachi_model.checker.commands.core.shared.protocols import Protocol
 from malachi_model.checker.commands.core.shared.random_runs import (
     Playing,
     Sampled,
@@ -19,11 +19,11 @@ from malachi_model.checker.commands.core.shared.random_runs import (
 )
 from malachi_model.checker.commands.options import Format
 from malachi_model.checker.model.common.own_design import (
-    limits_of_own_design,
     own_items,
     with_overruled,
 )
 from malachi_model.checker.model.parallel.campaign import Sample, Tally
+from malachi_model.checker.registry import OPTIONS
 from malachi_model.checker.report.common.endings import end_with_json, end_with_verdict
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.output import say
@@ -41,7 +41,6 @@ from malachi_model.checker.support.verdicts import (
 )
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.versions.watched_edits import WatchedEdits
-from malachi_model.extensions.target.model.simulator.new_requests import NEW_FIELDS, NEW_REQUESTS
 
 RUNS = 2_000
 """The number of runs if neither a number nor a time is given."""
@@ -68,9 +67,7 @@ class Simulating:
         with edits.probing(), ExitStack() as stack:
             playing: Playing = partial(map_in_workers, Sample.play, workers=cores())
             if address is not None:
-                from malachi_model.checker.commands.core.checking.shared_check import connect_player  # noqa: PLC0415 - rarely needed
-
-                playing = stack.enter_context(connect_player(address))
+                playing = stack.enter_context(OPTIONS.part("simulate --scheduler")(address))
             stack.enter_context(REQUEST)
             tally, is_complete = self._play(playing)
         seconds = time.monotonic() - begun
@@ -149,16 +146,8 @@ class Simulating:
         if failure is not None:
             yield from abridged(sampled.failure_lines(failure), None)
             return
-        for name, replies in self._new_requests(sampled.tally).items():
+        for name, replies in self.protocol.new_requests(sampled.tally).items():
             yield f"The {name} was answered {counted(replies, 'time')}."
-
-    def _new_requests(self, tally: Tally) -> dict[str, int]:
-        """Return how often each request that the user has added or extended was answered."""
-        if self.protocol is not TARGET:
-            return {}
-        titles = {name: f"new request {name}" for name in NEW_REQUESTS}
-        titles |= {name: f"request with a non-default {name}" for name in NEW_FIELDS}
-        return {title: tally.answered[name] for name, title in titles.items()}
 
     def _checklist(
         self, sampled: Sampled, failure: ShrunkRun | None, edits: WatchedEdits
@@ -166,8 +155,7 @@ class Simulating:
         """Return the checklist of the runs."""
         tally, name = sampled.tally, "the random runs"
         limits = [f"{self.shard.partial_warning().capitalize()}."] if self.shard else []
-        if self.protocol is TARGET:
-            limits += limits_of_own_design()
+        limits += self.protocol.own_design_limits()
         next_step = ""
         item: Item
         if failure is not None:
@@ -182,12 +170,12 @@ class Simulating:
             item = unfinished(name, f"they stopped early, after {counted(tally.runs, 'run')}")
         items: list[Item] = [item]
         if isinstance(item, Passed):
-            ran_target, is_partial = self.protocol is TARGET, self.shard is not None
+            ran_target, is_partial = not self.protocol.is_of_malachi, self.shard is not None
             items += own_items(tally.evidence, ran_target=ran_target, is_optional=is_partial)
             if any(isinstance(it, Untested) and not it.is_optional for it in items):
                 next_step = "check the guards of your invariant, or give more --runs."
             items += edits.untested(tally.evidence)
-        for request, replies in self._new_requests(tally).items():
+        for request, replies in self.protocol.new_requests(tally).items():
             if not replies and failure is None:
                 reason = "no run got a reply to it, other than `unavailable`"
                 items.append(Untested(f"the {request}", reason, kind="not exercised"))

@@ -10,10 +10,10 @@ from typing import Literal
 import click
 
 from malachi_model.checker.commands.options import format_option_for
-from malachi_model.checker.registry import SCHEMAS, load
+from malachi_model.checker.registry import OPTIONS, SCHEMAS, load
 from malachi_model.checker.report.lookup.spec_lookup import PAGES, LookupResult, names
 from malachi_model.checker.report.lookup.spec_queries import answer_query
-from malachi_model.checker.support.exits import CommandError, unknown_name
+from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
 from malachi_model.checker.support.output import is_terminal, say, write_json
 from malachi_model.spec.clauses import TARGET, Clause, clauses, pages_of
 
@@ -91,14 +91,12 @@ def spec_command(
         from malachi_model.checker.tools.traceability.properties import report_properties  # noqa: PLC0415 - as below
 
         return report_properties(wanted, form)
-    if is_trace or is_break:
-        # Only here: reading a chapter needs neither scopes nor mutants.
-        from malachi_model.checker.tools.traceability.rule_links import (  # noqa: PLC0415 - slow to import
-            rewrite_breaking_list,
-            trace_spec_rules,
-        )
+    if is_break:
+        return Exit(OPTIONS.part("spec --break")(wanted))
+    if is_trace:
+        from malachi_model.checker.tools.traceability.rule_links import trace_spec_rules  # noqa: PLC0415 - slow to import
 
-        return rewrite_breaking_list(wanted) if is_break else trace_spec_rules(wanted, form)
+        return trace_spec_rules(wanted, form)
     if form in {"markdown", "html"}:
         raise CommandError(f"--format {form} applies only to --trace: add that option")
     found = answer_query(wanted)

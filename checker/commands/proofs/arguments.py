@@ -3,6 +3,7 @@
 import re
 from collections.abc import Sequence
 from pathlib import Path
+from typing import NamedTuple
 
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME, defect_named
 from malachi_model.checker.prove.contracts.claims import CLAIMS, READING
@@ -124,3 +125,13 @@ def _unproved_defect_error(defect: str) -> CommandError:
         f"{defect} changes nothing that is proved: see its scope with malachi-model defects"
         f" {defect}"
     )
+
+
+class TargetOptions(NamedTuple):
+    """The options that only the target's proof has."""
+
+    is_edited: bool = False
+    records: bool = False
+    is_uniform: bool = False
+    runs: int = 0
+    is_verbose: bool = False

@@ -516,6 +516,4 @@ def run_case(case: case_types.Case) -> CaseResult:
         case case_types.CallCase():
             return run_call_case(case)
         case case_types.TargetCase():
-            from malachi_model.extensions.target.model.target_cases import run_target_case  # noqa: PLC0415 - slow to import
-
-            return run_target_case(case)
+            return case_types.target_player().run(case)

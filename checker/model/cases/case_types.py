@@ -1,12 +1,13 @@
 """The data types of a case (a list of steps with expected results) and of its result."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Literal
+from typing import Literal, NamedTuple
 
 from malachi_model.checker.model.common.terms import Term
 from malachi_model.checker.model.malachi.calls.calls import Mode
+from malachi_model.checker.registry import CASE_PLAYERS
 from malachi_model.spec.clauses import sentence_of
 from malachi_model.spec.vocabulary import PolicyName, TopicPolicy, VnodeId
 
@@ -341,3 +342,18 @@ def _expectations_in(step: ScopeStep | AnyStep | Mapping[str, Term]) -> int:
 def quote_spec_rule(rule_id: str) -> str:
     """Return a rule's id followed by its sentence from the specification."""
     return f"{rule_id}: {sentence_of(rule_id)}"
+
+
+class CasePlayer(NamedTuple):
+    """Plays the cases of an extension's protocol."""
+
+    run: Callable[[TargetCase], CaseResult]
+    revision_of: Callable[[TargetCase], int]
+    latest: int
+    """The revision in `reference/`. Earlier ones are frozen."""
+
+
+def target_player() -> CasePlayer:
+    """Return what plays a `TargetCase`. Raises CommandError without its extension."""
+    player: CasePlayer = CASE_PLAYERS.part("target")
+    return player

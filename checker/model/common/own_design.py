@@ -76,7 +76,7 @@ def refuse_unusable_invariants() -> None:
     from malachi_model.checker.model.common.own_invariants import OWN
 
     if OWN.others:
-        OWN_DESIGNS.parts()
+        OWN_DESIGNS.part("target")
 
 
 def own_items(

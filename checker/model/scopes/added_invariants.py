@@ -40,7 +40,7 @@ def allowed_parameters(invariant: Harm, allowed: Sequence[tuple[str, ...]]) -> t
 
 def extended(scope: Scope) -> Scope:
     """Return a scope that also checks what `spec/own_invariants.py` says of Malachi's protocols."""
-    if scope.is_target or not OWN.of_malachi:
+    if scope.extension or not OWN.of_malachi:
         return scope
     build = partial(_build_with, scope.build, OWN.of_malachi, is_scripted=scope.script is not None)
     return replace(scope, build=build)

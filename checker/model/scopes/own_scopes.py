@@ -27,18 +27,12 @@ from malachi_model.checker.model.malachi.scopes.idle_faults import idle_faults
 from malachi_model.checker.model.malachi.scopes.malachi_settings import malachi_mistakes
 from malachi_model.checker.model.malachi.scopes.name_parts import RUN, parse_name
 from malachi_model.checker.model.malachi.scopes.naming import rules_for
-from malachi_model.checker.model.scopes.scope_types import MachineSettings, Scope
+from malachi_model.checker.model.scopes.scope_kinds import scope_kind
+from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import formatter_of, scope_named
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Limits
 from malachi_model.checker.support.wording import DataFileError, unknown
-from malachi_model.extensions.target.model.scopes.bounds import Bounds
-from malachi_model.extensions.target.model.scopes.target_settings import network_mistakes
-from malachi_model.extensions.target.scopes.target_scopes import (
-    bounds_of,
-    target_model,
-    target_scope,
-)
 
 OWN_KEYS = ("sentence", "findings", "world", "network")
 NAME = re.compile(r"[A-Za-z0-9_-]+")
@@ -49,7 +43,8 @@ class Definition(NamedTuple):
     """A scope, with all that is needed to build its model from other rules or invariants."""
 
     scope: Scope
-    settings: ScopeSettings | MachineSettings | Bounds
+    settings: object
+    """`ScopeSettings`, `MachineSettings`, or those of an extension."""
     tolerated: tuple[str, ...] = ()
 
 
@@ -86,17 +81,16 @@ def _locating_errors(file: str) -> Iterator[None]:
         raise error_at(error.scope, error.words, error.reason, file) from None
 
 
-def _settings_in(entries: Mapping[str, Table]) -> dict[str, ScopeSettings | Bounds]:
+def _settings_in(entries: Mapping[str, Table]) -> dict[str, object]:
     """Read each scope's settings: its `network` table for the target, or else its `world`."""
     # With `like`, a scope may copy the settings of a built-in scope, or of another in this file.
     all_settings = dict(naming.settings_by_name())
-    tables = {**naming.scope_entries(), **entries}
-    found: dict[str, ScopeSettings | Bounds] = {}
+    found: dict[str, object] = {}
     for name, entry in entries.items():
         for words, reason in _mistakes(name, entry):
             raise error_at(name, words, reason)
         if "network" in entry:
-            found[name] = bounds_of(name, tables)
+            found[name] = scope_kind().settings_of(name, entries)
         else:
             found[name] = all_settings[name] = naming.settings_of(
                 name, entry["world"], all_settings
@@ -107,7 +101,8 @@ def _settings_in(entries: Mapping[str, Table]) -> dict[str, ScopeSettings | Boun
 def mistakes_in(entry: Table) -> Iterator[tuple[str, str]]:
     """Yield the mistakes that no entry of either protocol may have. Only the first is reliable."""
     yield from entry_mistakes(entry)
-    yield from network_mistakes(entry)
+    if "network" in entry:
+        yield from scope_kind().mistakes_in(entry)
     yield from malachi_mistakes(entry)
 
 
@@ -140,12 +135,11 @@ def _mistakes(name: str, entry: object) -> Iterator[tuple[str, str]]:
                 yield each, unknown("finding", each, known, "malachi-model findings")
 
 
-def _of_network(file: str, name: str, entries: Mapping[str, Table], bounds: Bounds) -> Definition:
+def _of_network(file: str, name: str, entries: Mapping[str, Table], bounds: object) -> Definition:
     if name not in entries:
         raise DataFileError(f"{file}: {name}: a scope of the target has no modes and no repairs")
-    tables = {**naming.scope_entries(), **entries, name: {"sentence": SENTENCE, **entries[name]}}
-    build = partial(target_model, name, bounds, is_own=True)
-    return Definition(replace(target_scope(name, tables), build=build, file=file), bounds)
+    tables = {**entries, name: {"sentence": SENTENCE, **entries[name]}}
+    return Definition(replace(scope_kind().own_scope(name, tables), file=file), bounds)
 
 
 def _of_settings(file: str, name: str, entry: Table, settings: ScopeSettings) -> Definition:

@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from itertools import zip_longest
 from pathlib import Path
 
+from malachi_model.checker.model.common.scopes_file import files_of_extensions
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.atomic_files import locked
@@ -50,23 +51,23 @@ def record_sizes(reports: Mapping[str, Report]) -> list[str]:
     """Save the sizes that searches without reductions found, and return those scopes' names."""
     path = FOLDER / "scopes.toml"
     with locked(path):
-        return _rewrite_sizes(path, reports)
+        sized = {name: it for name, it in reports.items() if it.layers and not it.is_reduced}
+        listed = [name for it in (path, *files_of_extensions()) for name in _rewrite(it, sized)]
+        layers = _read_layers_file() | {name: report.layers for name, report in sized.items()}
+        lines = (" ".join(map(str, (name, *layers[name]))) for name in listed if name in layers)
+        write_file(GENERATED / "layers.txt", "".join(f"{line}\n" for line in (HEADING, *lines)))
+    return [name for name in listed if name in sized]
 
 
-def _rewrite_sizes(path: Path, reports: Mapping[str, Report]) -> list[str]:
+def _rewrite(path: Path, reports: Mapping[str, Report]) -> list[str]:
+    """Write the sizes of some scopes into a file, and return the names of all its tables."""
     tables = re.split(r"(?m)^(?=\[)", path.read_text("utf-8"))
-    before, lines, recorded = _read_layers_file(), [HEADING], []
+    names = [table.partition("]")[0].strip('["') for table in tables]
     for place, table in enumerate(tables):
-        name = table.partition("]")[0].strip('["')
-        layers, report = before.get(name), reports.get(name)
-        if report is not None and report.layers and not report.is_reduced:
+        if (report := reports.get(names[place])) is not None:
             size = f"size = [{report.states:_}, {report.transitions:_}, {report.depth}]\n"
             replaced, found = SIZE.subn(size, table)
             tables[place] = replaced if found else table.replace("\n", f"\n{size}", 1)
-            layers = report.layers
-            recorded.append(name)
-        if layers:
-            lines.append(" ".join(map(str, (name, *layers))))
-    write_file(path, "".join(tables))
-    write_file(GENERATED / "layers.txt", "".join(f"{line}\n" for line in lines))
-    return recorded
+    if reports.keys() & names:
+        write_file(path, "".join(tables))
+    return names

@@ -38,7 +38,7 @@ def broken_lines(scope: Scope, invariant: InvariantReport, harm_done: str) -> It
     yield f"broken: {invariant.name} [{invariant.clause}]"
     sentence = rule_sentence(invariant)
     # The rule of a promise is only one way to keep it.
-    is_promise = scope.is_target or scope.machine or invariant.name in harm.INVARIANTS
+    is_promise = scope.extension or scope.machine or invariant.name in harm.INVARIANTS
     yield wrap_sentence(
         f"Violated property: {invariant.sentence}" if is_promise else f"Rule: {sentence}", "  "
     )

@@ -156,6 +156,8 @@ def modes() -> Definitions:
 @cache
 def generations() -> Definitions:
     """Return the definition of each version of the protocol between clients and Malachi."""
+    if not (ROOT / LIVE).is_file():
+        return {}
     about = "A version of the protocol between clients and Malachi. `conform live` detects it."
     return {
         row["generation"].partition(",")[0]: (("about", about), *row.items(), ("defined in", LIVE))

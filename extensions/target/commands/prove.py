@@ -5,9 +5,10 @@ import math
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from functools import cache, partial
-from typing import Any, NamedTuple
+from typing import Any
 
 from malachi_model.checker.commands.options import Format
+from malachi_model.checker.commands.proofs.arguments import TargetOptions
 from malachi_model.checker.commands.proofs.checklists import (
     IF_UNDECIDED,
     obligation_items,
@@ -116,16 +117,6 @@ def defect_name(defect: str) -> str:
             " `malachi-model defects --protocol target` lists them"
         )
     return found.name
-
-
-class TargetOptions(NamedTuple):
-    """The options that only the target's proof has."""
-
-    is_edited: bool = False
-    records: bool = False
-    is_uniform: bool = False
-    runs: int = 0
-    is_verbose: bool = False
 
 
 def prove_target(

@@ -6,7 +6,12 @@ from functools import partial
 from itertools import chain, product
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from typing import Any
 
+import click
+
+from malachi_model.checker.commands.conform.run_reports import ReportPaths
+from malachi_model.checker.commands.options import given_parameters, is_on_command_line
 from malachi_model.checker.conform.frontend.reports.terminal import last_lines
 from malachi_model.checker.conform.frontend.selection import name_matches
 from malachi_model.checker.conform.transport.channel import Line, format_transcript
@@ -441,3 +446,18 @@ def markdown_report(conclusion: Conclusion, report: Sequence[str]) -> str:
         shown = (cut_middle(printable(line), ci_formats.WIDTH) for line in report[-PAGE_LINES:])
         details.append(ci_formats.code_block(*shown))
     return ci_formats.markdown_page(f"Conformance: {conclusion.verdict}", conclusion, details)
+
+
+def run_as_role(given: dict[str, Any]) -> int:
+    """Test a role of the target protocol. An option that means nothing there is refused."""
+    allowed = set(RoleOptions.__dataclass_fields__)
+    if click.get_current_context().params["protocol"] == "target":
+        allowed.add("protocol")
+    for each in given_parameters():
+        if each.name not in allowed:
+            raise CommandError(f"{each.opts[-1]} does not apply to --role: leave it out")
+    paths = {name: given[name] for name in ReportPaths.__dataclass_fields__}
+    ReportPaths(**paths).refuse_same_file(None, given["files"])
+    unset = {name: None for name in ("walks", "seed") if not is_on_command_line(name)}
+    own = {name: given[name] for name in RoleOptions.__dataclass_fields__}
+    return run_role(RoleOptions(**(own | unset)))

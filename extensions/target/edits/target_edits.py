@@ -4,9 +4,7 @@ Malachi's scopes, counterexamples and scenarios never run the target's code, so 
 such an edit would take many minutes and could show nothing.
 """
 
-import tomllib
 from collections.abc import Iterable
-from pathlib import Path
 
 from malachi_model.extensions.tools.compare.changed_code import Sources, current_path, role_of
 
@@ -14,7 +12,6 @@ ROLES = "reference/target/"
 OF_THE_TARGET = (ROLES, "extensions/target/")
 NEVER_RUN = (".md", ".svg", "spec/statements.toml", "generated/counts.txt", "generated/layers.txt")
 """How the paths of chapters and of recorded numbers end. An accepted edit changes them too."""
-SCOPES_FILE = "checker/model/scopes/scopes.toml"
 CHECK_THE_EDIT = (
     "To find out whether the edit of the target does harm, run"
     " `malachi-model check -x --protocol target`."
@@ -30,21 +27,10 @@ def is_only_of_the_target(sources: Sources) -> bool:
     """Return whether a role of the target has changed, and nothing that Malachi's protocol runs."""
     if not has_edited_role(sources.paths):
         return False
-    return not any(_may_concern_malachi(path, sources) for path in sources.paths)
+    return not any(map(_may_concern_malachi, sources.paths))
 
 
-def _may_concern_malachi(path: str, sources: Sources) -> bool:
-    if path == SCOPES_FILE:
-        try:
-            old, new = map(_scopes_of_malachi, sources.roots)
-        except (OSError, ValueError):
-            return True
-        return old != new
+def _may_concern_malachi(path: str) -> bool:
     if current_path(path).startswith(OF_THE_TARGET) or path.endswith(NEVER_RUN):
         return False
     return role_of(path) is not None
-
-
-def _scopes_of_malachi(root: Path) -> dict[str, object]:
-    tables = tomllib.loads((root / SCOPES_FILE).read_text("utf-8"))
-    return {name: table for name, table in tables.items() if not name.startswith("target-")}

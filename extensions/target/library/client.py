@@ -9,6 +9,7 @@ from typing import Self, cast
 
 from malachi_model.checker.library import arguments
 from malachi_model.checker.library.requests import RequestError
+from malachi_model.extensions.target.library import target_arguments
 from malachi_model.extensions.target.library.topic_requests import Answer, TopicRequests
 from malachi_model.extensions.target.runtime import wire
 from malachi_model.extensions.target.runtime.connection import Connection
@@ -71,7 +72,7 @@ class Client(TopicRequests):
 
         That includes the operations and fields that you have added to the protocol.
         """
-        return cast("Result", self._ask(arguments.operation(operation), frontend, object))
+        return cast("Result", self._ask(target_arguments.operation(operation), frontend, object))
 
     def close(self) -> None:
         """Close the connections. Leaving a `with` block does the same."""

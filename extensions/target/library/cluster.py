@@ -8,6 +8,7 @@ from typing import Any, Literal, Self
 from malachi_model.checker.library import arguments
 from malachi_model.checker.library.requests import Pending, RequestError
 from malachi_model.checker.support.exits import Exit
+from malachi_model.extensions.target.library import target_arguments
 from malachi_model.extensions.target.library.driver import REMEMBERED_STEPS, Driver
 from malachi_model.extensions.target.library.older_functions import completed_roles
 from malachi_model.extensions.target.library.topic_requests import Answer, TopicRequests
@@ -139,7 +140,7 @@ class Cluster(TopicRequests):
         layout = Layout(
             settings, _names("f", "frontends", frontends), _names("c", "coordinators", coordinators)
         )
-        roles = Roles() if roles is None else completed_roles(arguments.roles(roles))
+        roles = Roles() if roles is None else completed_roles(target_arguments.roles(roles))
         seed = arguments.integer("seed", seed)
         is_judged = arguments.of_type("check_invariants", check_invariants, bool)
         self._programs = None
@@ -302,7 +303,7 @@ class Cluster(TopicRequests):
 
     def submit(self, operation: messages.Operation, *, frontend: str | None = None) -> Pending:
         """Send a request, and deliver nothing. Operations are in `reference.target.messages`."""
-        return self._driver.submit(arguments.operation(operation), self._frontend(frontend))
+        return self._driver.submit(target_arguments.operation(operation), self._frontend(frontend))
 
     def time_out(self, pending: Pending) -> None:
         """Let the client of a submitted request stop waiting. The built-in one then gives up."""

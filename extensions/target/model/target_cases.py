@@ -11,7 +11,7 @@ from typing import NamedTuple, assert_never
 
 from malachi_model.checker.model.cases import case_types
 from malachi_model.checker.model.cases.case_files import StepError, in_step
-from malachi_model.checker.model.cases.case_types import CaseResult, Heading, TargetCase
+from malachi_model.checker.model.cases.case_types import CasePlayer, CaseResult, Heading, TargetCase
 from malachi_model.checker.model.common.terms import MalformedError, Term, fields, text
 from malachi_model.checker.support.wording import unknown
 from malachi_model.extensions.target.model.defects.catalogue import (
@@ -45,6 +45,7 @@ from malachi_model.extensions.target.model.simulator import actions
 from malachi_model.extensions.target.model.simulator.nodes import NAME, Layout, Roles, roles_in
 from malachi_model.extensions.target.model.simulator.revisions import (
     FIRST,
+    LATEST,
     classes_added_since,
     too_new,
     why_unknown,
@@ -409,3 +410,6 @@ def _summary_of(player: Player, notes: Sequence[str]) -> case_types.WriteSummary
     succeeded = sum(map(_is_stored, writes))
     is_empty = all(call.result is None or isinstance(call.result, Refusal) for call in calls)
     return case_types.WriteSummary(len(writes), succeeded, is_empty, tuple(notes))
+
+
+PLAYER = CasePlayer(run_target_case, revision_of, LATEST)

@@ -1,11 +1,14 @@
 """Plays the defects of the target protocol, and reports which invariant catches each."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from malachi_model.checker.report.common.played_defects import result_lines  # noqa: F401 - a released name
+from malachi_model.checker.report.lookup.citations import ID
 from malachi_model.checker.report.malachi.runs.sequence_diagrams import sequence_mermaid
 from malachi_model.checker.support.errors import ModelError
+from malachi_model.extensions.target.model.defects.catalogue import TARGET_DEFECTS
 from malachi_model.extensions.target.model.defects.seeding import TargetDefect
 from malachi_model.extensions.target.model.playing.player import Player
 from malachi_model.extensions.target.model.random.random_runs import Run, shrink
@@ -99,12 +102,6 @@ def play_defect(defect: TargetDefect, *, is_shrunk: bool = False) -> TargetResul
     return TargetResult(defect, run)
 
 
-def result_lines(results: Sequence[TargetResult], *, is_told: bool) -> Iterator[str]:
-    """Yield a row for each result; with `is_told`, also its story."""
-    width = max((len(each.defect.title) for each in results), default=0)
-    for each in results:
-        yield f"{each.defect.name} {each.defect.title:<{width}}  {each.caught_by or 'NOT CAUGHT'}"
-        if is_told:
-            yield from each.story()
-        if each.problem is not None:
-            yield f"  {each.problem}"
+def rules_of_defects() -> dict[str, list[str]]:
+    """Return the ids of the rules that each defect's docstring cites."""
+    return {defect.name: ID.findall(defect.mistake.__doc__ or "") for defect in TARGET_DEFECTS}

@@ -13,14 +13,15 @@ from extensions.target.tests.support.target_stage import Stage
 from malachi_model.checker.commands.core import simulate_clusters
 from malachi_model.checker.commands.core.shared import random_runs
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.parallel.campaign import TargetSampler
 from malachi_model.checker.model.parallel.parallel_searches import SWITCH, Searches
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.versions import edits
+from malachi_model.extensions.target.commands import sampled
 from malachi_model.extensions.target.model.playing.races import RACES
 from malachi_model.extensions.target.model.random.random_runs import play_script, play_seed, shrink
 from malachi_model.extensions.target.model.simulator.costs import costs_of
 from malachi_model.extensions.target.model.simulator.nodes import Roles
+from malachi_model.extensions.target.scopes.sampler import TargetSampler
 from malachi_model.reference.target import store
 from malachi_model.reference.target.messages import Append, Send, Stored
 from tests.support.outputs.schemas import validator
@@ -101,9 +102,7 @@ def test_a_request_is_charged_with_all_that_it_causes():
 
 
 def test_a_failing_run_is_shown_shrunk_with_its_harm_and_its_seed(capsys, monkeypatch):
-    monkeypatch.setattr(
-        random_runs, "TARGET_SAMPLER", TargetSampler(on_append(acknowledge_at_once))
-    )
+    monkeypatch.setattr(sampled, "TARGET_SAMPLER", TargetSampler(on_append(acknowledge_at_once)))
 
     assert run(SIMULATE) == Exit.BROKEN
     said = capsys.readouterr().out
@@ -116,9 +115,7 @@ def test_a_failing_run_is_shown_shrunk_with_its_harm_and_its_seed(capsys, monkey
 
 
 def test_a_failing_run_names_the_edits(capsys, monkeypatch):
-    monkeypatch.setattr(
-        random_runs, "TARGET_SAMPLER", TargetSampler(on_append(acknowledge_at_once))
-    )
+    monkeypatch.setattr(sampled, "TARGET_SAMPLER", TargetSampler(on_append(acknowledge_at_once)))
     edit = edits.Edit("append", "reference/target/store.py", 3)
     monkeypatch.setattr(edits, "edited_definitions", lambda: [edit])
 
@@ -131,9 +128,7 @@ def test_a_saved_run_is_a_case_that_the_true_roles_do_not_break(tmp_path, capsys
 
     The real store has not sent one at that point, so the case cannot be played on it.
     """
-    monkeypatch.setattr(
-        random_runs, "TARGET_SAMPLER", TargetSampler(on_append(acknowledge_at_once))
-    )
+    monkeypatch.setattr(sampled, "TARGET_SAMPLER", TargetSampler(on_append(acknowledge_at_once)))
 
     assert run([*SIMULATE, "--out", str(tmp_path)]) == Exit.BROKEN
     (path,) = tmp_path.iterdir()
@@ -181,7 +176,7 @@ def test_a_role_that_misbehaves_is_the_users_error(mistake, said, capsys, monkey
 
     The error says so in its first line, and marks the step that delivers the `Append`.
     """
-    monkeypatch.setattr(random_runs, "TARGET_SAMPLER", TargetSampler(on_append(mistake)))
+    monkeypatch.setattr(sampled, "TARGET_SAMPLER", TargetSampler(on_append(mistake)))
 
     assert run(SIMULATE) == Exit.USAGE
     error = capsys.readouterr().err

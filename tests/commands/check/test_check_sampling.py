@@ -10,18 +10,13 @@ import pytest
 
 from malachi_model.checker.commands.core.checking import check_sampling, check_selection
 from malachi_model.checker.commands.core.checking.check_selection import scopes_named
-from malachi_model.checker.commands.core.shared.protocols import (
-    RUNS,
-    TARGET,
-    TARGET_RUNS,
-    TODAY,
-    Level,
-)
+from malachi_model.checker.commands.core.shared.protocols import RUNS, TODAY, Level
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report.malachi.bugs import expectations
 from malachi_model.checker.support.exits import Exit
-from malachi_model.checker.versions import recorded_invariants
+from malachi_model.checker.versions import invariant_files
+from malachi_model.extensions.target.commands.protocol import TARGET, TARGET_INVARIANTS, TARGET_RUNS
 from malachi_model.spec import own_invariants
 from tests.support.outputs.schemas import validator
 
@@ -162,10 +157,11 @@ def test_an_edited_invariant_keeps_its_protocol_whole_without_git(
     file = tmp_path / folder / "store.py"
     file.parent.mkdir(parents=True)
     file.write_text("LIMIT = 2\n")
-    monkeypatch.setattr(recorded_invariants, "INSTALLED", tmp_path)
-    monkeypatch.setattr(recorded_invariants, "GENERATED", tmp_path)
-    recorded_invariants.TARGET_INVARIANTS.record()
-    recorded_invariants.MALACHI_INVARIANTS.record()
+    monkeypatch.setattr(invariant_files, "INSTALLED", tmp_path)
+    for owner in ("checker", "extensions/target"):
+        (tmp_path / owner / "generated").mkdir(parents=True)
+    TARGET_INVARIANTS.record()
+    invariant_files.MALACHI_INVARIANTS.record()
     assert not is_kept(plan())
 
     file.write_text("LIMIT = 1\n")

@@ -10,6 +10,7 @@ from malachi_model.checker.model.malachi.scopes.malachi_settings import read_ent
 from malachi_model.checker.model.scopes import scopes
 from malachi_model.checker.model.scopes.own_scopes import mistakes_in
 from malachi_model.checker.support.wording import DataFileError
+from malachi_model.extensions.target.scopes import target_scopes
 
 
 @pytest.mark.parametrize(
@@ -56,7 +57,8 @@ def test_a_mistake_in_a_listed_scope_of_the_target_has_its_place(tmp_path, monke
     file = tmp_path / "scopes.toml"
     file.write_text('[mine]\nsentence = "first"\nnetwork.brokers = 0\n', "utf-8")
     monkeypatch.setattr(scopes_file, "_file", lambda: file)
-    monkeypatch.setattr(scopes, "scope_entries", read_entries)
+    monkeypatch.setattr(target_scopes, "listed_entries", read_entries)
+    target_scopes.target_entries.cache_clear()
 
     with pytest.raises(DataFileError, match=r"scopes\.toml:3: in mine, `brokers`"):
         list(scopes.listed_scopes(is_target=True))

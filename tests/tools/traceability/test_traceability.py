@@ -18,7 +18,6 @@ from malachi_model.checker.report.lookup.citations import (
     code_by_spec_rule,
 )
 from malachi_model.checker.support.exits import CommandError, Exit
-from malachi_model.checker.tools.traceability import rule_links as breaking
 from malachi_model.checker.tools.traceability.rule_links import (
     SpecRuleRow,
     as_html,
@@ -30,6 +29,7 @@ from malachi_model.checker.tools.traceability.rule_links import (
     undefined_spec_rules,
     unmentioned_names,
 )
+from malachi_model.extensions.tools.mutants import breaking
 from malachi_model.extensions.tools.mutants.mutants import mutants_of
 from malachi_model.extensions.tools.mutants.mutation_run import Pool, mutant_request
 from malachi_model.spec.clauses import clauses

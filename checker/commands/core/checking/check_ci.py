@@ -23,6 +23,7 @@ from malachi_model.checker.commands.core.shared import (
 from malachi_model.checker.commands.core.shared.search_verdicts import Searched, change_messages
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.common.failures import rule_sentence
+from malachi_model.checker.report.common.narrators import narrator_of
 from malachi_model.checker.report.lookup.citations import implementers, place_of_invariant
 from malachi_model.checker.report.malachi.runs.known_causes import bugs_behind, causes_text
 from malachi_model.checker.report.malachi.runs.messages import replay_steps
@@ -53,7 +54,7 @@ def _run_text(scope: Scope, trace: Trace, searched: Searched, failure: Sequence[
 
 def _shows_failure(scope: Scope, searched: Searched, failure: Sequence[str]) -> bool:
     """Return whether `failure` tells this scope's run, perhaps in other steps than the search."""
-    if not (failure and (scope.is_target or scope.script)):
+    if not (failure and (narrator_of(scope) or scope.script)):
         return False
     return scope is blame.broken_invariants(searched)[0].scope
 
@@ -309,7 +310,7 @@ def _errors(
             invariant.name
         )
         where = {} if place is None else {"file": place.file, "line": place.line}
-        if broken.scope.is_target or _shows_failure(broken.scope, searched, failure):
+        if narrator_of(broken.scope) or _shows_failure(broken.scope, searched, failure):
             run = _run_text(broken.scope, broken.trace, searched, failure)
         else:
             told = replay_steps(broken.scope.build(), broken.trace)

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 
 from malachi_model.checker.commands.core.checking.check_state import CheckState
 from malachi_model.checker.commands.core.shared import blame, search_verdicts
-from malachi_model.checker.commands.core.shared.protocols import TARGET, protocol_of
+from malachi_model.checker.commands.core.shared.protocols import all_protocols, protocol_of
 from malachi_model.checker.model.common.own_design import own_items
 from malachi_model.checker.model.malachi.scopes.name_parts import RUN, parse_name
 from malachi_model.checker.model.scopes.scope_types import Scope
@@ -16,7 +16,6 @@ from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.verdicts import Failed, Item, Passed, Untested
 from malachi_model.checker.support.wording import counted
-from malachi_model.checker.versions.recorded_rules import lack_a_proof
 from malachi_model.reference.repair_table import REPAIRS
 
 STOPS = {
@@ -53,23 +52,23 @@ def items_of(run: CheckState) -> Iterator[Item]:
     yield from _left_out_items(run)
     if run.error is None and not run.is_broken:
         yield from _items_of_own_code(run)
-    if run.error is None and run.proof_verdict_of(TARGET) != "proved" and lack_a_proof():
-        reason = (
-            "it does not cover these rules: run `malachi-model prove --protocol target --record`"
-        )
-        yield Untested("the target's proof", reason, is_optional=True)
+    for protocol in all_protocols():
+        is_proved = run.proof_verdict_of(protocol) == "proved"
+        if run.error is None and not is_proved and protocol.is_unproved():
+            command = f"malachi-model prove{protocol.options} --record"
+            reason = f"it does not cover these rules: run `{command}`"
+            yield Untested(f"the {protocol.name}'s proof", reason, is_optional=True)
 
 
 def _items_of_own_code(run: CheckState) -> Iterator[Item]:
     """Yield what became of the user's invariants, and of an edit at which no run was aimed."""
     evidence = run.evidence
     left_out = {name for scope in run.scopes for name in scope.without}
-    ran_target = any(scope.is_target for scope in run.scopes)
+    ran_target = not all(protocol_of(scope).is_of_malachi for scope in run.scopes)
     # Without all random runs, a correct invariant may well have no occasion to apply.
-    is_partial = run.shard is not None or not run.campaigns.has_passed(TARGET)
-    has_searched_malachi = run.shard is None and any(
-        run.campaigns.has_passed(protocol) for protocol in run.protocols if protocol != TARGET
-    )
+    passed = [it for it in run.protocols if run.shard is None and run.campaigns.has_passed(it)]
+    is_partial = all(protocol.is_of_malachi for protocol in passed)
+    has_searched_malachi = any(protocol.is_of_malachi for protocol in passed)
     for item in own_items(
         evidence,
         ran_target=ran_target,

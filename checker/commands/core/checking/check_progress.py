@@ -9,10 +9,6 @@ from malachi_model.checker.commands.core.checking import check_table
 from malachi_model.checker.commands.core.checking.check_searches import job_of
 from malachi_model.checker.commands.core.checking.check_state import CheckState
 from malachi_model.checker.commands.core.shared.protocols import (
-    DOCUMENTED,
-    REPAIRED,
-    TARGET,
-    TODAY,
     Protocol,
 )
 from malachi_model.checker.model.scopes.scope_types import Scope
@@ -26,7 +22,6 @@ if TYPE_CHECKING:
     from malachi_model.checker.report.malachi.bugs.expectations import ExpectedSearch
 
 # Typical CPU seconds. They only weigh the tasks against each other, so they may be rough.
-RUN_SECONDS = {DOCUMENTED.name: 0.04, TODAY.name: 0.08, REPAIRED.name: 0.08, TARGET.name: 0.065}
 GUIDED_FACTOR = 2  # an edit-guided run repeats its steps on the recorded rules
 RECORD_SECONDS = 0.1
 MODERATE_SCOPE_SECONDS = 0.4
@@ -102,7 +97,7 @@ class CheckProgress:
                 protocol = run.campaigns.protocol_of(sample)
                 self._part(protocol).waiting.add(sample)
                 if not run.searches.has_result(sample):
-                    self._costs[sample] = len(sample.seeds) * RUN_SECONDS[protocol.name]
+                    self._costs[sample] = len(sample.seeds) * protocol.run_seconds
                     self._totals["random run"] += len(sample.seeds)
             tasks = sum(len(part.waiting) for part in self._parts.values())
             self._is_partly_cached = len(self._costs) < tasks
@@ -110,7 +105,7 @@ class CheckProgress:
                 if not run.searches.has_result(record.job):
                     self._costs[record.kind, record.name] = RECORD_SECONDS
         if run.guided:
-            seconds = sum(it.budget * RUN_SECONDS[it.protocol.name] for it in run.guided)
+            seconds = sum(it.budget * it.protocol.run_seconds for it in run.guided)
             self._costs[run.edit_check] = GUIDED_FACTOR * seconds
         METER.expect(self._costs)
         self._show_counts()

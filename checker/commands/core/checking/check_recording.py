@@ -7,12 +7,8 @@ from malachi_model.checker.commands.core.checking import check_summary
 from malachi_model.checker.commands.core.checking.check_items import short_name
 from malachi_model.checker.commands.core.checking.check_state import CheckState
 from malachi_model.checker.commands.core.shared.protocols import (
-    DOCUMENTED,
-    PROTOCOLS,
-    REPAIRED,
-    TARGET,
-    TODAY,
     Protocol,
+    all_protocols,
 )
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.report import Report
@@ -21,7 +17,6 @@ from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.output import complain
 from malachi_model.checker.support.processes import REQUEST
 from malachi_model.checker.support.verdicts import Untested
-from malachi_model.checker.versions.recorded_invariants import MALACHI_INVARIANTS, TARGET_INVARIANTS
 from malachi_model.checker.versions.recorded_rules import (
     are_rules_edited,
     current_sources,
@@ -82,10 +77,10 @@ def refuses_after_proof(run: CheckState) -> bool:
 def accept_rules(run: CheckState) -> None:
     """Record the rules, if every protocol that their edit concerns has tried it."""
     assert run.snapshot is not None, "the check is recording"
-    passed = [each for each in PROTOCOLS if run.campaigns.has_passed(each)]
+    passed = [each for each in all_protocols() if run.campaigns.has_passed(each)]
     untried = [
         protocol.adjective
-        for protocol in PROTOCOLS
+        for protocol in all_protocols()
         if run.edit and protocol.is_concerned(run.edit) and protocol not in passed
     ]
     whole_check = "To try all of the edit and accept it: malachi-model check --record"
@@ -101,7 +96,8 @@ def accept_rules(run: CheckState) -> None:
         advice = "To accept the edit anyway: malachi-model check --record-rules"
         _refuse(run, f"{NO_RULES} a search did not end", advice=advice)
     elif passed:
-        _record(run.snapshot.rules, is_proved=run.proof_verdict_of(TARGET) == "proved")
+        verdicts = [run.proof_verdict_of(it) for it in all_protocols() if not it.is_of_malachi]
+        _record(run.snapshot.rules, is_proved="proved" in verdicts)
         if not any(report.stopped_by for _, report in run.reports):
             _record_invariants(passed)
         if run.edit_check is not None:
@@ -110,10 +106,9 @@ def accept_rules(run: CheckState) -> None:
 
 def _record_invariants(passed: Collection[Protocol]) -> None:
     """Accept the invariants that have held in every protocol to which they apply."""
-    if TARGET in passed:
-        TARGET_INVARIANTS.record()
-    if {DOCUMENTED, TODAY, REPAIRED}.issubset(passed):
-        MALACHI_INVARIANTS.record()
+    untried = {protocol.invariant_files for protocol in all_protocols() if protocol not in passed}
+    for files in {protocol.invariant_files for protocol in passed} - untried:
+        files.record()
 
 
 def note_unrecorded_numbers(run: CheckState, scope: Scope, report: Report) -> None:

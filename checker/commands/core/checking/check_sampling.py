@@ -3,10 +3,10 @@
 from math import ceil
 
 from malachi_model.checker.commands.core.checking.check_state import CheckState
-from malachi_model.checker.commands.core.shared.protocols import TARGET, Protocol
-from malachi_model.checker.model.common.own_design import has_own_invariants, limits_of_own_design
+from malachi_model.checker.commands.core.shared.protocols import Protocol
+from malachi_model.checker.model.common.own_design import has_own_invariants
 from malachi_model.checker.versions.edits import edited_definitions
-from malachi_model.checker.versions.recorded_invariants import MALACHI_INVARIANTS, TARGET_INVARIANTS
+from malachi_model.checker.versions.invariant_files import MALACHI_INVARIANTS
 
 STRIDE = 10
 """A sample has one in so many seeded defects or scopes. The first seed says which."""
@@ -25,8 +25,9 @@ def choose_samples(run: CheckState) -> None:
     unedited = [each for each in run.campaigns.begun_here if not _is_edited(run, each)]
     edits = edited_definitions()
     if len(run.protocols) > 1 and not run.records_rules:
-        if TARGET in unedited:
-            _sample_the_target(run)
+        for protocol in unedited:
+            if not protocol.is_of_malachi:
+                _sample_extension(run, protocol)
         is_edited = run.are_rules_edited or edits or has_own_invariants()
         if not is_edited and MALACHI_INVARIANTS.are_recorded():
             _sample_slow_scopes(run)
@@ -42,15 +43,15 @@ def choose_samples(run: CheckState) -> None:
 def _is_edited(run: CheckState, protocol: Protocol) -> bool:
     if run.edit and protocol.is_concerned(run.edit):
         return True
-    if protocol != TARGET:
+    if protocol.is_of_malachi:
         return False
-    return any(limits_of_own_design()) or not TARGET_INVARIANTS.are_recorded()
+    return any(protocol.own_design_limits()) or not protocol.invariant_files.are_recorded()
 
 
-def _sample_the_target(run: CheckState) -> None:
-    skipped = _left_out(run, [scope.name for scope in run.scopes if scope.is_target])
+def _sample_extension(run: CheckState, protocol: Protocol) -> None:
+    skipped = _left_out(run, [scope.name for scope in run.scopes if protocol.can_search(scope)])
     run.scopes = [scope for scope in run.scopes if scope.name not in skipped]
-    campaign = next(each for each in run.campaigns.campaigns if each.protocol == TARGET)
+    campaign = next(each for each in run.campaigns.campaigns if each.protocol == protocol)
     run.is_target_sampled = bool(skipped) or len(campaign.seeds) > SAMPLED_RUNS
     campaign.seeds = campaign.seeds[:SAMPLED_RUNS]
 
@@ -68,7 +69,7 @@ def _sample_slow_scopes(run: CheckState) -> None:
 def _sample_runs_of_malachi(run: CheckState) -> None:
     """Keep the last seeds. Today's seed 0 meets so many known bugs that it costs fifty runs."""
     for campaign in run.campaigns.campaigns:
-        if campaign.protocol != TARGET:
+        if campaign.protocol.is_of_malachi:
             kept = max(FEWEST_RUNS, ceil(SHARE_OF_RUNS * len(campaign.seeds)))
             run.unsampled_runs += len(campaign.seeds[:-kept])
             campaign.seeds = campaign.seeds[-kept:]

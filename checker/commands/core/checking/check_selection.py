@@ -4,7 +4,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 
-from malachi_model.checker.commands.core.shared.protocols import chosen_protocol
+from malachi_model.checker.commands.core.shared.protocols import all_protocols
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 from malachi_model.checker.model.scopes.lookup import (
@@ -62,10 +62,10 @@ def scopes_named(
 def refuse_protocol_names(names: Sequence[str], command: str) -> None:
     """Raise CommandError if the user has given a protocol where a command takes a scope."""
     for name in names:
-        if protocol := chosen_protocol(name.lower()):
+        if any(protocol.name == name.lower() for protocol in all_protocols()):
             raise CommandError(
                 f"{name} is a protocol, not a scope:"
-                f" run `malachi-model {command} --protocol {protocol.name}`"
+                f" run `malachi-model {command} --protocol {name.lower()}`"
             )
 
 

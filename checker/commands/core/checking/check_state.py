@@ -12,11 +12,14 @@ from malachi_model.checker.commands.core.shared import (
     failure_report,
     search_verdicts,
 )
-from malachi_model.checker.commands.core.shared.protocols import DOCUMENTED, PROTOCOLS, Protocol
+from malachi_model.checker.commands.core.shared.protocols import DOCUMENTED, Protocol, all_protocols
 from malachi_model.checker.commands.error_reports import ErrorReport, error_report
 from malachi_model.checker.commands.options import Format
 from malachi_model.checker.model.parallel.parallel_searches import Searches
 from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.report.common.played_defects import (
+    PlayedDefect,
+)
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.shards import Shard
 from malachi_model.checker.support.verdicts import Conclusion, Untested
@@ -34,8 +37,6 @@ if TYPE_CHECKING:
         ResultsByKind,
     )
     from malachi_model.checker.versions.rule_edits import RuleEdit
-    from malachi_model.extensions.target.model.role_coverage import RoleCoverage
-    from malachi_model.extensions.target.report.target_defects import TargetResult
 
 
 @dataclass(slots=True)
@@ -54,7 +55,7 @@ class CheckState:
     max_seconds: float | None
     folder: Path | None = None
     """The folder to which counterexamples are written, if any."""
-    protocols: Sequence[Protocol] = PROTOCOLS
+    protocols: Sequence[Protocol] = field(default_factory=all_protocols)
     """The protocols that are checked."""
     scopes: Sequence[Scope] = ()
     """The scopes that it has to search."""
@@ -107,8 +108,8 @@ class CheckState:
     """Whether all searches run the rules on concrete values, here and from their beginning."""
     untaken: list[Probe] | None = None
     """The branches of the reference that no scope or random run has taken, if that is measured."""
-    role_coverage: "RoleCoverage | None" = None
-    """How much of the target's roles the scopes have reached, if that is measured."""
+    role_coverage: tuple[int, list[Probe]] | None = None
+    """The result of `Protocol.coverage`, if that is measured."""
     is_violation_shown: bool = False
     searches: Searches = field(default_factory=Searches)
     is_named: bool = False
@@ -116,7 +117,7 @@ class CheckState:
     seen: dict[str, check_report.ExtraAnalyses] = field(default_factory=dict)
     expected: "ResultsByKind" = field(default_factory=dict)
     """Empty until the defects and known counterexamples have been searched."""
-    target_defects: "Sequence[TargetResult]" = ()
+    target_defects: Sequence[PlayedDefect] = ()
     ahead: dict[str, Report] = field(default_factory=dict)
     """The reports of the scopes that were already searched in parallel, by scope name."""
     overgrown: set[str] = field(default_factory=set)

@@ -82,7 +82,7 @@ def passed_lines(
 
 def protocol_lines(searched: Searched, expected: "ResultsByKind | None" = None) -> Iterator[str]:
     """Yield what the searches have shown of each protocol that one of them ran."""
-    older = [each for each in searched if each[0].mode is not None and not each[0].is_target]
+    older = [each for each in searched if each[0].mode and protocol_of(each[0]).is_of_malachi]
     repaired = [each for each in older if parse_name(each[0].name).repairs == REPAIRS.keys()]
     others = [each for each in older if parse_name(each[0].name).repairs != REPAIRS.keys()]
     yield from _known_bug_lines(others, expected)
@@ -92,7 +92,7 @@ def protocol_lines(searched: Searched, expected: "ResultsByKind | None" = None) 
         )
     elif repaired:
         yield _no_violation_line("The repaired protocol, which fixes the known bugs,", repaired)
-    yield from _target_lines([each for each in searched if each[0].is_target])
+    yield from _target_lines([each for each in searched if not protocol_of(each[0]).is_of_malachi])
 
 
 def _known_bug_lines(searched: Searched, expected: "ResultsByKind | None") -> Iterator[str]:

@@ -9,22 +9,15 @@ from malachi_model.checker.commands.core.shared import search_verdicts
 from malachi_model.checker.commands.core.shared.protocols import (
     DOCUMENTED,
     REPAIRED,
-    TARGET,
     TODAY,
     Protocol,
+    all_protocols,
     protocol_of,
 )
 from malachi_model.checker.commands.core.shared.search_verdicts import Searched
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.support.wording import counted
 
-LABELS = {
-    DOCUMENTED: "documented (Malachi's design)",
-    TODAY: "today (as Malachi is built)",
-    REPAIRED: "repaired (with our fixes)",
-    TARGET: "target (our redesign)",
-}
-"""The name of each protocol in the table, in the order in which a check takes them."""
 VIOLATED, CHANGED, UNFINISHED = "VIOLATES an invariant", "differs from the baseline", "unfinished"
 UNDECIDED, KNOWN_BUGS, CLEAN = "undecided", "only known bugs", "no violation found"
 KNOWN_LIMITS = "has known limits, none new"
@@ -55,7 +48,7 @@ class Row(NamedTuple):
 
 def rank_of(protocol: Protocol) -> int:
     """Return the number of a protocol's row."""
-    return [*LABELS, protocol].index(protocol)
+    return [*_in_order(), protocol].index(protocol)
 
 
 def row_protocol(scope: Scope, checked: Sequence[Protocol]) -> Protocol:
@@ -65,7 +58,7 @@ def row_protocol(scope: Scope, checked: Sequence[Protocol]) -> Protocol:
     """
     if len(checked) == 1:
         return checked[0]
-    return protocol if (protocol := protocol_of(scope)) in LABELS else DOCUMENTED
+    return protocol if (protocol := protocol_of(scope)) in _in_order() else DOCUMENTED
 
 
 def result_of(searched: Searched, *, are_runs_whole: bool, has_known_bugs: bool) -> str:
@@ -83,7 +76,7 @@ def result_of(searched: Searched, *, are_runs_whole: bool, has_known_bugs: bool)
 
 def rows_of(run: CheckState) -> Iterator[Row]:
     """Yield a row for each protocol of which the check had something to do."""
-    for protocol in run.protocols if len(run.protocols) == 1 else LABELS:
+    for protocol in run.protocols if len(run.protocols) == 1 else _in_order():
         searched = [it for it in run.reports if row_protocol(it[0], run.protocols) == protocol]
         is_cut_short = any(row_protocol(it, run.protocols) == protocol for it in run.skipped)
         campaigns = [it for it in run.campaigns.campaigns if it.protocol == protocol]
@@ -117,7 +110,7 @@ def _result_of_other_checks(run: CheckState, protocol: Protocol) -> str | None:
         return EDIT_RESULTS[run.edit_outcome]
     if run.proof_verdict_of(protocol) == "refuted":
         return UNDECIDED
-    if protocol == TARGET and any(each.problem for each in run.target_defects):
+    if not protocol.is_of_malachi and any(each.problem for each in run.target_defects):
         return CHANGED
     if any(each.problem for each in run.caught if each.record.protocol == protocol.name):
         return CHANGED
@@ -148,7 +141,7 @@ def table_lines(rows: Sequence[Row]) -> Iterator[str]:
     """Yield the table with its heading; nothing if there are no rows."""
     cells = [("protocol", "result", "exhaustive", "random")] if rows else []
     for protocol, result, scopes, runs, guided_runs in rows:
-        label = LABELS.get(protocol, protocol.adjective)
+        label = protocol.label or protocol.adjective
         searched, sampled = counted(scopes, "scope"), counted(runs, "run")
         if result == VIOLATED:
             # The check may have stopped at the violation, and a bare 0 would seem to deny it.
@@ -161,3 +154,8 @@ def table_lines(rows: Sequence[Row]) -> Iterator[str]:
     for row in cells:
         aligned = zip(row, "<<>>", widths, strict=True)
         yield "  ".join(f"{cell:{side}{width}}" for cell, side, width in aligned)
+
+
+def _in_order() -> list[Protocol]:
+    """Return the protocols of the table, in the order in which a check takes them."""
+    return [*dict.fromkeys((DOCUMENTED, TODAY, *all_protocols()))]

@@ -144,14 +144,16 @@ def _branch_lines(untaken: Sequence[Probe] | None) -> Iterator[str]:
 
 def _role_coverage_lines(run: CheckState) -> Iterator[str]:
     """Yield how much of the target's roles the scopes have reached, and what they have not."""
-    if (coverage := run.role_coverage) is None:
+    if run.role_coverage is None:
         return
-    share = math.floor(1_000 * coverage.reached / coverage.total) / 10
+    total, unreached = run.role_coverage
+    reached = total - len(unreached)
+    share = math.floor(1_000 * reached / total) / 10
     yield (
-        f"Branch outcomes of reference/target/ that the scopes reached: {coverage.reached:,} of"
-        f" {coverage.total:,} ({share}%).{' Not reached:' if coverage.unreached else ''}"
+        f"Branch outcomes of reference/target/ that the scopes reached: {reached:,} of"
+        f" {total:,} ({share}%).{' Not reached:' if unreached else ''}"
     )
-    yield from _probe_lines(coverage.unreached)
+    yield from _probe_lines(unreached)
 
 
 def _probe_lines(probes: Sequence[Probe]) -> Iterator[str]:

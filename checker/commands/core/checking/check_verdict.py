@@ -7,12 +7,11 @@ from malachi_model.checker.commands.core.checking.check_items import items_of
 from malachi_model.checker.commands.core.checking.check_state import CheckState
 from malachi_model.checker.commands.core.shared import blame, search_verdicts
 from malachi_model.checker.commands.core.shared.protocols import (
-    PROTOCOLS,
-    TARGET,
     Protocol,
+    all_protocols,
     protocol_of,
 )
-from malachi_model.checker.model.common.own_design import limits_of_own_design, with_overruled
+from malachi_model.checker.model.common.own_design import with_overruled
 from malachi_model.checker.model.scopes.counts import count_problem
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.shrinking import limits_of_shrinking
@@ -42,8 +41,8 @@ def conclusion_of(run: CheckState) -> Conclusion:
         limits, next_step = limits_of_shrinking(), _remedy(run, items)
     if left_out := sorted({part for _, report in run.reports for part in report.left_out}):
         limits.insert(0, f"The covering search cannot run {listed(left_out)}.")
-    if TARGET in protocols:
-        limits[:0] = limits_of_own_design()
+    for protocol in protocols:
+        limits[:0] = protocol.own_design_limits()
     if run.shard is not None:
         limits.insert(0, f"{run.shard.partial_warning().capitalize()}.")
     claim = check_summary.pass_claim(has_known_bugs=has_known_bugs)
@@ -83,8 +82,8 @@ def _protocols_of(run: CheckState) -> list[Protocol]:
 
 
 def _title(protocols: Sequence[Protocol]) -> str:
-    if set(protocols) == set(PROTOCOLS):
-        return f"all {len(PROTOCOLS)} protocols"
+    if set(protocols) == set(all_protocols()):
+        return f"all {len(all_protocols())} protocols"
     names = list(dict.fromkeys(protocol.adjective for protocol in protocols))
     return protocol_title(names[0]) if len(names) == 1 else f"{listed(names)} protocols"
 
@@ -96,7 +95,7 @@ def _has_known_bugs(run: CheckState) -> bool:
 
 
 def _limits_of_a_pass(run: CheckState, protocols: Sequence[Protocol]) -> Iterator[str]:
-    if protocols != [TARGET]:
+    if any(protocol.is_of_malachi for protocol in protocols):
         yield "This checks a model, not Malachi's code."
     yield f"Larger clusters were {'only sampled' if run.campaigns.results else 'not tried'}."
     if run.is_target_sampled:

@@ -4,6 +4,7 @@ from dataclasses import dataclass, replace
 
 from malachi_model.checker.commands.core.shared.search_verdicts import Searched
 from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.report.common.narrators import narrator_of
 from malachi_model.checker.report.common.severity import severity_of
 from malachi_model.checker.report.malachi.runs.known_causes import first_changed_step
 from malachi_model.checker.search.report import InvariantReport, Report, Trace
@@ -42,10 +43,8 @@ def _sort_key(broken: BrokenInvariant) -> tuple[bool, int, int]:
 
     Invariants of harm come first: they show the damage that the others only make possible.
     """
-    if broken.scope.is_target:
-        from malachi_model.extensions.target.model.invariants.ranking import rank_of  # noqa: PLC0415 - slow to import
-
-        return True, rank_of(broken.invariant.name), len(broken.trace.moves)
+    if narrator := narrator_of(broken.scope):
+        return True, narrator.rank(broken.invariant.name), len(broken.trace.moves)
     from malachi_model.spec import laws  # noqa: F401, PLC0415 - slow, and registers the invariants
 
     module = getattr(laws_read().get(broken.invariant.name), "__module__", "")

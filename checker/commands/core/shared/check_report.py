@@ -23,6 +23,7 @@ from malachi_model.checker.commands.core.shared.search_verdicts import (
 )
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.common.failures import MOST, wrap_sentence
+from malachi_model.checker.report.common.narrators import narrator_of
 from malachi_model.checker.report.malachi.runs.known_causes import causes_text, with_counterexamples
 from malachi_model.checker.search.audit import AuditError
 from malachi_model.checker.search.report import GoalReport, InvariantReport, Report, Trace
@@ -262,13 +263,11 @@ def detail_lines(
     if is_verbose and report.trace is not None and not seen.traces:
         from malachi_model.checker.report.malachi.runs.counterexamples import trace_report  # noqa: PLC0415 - slow to import
 
-        if scope.is_target:
+        if narrator_of(scope):
             yield "These are the search's own steps. The report below numbers the run differently."
         yield trace_report(scope, report.trace, scope.command)
-    if report.stuck is not None:
-        from malachi_model.extensions.target.report.target_stories import stuck_lines  # noqa: PLC0415 - slow to import
-
-        yield from stuck_lines(scope, report.stuck)
+    if report.stuck is not None and (narrator := narrator_of(scope)):
+        yield from narrator.stuck_lines(scope, report.stuck)
     yield from seen.lines(scope)
     goals, rules = sum(not goal.reached for goal in report.goals), len(report.dead_rules)
     if is_verbose:

@@ -18,6 +18,7 @@ from malachi_model.checker.report.common.failures import (
     heading_line,
     wrap_sentence,
 )
+from malachi_model.checker.report.common.narrators import narrator_of
 from malachi_model.checker.report.malachi.runs.known_causes import (
     bugs_behind,
     counterexamples_shown_by,
@@ -65,7 +66,7 @@ def failure_lines(
         yield f"also violated: {len(others) - len(shown)} more invariants; -v lists them"
     yield from control_lines(first.trace)
     try:
-        story = _target_story_lines(first, is_named=is_named) if first.scope.is_target else []
+        story = _narrated_lines(first, is_named=is_named)
         which = " to the most harmful one" if others else ""
         story = story or [*_story_lines(first, which, is_whole=is_whole, is_named=is_named)]
     except Exception as error:  # noqa: BLE001 - the violation matters more than its story
@@ -137,22 +138,18 @@ def run_report(scope: Scope, trace: Trace, command: str) -> str:
     """Return a counterexample that is not shrunk, with its steps numbered as in its saved case."""
     from malachi_model.checker.report.malachi.runs.counterexamples import trace_report  # noqa: PLC0415 - slow to import
 
-    if scope.is_target:
-        from malachi_model.extensions.target.report.target_stories import story_in_scope  # noqa: PLC0415 - slow to import
-
-        if told := story_in_scope(scope, trace, is_named=True):
-            story, harm = told
-            ending = [*broken_lines(scope, trace.law, harm), f"See it again: {command}"]
-            return "\n".join([*story, "", *ending])
+    if (narrator := narrator_of(scope)) and (told := narrator.story(scope, trace, is_named=True)):
+        story, harm = told
+        ending = [*broken_lines(scope, trace.law, harm), f"See it again: {command}"]
+        return "\n".join([*story, "", *ending])
     return trace_report(scope, trace, command)
 
 
-def _target_story_lines(broken: BrokenInvariant, *, is_named: bool) -> list[str]:
-    """Return the report on a counterexample of the target, or nothing if it has no story."""
-    from malachi_model.extensions.target.report.target_stories import story_in_scope  # noqa: PLC0415 - slow to import
-
+def _narrated_lines(broken: BrokenInvariant, *, is_named: bool) -> list[str]:
+    """Return the report on a counterexample, or nothing if no extension tells it."""
     invariant, scope = broken.invariant, broken.scope
-    if (told := story_in_scope(scope, broken.trace, is_named=is_named)) is None:
+    narrator = narrator_of(scope)
+    if not (narrator and (told := narrator.story(scope, broken.trace, is_named=is_named))):
         return []
     story, harm = told
     lines = ["", *story, "", *broken_lines(scope, invariant, harm)]

@@ -6,9 +6,7 @@ from dataclasses import fields
 from malachi_model.checker.model.common.scopes_file import (
     Table,
     error_at,
-    generated_file,
     out_of_bounds,
-    read_entries_of,
     read_listed_entries,
     type_mistakes,
     unknown_words,
@@ -16,7 +14,6 @@ from malachi_model.checker.model.common.scopes_file import (
 from malachi_model.checker.model.malachi.cluster.settings import CHOICES, UNRELIABLE, Script
 from malachi_model.checker.model.malachi.mechanisms.settings import Duty, FaultKind, ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.variables import Left, Troubles
-from malachi_model.extensions.target.scopes.generated_scopes import generated_entries
 
 BESIDE_A_SCRIPT: Table = {"script": {}, "faults": 0, "is_sure": False, "like": ""}
 BOUNDS_OF_A_SCRIPT = {
@@ -89,7 +86,7 @@ Such a search has names for the records of only this many frontends.
 
 
 def read_entries(listed: Mapping[str, Table] | None = None) -> Mapping[str, Table]:
-    """Read the table of each listed or generated scope, and validate all but its `network`.
+    """Read the table of each listed scope, and validate all but its `network`.
 
     A scope's script (its list of client and cluster actions) is parsed only later, when its model
     is built. Pass `listed` if `scopes.toml` has been read already.
@@ -98,7 +95,7 @@ def read_entries(listed: Mapping[str, Table] | None = None) -> Mapping[str, Tabl
     for name, entry in entries.items():
         for word, reason in malachi_mistakes(entry):
             raise error_at(name, word, reason)
-    return {**entries, **generated_entries(read_entries_of(generated_file()))}
+    return entries
 
 
 def malachi_mistakes(entry: Table) -> Iterator[tuple[str, str]]:

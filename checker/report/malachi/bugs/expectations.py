@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import Protocol, TypeVar
+from typing import TypeVar
 
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import protocol_bug_of
 from malachi_model.checker.model.malachi.counterexamples.assumptions import Assumption
@@ -23,6 +23,7 @@ from malachi_model.checker.model.scopes.machine_scopes import model_of
 from malachi_model.checker.model.scopes.scope_types import MachineSettings, Scope
 from malachi_model.checker.model.scopes.scopes import MACHINE_SCOPES, scope_named
 from malachi_model.checker.report.common.endings import DOCUMENTED, interrupted_items, recorded_item
+from malachi_model.checker.report.common.played_defects import Titled
 from malachi_model.checker.report.malachi.bugs.explanations import (
     counterexample_facts,
     step_justifications,
@@ -42,19 +43,6 @@ from malachi_model.checker.support.verdicts import (
     Item,
     conclude,
 )
-
-
-class Titled(Protocol):
-    """Any object that has a name and a title."""
-
-    @property
-    def name(self) -> str:
-        """The short id, such as `D09` or `F5`."""
-
-    @property
-    def title(self) -> str:
-        """The descriptive title."""
-
 
 Named = TypeVar("Named", bound=Titled)
 UNITS = {"defect": "seeded defect", "finding": "counterexample", "assumption": "assumption"}

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.report.common.narrators import narrator_of
 from malachi_model.checker.report.malachi.runs.malachi_stories import (
     RunStory,
     first_run_lines,
@@ -64,7 +65,7 @@ def trace_report(scope: Scope, trace: Trace, command: str, steps: Sequence[Shown
 
     Pass `steps` if the scope's own model cannot replay the trace, as after a symbolic search.
     """
-    if scope.is_target:  # most steps change only what is not shown: jobs, and messages in flight
+    if narrator_of(scope):  # most steps change only what is not shown: jobs, and messages in flight
         lines = _trace_lines(trace, displayed_trace(scope, trace))
         return _with_spec_rule([*first_run_lines(scope, trace), *lines], trace, command)
     if steps:

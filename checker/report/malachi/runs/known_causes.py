@@ -48,7 +48,7 @@ def may_be_known(scope: Scope) -> bool:
     It is new if the scope is recorded to hold, or if each bug is repaired or tolerated in it.
     A run of the machine needs no such guess, because its replay names its bugs.
     """
-    if scope.size or scope.is_target or scope.machine:
+    if scope.size or scope.extension or scope.machine:
         return False
     from malachi_model.checker.model.malachi.bugs.protocol_bugs import open_bugs
     from malachi_model.checker.model.malachi.scopes.naming import tolerated_counterexamples

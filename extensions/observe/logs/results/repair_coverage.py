@@ -1,17 +1,16 @@
 """Sorts the repairs that the nodes are said to have by whether a log has checked them."""
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator
 from typing import NamedTuple
 
-from malachi_model.checker.conform.frontend.checking.variants import OF_FRONTENDS
-from malachi_model.checker.model.malachi.calls.repairs import OF_PLANE
-from malachi_model.checker.support.verdicts import MOST_NAMED, Untested
-from malachi_model.checker.support.wording import counted, listed
+from malachi_model.checker.conform.frontend.checking.shown_repairs import (
+    IN_RECORDINGS,
+    unchecked_repairs,
+)
+from malachi_model.checker.support.verdicts import Untested
 from malachi_model.reference.repair_table import REPAIRS
 
 KEEP_LATCH = "keep-latch"
-IN_RECORDINGS = OF_FRONTENDS | OF_PLANE
-"""The repairs that change a call of a frontend, or the reply to its commands."""
 CHECKABLE = IN_RECORDINGS | {KEEP_LATCH}
 """The repairs that change the answer of a frontend, the control plane or a store.
 
@@ -41,17 +40,6 @@ class RepairCoverage(NamedTuple):
         """Yield one item for the claimed repairs that the log has not checked, if there are any."""
         if names := [*self.untested, *self.uncheckable]:
             yield unchecked_repairs(names, "no checked event shows a difference")
-
-
-def unchecked_repairs(names: Sequence[str], reason: str) -> Untested:
-    """Return the item for repairs that a file cannot confirm.
-
-    It is optional, because a declared repair chooses the rules, and is not itself a check.
-    """
-    subject = counted(len(names), "repair")
-    if len(names) <= MOST_NAMED:
-        subject = f"the {'repair' if len(names) == 1 else 'repairs'} {listed(names)}"
-    return Untested(subject, reason, is_optional=True)
 
 
 def repair_coverage(claimed: Collection[str], shown: Collection[str]) -> RepairCoverage:

@@ -7,11 +7,11 @@ from itertools import takewhile
 from malachi_model.checker.model.common.scopes_file import (
     Table,
     error_at,
-    generated_file,
     out_of_bounds,
     read_entries_of,
     type_mistakes,
 )
+from malachi_model.checker.support.checkouts import INSTALLED
 from malachi_model.extensions.target.model.scopes.bounds import Bounds
 
 BOUNDS_OF_A_NETWORK = {
@@ -118,3 +118,8 @@ def _network_conflicts(bounds: Bounds, own: Table) -> Iterator[tuple[str, str]]:
         yield "most_segments", "`most_segments` chooses the covering search: set `repeats = true`"
     elif bounds.must_succeed:
         yield "must_succeed", "the covering search has `service_samples`, and no `must_succeed`"
+
+
+def generated_file() -> str:
+    """Return the path of the tables from which further scopes are generated."""
+    return str(INSTALLED / "extensions/target/scopes/generated.toml")

@@ -23,6 +23,7 @@ from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.versions import recorded_rules
 from malachi_model.checker.versions.record_format import RulesRecord, encode_record
 from malachi_model.checker.versions.rule_edits import rule_edit
+from malachi_model.extensions.target.commands.protocol import TARGET_RUNS
 from malachi_model.extensions.target.model.defects.catalogue import (
     TARGET_DEFECTS,
     target_defect_named,
@@ -51,7 +52,8 @@ from malachi_model.checker.commands.core.checking import check_selection
 from malachi_model.checker.commands.core.shared import protocols
 from malachi_model.checker.commands.main import run
 check_selection.SCOPES = [check_selection.scope_named("{SCOPE}")]
-protocols.TARGET_RUNS[protocols.Level.QUICK] = int(sys.argv[1])
+from malachi_model.extensions.target.commands.protocol import TARGET_RUNS
+TARGET_RUNS[protocols.Level.QUICK] = int(sys.argv[1])
 sys.exit(run(sys.argv[2:]))
 """
 
@@ -62,7 +64,7 @@ def record_fences(monkeypatch, tmp_path):
     monkeypatch.setattr(check_selection, "SCOPES", [scope_named(SCOPE)])
     monkeypatch.setattr(type(protocols.TARGET), "play_defects", lambda *_: [])
     monkeypatch.setattr(check_run, "record_sizes", lambda _: False)
-    monkeypatch.setitem(protocols.TARGET_RUNS, Level.QUICK, 4)
+    monkeypatch.setitem(TARGET_RUNS, Level.QUICK, 4)
     monkeypatch.setattr(recorded_rules, "PATH", tmp_path / "rules.txt")
     monkeypatch.setattr(recorded_rules, "ZIP_PATH", tmp_path / "rules.zip")
 

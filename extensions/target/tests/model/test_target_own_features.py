@@ -13,7 +13,6 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from malachi_model.checker.commands.core import simulate_clusters
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.cases.case_types import Violated
 from malachi_model.checker.support.exits import Exit
@@ -107,7 +106,7 @@ def test_a_search_checks_a_change_with_the_replies_of_that_moment(tmp_path, line
 
 def test_a_new_request_that_was_never_answered_is_no_pass(monkeypatch, capsys):
     """Two requests are declared as new, but `Forget` does not exist here, so no run sends it."""
-    monkeypatch.setattr(simulate_clusters, "NEW_REQUESTS", ("Produce", "Forget"))
+    monkeypatch.setattr(new_requests, "NEW_REQUESTS", ("Produce", "Forget"))
 
     assert run([*SIMULATE, "2"]) == Exit.UNDETERMINED
 
@@ -117,7 +116,7 @@ def test_a_new_request_that_was_never_answered_is_no_pass(monkeypatch, capsys):
 
 
 def test_a_new_field_that_was_never_set_is_no_pass(monkeypatch, capsys):
-    monkeypatch.setattr(simulate_clusters, "NEW_FIELDS", ("Commit.reset",))
+    monkeypatch.setattr(new_requests, "NEW_FIELDS", ("Commit.reset",))
 
     assert run([*SIMULATE, "1"]) == Exit.UNDETERMINED
     assert "non-default Commit.reset was answered 0 times" in capsys.readouterr().out

@@ -2,7 +2,7 @@
 
 from malachi_model import Roles
 from malachi_model.checker.library.own_functions import Watch
-from malachi_model.checker.library.replacing import roles_replacing
+from malachi_model.extensions.target.library.model_builder import roles_replacing
 from malachi_model.reference.target import store
 
 

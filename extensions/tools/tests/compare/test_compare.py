@@ -116,7 +116,7 @@ def test_after_an_edit_of_the_target_the_advice_comes_first_and_malachi_is_not_s
     ("path", "text", "is_alone"),
     [
         ("spec/target/store.md", "A new rule.", True),
-        ("checker/model/scopes/scopes.toml", "[target-blank]\nsize = [1, 1, 1]", True),
+        ("extensions/target/scopes/scopes.toml", "[target-blank]\nsize = [1, 1, 1]", True),
         ("checker/model/scopes/scopes.toml", "[roll]\nsize = [1, 1, 1]", False),
         ("checker/model/scopes/scopes.toml", "[", False),
         ("reference/controlplane.py", "LIMIT = 1", False),

@@ -11,11 +11,6 @@ from dataclasses import replace
 import pytest
 
 from malachi_model.checker.commands.core.checking import check_selection
-from malachi_model.checker.commands.core.checking.shared_check import (
-    RecordSearch,
-    ScopeSearch,
-    SharedRun,
-)
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.malachi.defects.seeding import model_with
 from malachi_model.checker.model.scopes.scopes import scope_named
@@ -31,6 +26,11 @@ from malachi_model.extensions.tools.distribution.search_parts import (
     Part,
     merge_broken_reports,
     split_search,
+)
+from malachi_model.extensions.tools.distribution.shared_check import (
+    RecordSearch,
+    ScopeSearch,
+    SharedRun,
 )
 from tests.support.outputs.schemas import validator
 

@@ -22,10 +22,8 @@ import pytest
 
 from malachi_model import check
 from malachi_model.checker.commands.core.checking import check_selection
-from malachi_model.checker.commands.core.checking.shared_check import ScopeSearch
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.common.scope_levels import Level
-from malachi_model.checker.model.malachi.scopes.naming import scope_entries
 from malachi_model.checker.model.scopes.scopes import TARGET_SCOPES
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.search.model import Law
@@ -59,7 +57,8 @@ from malachi_model.extensions.target.model.scopes.scope_runs import (
 )
 from malachi_model.extensions.target.model.simulator.nodes import Roles
 from malachi_model.extensions.target.scopes.generated_scopes import each_pair_once
-from malachi_model.extensions.target.scopes.target_scopes import bounds_of
+from malachi_model.extensions.target.scopes.target_scopes import bounds_of, target_entries
+from malachi_model.extensions.tools.distribution.shared_check import ScopeSearch
 from malachi_model.reference.target import coordinator, frontend, store
 from malachi_model.reference.target.events import Start, Tick
 from malachi_model.reference.target.messages import (
@@ -96,7 +95,7 @@ def lossy(*requests, brokers=2, **more):
 
 def listed(name):
     """The bounds of a named scope."""
-    return bounds_of(name, scope_entries())
+    return bounds_of(name, target_entries())
 
 
 def searched(bounds, **roles):
@@ -678,7 +677,7 @@ def test_a_scope_in_a_file_passes_only_on_evidence(capsys, tmp_path, settings, c
 def test_each_default_scope_gives_up_if_an_edit_makes_it_huge():
     names = [scope.name for scope in TARGET_SCOPES if scope.level is Level.QUICK]
 
-    assert [name for name in names if not bounds_of(name, scope_entries()).most_states] == []
+    assert [name for name in names if not bounds_of(name, target_entries()).most_states] == []
 
 
 def test_a_listed_plain_scope_gives_up_only_if_it_is_not_named(monkeypatch):
@@ -704,7 +703,7 @@ def test_a_listed_plain_scope_gives_up_only_if_it_is_not_named(monkeypatch):
 
 def test_a_scope_that_is_like_a_plain_one_may_be_larger():
     """A user's scope does not inherit the limit on states from the scope that it is `like`."""
-    entries = {**scope_entries(), "mine": {"network": {"like": "target-service"}}}
+    entries = {**target_entries(), "mine": {"network": {"like": "target-service"}}}
 
     assert bounds_of("mine", entries).most_states is None
 

@@ -11,7 +11,8 @@ from dataclasses import replace
 import pytest
 
 from extensions.target.tests.support.target_stage import Stage
-from malachi_model.checker.commands.core.shared.protocols import TARGET_RUNS, Level
+from malachi_model.checker.commands.core.shared.protocols import Level
+from malachi_model.extensions.target.commands.protocol import TARGET_RUNS
 from malachi_model.extensions.target.model.defects.catalogue import target_defect_named
 from malachi_model.extensions.target.model.invariants import invariant_checker
 from malachi_model.extensions.target.model.invariants.terms import CURRENT, REVISION_3

@@ -8,7 +8,7 @@ from typing import get_args
 
 import pytest
 
-from malachi_model.checker.model.parallel.campaign import Tally, TargetSampler
+from malachi_model.checker.model.parallel.campaign import Tally
 from malachi_model.extensions.target.model.playing.liveness import Serve
 from malachi_model.extensions.target.model.playing.player import Player
 from malachi_model.extensions.target.model.playing.workload import KINDS, Workload
@@ -26,6 +26,7 @@ from malachi_model.extensions.target.model.random.swarm_table import (
 )
 from malachi_model.extensions.target.model.simulator.actions import Action, Ask, Drop, LoseDisk
 from malachi_model.extensions.target.model.simulator.nodes import Layout, OldTopic
+from malachi_model.extensions.target.scopes.sampler import TargetSampler
 from malachi_model.reference.target import messages
 from malachi_model.reference.target.values import Disk, Settings
 from malachi_model.spec.commands import MergeRanges, SplitRange

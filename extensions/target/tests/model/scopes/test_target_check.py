@@ -13,6 +13,7 @@ from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report.malachi.bugs import expectations
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.versions.edits import Edit
+from malachi_model.extensions.target.commands.protocol import TARGET_RUNS
 from malachi_model.extensions.target.model.defects import catalogue
 from malachi_model.extensions.target.model.defects.catalogue import TARGET_DEFECTS
 from malachi_model.reference.target import store
@@ -29,7 +30,7 @@ def small_check(monkeypatch):
     monkeypatch.setattr(check_selection, "SCOPES", scopes)
     monkeypatch.setattr(expectations, "expected_records", list)
     monkeypatch.setitem(check_run.RUNS, Level.QUICK, 2)
-    monkeypatch.setitem(check_run.TARGET_RUNS, Level.QUICK, 3)
+    monkeypatch.setitem(TARGET_RUNS, Level.QUICK, 3)
 
 
 @pytest.fixture
@@ -118,7 +119,7 @@ def test_a_counterexample_is_a_list_of_messages_and_is_saved_as_a_case(capsys, g
 @pytest.mark.usefixtures("small_check", "hasty")
 def test_a_failing_random_run_is_reported_like_a_scope(capsys, monkeypatch, tmp_path):
     monkeypatch.setattr(check_selection, "SCOPES", [scope_named("overlap-raft")])
-    monkeypatch.setitem(check_run.TARGET_RUNS, Level.QUICK, 20)
+    monkeypatch.setitem(TARGET_RUNS, Level.QUICK, 20)
 
     code, report = reported(capsys, "--no-cache", "--out", str(tmp_path))
 
@@ -138,7 +139,7 @@ def test_after_an_edit_of_a_role_the_target_is_tried_first(capsys, monkeypatch):
     """
     edit = Edit("committed_end", "reference/target/store.py", 1)
     monkeypatch.setattr(check_run, "edited_definitions", lambda: [edit])
-    monkeypatch.setitem(check_run.TARGET_RUNS, Level.QUICK, 0)
+    monkeypatch.setitem(TARGET_RUNS, Level.QUICK, 0)
     names = ("overlap-raft", "target-reader", "target-retry")
     scopes = [replace(scope_named(name), level=Level.QUICK) for name in names]
     monkeypatch.setattr(check_selection, "SCOPES", scopes)

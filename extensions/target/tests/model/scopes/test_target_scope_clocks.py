@@ -5,14 +5,13 @@ from dataclasses import replace
 import pytest
 
 from malachi_model.checker.model.common.scope_levels import Level
-from malachi_model.checker.model.malachi.scopes.naming import scope_entries
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search.explore import search
 from malachi_model.extensions.target.model.scope_model import build_model
 from malachi_model.extensions.target.model.scopes.bounds import Bounds, LineError
 from malachi_model.extensions.target.model.scopes.scope_runs import run_of
 from malachi_model.extensions.target.model.simulator.nodes import Roles
-from malachi_model.extensions.target.scopes.target_scopes import bounds_of
+from malachi_model.extensions.target.scopes.target_scopes import bounds_of, target_entries
 from malachi_model.reference.target import coordinator, vnode
 
 PRODUCE, ROLL = "p0 asks f1 to produce a", "o0 asks f1 to roll t/r0"
@@ -121,7 +120,7 @@ def test_a_default_scope_catches_a_coordinator_that_computes_ages_without_a_sign
 
     monkeypatch.setattr(coordinator, "count_expired", unsigned)
     name = "target-clockbehind-read-crash"
-    model = build_model(name, bounds_of(name, scope_entries()))
+    model = build_model(name, bounds_of(name, target_entries()))
 
     (violation,) = run_of(model, search(model).trace).player.violations
 

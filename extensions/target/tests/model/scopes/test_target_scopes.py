@@ -5,7 +5,6 @@ from dataclasses import replace
 import pytest
 
 from malachi_model.checker.commands import main
-from malachi_model.checker.model.malachi.scopes.naming import scope_entries
 from malachi_model.checker.model.scopes.own_scopes import mistakes_in
 from malachi_model.checker.model.scopes.scopes import TARGET_SCOPES
 from malachi_model.checker.search.contract import check_contract
@@ -21,7 +20,7 @@ from malachi_model.extensions.target.model.scopes.history_variables import SAFET
 from malachi_model.extensions.target.model.scopes.scope_runs import harm_of, run_of
 from malachi_model.extensions.target.model.scopes.target_settings import network_table
 from malachi_model.extensions.target.model.simulator.nodes import Roles
-from malachi_model.extensions.target.scopes.target_scopes import bounds_of
+from malachi_model.extensions.target.scopes.target_scopes import bounds_of, target_entries
 from malachi_model.reference.target import store, vnode
 from malachi_model.reference.target.events import Delivery, Start
 from malachi_model.reference.target.messages import Append, Handover, Send, SendTail, Stored
@@ -33,7 +32,7 @@ ROLLED = replace(ALONE, requests=(*ALONE.requests, "p1 asks f1 to roll t/r0"))
 
 def bounds(name, **changes):
     """The bounds of a named scope, with some of them changed."""
-    return replace(bounds_of(name, scope_entries()), **changes)
+    return replace(bounds_of(name, target_entries()), **changes)
 
 
 def counterexample(limits, roles=Roles(), invariants=SAFETY):

@@ -6,9 +6,8 @@ cannot always show such an edit: in CI it is already committed, and the history 
 
 from dataclasses import dataclass
 from hashlib import sha256
-from pathlib import Path
 
-from malachi_model.checker.support.checkouts import GENERATED, INSTALLED, TARGET_GENERATED
+from malachi_model.checker.support.checkouts import INSTALLED
 from malachi_model.checker.support.output import write_file
 
 
@@ -16,19 +15,19 @@ from malachi_model.checker.support.output import write_file
 class InvariantFiles:
     """The source files of a protocol's invariants."""
 
-    hash_file: Path
+    hash_file: str
     """The generated file that holds their recorded hash."""
     folders: tuple[str, ...]
 
     def are_recorded(self) -> bool:
         """Return whether the files are those of the record."""
-        path = self.hash_file
+        path = INSTALLED / self.hash_file
         return path.is_file() and path.read_bytes().strip() == self._current_hash().encode()
 
     def record(self) -> None:
         """Accept the files as they are."""
         if not self.are_recorded():
-            write_file(self.hash_file, f"{self._current_hash()}\n")
+            write_file(INSTALLED / self.hash_file, f"{self._current_hash()}\n")
 
     def _current_hash(self) -> str:
         files = sorted(file for it in self.folders for file in INSTALLED.glob(f"{it}/[!.]*.py"))
@@ -36,10 +35,7 @@ class InvariantFiles:
         return sha256(b"\n".join(lines)).hexdigest()
 
 
-TARGET_INVARIANTS = InvariantFiles(
-    TARGET_GENERATED / "target_invariants.txt", ("extensions/target/model/invariants",)
-)
 MALACHI_INVARIANTS = InvariantFiles(
-    GENERATED / "malachi_invariants.txt",
+    "checker/generated/malachi_invariants.txt",
     ("spec/laws", "checker/model/malachi/guarantees", "checker/model/malachi/invariants"),
 )

@@ -1,0 +1,11 @@
+"""The hash of the target's invariants, as the last whole `check --record` found them."""
+
+from malachi_model.checker.versions.invariant_files import InvariantFiles
+
+TARGET_INVARIANTS = InvariantFiles(
+    "extensions/target/generated/target_invariants.txt", ("extensions/target/model/invariants",)
+)
+
+# Released names.
+are_invariants_recorded = TARGET_INVARIANTS.are_recorded
+record_invariants = TARGET_INVARIANTS.record

@@ -1,0 +1,103 @@
+"""The core works in a copy from which `extensions/` is deleted. `.ci/run core` runs this."""
+
+import os
+import shutil
+import subprocess
+import sys
+
+import pytest
+
+from testbed.checkouts import ROOT, Checkout
+
+pytestmark = [pytest.mark.slow, pytest.mark.without_extensions]
+
+FILES = {
+    "network.toml": '[mine.network]\nlike = "target-service"\n',
+    "library.py": """
+from malachi_model import Broker, RequestError, check
+
+def no_segment(metadata):
+    return "there is one" if "SegmentId" in repr(metadata) else None
+
+try:
+    Broker.open().produce("nowhere", [])
+except RequestError as error:
+    print(error)
+print(check("machine:produce=1,roll=1").verdict)
+print(check("machine:produce=1", invariants=[no_segment]).invariant)
+""",
+}
+
+
+@pytest.fixture(scope="module")
+def core(tmp_path_factory):
+    copy = Checkout(tmp_path_factory.mktemp("core"))
+    shutil.rmtree(copy.root / "extensions")
+    shutil.copytree(ROOT / "docs", copy.root / "docs")
+    for name, text in FILES.items():
+        (copy.root / name).write_text(text)
+    shutil.copy(ROOT / "tests/data/cases/defects/D02.toml", copy.root)
+    cases = ROOT / "extensions/target/generated/role_cases"
+    shutil.copy(min(cases.iterdir()), copy.root / "of-target.toml")
+    return copy
+
+
+@pytest.mark.parametrize(
+    ("line", "printed"),
+    [
+        ("check race client-retry", "PASS"),
+        ("check machine:produce=1,roll=1,callers=today", "PASS"),
+        ("check client-retry --repaired", "PASS"),
+        pytest.param("check", "all 3 protocols", marks=pytest.mark.long),
+        ("simulate --protocol today --seed 1 --runs 2", "PASS"),
+        (
+            "prove --segments 1 --mode authoritative a_sealed_length_is_what_closing_answered",
+            "PASS",
+        ),
+        ("conform run --reference --only roll-*", "PASS"),
+        ("findings", "refused-command"),
+        ("findings F1", "F1 "),
+        ("explain record_seal/5", "ROL-3"),
+        ("run D02.toml", "PASS"),
+        ("defects D02", "PASS"),
+        ("scopes", "race"),
+        ("--help-all", "conform run"),
+    ],
+)
+def test_a_command_of_the_core_works(core, line, printed):
+    done = core.run(*line.split())
+
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert printed in done.stdout
+    assert "not cached" not in done.stderr
+
+
+def test_the_library_has_its_broker_and_checks_an_invariant_of_the_user(core):
+    command = [sys.executable, "library.py"]
+    said = subprocess.check_output(command, cwd=core.root, env=os.environ | core.variables)
+
+    refusal, *results = said.decode().splitlines()
+    assert refusal.startswith("produce: no_such_topic")
+    assert results == ["holds", "no_segment"]
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "serve",
+        "explore",
+        "check --protocol target",
+        "check network.toml",
+        "check race --shard 1/2",
+        "simulate --protocol target",
+        "prove --protocol target",
+        "conform run --role store --reference",
+        "run of-target.toml",
+    ],
+)
+def test_what_needs_an_extension_is_refused_in_one_line(core, line):
+    done = core.run(*line.split())
+
+    assert done.returncode == 2
+    (said,) = done.stderr.splitlines()
+    assert "needs the folder extensions/" in said
