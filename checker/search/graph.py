@@ -18,8 +18,9 @@ from malachi_model.checker.search.model import Model, Parts
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.search.state_graph import build_graph, components
 from malachi_model.checker.search.tables import Row
-from malachi_model.checker.support.differences import shown
+from malachi_model.checker.support.differences import differences, shown
 from malachi_model.checker.support.errors import ModelError
+from malachi_model.checker.support.wording import cut_middle
 
 
 class NumberedEdge(NamedTuple):
@@ -106,6 +107,8 @@ class GraphNode:
     """The length of a shortest path from the initial state to the node."""
     states: int = 1
     """The number of states that the node represents."""
+    label: tuple[str, ...] = ()
+    """The lines from `labelled_by_changes`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -209,6 +212,21 @@ def project_graph(graph: Graph, variables: Sequence[str], *, is_minimised: bool 
     return Graph(graph.name, tuple(nodes.values()), tuple(edges), graph.is_whole)
 
 
+def labelled_by_changes(graph: Graph, in_words: Callable[[Parts], Parts] = dict) -> Graph:
+    """Label each node with the values in which it differs from the first node that leads to it."""
+    states = [in_words(node.variables) for node in graph.nodes]
+    nodes = list(graph.nodes)
+    for source, target, _ in graph.edges:
+        if source < target and not nodes[target].label:
+            lines = [
+                cut_middle(f"{change.path}: {shown(change.after)}", LONGEST_LINE)
+                for name, value in states[target].items()
+                for change in differences(states[source].get(name), value, name)
+            ]
+            nodes[target] = replace(nodes[target], label=(f"{target}, after {source}", *lines))
+    return replace(graph, nodes=tuple(nodes))
+
+
 def _number_distinct(seen: Iterable[Hashable]) -> list[int]:
     """Return a number for each value, such that equal values get the same number."""
     numbers: dict[Hashable, int] = {}
@@ -234,6 +252,7 @@ def _subgraph(graph: Graph, places: Sequence[int]) -> Graph:
 if TYPE_CHECKING:
     import networkx as nx
 
+LONGEST_LINE = 100
 MOST_VARIABLES_SHOWN = 6
 """The most state variables that a drawn node shows. With more, a tooltip shows them."""
 
@@ -248,6 +267,8 @@ def as_networkx(graph: Graph) -> "nx.MultiDiGraph[int]":
     result: nx.MultiDiGraph[int] = nx.MultiDiGraph(name=graph.name)
     for number, node in enumerate(graph.nodes):
         result.add_node(number, **_formatted_variables(node), depth=node.depth, states=node.states)
+        if node.label:
+            result.nodes[number].setdefault("label", "\n".join(node.label))
     for edge in graph.edges:
         result.add_edge(edge.source, edge.target, label=edge.label)
     return result
@@ -266,7 +287,7 @@ def as_dot(graph: Graph) -> str:
     for number, node in enumerate(graph.nodes):
         texts = [f"{name}: {text}" for name, text in _formatted_variables(node).items()]
         fits = len(texts) <= MOST_VARIABLES_SHOWN
-        label = texts if fits else [str(number)]
+        label = texts if fits else node.label or [str(number)]
         border = " peripheries=2" if node.depth == 0 else ""
         tooltip = "" if fits else f" tooltip={_quote_for_dot(*texts)}"
         lines.append(f"  {number} [label={_quote_for_dot(*label)}{border}{tooltip}];")

@@ -273,6 +273,16 @@ def test_dot_shows_many_variables_in_a_tooltip_and_quotes_what_it_must() -> None
     assert '0 [label="0" peripheries=2 tooltip="left: 0\\nright: 0\\na \\"0\\"\\\\: x y' in text
 
 
+def test_a_node_of_the_machine_is_labelled_with_what_has_changed(capsys) -> None:
+    assert run(["graph", "machine:produce=1,roll=1", "--depth", "1"]) == Exit.OK
+
+    label = capsys.readouterr().out.split('\n  1 [label="')[1].partition('" tooltip')[0]
+    lines = label.split("\\n")
+    assert lines[0] == "1, after 0"
+    assert {"f1 counters: t/r0 at 1", "f1 append: append(rec-1 for t/r0/s0)"} < {*lines}
+    assert [line for line in lines if line.startswith(("f2", "roll"))] == []
+
+
 def stands_for(monkeypatch: pytest.MonkeyPatch, model: Model) -> None:
     """Make every scope name resolve to this model."""
     scope = Scope("toy", "a toy", lambda: model)

@@ -38,6 +38,7 @@ from malachi_model.checker.model.scopes.scopes import reject_unmet_faults
 from malachi_model.checker.report.common.endings import end_with_json, end_with_verdict
 from malachi_model.checker.report.common.narrators import narrator_of
 from malachi_model.checker.report.malachi.runs import counterexamples
+from malachi_model.checker.report.malachi.runs.state_texts import whole_machine_text
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.explore import search_failed_run
 from malachi_model.checker.search.graph import (
@@ -45,6 +46,7 @@ from malachi_model.checker.search.graph import (
     as_dot,
     as_graphml,
     as_json,
+    labelled_by_changes,
     project_graph,
     reachable_graph,
     subgraph_around,
@@ -348,8 +350,8 @@ def graph_command(
     """Export the states and steps of SCOPE as a graph, for use in other tools.
 
     The options --depth, --where and --around select which states to include, and --project then
-    merges similar states. In these options, VARIABLE names one variable of a state, as shown in the
-    nodes of the graph.
+    merges similar states. In these options, VARIABLE names one variable of a state, as a node's
+    tooltip shows it. A node's label says what has changed since the first node that leads to it.
     """
     (scope,) = scopes_named([name])
     if is_minimised and not variables:
@@ -367,6 +369,9 @@ def graph_command(
         for variable in variables:
             require_variable(graph, variable)
         graph = project_graph(graph, variables, is_minimised=is_minimised)
+    if form != "json":
+        in_words = whole_machine_text if scope.machine and not variables else dict
+        graph = labelled_by_changes(graph, in_words)
     text = serialise_graph(graph, form)
     if output is None:
         say(text, nl=False)

@@ -84,6 +84,13 @@ def machine_text(state: Mapping[str, Any]) -> Parts:
     return words | {name: state[name] for name in FIELDS if name not in {*words, *UNTOLD}}
 
 
+def whole_machine_text(state: Parts) -> Parts:
+    """Return all of a state from `format_state` in words: also its messages and its budget."""
+    words = machine_text(state)
+    rest = {name: it for name, it in state.items() if not isinstance(it, Frontend | View)}
+    return {**words, **{name: it for name, it in rest.items() if name not in words}}
+
+
 def _entries(name: str, value: Hashable) -> Entries:
     """Describe a variable of the cluster. The steps tell of the script, and of the clients."""
     match value:
