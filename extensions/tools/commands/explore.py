@@ -20,6 +20,7 @@ from malachi_model.checker.model.cases.recordings import case_of_recording
 from malachi_model.checker.model.common.terms import MalformedError
 from malachi_model.checker.model.malachi.counterexamples.catalogue import counterexample_named
 from malachi_model.checker.model.malachi.scopes.naming import is_scripted
+from malachi_model.checker.model.scopes.machine_scopes import is_of_machine
 from malachi_model.checker.model.scopes.scopes import repaired_scope
 from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.support.exits import PROGRAM, CommandError, Exit
@@ -96,10 +97,14 @@ def explore(
     You choose each step, see how the cluster changes, and can go back at any time. The page is
     served on 127.0.0.1 until you press Ctrl-C.
 
-    WHAT can be a lesson (lesson-1), a scope (roll), a seeded defect (D02), a known bug
-    (expired-range), a counterexample (F6) or an assumption (A1). It can also be a case, a
+    Begin with `explore machine`, or give the machine a budget (machine:produce=1,roll=1). If WHAT
+    is a Python file, the explorer runs it, and opens the counterexample that its `check` of the
+    machine finds, with your rules.
+
+    WHAT can also be a lesson (lesson-1), a scope (roll), a seeded defect (D02), a known bug
+    (expired-range), a counterexample (F6) or an assumption (A1). Or it is a case, a
     recording, event logs, or a link that you copied from the explorer. There is no --protocol
-    today: to see a bug of today's Malachi, give its name.
+    today: to see a bug of today's Malachi, give its name, or open machine:callers=today.
 
     With --protocol target and no WHAT, you get the sandbox: a small cluster of the target protocol
     with a producer and a consumer at work, in which you inject the faults. For a large, idle
@@ -147,6 +152,10 @@ def link_to(what: str) -> links.Link:
     """Return the explorer link for a command-line argument: a file, a name or a link."""
     path = Path(what)
     is_file = os.path.isfile(what)  # noqa: PTH113 - a link is too long a name for Path
+    if path.suffix == ".py" and (is_file or not re.search("[#=]", what)):
+        from malachi_model.extensions.tools.explorer.stepping.programs import link_to_program  # noqa: PLC0415 - slow to import
+
+        return link_to_program(path)
     if what == "-" or (is_file and is_event_log(path)):
         return link_to_log([path])
     if not is_file and (
@@ -165,17 +174,17 @@ def with_repairs(link: links.Link, repairs: tuple[str, ...]) -> links.Link:
 
     For a recorded run, the repaired rules are shown next to the run's own rules.
     """
-    subject = None if link.log else subjects.open_subject(link.open or link.scope, link.case)
-    if subject is None or not is_scripted(subject.scope):
+    subject = None if link.log else subjects.subject_of(link)
+    if subject is None or not (is_scripted(subject.scope) or is_of_machine(subject.scope)):
         counterexample = counterexample_named(subject.rule) if subject else None
         way = f"{OPEN} --repaired"
         if counterexample is not None and counterexample.remedy is not None:
             way = f"{counterexample.name} --beside {counterexample.name}{subjects.REMEDY}"
         raise CommandError(
-            "only a scope that begins with open- or client-, or a run of one, can have repairs:"
-            f" try `{PROGRAM} explore {way}`"
+            "only a scope that begins with machine, open- or client-, or a run of one, can have"
+            f" repairs: try `{PROGRAM} explore {way}`"
         )
-    if subject.recorded or link.steps:
+    if subject.recorded or link.steps or link.open in subjects.PROGRAMS:
         return replace(link, beside=subjects.rule_set_name(repairs))
     return links.Link(repaired_scope(subjects.require_scope(subject.scope), repairs)[0])
 

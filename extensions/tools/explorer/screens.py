@@ -23,7 +23,7 @@ from malachi_model.checker.report.malachi.runs.sequence_diagrams import (
     sequence_svg,
 )
 from malachi_model.checker.report.malachi.runs.shown_steps import ShownStep
-from malachi_model.checker.report.malachi.runs.state_texts import state_text
+from malachi_model.checker.report.malachi.runs.state_texts import state_text, whole_machine_text
 from malachi_model.checker.support.differences import shown
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.support.exits import CommandError
@@ -33,9 +33,13 @@ from malachi_model.checker.support.wording import counted
 from malachi_model.extensions.observe.explorer.excerpts import unpack_excerpt
 from malachi_model.extensions.tools.explorer.stepping import open_run, subjects
 from malachi_model.extensions.tools.explorer.stepping.case_stepping import CASE, NEXT, Stepper
-from malachi_model.extensions.tools.explorer.stepping.causes import cause_of
+from malachi_model.extensions.tools.explorer.stepping.causes import cause_in_machine, cause_of
 from malachi_model.extensions.tools.explorer.stepping.harms import Harm, harm_of
 from malachi_model.extensions.tools.explorer.stepping.lessons import all_lessons, lessons
+from malachi_model.extensions.tools.explorer.stepping.machine_stepping import (
+    ARRIVALS,
+    MachineStepper,
+)
 from malachi_model.extensions.tools.explorer.stepping.open_run import Walk, violations_of_run
 from malachi_model.extensions.tools.explorer.stepping.screen_types import (
     Guide,
@@ -151,11 +155,24 @@ def screen_of(walk: Walk) -> Screen:
     planned = subject.recorded if guide is not None and guide.back is None else walk.tokens
 
     def sort_key(choice: Choice) -> tuple[bool, bool, bool, str]:
-        """Return a key that puts the case's step first, then frontends, others, and faults last."""
+        """Put a case's step or a message first, then frontends, and faults last."""
         group = choice.group
-        return group != CASE, group == FAULTS, not group.startswith("Frontend"), group
+        return (
+            group not in {CASE, ARRIVALS},
+            group == FAULTS,
+            not group.startswith("Frontend"),
+            group,
+        )
 
-    choices = sorted(walk.stage.choices(walk.past), key=sort_key)
+    ahead = "".join(planned[walk.at : walk.at + 1])
+    choices = walk.stage.choices(walk.past)
+    messages = [*steps[walk.at].lines(), *steps[walk.at].mark]
+    meaning = ""
+    if isinstance(walk.stage, MachineStepper):
+        choices = walk.stage.distinct_choices(walk.past, ahead)
+        messages += walk.stage.sent_lines(walk.past)
+        meaning = walk.stage.meaning(walk.past[-1])
+    choices.sort(key=sort_key)
     return Screen(
         link=str(walk.link),
         title=subject.title,
@@ -169,13 +186,14 @@ def screen_of(walk: Walk) -> Screen:
         flags=opened | {each.step: f"✗ {each.verb}" for each in saved_failure(walk, walk.path)},
         sides=panels_of(walk),
         choices=[each._replace(label=readable(each.label)) for each in choices],
-        ahead="".join(planned[walk.at : walk.at + 1]),
+        ahead=ahead,
         beside=walk.beside,
         switches=[
             each for each in rule_menu(subject.scope, subject.rule) if each.name != walk.rule
         ],
         guide=guide,
-        messages=[*steps[walk.at].lines(), *steps[walk.at].mark],
+        messages=messages,
+        meaning=meaning,
     )
 
 
@@ -275,6 +293,8 @@ def panel_of(walk: Walk, rule: str, path: Path, picture: list[Box], notes: list[
     if not broken:
         judged = len(stage.invariants)
         verdict = "The invariant holds" if judged == 1 else f"All {judged} invariants hold"
+        if isinstance(stage, MachineStepper):
+            verdict = "No invariant is violated so far"  # those of recovery wait for their step
     failed = saved_failure(walk, path)
     return Panel(
         subjects.rule_in_words(rule, walk.subject.scope),
@@ -283,17 +303,26 @@ def panel_of(walk: Walk, rule: str, path: Path, picture: list[Box], notes: list[
         failed + broken,
         [*map(readable, notes), *path[-1].notes],
         _printed_values(stage, path),
-        [f"{in_words(name)} {rule_id}" for name, rule_id in stage.invariants.items()],
+        _invariant_lines(stage),
     )
+
+
+def _invariant_lines(stage: Stepper) -> list[str]:
+    if isinstance(stage, MachineStepper):
+        return [f"{invariant.name}: {invariant.sentence}" for invariant in stage.model.laws]
+    return [f"{in_words(name)} {rule_id}" for name, rule_id in stage.invariants.items()]
 
 
 def _printed_values(stage: Stepper, path: Path) -> dict[str, str]:
     """Return all components of a run's last state, as counterexamples print them."""
     if not isinstance(stage, ModelStepper):
         return stage.values(path[-1])
-    return {
-        name: shown(value) for name, value in state_text(path[-1].variables, stage.show).items()
-    }
+    state = path[-1].variables
+    if isinstance(stage, MachineStepper):
+        words = whole_machine_text(stage.show(state))
+    else:
+        words = state_text(state, stage.show)
+    return {name: shown(value) for name, value in words.items()}
 
 
 def harms_of_run(stage: Stepper, path: Path) -> dict[Violated, Harm | None]:
@@ -338,6 +367,12 @@ def shown_violations(stage: Stepper, path: Path, rule: str, first: str) -> Itera
             else f"The cluster does not behave as the rule {each.rule_id} requires."
         )
         plain = spec_rule_violation(each.step, said, each.rule_id)
+        if isinstance(stage, MachineStepper):
+            named = f"{each.invariant}: {each.sentence.removesuffix('.')}"
+            yield replace(
+                plain, rule_id="", invariant=named, cause=cause_in_machine(stage, each, path)
+            )
+            continue
         # A harm that names its records is plainer than any guess at what the violation can cost.
         cost = (
             ""

@@ -120,9 +120,9 @@ def violation_lines(violation: ShownViolation, *, has_cause: bool) -> Iterator[s
     if violation.invariant:
         yield f"Violated property: “{violation.invariant}”"
     cause = violation.cause
-    if cause is None:
+    if cause is None and violation.rule_id:
         yield f"{violation.rule_id}: {violation.rule}"
-    elif has_cause:
+    elif cause is not None and has_cause:
         yield f"Cause: {cause.text}"
         yield from (f"{cause.heading}: {each.id} {each.title}" for each in cause.spec_rules)
     yield from (f"It contradicts step {at}: {label}" for at, label in violation.contradicts)
@@ -141,7 +141,7 @@ def screen_lines(screen: Screen, width: int) -> Iterator[str]:
     """Yield the lines of a whole screen, for a terminal that is `width` columns wide."""
     yield " ".join(screen.notices)
     yield from step_lines(screen)[: screen.at + 1][-RECENT:]
-    yield from (f"    {line}" for line in screen.messages)
+    yield from (f"    {line}" for line in (screen.meaning, *screen.messages) if line)
     if screen.film is not None:
         yield from reason_lines(screen.film)
     if len(screen.sides) > 1 and width >= WIDE:

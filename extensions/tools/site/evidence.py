@@ -172,8 +172,12 @@ def explorer_page() -> nodes.section:
         link("Open the sandbox", f"{EXPLORER}#sandbox"),
         " to crash the brokers of a small cluster while a producer and a consumer are at work.",
     )
-    own = section("Explore by yourself", to_play, to_open)
-    intro = paragraph("The explorer runs the model in your browser. You choose each next step.")
+    own = section("Explore by yourself", to_open, to_play)
+    intro = paragraph(
+        "The explorer runs the model in your browser. Begin with ",
+        link("the machine", f"{EXPLORER}#machine"),
+        ", and choose each next action.",
+    )
     of_lessons = section(
         "Lessons",
         paragraph("Each lesson asks a question, which you answer in a small cluster."),

@@ -48,8 +48,7 @@ def scope_row(scope: Scope) -> TableRow:
     verdict += f", in the mode {scope.mode}" if scope.mode else ""
     numbers = tuple(line.replace(" ", "\N{NO-BREAK SPACE}") for line in lines)
     cells = (scope.sentence, f"Verdict: {verdict}."), numbers
-    link = "" if scope.machine else f"explorer/index.html#{scope.name}"
-    return TableRow(scope.name, cells, scope.name, link)
+    return TableRow(scope.name, cells, scope.name, f"explorer/index.html#{scope.name}")
 
 
 def name_rows() -> Iterator[TableRow]:

@@ -23,6 +23,7 @@ from malachi_model.checker.model.malachi.counterexamples.catalogue import (
 )
 from malachi_model.checker.model.malachi.defects.seeding import Defect
 from malachi_model.checker.report.lookup.citations import tagged_rule_ids
+from malachi_model.extensions.tools.explorer.stepping.machine_stepping import MachineStepper
 from malachi_model.extensions.tools.explorer.stepping.screen_types import (
     Cause,
     cause_citing,
@@ -50,6 +51,13 @@ def cause_of(violation: Violated, rule: str, path: Path) -> Cause | None:
             return _assumption_cause(assumed)
     triggered = (bug for step in path[violation.step].shown for bug in step.bugs)
     return next((_bug_cause(bug) for bug in triggered if violation.invariant in bug.breaks), None)
+
+
+def cause_in_machine(stage: MachineStepper, violation: Violated, path: Path) -> Cause | None:
+    """Return the known bug behind a violation in a run of the machine, if there is one."""
+    # Under other rules, a run repeats its state for each step that cannot happen there.
+    taken = list(dict.fromkeys(path[: violation.step + 1]))
+    return next(map(_named_cause, stage.known_bugs(taken, violation.invariant)), None)
 
 
 def _named_cause(name: str) -> Cause | None:

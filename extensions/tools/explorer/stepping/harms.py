@@ -8,6 +8,7 @@ headline of a violation. The harm is taken from the first of these sources that 
 3. For another invariant that clients notice, a sentence in `SYMPTOMS`.
 
 The remaining invariants are about a node's own state, and fail before any client is harmed.
+An invariant of the machine words its own harm.
 """
 
 from collections import Counter
@@ -22,6 +23,7 @@ from malachi_model.checker.report.malachi.runs.answer_harm import describe_answe
 from malachi_model.checker.report.malachi.runs.notation import record_text, segment_text
 from malachi_model.checker.report.malachi.runs.symptoms import SYMPTOMS
 from malachi_model.extensions.tools.explorer.stepping.case_stepping import Stepper
+from malachi_model.extensions.tools.explorer.stepping.machine_stepping import MachineStepper
 from malachi_model.extensions.tools.explorer.stepping.stages import ModelStepper, Path
 from malachi_model.extensions.tools.explorer.views.marks import (
     Mark,
@@ -55,6 +57,8 @@ def harm_of(stage: Stepper, path: Path, invariant: str) -> Harm | None:
     """Return the harm of a run whose last step violates `invariant`;
     None if clients notice none yet.
     """
+    if isinstance(stage, MachineStepper):
+        return _harm_in_machine(stage, path, invariant)
     if (answer := _violating_answer(stage, path, invariant)) is not None:
         return harm_in_answer(answer, invariant)
     if invariant in WITNESSES and len(path) > 1:
@@ -62,6 +66,18 @@ def harm_of(stage: Stepper, path: Path, invariant: str) -> Harm | None:
         if harm is not None:
             return harm
     return Harm(SYMPTOMS[invariant]) if invariant in SYMPTOMS else None
+
+
+def _harm_in_machine(stage: MachineStepper, path: Path, invariant: str) -> Harm:
+    """Return what an invariant says, and why a lost record does not count although it is drawn."""
+    said = as_sentence(stage.harm_at_end(path, invariant) or f"{invariant} does not hold")
+    harmed = tuple(stage.harmed_records(path[-1], invariant))
+    cluster = stage.cluster(path[-1])
+    lost = {record.value for record in harmed if record.mark is Mark.LOST}
+    stored = {record for record in cluster.acknowledged if record.value in lost}
+    if hidden := _cut_off(cluster, stored) or stored & _unlisted(cluster):
+        said += f" {_why_hidden(cluster, min(hidden))}"
+    return Harm(said, harmed)
 
 
 # The answers of a scope with clients
@@ -164,19 +180,22 @@ def _unlisted(cluster: DrawnCluster) -> set[StoredRecord]:
 
 def _hidden_by_the_listing(before: DrawnCluster, after: DrawnCluster) -> Harm | None:
     """Find acknowledged records above their segment's seal, or in a segment that is not listed."""
-    if lost := _cut_off(after, after.acknowledged):
-        first = min(lost)
-        edge = edge_of(_listing(after).segments[first.segment_id])
-        why = (
-            f"Consumers read {segment_text(first.segment_id)} only below its sealed end, {edge},"
-            f" so they never get offset {first.offset}."
-        )
-    elif lost := _unlisted(after) - _unlisted(before):
-        segment = segment_text(min(lost).segment_id)
-        why = f"The control plane does not list {segment}, so nobody reads it."
-    else:
+    lost = _cut_off(after, after.acknowledged) or _unlisted(after) - _unlisted(before)
+    if not lost:
         return None
+    why = _why_hidden(after, min(lost))
     return Harm(f"{loss_sentence(_names(lost))} {why}", _marked(Mark.LOST, lost))
+
+
+def _why_hidden(cluster: DrawnCluster, record: StoredRecord) -> str:
+    name = segment_text(record.segment_id)
+    segment = _listing(cluster).segments.get(record.segment_id)
+    if segment is None:
+        return f"The control plane does not list {name}, so nobody reads it."
+    return (
+        f"Consumers read {name} only below its sealed end, {edge_of(segment)},"
+        f" so they never get offset {record.offset}."
+    )
 
 
 def _absent_from_the_primary(_before: DrawnCluster, after: DrawnCluster) -> Harm | None:

@@ -21,10 +21,11 @@ from malachi_model.extensions.tools.explorer.stepping import stages
 from malachi_model.extensions.tools.explorer.stepping.case_stepping import CallStepper
 from malachi_model.extensions.tools.explorer.stepping.harms import harm_of
 from malachi_model.extensions.tools.explorer.stepping.known_violations import without_excuses
+from malachi_model.extensions.tools.explorer.stepping.machine_stepping import MachineStepper
 from malachi_model.extensions.tools.explorer.stepping.subjects import (
-    open_subject,
     refuse_long_run,
     setup_for,
+    subject_of,
 )
 from malachi_model.extensions.tools.explorer.views.links import (
     ExplorerError,
@@ -93,7 +94,7 @@ class Walk:
 
     def __init__(self, link: Link) -> None:
         self.given, self.beside = link, link.beside
-        self.subject = subject = open_subject(link.open or link.scope, link.case)
+        self.subject = subject = subject_of(link)
         self.rule = link.rule or subject.rule
         self.stage = subject.stepper_for(self.rule)
         self.path = [self.stage.first]
@@ -230,7 +231,8 @@ class Walk:
         broken = violations_of_run(self.past)
         model = judged_by(self.stage.model, self.stage.invariants.keys() - broken.keys())
         from_here = replace(
-            without_excuses(model),
+            # The machine excuses nothing, and its fast search knows its invariants as they are.
+            model if isinstance(self.stage, MachineStepper) else without_excuses(model),
             initial=self.path[self.at].variables,
             accepting=None,
             symmetries=(),
@@ -269,7 +271,8 @@ class Walk:
     def _failure(self, way: stages.Path, invariant: str, sentence: str, rule_id: str) -> str:
         """Say what goes wrong at the end of some steps, and then which property that violates."""
         harm = harm_of(self.stage, way, invariant)
-        violated = f"That violates the property “{sentence.removesuffix('.')}” ({rule_id})."
+        source = invariant if isinstance(self.stage, MachineStepper) else rule_id
+        violated = f"That violates the property “{sentence.removesuffix('.')}” ({source})."
         return f"{harm.text} {violated}" if harm else violated
 
     def _next_violation(self) -> ViolationSearch:

@@ -194,6 +194,8 @@ class Screen:
     words: dict[str, str] = field(default_factory=dict)
     """The words of the picture with their meanings, unless they are the documented protocol's."""
     film: Film | None = None
+    meaning: str = ""
+    """For the machine, what the docstring of the current step's action says."""
 
 
 def lesson_guide(

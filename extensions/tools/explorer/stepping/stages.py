@@ -150,11 +150,14 @@ class ModelStepper:
                         said += self._distinguishing_suffix(found[token][2], after)
                     while token in found:
                         token += TWIN
-                    is_faulty = is_fault(step, visit.variables, after)
-                    group = FAULTS if is_faulty else actor_of_step(step, label, visit.variables)
+                    group = self.group_of(step, label, visit.variables, after)
                     found[token] = Choice(token, said, group), step, after, label
             self._known[visit] = found
         return self._known[visit]
+
+    def group_of(self, step: Step, label: str, before: Parts, after: Parts, /) -> str:
+        """Return the heading under which a step is offered."""
+        return FAULTS if is_fault(step, before, after) else actor_of_step(step, label, before)
 
     def _distinguishing_suffix(self, first: Parts, after: Parts) -> str:
         """Return a label suffix that distinguishes two outcomes with the same label."""

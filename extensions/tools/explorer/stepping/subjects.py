@@ -4,7 +4,7 @@ They are scopes, lessons, defects, bugs, known counterexamples, assumptions and 
 """
 
 import re
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
@@ -36,8 +36,10 @@ from malachi_model.checker.model.malachi.defects.seeding import Defect
 from malachi_model.checker.model.malachi.scopes.name_parts import RUN, parse_name
 from malachi_model.checker.model.malachi.scopes.naming import is_scripted, rules_of
 from malachi_model.checker.model.scopes import scopes
+from malachi_model.checker.model.scopes.machine_scopes import BUDGETED, MACHINE, is_of_machine
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import (
+    MACHINE_SCOPES,
     SCOPES,
     TARGET_SCOPES,
     repaired_scope,
@@ -54,13 +56,19 @@ from malachi_model.extensions.tools.explorer.stepping.case_stepping import (
     Stepper,
 )
 from malachi_model.extensions.tools.explorer.stepping.lessons import Lesson, lessons, target_lessons
+from malachi_model.extensions.tools.explorer.stepping.machine_stepping import MachineStepper
 from malachi_model.extensions.tools.explorer.stepping.stages import (
     ModelStepper,
     outcome_id,
     readable,
     slug,
 )
-from malachi_model.extensions.tools.explorer.views.links import MOST_STEPS, ExplorerError, unpack
+from malachi_model.extensions.tools.explorer.views.links import (
+    MOST_STEPS,
+    ExplorerError,
+    Link,
+    unpack,
+)
 from malachi_model.reference.repair_table import REPAIRS
 
 SPECIFIED, REMEDY = "specified", "-remedy"
@@ -78,6 +86,21 @@ RECORDED = "recorded"
 """The folder of stored counterexamples, which the site's explorer loads instead of searching."""
 SCENARIOS = "conform/suites"
 """The folder of the conformance scenarios, in `checker/`."""
+OFTEN = {"produce": 3, "roll": 2, "refresh": 2, "consume": 2}
+"""If the machine is opened without a budget, these may happen so often, and all others once."""
+ANY_ACTION = "Choose what happens next: each choice is an action of reference/machine/actions.py."
+EXAMPLE = "machine-example"
+EXAMPLE_STORY = "f1 writes a record while f2 closes the segment."
+EXAMPLE_STEPS = (
+    "f1: produce(key=0)",
+    "f2: roll()",
+    "f1: append(rec-1 for t/r0/s0)",
+    "f2: fence(t/r0/s0)",
+    "f2: seal(t/r0/s0, end=1)",
+    "f1: replicate(rec-1 for t/r0/s0, follower=b2)",
+    "f1: acknowledge(rec-1 for t/r0/s0, offset=0)",
+)
+"""The run that `spec/machine.md` tells, and that the first page plays."""
 Evidence = Defect | KnownCounterexample | assumptions.Assumption
 
 
@@ -117,19 +140,32 @@ class ExplorerSubject:
         """Return the object that executes the opened scope or case under the named rules."""
         if rule not in self.stages:
             if not isinstance(self.case, CallCase):
-                scope = require_scope(self.scope)
-                if scope.machine:
-                    raise ExplorerError(
-                        "the explorer cannot draw a scope of the state machine:"
-                        f" search it with `{scope.command}`"
-                    )
-                self.stages[rule] = ModelStepper(model_of(scope, rule), scope.show)
+                self.stages[rule] = stepper_of(require_scope(self.scope), rule)
             elif rule in {self.rule, *MODES}:
                 plane = replace(self.case.plane, mode=rule)  # type: ignore[arg-type] # the condition above admits only modes
                 self.stages[rule] = CallStepper(replace(self.case, plane=plane))
             else:
                 raise ExplorerError(unknown("mode", rule, MODES))
         return self.stages[rule]
+
+
+PROGRAMS: dict[str, ExplorerSubject] = {}
+"""What the Python programs that the command line has run have checked, by their file names."""
+
+
+def stepper_of(scope: Scope, rule: str) -> ModelStepper:
+    """Return the object that executes a scope under the named rules."""
+    model = model_of(scope, rule)
+    if scope.machine:
+        return MachineStepper(model, require_scope(setup_for(scope.name, rule).scope).machine)
+    return ModelStepper(model, scope.show)
+
+
+def takes_repairs(scope: str, repairs: Collection[str]) -> bool:
+    """Return whether a scope can run with these repairs."""
+    if is_of_machine(scope):
+        return scope_named(repaired_scope(require_scope(scope), repairs)[0]) is not None
+    return is_scripted(scope)
 
 
 def require_scope(name: str) -> Scope:
@@ -162,7 +198,9 @@ def setup_for(scope: str, rule: str) -> Setup:
 
     `rule` is the name of a set of rules, such as a defect or `repaired`.
     """
-    if repairs_in(rule) and is_scripted(scope):
+    if rule in PROGRAMS:
+        raise ExplorerError(f"a case cannot hold the functions of {rule}: keep that file instead")
+    if repairs_in(rule) and takes_repairs(scope, repairs_in(rule)):
         return Setup(repaired_scope(require_scope(scope), repairs_in(rule))[0])
     match evidence_named(rule.removesuffix(REMEDY)):
         case KnownCounterexample(name=name) if rule.endswith(REMEDY):
@@ -203,10 +241,10 @@ def rule_in_words(rule: str, scope: str = "") -> str:
             return f"Experimental fix for {name}: {remedy.rule}"
         case assumptions.Assumption() as assumption:
             return f"Without {assumption.name}: {assumption.without}"
-        case None if repairs:
+        case None if repairs and rule not in PROGRAMS:
             return f"With {'all repairs' if len(repairs) == len(REPAIRS) else ', '.join(repairs)}"
         case None if rule != SPECIFIED:
-            return f"Mode {rule}"
+            return f"With the rules of {rule}" if rule in PROGRAMS else f"Mode {rule}"
         case _:
             return "As specified"
 
@@ -239,7 +277,12 @@ def rule_menu(scope: str, rule: str) -> list[MenuEntry]:
             ],
         }
     lacks_repairs = REPAIRS.keys() - parse_name(scope).repairs
-    if scope and is_scripted(scope) and lacks_repairs and REPAIRED not in groups["Rules"]:
+    if (
+        scope
+        and takes_repairs(scope, REPAIRS)
+        and lacks_repairs
+        and REPAIRED not in groups["Rules"]
+    ):
         groups["Rules"].append(REPAIRED)
     return [
         MenuEntry(group, each, rule_in_words(each, scope))
@@ -250,6 +293,9 @@ def rule_menu(scope: str, rule: str) -> list[MenuEntry]:
 
 def catalog() -> Iterator[MenuEntry]:
     """Yield a menu entry for each scope, lesson or other item that the explorer opens by name."""
+    yield MenuEntry("The machine", MACHINE, "Every action may happen.")
+    yield MenuEntry("The machine", EXAMPLE, EXAMPLE_STORY)
+    yield from (MenuEntry("The machine", each.name, each.sentence) for each in MACHINE_SCOPES)
     yield from (MenuEntry("Lessons", name, each.title) for name, each in lessons().items())
     yield from (MenuEntry("Scopes", each.name, each.sentence) for each in SCOPES)
     yield from (MenuEntry("Bugs", it.name, it.title) for it in BUGS.values() if not it.no_run)
@@ -278,6 +324,11 @@ def is_of_target(name: str, packed_case: str = "") -> bool:
     return re.fullmatch(rf"{SANDBOX}|{TARGET}(-.*)?|T\d+", name, re.IGNORECASE) is not None
 
 
+def subject_of(link: Link) -> ExplorerSubject:
+    """Return what a link opens."""
+    return PROGRAMS.get(link.open) or open_subject(link.open or link.scope, link.case)
+
+
 @lru_cache(maxsize=16)
 def open_subject(name: str, packed_case: str = "") -> ExplorerSubject:
     """Return what the explorer opens: the case file embedded in a link, if any, or else `name`.
@@ -286,6 +337,10 @@ def open_subject(name: str, packed_case: str = "") -> ExplorerSubject:
     """
     if packed_case:
         return case_subject(parse(unpack(packed_case)))
+    if name.endswith(".py"):
+        raise ExplorerError(f"a link cannot run a program: run `{PROGRAM} explore {name}` first")
+    if name == EXAMPLE or is_of_machine(name):
+        return machine_subject(name)
     if name in lessons():
         return lesson_subject(name, lessons()[name])
     if name.lower() in BUGS:
@@ -299,6 +354,11 @@ def open_subject(name: str, packed_case: str = "") -> ExplorerSubject:
     )
     if found is not None:
         return evidence_subject(found)
+    return scope_subject(name)
+
+
+def scope_subject(name: str) -> ExplorerSubject:
+    """Open a scope of the cluster model or of a small model. Raises ExplorerError."""
     if ":" in name and parse_name(name).base == RUN:
         return ExplorerSubject("One run", "Its steps are fixed.", require_scope(name).name)
     if scope_named(name.partition(":")[0]) is None:
@@ -308,18 +368,39 @@ def open_subject(name: str, packed_case: str = "") -> ExplorerSubject:
     return ExplorerSubject(f"Scope {name}", require_scope(name).sentence, name)
 
 
+def machine_subject(name: str) -> ExplorerSubject:
+    """Open a scope of the machine. If its name has no budget, every action may happen."""
+    if name == EXAMPLE:
+        subject = ExplorerSubject("The machine", EXAMPLE_STORY, f"{MACHINE}:produce=1,roll=1")
+        return with_steps(subject, EXAMPLE_STEPS, name)
+    base, _, given = name.partition(":")
+    settings = list(filter(None, given.split(",")))
+    has_budget = any(setting.partition("=")[0] in BUDGETED for setting in settings)
+    if has_budget or parse_name(name).base != MACHINE:
+        return ExplorerSubject(f"Scope {name}", ANY_ACTION, require_scope(name).name)
+    settings += (f"{action}={OFTEN.get(action, 1)}" for action in dict.fromkeys(BUDGETED))
+    scope = scope_named(f"{base}:{','.join(settings)}") or require_scope(name)
+    return ExplorerSubject("The machine", ANY_ACTION, scope.name)
+
+
 def lesson_subject(name: str, lesson: Lesson) -> ExplorerSubject:
     """Replay a lesson's steps, and return it ready to open. Raises ExplorerError if one fails."""
     title = f"{name.replace('-', ' ').capitalize()}: {lesson.title}"
     subject = ExplorerSubject(title, lesson.story, lesson.scope, lesson=lesson)
+    labels = (*lesson.given, *(task.step for task in lesson.tasks))
+    return with_steps(subject, labels, f"{name} of lessons.toml")
+
+
+def with_steps(subject: ExplorerSubject, labels: Iterable[str], source: str) -> ExplorerSubject:
+    """Return a subject with the run that has these labels. Raises ExplorerError if one fails."""
     stage = subject.stepper_for(SPECIFIED)
     path = [stage.first]
-    for label in (*lesson.given, *(task.step for task in lesson.tasks)):
+    for label in labels:
         tokens = {readable(each.label): each.token for each in stage.choices(path)}
         visit = stage.take(path, tokens.get(label, ""))
         if visit is None:
             said = scope_cases.possible_steps_text([repr(each) for each in tokens])
-            raise ExplorerError(f"{name} of lessons.toml needs the step {label!r}; {said}")
+            raise ExplorerError(f"{source} needs the step {label!r}; {said}")
         path.append(visit)
     return replace(subject, recorded=tuple(each.token for each in path[1:]))
 

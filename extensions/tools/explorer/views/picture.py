@@ -219,23 +219,23 @@ class ClusterDrawing:
             for owner, view in self.cluster.reads
             if owner == name
         ]
-        messages = [
-            Box(
-                "message",
-                f"answer to {each.name}" if each.is_answer else each.name,
-                f"{'from' if each.is_answer else 'to'} {self.detail.segment_name(each.segment_id)}"
-                + f": {each.says}" * bool(each.says),
-                style="up" if each.is_answer else "down",
-            )
-            for each in self.cluster.messages
-            if each.frontend == name
-        ]
+        messages = [self.message_box(it) for it in self.cluster.messages if it.frontend == name]
         listing = list(self.metadata_boxes(merged(front.view)))
         note = "" if listing == self.truth else "differs from the control plane"
         view = Box("view", "view", "", listing, note=note)
         held = [view, *self.local_state_boxes(front), *self.fact_boxes(name)]
         own = Box("frontend", f"Frontend {name}", "what it believes", held)
         return Box("lane", boxes=[Box("wire", boxes=reads), own, Box("wire", boxes=messages)])
+
+    def message_box(self, message: snapshots.MessageInFlight) -> Box:
+        """Return the box for a message in flight."""
+        style = "up" if message.is_answer else "down"
+        if message.segment_id is None:
+            return Box("message", message.name, message.says, style=style)
+        title = f"answer to {message.name}" if message.is_answer else message.name
+        segment = self.detail.segment_name(message.segment_id)
+        way = f"from {segment}" if message.is_answer else f"to {segment}"
+        return Box("message", title, way + f": {message.says}" * bool(message.says), style=style)
 
     def local_state_boxes(self, front: Frontend) -> Iterator[Box]:
         """Yield boxes for a frontend's local state, such as head segments and counters."""

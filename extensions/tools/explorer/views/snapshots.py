@@ -61,7 +61,8 @@ class MessageInFlight(NamedTuple):
 
     frontend: str
     name: str
-    segment_id: SegmentId
+    segment_id: SegmentId | None
+    """None if the name says it all, as that of a message of the machine does."""
     says: str = ""
     is_answer: bool = False
 

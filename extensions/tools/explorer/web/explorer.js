@@ -5,6 +5,7 @@ const $ = (id) => document.getElementById(id);
 const MOST_BYTES = 4 << 20;
 const SECONDS = 5;
 const GROUPS = {
+  "The machine": "budgets, which say how often each of its actions may happen",
   Scopes: "small clusters that run the protocol as specified",
   Bugs: "the known bugs of today's Malachi that have a counterexample, the worst first",
   Counterexamples: "runs in which the documented protocol violates a property",
@@ -64,7 +65,7 @@ function ask(request, then = show) {
       if (!asked) return;
       const reply = JSON.parse(await engine.ask(JSON.stringify({ link: shown?.link, ...asked })));
       if (reply.error) throw new Error(reply.error);
-      if (reply.catalog) showCatalog(reply);
+      if (reply.catalog) await showCatalog(reply);
       else await then(reply.screen);
     } catch (error) {
       pause();
@@ -109,7 +110,7 @@ function showPage(title, about, part) {
   fill($("title"), title);
   fill($("about"), about);
   for (const each of ["home", "walk"]) $(each).hidden = each !== part;
-  if (part !== "home") stopPreview();
+  if (part !== "home") closePreview();
 }
 
 function showCatalog({ catalog, questions }) {
@@ -130,7 +131,7 @@ function showCatalog({ catalog, questions }) {
       ), { open: Boolean(wanted) })));
   };
   $("filter").oninput();
-  startPreview();
+  return startPreview();
 }
 
 // The frames of a film share one entry of the history. Browsers limit how often that may change.
@@ -159,6 +160,7 @@ function show(screen, milliseconds = 0) {
   $("walk").classList.toggle("target", screen.scope === "target");
   $("larger").hidden = !screen.film?.has_workload;
   fill($("now"), screen.at && make("small", `Step ${screen.at} `), screen.labels[screen.at]);
+  fill($("meaning"), prose(screen.meaning));
   $("back").ariaDisabled = String(!screen.at);
   $("forward").ariaDisabled = String(!screen.ahead);
   fill($("marked"), screen.beside ? "differs between the two" : "changed by the last step");
@@ -168,7 +170,8 @@ function show(screen, milliseconds = 0) {
   fill($("guide"), screen.guide && guide(screen.guide));
   fill($("done"));
   $("sent").hidden = !screen.scope || !screen.at;
-  fill($("messages"), (screen.messages.length ? screen.messages : ["No message reaches a server."]).map((each) => make("li", each)));
+  const silence = screen.meaning ? "It puts no message into the network." : "No message reaches a server.";
+  fill($("messages"), (screen.messages.length ? screen.messages : [silence]).map((each) => make("li", each)));
   fill($("diagram"), screen.diagram && Object.assign(make("img"),
     { src: `data:image/svg+xml,${encodeURIComponent(screen.diagram)}`, alt: "The run as a sequence diagram" }));
   showChoices(screen.film ? { ...screen, choices: [] } : screen);
@@ -252,7 +255,7 @@ function violation({ step, sentence, rule_id, rule, page, cost, verb, contradict
     contradicts.map(([at, label]) => make("p", button(`It contradicts step ${at}: ${label}`, () => go({ at })))),
     cost && make("p", make("b", "What it can cost: "), cost),
     invariant && make("p", make("b", "Violated property: "), `“${invariant}”`),
-    !cause && make("p spec-rule", id, ": ", prose(rule)),
+    !cause && rule_id && make("p spec-rule", id, ": ", prose(rule)),
     cause && !isCauseTold && [make("p cause", make("b", "Cause: "), prose(cause.text)),
       cause.spec_rules.map((each) => wholeRule(cause.heading, each))]);
 }

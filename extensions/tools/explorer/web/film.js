@@ -82,7 +82,6 @@ function showFilm(milliseconds) {
   $("walk").style.setProperty("--above", `${$("walk").offsetTop}px`);
   showReasons(shown.film);
   showTimeline();
-  if (!$("film").contains($("stage"))) $("film").prepend($("stage")); // the first page borrows it
   drawStage(shown);
   drawFlights(milliseconds);
   if (focused) (partNamed(focused) ?? $("stage").querySelector(".due, .flight") ?? $("play")).focus({ preventScroll: true });

@@ -1,69 +1,56 @@
-// The moving cluster of the first page. It plays a lesson's run in a loop, on the stage of stage.js.
+// The moving cluster of the first page. It plays a run of the machine in a loop.
 "use strict";
 
-const PREVIEW = "target-lesson-2";
-const reel = []; // the screens that have been played, so that a second round asks the model nothing
+const PREVIEW = "machine-example";
+const PREVIEW_STAY = 2500; // how long a step is shown, in ms
+const reel = []; // the screen after each step
 let reelPlace = 0;
-let previewing = null; // stands for the present run of `playPreview`, so that an earlier one ends
+let previewing = null; // the timer of the next step, unless the preview is paused
 
-const isLastFrame = ({ film }) => film.frame === film.frames.length - 1;
-
-// The engine takes one request at a time, so the preview waits in the same queue as the user.
-async function previewScreen(place) {
-  if (reel[place]) return reel[place];
-  const request = place ? { link: reel[place - 1].link, go_on: true } : { link: PREVIEW };
-  const asked = queue.then(() => engine.ask(JSON.stringify(request)));
-  queue = asked.then(() => {}, () => {});
-  const { screen, error } = JSON.parse(await asked);
-  if (error) throw new Error(error);
-  reel[place] = screen;
-  return screen;
+async function loadReel() {
+  while (reel.length < (reel[0]?.labels.length ?? 1)) {
+    const { screen, error } = JSON.parse(await engine.ask(JSON.stringify({ link: PREVIEW, at: reel.length })));
+    if (error) throw new Error(error);
+    reel.push(screen);
+  }
+  // All pictures lie on top of each other, so that the page keeps its height while they change.
+  fill($("preview-pictures"), reel.map(({ sides }) => make("div picture", sides[0].picture.map(box))));
+  fill($("preview-steps"), reel.map(({ at, labels, meaning }) =>
+    make("li", button([make("b", labels[at]), make("small", meaning)], () => showPreview(at, false)))));
 }
 
-function drawPreview(place, milliseconds) {
-  const screen = reel[place], { frame, frames } = screen.film;
+function stopPreview() {
+  clearTimeout(previewing);
+  previewing = null;
+  fill($("preview-play"), "Play").classList.remove("on");
+}
+
+function closePreview() {
+  stopPreview();
+  for (const part of ["preview-pictures", "preview-steps"]) fill($(part));
+}
+
+// Shows the step at `place`, and then goes on from there if `isMoving`.
+function showPreview(place, isMoving) {
+  stopPreview();
   reelPlace = place;
-  if (!$("preview").contains($("stage"))) fill($("preview-stage"), $("stage"));
-  fill($("preview-step"), arrowed(frames[frame][0]));
-  drawStage(screen);
-  drawFlights(milliseconds);
+  [...$("preview-pictures").children].forEach((each, at) => each.classList.toggle("current", at === place));
+  $("preview-steps").querySelectorAll("button").forEach((each, at) => { each.ariaCurrent = at === place ? "step" : null; });
+  if (!isMoving) return;
+  fill($("preview-play"), "Pause").classList.add("on");
+  previewing = setTimeout(() => showPreview((place + 1) % reel.length, true), PREVIEW_STAY);
 }
 
-function setPreviewing(run) {
-  previewing = run;
-  fill($("preview-play"), run ? "Pause" : "Play").classList.toggle("on", Boolean(run));
-}
-
-const stopPreview = () => setPreviewing(null);
-
-// Shows the frame at `place`, and then goes on from there if `isMoving`.
-async function playPreview(place, isMoving) {
-  const run = {}, travel = () => (prefersStillness() ? 0 : TRAVEL);
-  setPreviewing(run);
+async function startPreview() {
   try {
-    for (let next = place; ; next = isLastFrame(reel[next]) ? 0 : next + 1) {
-      const { film } = await previewScreen(next);
-      if (previewing === run && next > reelPlace) await land(film.arrived, film.is_lost, travel());
-      if (previewing !== run) return;
-      drawPreview(next, next === place ? 0 : travel());
-      if (!isMoving) return stopPreview();
-      await wait(isLastFrame(reel[next]) ? 4 * REST : REST);
-    }
+    await loadReel();
+    showPreview(1, !prefersStillness());
   } catch (error) {
-    stopPreview();
-    fill($("preview-step"), prose(`The cluster cannot be shown: ${error.message}`));
+    $("preview").hidden = true;
+    notify([`The example cannot be shown: ${error.message}`]);
   }
 }
 
-function startPreview() {
-  reelPlace = 0;
-  playPreview(0, !prefersStillness());
-}
-
 function connectPreview() {
-  $("preview-play").onclick = () => {
-    if (!previewing) return playPreview(reelPlace, true);
-    stopPreview();
-    if (reel[reelPlace]) drawPreview(reelPlace, 0); // a message may be half-way to its receiver
-  };
+  $("preview-play").onclick = () => showPreview(reelPlace, !previewing);
 }

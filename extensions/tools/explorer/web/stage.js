@@ -4,7 +4,7 @@
 
 const CROWD = 12; // with more messages in flight, each shows only its kind
 const FEW_CALLERS = 3; // a cluster with no more has room for larger text
-let staged = null; // the screen that is drawn: the open run's, or that of the first page's preview
+let staged = null; // the screen that is drawn
 let places = new Map(); // where each message waits, so that it stays there
 
 const partNamed = (name) => $("stage").querySelector(`[data-name="${CSS.escape(name)}"]`);

@@ -6,7 +6,6 @@ from zipfile import ZipFile
 
 import pytest
 
-from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.frontend.runner.bench import Bench
 from malachi_model.checker.conform.frontend.scenarios.scenarios import shipped_scenarios
 from malachi_model.checker.conform.frontend.stand_ins.serving import reference_adapter
@@ -15,7 +14,6 @@ from malachi_model.checker.conform.transport.messages import Limits
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS
 from malachi_model.checker.model.malachi.bugs.today import status_of
 from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
-from malachi_model.checker.support.exits import Exit
 from malachi_model.extensions.tools.explorer.bundle import zip_sources
 from malachi_model.extensions.tools.explorer.screens import handle_request
 from malachi_model.extensions.tools.explorer.stepping.screen_types import ScreenRequest
@@ -101,8 +99,3 @@ def test_the_explorer_of_the_site_has_the_scenarios_of_the_bugs():
 
     for bug in IN_SCENARIOS:
         assert f"malachi_model/checker/{SCENARIOS}/{bug.scenarios[0]}.toml" in packed
-
-
-def test_a_scope_of_the_state_machine_is_refused_with_the_command_that_searches_it(capsys):
-    assert run(["explore", "--terminal", "machine-stop"]) == Exit.USAGE
-    assert "malachi-model check machine-stop" in capsys.readouterr().err

@@ -204,15 +204,15 @@ def test_the_first_page_moves_unless_it_is_paused_or_the_reader_prefers_that(pag
     """
     page.emulate_media(reduced_motion="reduce")
     page.goto(server.address)
-    page.wait_for_selector("#preview .flight")
-    first = text(page, "#preview-step")
+    page.wait_for_selector("#preview .current .message")
+    first = text(page, "#preview .current")
     assert (text(page, "#preview-play"), page.evaluate("previewing")) == ("Play", None)
 
     page.emulate_media(reduced_motion="no-preference")
     page.reload()
-    page.wait_for_function("reelPlace > 0", polling=100)
+    page.wait_for_function("reelPlace > 1", polling=100)
     page.click("#preview-play")
-    assert text(page, "#preview-step") != first
+    assert text(page, "#preview .current") != first
     assert (text(page, "#preview-play"), page.evaluate("previewing")) == ("Play", None)
     assert page.url == server.address
 

@@ -21,6 +21,7 @@ from malachi_model.extensions.tools.explorer.screens import answer, link_with_fi
 from malachi_model.extensions.tools.explorer.stepping.lessons import lessons
 
 INCIDENT = Path(__file__).parents[4] / "tests" / "data" / "incidents" / "range-starts-again.toml"
+READ_BUT_UNLISTED = "f1-produce,f2-roll,f2-produce,f2-append,f2-consume"
 
 
 def text(page, selector):
@@ -181,6 +182,10 @@ def test_the_site_answers_from_the_disk_what_the_command_answers(page, tmp_path)
         {"link": "open=target-lesson-3&at=39", "go_on": True},
         {"link": "open=T05&steps=next,next,next"},
         {"link": "gap-before-empty"},
+        {"link": "machine"},
+        {"link": "machine-example", "at": 7, "beside": "repaired", "save": True, "draw": True},
+        {"link": "open=machine-roll&steps=f1-produce,f2-roll,f2-produce,f2-append", "search": 60},
+        {"link": f"open=machine&steps={READ_BUT_UNLISTED}"},
         {"link": "short-set", "at": 9},
         {"link": str(link_to(str(INCIDENT))), "at": 99},
         {"file": b64encode(text_of(night()).encode()).decode()},
@@ -189,7 +194,7 @@ def test_the_site_answers_from_the_disk_what_the_command_answers(page, tmp_path)
         assert json.loads(there)["screen"] == json.loads(answer(json.dumps(asked)))["screen"]
 
     page.goto(f"{tmp_path.as_uri()}/index.html#")
-    page.wait_for_selector("#preview .flight")
+    page.wait_for_selector("#preview .current .message")
     page.goto(f"{tmp_path.as_uri()}/index.html#open=target-lesson-4&at=31")
     page.click(".flight.due")
     page.click("#menu .ahead")

@@ -1,0 +1,241 @@
+"""The explorer steps through the machine: a budget, a saved case, or what a program has checked."""
+
+import io
+import os
+import random
+import re
+import subprocess
+import sys
+
+import pytest
+
+from extensions.tools.tests.explorer.test_explorer import END, after, look, picture
+from malachi_model.checker.commands.main import run as main
+from malachi_model.checker.model.malachi.machine.labels import label_of
+from malachi_model.checker.model.malachi.machine.moves import SETTLING
+from malachi_model.checker.model.scopes.machine_scopes import BUDGETED, start_of
+from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.support.exits import Exit
+from malachi_model.extensions.tools.commands.explore import link_to
+from malachi_model.extensions.tools.explorer.stepping.machine_stepping import FAULTY_ACTIONS, MARKS
+from malachi_model.extensions.tools.explorer.stepping.subjects import PROGRAMS
+from malachi_model.extensions.tools.explorer.views.links import ExplorerError
+from malachi_model.reference.machine import actions, invariants
+from testbed.checkouts import ROOT, Checkout
+from tests.support.machine.sources import Sources
+
+LOSS = "rec-1 was acknowledged, but the log has it on 0 of 3 replicas."
+
+
+@pytest.fixture
+def explore(monkeypatch, capsys):
+    """Run `explore --terminal` without input, and return its exit code and all that it prints."""
+
+    def run(*arguments):
+        monkeypatch.setattr(sys, "stdin", io.StringIO())
+        code = main(["explore", *map(str, arguments), "--terminal"])
+        return code, "".join(capsys.readouterr())
+
+    return run
+
+
+@pytest.fixture
+def race(tmp_path, monkeypatch):
+    """The README's program."""
+    monkeypatch.setattr(sys, "path", [*sys.path])
+    readme = (ROOT / "README.md").read_text("utf-8")
+    path = tmp_path / "race.py"
+    path.write_text(re.search(r"`race.py`:\s+```python\n(.*?)```", readme, re.DOTALL)[1])
+    yield path
+    PROGRAMS.clear()
+
+
+@pytest.mark.parametrize(
+    "arguments",
+    ["machine:produce=1,roll=1", "machine", "machine --repaired", "machine-heal:callers=today"],
+)
+def test_a_scope_of_the_machine_opens_in_the_terminal(explore, arguments):
+    code, printed = explore(*arguments.split())
+
+    assert code == Exit.OK
+    assert "1  f1: produce(key=0)" in printed
+    assert ("With all repairs" in printed) == ("--repaired" in arguments)
+
+
+@pytest.mark.parametrize("name", ["machine:rol=1", "machine:produce=1,rol=1"])
+def test_a_wrong_budget_gets_the_hint_of_check(explore, name):
+    code, printed = explore(name)
+
+    assert code == Exit.USAGE
+    assert "did you mean roll" in printed
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ["machine", "machine:callers=today", "machine-repaired"])
+def test_the_choices_are_the_enabled_actions(name):
+    screen, chance = look(name), random.Random(name)
+    settings = scope_named(screen.scope).machine
+    state, left = start_of(settings), dict(settings.budget)
+    assert left.keys() == {*BUDGETED}
+
+    for _ in range(15):
+        enabled = {
+            label_of(state, it.step): it
+            for it in actions.successors(state)
+            if left.get(it.step.action.__name__) != 0
+        }
+        choices = [it for it in screen.choices if it.label != SETTLING]
+        assert sorted(it.label for it in choices) == sorted(enabled)
+        choice = chance.choice(choices)
+        screen, state = look(screen.link, take=(choice.token,)), enabled[choice.label]
+        if state.step.action.__name__ in left:
+            left[state.step.action.__name__] -= 1
+        assert len(re.findall("--> |<-- |not installed yet", picture(screen))) == len(state.network)
+        assert screen.notices == []
+
+
+def test_the_names_that_get_a_mark_or_a_heading_exist():
+    assert MARKS.keys() <= {it.__name__ for it in (*invariants.ALWAYS, *invariants.AT_REST)}
+    assert {*FAULTY_ACTIONS} <= {*BUDGETED}
+
+
+@pytest.mark.slow
+def test_a_saved_counterexample_shows_its_harm_and_cause_and_is_saved_again(tmp_path, explore):
+    main(["check", "machine:produce=2,roll=1", "--jobs", "1", "--out", str(tmp_path)])
+    (case,) = tmp_path.glob("*.toml")
+    assert explore(case)[0] == Exit.OK
+
+    screen = look(link_to(str(case)), at=END, beside="repaired", save=True)
+
+    (violation,) = screen.sides[0].violations
+    assert violation.sentence.startswith(LOSS.replace("rec-1", "rec-2"))
+    assert "does not list t/r0/s1" in violation.sentence
+    assert "refused-command" in violation.cause.text
+    assert "rec-2 ✗" in picture(screen)
+    assert (screen.noted, screen.sides[1].violations) == ([], [])
+    case.write_text(screen.saved)
+    assert main(["run", str(case)]) == Exit.OK
+
+
+@pytest.mark.slow
+def test_a_failure_at_rest_is_found_and_ends_the_run():
+    way = look("machine:produce=1,fail_over=1", search=60).searched.way
+
+    screen = look("machine:produce=1,fail_over=1", take=way)
+
+    assert (screen.labels[-1], screen.choices) == (SETTLING, [])
+    assert "cannot store a record" in screen.sides[0].violations[0].sentence
+    assert picture(screen).replace("*", "") != picture(look(screen.link, at=screen.at - 1)).replace(
+        "*", ""
+    )
+
+
+@pytest.mark.slow
+def test_the_readmes_program_opens_with_its_rule(race):
+    link = link_to(str(race))
+
+    screen = look(link, at=END, beside="specified")
+
+    (violation,) = screen.sides[0].violations
+    assert violation.sentence.startswith(f"{LOSS} Consumers read t/r0/s0 only below its sealed end")
+    assert screen.sides[1].violations == []
+    assert "sealed 0 → 0" in picture(screen)
+    assert "sealed 0 → 1" in picture(screen, 1)
+    other_order = after(link, "f2: produce", "f2: append", "f1: roll", "f1: fence", "f1: seal(")
+    assert "sealed 0 → 0" in picture(other_order)
+    with pytest.raises(ExplorerError, match="cannot hold the functions"):
+        look(screen.link, save=True)
+
+
+@pytest.mark.slow
+def test_a_program_may_assert_its_own_invariant(race):
+    race.write_text(
+        "from malachi_model import check\n"
+        "def is_empty(metadata):\n"
+        "    return 'there is a segment' if metadata.segments else None\n"
+        "assert check('machine:produce=1')\n"
+        "assert check('machine:produce=1', invariants=[is_empty])\n"
+    )
+
+    (violation,) = look(link_to(str(race)), at=END).sides[0].violations
+
+    assert (violation.step, violation.sentence) == (1, "There is a segment.")
+
+
+@pytest.mark.parametrize(
+    ("text", "said"),
+    [
+        ("print(1)", "checks no scope of the machine"),
+        ("\n1 / 0", "race.py:2 raises ZeroDivisionError"),
+        ("def", "raises SyntaxError"),
+    ],
+)
+def test_a_program_that_cannot_be_opened_gets_one_line(race, explore, text, said):
+    race.write_text(text)
+
+    code, printed = explore(race)
+
+    assert (code, len(printed.splitlines())) == (Exit.USAGE, 1)
+    assert said in printed
+
+
+@pytest.mark.parametrize(
+    "link", ["#race.py", "open=race.py", "http://localhost/#open=race.py&at=1"]
+)
+def test_a_link_runs_no_program(race, explore, monkeypatch, link):
+    monkeypatch.chdir(race.parent)
+
+    assert "a link cannot run a program" in explore(link)[1]
+
+
+@pytest.mark.slow
+def test_a_new_action_message_variable_and_invariant_need_no_edit_of_the_explorer(tmp_path):
+    sources, copy = Sources(), Checkout(tmp_path)
+    sources.add_member("pongs: int = 0")
+    sources.add_message("pong", "state.pongs += count", parameters="state, count")
+    sources.add_action("ping", '"""A frontend says hello."""\nstate.send(pong, 7)')
+    sources.add_invariant("is_quiet", 'return "somebody answered" if state.pongs else None')
+    for module, text in sources.texts.items():
+        (copy.root / f"reference/machine/{module}.py").write_text(text, "utf-8")
+    program = "from malachi_model.checker.commands.main import run; run(__import__('sys').argv[1:])"
+
+    printed = subprocess.run(
+        [sys.executable, "-c", program, "explore", "open=machine&steps=f1-ping", "--terminal"],
+        input="1\nb\nb\n",
+        cwd=copy.root,
+        env=os.environ | copy.variables,
+        capture_output=True,
+        text=True,
+        check=True,
+    ).stdout
+
+    assert re.search(r"\d  f2: ping\(\)", printed)
+    for line in ("A frontend says hello.", "<-- pong(count=7)*", "pongs: 7*", "Somebody answered."):
+        assert line in printed
+
+
+@pytest.mark.slow
+def test_a_reader_goes_from_the_first_page_to_the_machine_and_the_readmes_harm(page, server, race):
+    page.goto(server.address)
+    page.click("#preview-steps >> text=f1: acknowledge")
+    assert page.inner_text("#home h2") == "The machine"
+    assert "rec-1 ✓" in page.inner_text("#preview .current .brokers")
+    page.click("text=Choose each action yourself")
+    page.click("#choices >> text=f2: produce(key=0)")
+    assert "append(rec-1" in page.inner_text("#sides .message")
+
+    page.goto(server.register_url(str(link_to(str(race)))))
+    page.wait_for_selector("h1 >> text=race.py")
+    for _ in range(7):
+        page.click("#forward")
+
+    assert LOSS in page.inner_text(".harm")
+    assert page.locator("#sides .record.harmed").count() == 2
+
+
+def test_the_picture_has_the_frontends_brokers_and_replicas_of_the_settings():
+    drawn = picture(after("machine:frontends=3,brokers=6,replicas=5", "f3: produce"))
+
+    assert "Frontend f3" in drawn
+    assert "b6 up" in drawn
+    assert "open from 0 on b1 b2 b3 b4 b5]" in drawn
