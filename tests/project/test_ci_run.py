@@ -15,9 +15,11 @@ from pathlib import Path
 import pytest
 import yaml
 
+from malachi_model.checker.report.lookup.citations import files_of_tests
 from testbed.checkouts import commit_all
 
 ROOT = Path(__file__).resolve().parents[2]
+TOPS = ("tests", "extensions")
 WORKFLOW = ROOT / ".github" / "workflows" / "ci.yml"
 STUB = """#!/bin/sh
 line="$(basename "$0") $*"
@@ -29,6 +31,7 @@ if printf '%s\\n' "$line" | grep -qFf faults; then
 fi
 """
 KINDS = ("", "slow", "slow after_check", "slow long", "slow longest", "slow long longest")
+KINDS += ("slow without_extensions",)
 """The marks that a test can have."""
 
 
@@ -115,6 +118,43 @@ def test_a_tier_is_its_listed_parts_and_only_the_last_has_the_deep_check_and_the
     assert begun == [*ci("--list", tier).stdout.split(), "summary"]
     for command in ("make check CHECK=--deep", "make mutants"):
         assert (command in done.called) == (tier == "longest")
+
+
+def deferred_in(done):
+    return re.findall(r"--defer=(\w+)", " ".join(done.called))
+
+
+@pytest.mark.slow
+def test_an_extension_is_deferred_only_while_its_files_are_those_that_passed(ci, tmp_path):
+    names = ["target", "observe", "tools"]
+    for folder in ("checker", *(f"extensions/{name}/tests" for name in names)):
+        (tmp_path / folder).mkdir(parents=True)
+    commit_all(tmp_path)
+
+    assert deferred_in(ci("slow", faults=["test-slow"])) == deferred_in(ci("slow")) == []
+    again = ci("slow")
+    assert (deferred_in(again), again.stdout.count("Left out")) == (names, 3)
+
+    (tmp_path / "extensions/observe/new.py").touch()
+    assert deferred_in(ci("slow")) == ["target", "tools"]
+    (tmp_path / "checker/registry.py").touch()
+    assert deferred_in(ci("long-1")) == names  # there, the deferred tests are those that run
+    assert deferred_in(ci("slow")) == []
+
+
+@pytest.mark.slow
+def test_deferring_makes_only_the_slow_tests_of_that_extension_long(pytester, monkeypatch):
+    monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
+    pytester.makeini("[pytest]\nmarkers =\n slow\n long\n guard")
+    text = (
+        "from pytest import mark\ndef test_quick(): pass\n@mark.slow\ndef test_slow(): pass\n"
+        "@mark.slow\n@mark.guard\ndef test_guard(): pass"
+    )
+    pytester.makepyfile(**{"extensions/a/test_a": text, "extensions/b/test_b": text})
+
+    done = pytester.inline_run("-p", "tests.support.harness.ci_options", "--defer=a", "-m", "long")
+
+    assert [it.nodeid for it in done.listoutcomes()[0]] == ["extensions/a/test_a.py::test_slow"]
 
 
 def long_parts_in(done):
@@ -215,13 +255,13 @@ def selections(called):
             check=True,
         )
         found, rest = parser.parse_known_args(shlex.split(recipe.stdout.partition("pytest")[2]))
-        found.paths = [each for each in rest if each.startswith("tests")] or ["tests"]
+        found.paths = [each for each in rest if each.startswith(TOPS)] or TOPS
         yield found
 
 
 def is_selected(selection, file, marks):
     """Whether a pytest selection includes a test with this file and these marks."""
-    values = {name: name in marks.split() for name in ("slow", "long", "longest", "after_check")}
+    values = {name: name in marks.split() for name in " ".join(KINDS).split()}
     return (
         any(map(file.is_relative_to, selection.paths))
         and not any(map(file.is_relative_to, selection.ignore))
@@ -237,10 +277,10 @@ def test_every_test_is_in_exactly_one_part_even_in_a_new_folder(marks, ci):
     The counts are for a plain run, for all listed parts, for `long` and for `longest`. One part
     stands for `long`, since the others differ only in `--part`.
     """
-    folders = {each.parent.relative_to(ROOT) for each in ROOT.glob("tests/**/test_*.py")}
+    folders = {each.parent.relative_to(ROOT) for each in files_of_tests(ROOT)}
     folders |= {Path("tests"), Path("tests/new"), Path("tests/model/new"), Path("tests/models")}
-    if "after_check" in marks:
-        folders = {Path("tests/project")}  # the mark is refused anywhere else
+    if "after_check" in marks or "without_extensions" in marks:
+        folders = {Path("tests/project")}  # no other folder has these marks
     ways = [(), ci("--list").stdout.split(), ("long-1",), ("longest",)]
     runs = [list(selections(ci(*words).called)) for words in ways]
 

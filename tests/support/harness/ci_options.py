@@ -11,6 +11,13 @@ from tests.support.harness import sharing
 
 def pytest_addoption(parser):
     parser.addoption(
+        "--defer",
+        metavar="EXTENSION",
+        action="append",
+        default=[],
+        help="Treat the slow tests of this extension as long ones, unless they are marked guard.",
+    )
+    parser.addoption(
         "--list-failures",
         metavar="FILE",
         type=Path,
@@ -26,8 +33,12 @@ def pytest_addoption(parser):
 
 
 def pytest_itemcollected(item):
-    """Refuse the mark `after_check` outside the one folder in which `.ci/run` looks for it."""
-    if item.get_closest_marker("after_check") and item.path.parent.name != "project":
+    """Apply `--defer`, and refuse the mark `after_check` where `.ci/run` does not look for it."""
+    marks = {mark.name for mark in item.iter_markers()}
+    folders = tuple(f"extensions/{name}/" for name in item.config.getoption("defer"))
+    if item.nodeid.startswith(folders) and "slow" in marks and "guard" not in marks:
+        item.add_marker(pytest.mark.long)
+    if "after_check" in marks and item.path.parent.name != "project":
         pytest.fail(f"{item.nodeid}: only tests in tests/project can be marked after_check")
 
 

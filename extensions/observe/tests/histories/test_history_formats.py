@@ -495,6 +495,7 @@ def test_concurrent_processes_fail_the_check_exactly_if_records_were_lost(
 @pytest.mark.slow
 @pytest.mark.parametrize("gone", [0, 1, 2])
 @sample_and_sweep("seeds", range(25), range(150))
+@pytest.mark.guard
 def test_a_rebalanced_group_fails_the_check_exactly_if_records_were_lost(
     seeds, tmp_path: Path, gone: int, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -345,6 +345,7 @@ def is_marker(records):
 
 
 @pytest.mark.slow
+@pytest.mark.guard
 def test_without_an_acknowledged_marker_no_run_passes(against, monkeypatch, tmp_path, golden):
     produce_with(monkeypatch, lambda records: "no_quorum" * is_marker(records))
     with demo() as cluster:
@@ -521,6 +522,7 @@ def test_a_fault_whose_turn_never_came_leaves_the_run_undecided(against, tmp_pat
         "[kill]\ndo = 'true'\nundo = 'touch undone; false'",
     ],
 )
+@pytest.mark.guard
 def test_a_command_that_fails_is_still_undone_and_fails_the_run(
     tables, against, tmp_path, monkeypatch, golden
 ):
@@ -538,6 +540,7 @@ def test_a_command_that_fails_is_still_undone_and_fails_the_run(
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("undo", "wanted"), [("test ! -e half", 2), ("rm -f half", 0)])
+@pytest.mark.guard
 def test_a_half_done_fault_passes_only_if_it_is_undone(
     undo, wanted, against, tmp_path, monkeypatch
 ):

@@ -230,6 +230,7 @@ def test_a_seal_below_the_fence_is_found_in_the_log(node, environment):
 
 
 @pytest.mark.slow
+@pytest.mark.guard
 def test_a_timed_run_ends_by_itself_and_an_idle_node_is_no_evidence(node, environment):
     node.wait_until_clean()
 

@@ -166,6 +166,7 @@ def test_a_refactoring_passes_if_the_proof_is_undecided(record_fences, capsys, m
     assert edit["functions"]["compared"][0]["inputs"] > 100
 
 
+@pytest.mark.guard
 def test_a_difference_on_a_mutated_input_is_undecided_until_it_is_recorded(
     record_fences, capsys, monkeypatch, tmp_path
 ):
@@ -196,6 +197,7 @@ def test_a_difference_on_a_mutated_input_is_undecided_until_it_is_recorded(
         assert "malachi-model check --record" in report
 
 
+@pytest.mark.guard
 def test_a_comparison_that_fails_gives_no_pass(record_fences, capsys, monkeypatch):
     record_fences(SAME_FENCES)
     monkeypatch.setattr(check_functions, "make_calls", sys.exit)
@@ -213,6 +215,7 @@ def refuted(monkeypatch):
 
 
 @pytest.mark.usefixtures("refuted")
+@pytest.mark.guard
 def test_an_edit_that_refutes_the_proof_is_undecided(record_fences, capsys):
     record_fences(SAME_FENCES)
 
@@ -240,6 +243,7 @@ def test_a_refuted_edit_is_recorded_only_on_request_and_is_remembered_until_it_i
     assert not recorded_rules.lack_a_proof()
 
 
+@pytest.mark.guard
 def test_what_never_ran_is_named_and_not_recorded(record_fences, capsys, monkeypatch):
     """The edit removes a branch for over 1,000 replica moves, which no run reaches."""
     record_fences(RARE_GUARD)

@@ -55,6 +55,7 @@ def after_losing(*brokers):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("brokers", [("b3", "b4"), ("b3", "b4", "b1")])
+@pytest.mark.guard
 def test_a_run_that_loses_most_copies_is_not_shown_as_a_success(brokers):
     lost = after_losing(*brokers)
 

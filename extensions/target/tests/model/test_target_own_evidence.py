@@ -171,6 +171,7 @@ def acknowledging_alone(copy):
 
 
 @pytest.mark.slow
+@pytest.mark.guard
 def test_random_runs_are_undecided_if_an_invariant_never_applied(copy):
     with copy.edited(FILE, NEVER_APPLIES):
         done = copy.run(*SIMULATE, "1")
@@ -195,6 +196,7 @@ def test_a_named_scope_says_what_it_overruled_and_left_out_also_from_the_cache(c
 
 
 @pytest.mark.slow
+@pytest.mark.guard
 def test_a_scope_of_malachi_checks_the_invariant_as_it_is_now(copy):
     def checked(most):
         with copy.edited(FILE, f"def few(metadata):\n    return len(metadata.segments) <= {most}"):
@@ -210,6 +212,7 @@ def test_a_scope_of_malachi_checks_the_invariant_as_it_is_now(copy):
 
 
 @pytest.mark.slow
+@pytest.mark.guard
 def test_an_invariant_of_malachi_is_read_and_reported_without_the_target(copy):
     program = """
 import sys
@@ -235,6 +238,7 @@ def test_the_file_may_import_the_types_of_the_targets_subjects(copy):
 
 
 @pytest.mark.slow
+@pytest.mark.guard
 def test_a_scope_of_malachi_refuses_a_function_that_no_protocol_would_check(copy):
     with copy.edited(FILE, "def few(segments):\n    return False"):
         done = copy.run("check", "client-today-routing", "--jobs", "1")

@@ -107,6 +107,7 @@ def test_two_jobs_with_any_operations_can_share_a_closing(monkeypatch):
         for is_large in (False, True)
     ],
 )
+@pytest.mark.guard
 def test_an_edit_that_breaks_the_theorem_is_refuted(name, is_large):
     with seeded(name, is_large=is_large):
         assert refuted_by(prove_obligation(EDITS[name].obligation))
@@ -170,6 +171,7 @@ def test_a_step_whose_time_is_used_up_is_not_proved():
 
 
 @pytest.mark.slow
+@pytest.mark.guard
 def test_a_step_that_needs_the_value_of_an_unknown_is_not_proved():
     """`int(limit)` needs a concrete value, which a symbolic integer does not have."""
     with edited("store", "if limit <= message.start:", "if int(limit) <= message.start:"):
@@ -180,6 +182,7 @@ def test_a_step_that_needs_the_value_of_an_unknown_is_not_proved():
 
 @pytest.mark.slow
 @pytest.mark.parametrize("line", ["assert False", "{}['x']", "closing.ends['x']"])
+@pytest.mark.guard
 def test_a_rule_that_crashes_on_every_path_is_not_proved(line, monkeypatch):
     """A line that always raises is put into `is_agreed`. The error names that place."""
     name = "a coordinator gets Fenced"

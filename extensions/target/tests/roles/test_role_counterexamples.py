@@ -78,6 +78,7 @@ def mutants_of_frozen_roles(revision, names, folder):
     return {case_name_of(mutant): mutant for mutant in target_mutants(folder)}
 
 
+@pytest.mark.guard
 def test_a_run_of_a_frozen_revision_catches_the_mutant_of_that_revision(tmp_path):
     """A run stored for an earlier revision still fails on the mutant of that revision's source.
 

@@ -70,6 +70,7 @@ def edited(file, folder, *edits):
 
 @pytest.mark.long_except(every=4)
 @pytest.mark.parametrize("race", VARIANTS)
+@pytest.mark.guard
 def test_a_wrong_coordinator_of_revision_1_fails(race, released, tmp_path):
     wrong = edited(released / "programs/coordinator.js", tmp_path, VARIANTS[race])
 
@@ -103,6 +104,7 @@ def test_an_example_passes_the_runs_that_are_stored_for_mutants(role, file):
     assert run([*RUN, "--only", "mutant-*", *program(role, file)]) == Exit.OK
 
 
+@pytest.mark.guard
 def test_revisions_are_not_mixed(released, capsys):
     old = released / "programs/coordinator.js"
 
@@ -210,6 +212,7 @@ def test_a_cluster_refuses_wrong_programs(programs):
 
 
 @pytest.mark.parametrize("release", ["b518dc47", "8c3ac871"], ids=["revision-2", "revision-3"])
+@pytest.mark.guard
 def test_a_cluster_with_a_program_of_an_earlier_revision_runs_that_revision(release, tmp_path):
     unpack(DATA / release / "files.tgz", tmp_path)
     programs = {"coordinator": ["node", tmp_path / "programs/coordinator.js"]}

@@ -247,6 +247,7 @@ def with_count(kind, node, count):
     return kind(**{it.name: getattr(node, it.name) for it in fields(node)} | {"count": count})
 
 
+@pytest.mark.guard
 def test_a_counter_without_a_bound_is_named_and_decides_nothing():
     def counting(node, event):
         after, sends = store.step(node, event)
@@ -292,6 +293,7 @@ def test_a_mistake_that_needs_the_reports_on_two_segments_is_found():
     assert report.trace.law.name == "no_record_expires_before_its_time"
 
 
+@pytest.mark.guard
 def test_a_coordinator_that_does_not_fit_the_round_abstraction_is_undecided():
     """This coordinator reacts to a second inventory from one broker, which no round contains."""
 
@@ -342,6 +344,7 @@ class _ResentfulCoordinator(coordinator.Coordinator):
     down: frozenset = frozenset()
 
 
+@pytest.mark.guard
 def test_a_coordinator_whose_suspicions_add_up_does_not_pass():
     """The bug needs two brokers that were suspected at different ticks, which no round has.
 
@@ -540,6 +543,7 @@ def no_produce_begins_after_the_seal(_truth, call):
     ],
     ids=["copies", "history"],
 )
+@pytest.mark.guard
 def test_a_checker_that_reads_what_a_slim_search_leaves_out_is_noticed(more):
     """The slim search raises at such an invariant. The full search then finds its violation."""
     invariants = replace(SAFETY, **more)
@@ -667,6 +671,7 @@ LOSSY = "repeats = true\nmost_segments = 1\n"
         (f'repeats = true\nmost_segments = 0\nfirst = ["{WRITTEN[0]}"]', Exit.USAGE, "too low"),
     ],
 )
+@pytest.mark.guard
 def test_a_scope_in_a_file_passes_only_on_evidence(capsys, tmp_path, settings, code, said):
     (tmp_path / "mine.toml").write_text(OWN + settings)
 
