@@ -5,7 +5,6 @@ engine has to find what that one finds:
 
 - `breadth_first` adds the caches of `tables`, and `compiled` runs its inner loops as machine code.
 - `symmetry` visits only one of all states that differ only in names.
-- `covering` is a different algorithm, for nodes on a network that loses and repeats messages.
 
 `explore` is the entry point, and chooses the engine. `progress` checks liveness on the finished
 graph, and `traces` rebuilds counterexamples and confirms them. `contract` and `audit` test that a

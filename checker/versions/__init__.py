@@ -9,7 +9,7 @@ that were last accepted, and has that code run? Each question has one answer, in
   a function. `declarations` picks the edits that no run would show, and `edited_numbers` the
   limits that runs should try.
 - The loader: `loading` makes a module from a source. With it, `rule_copies` runs another version
-  beside the imported one, and `frozen_rules` a released revision.
+  beside the imported one.
 - The prober: `probes` makes the branches that a tool has chosen report when they are taken.
   `watched_edits` and `probed_invariants` use it to gather `evidence` that a user's code has run.
   `tracing` watches code that has no probes.

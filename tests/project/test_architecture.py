@@ -134,9 +134,12 @@ def folders_that_differ(one: Path, other: Path) -> tuple[str, str]:
     return tuple(name_of(Path(*folder.parts[:depth])) for folder in folders)
 
 
-def test_no_two_folders_import_each_other() -> None:
+@pytest.mark.parametrize(
+    "part", ["checker", "extensions/target", "extensions/observe", "extensions/tools"]
+)
+def test_no_two_folders_import_each_other(part) -> None:
     """Longer cycles count too, and so does a cycle between a folder and one of its subfolders."""
-    paths = {dotted(path): path for path in modules() if path.is_relative_to(ROOT / "checker")}
+    paths = {dotted(path): path for path in modules() if path.is_relative_to(ROOT / part)}
     graph = nx.DiGraph(
         folders_that_differ(path, paths[name])
         for path in paths.values()
@@ -248,25 +251,25 @@ def test_the_checker_has_no_further_tracer_or_loader(pattern, expected) -> None:
     assert found == {f"checker/{it}" for it in expected}, "see docs/maintainers/mechanisms.md"
 
 
-CORE = ("generated", "support", "versions", "search", "model", "report")
+BASE = ("generated", "support", "versions", "search", "model", "report")
 
 
 def allowed(table: int) -> dict[str, set[str]]:
     """What one of the manual's tables of folders lets each folder import."""
-    section = (ROOT / "docs/maintainers/folders.md").read_text("utf-8").partition("## Folders")[2]
+    section = (ROOT / "docs/maintainers/folders.md").read_text("utf-8").partition("## The core")[2]
     found: dict[str, set[str]] = {}
     for line in re.findall(r"(?m)(?:^\| `.*\n)+", section)[table].splitlines():
         folders, _, others = line.strip("|").split("|")
         names = re.findall(r"(\w+)/`", folders)
         above = set(found) if "all of the above" in others else set()
-        core = {"spec", "reference", *CORE} if "the core" in others else set()
-        found |= {name: {*names, *above, *core, *others.split("`")[1::2]} for name in names}
+        base = {"spec", "reference", *BASE} if "the base" in others else set()
+        found |= {name: {*names, *above, *base, *others.split("`")[1::2]} for name in names}
     return found
 
 
 @pytest.mark.parametrize(
     ("table", "inside"),
-    [*enumerate(["checker", "checker.model", "extensions.target.model", "checker.model.malachi"])],
+    [*enumerate(["checker", "checker.model", "checker.model.malachi", "extensions.target.model"])],
 )
 def test_a_folder_imports_only_what_the_manual_says(table, inside) -> None:
     """The page has one table for the subfolders of each of these packages, in this order.

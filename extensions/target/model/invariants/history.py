@@ -291,7 +291,7 @@ def segments_due(
     """Yield each sealed segment of a view, and whether it and all earlier ones are due to go.
 
     One is due if its topic is deleted, or if it is over the view's limits by a coordinator's clock.
-    This reads only fields. `prove/target/argument/requests.py` shows that they say what clients
+    This reads only fields. `prove/argument/requests.py` shows that they say what clients
     requested.
     """
     limits = limits_of(settings, view)

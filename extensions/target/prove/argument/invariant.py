@@ -7,7 +7,7 @@ have confirmed the records below 5, every majority includes one of them, so no s
 majority of the current replicas has stored the complete sealed segment, so a complete copy is left
 as long as fewer than half of them are lost.
 
-Each function returns a formula over history variables (see `model/target/invariants/history.py`):
+Each function returns a formula over history variables (see `model/invariants/history.py`):
 
 - `first` is the replica set with which a segment was opened, primary first. `listed` is the current
   replica set, and `moves` counts its changes. A *head* is an active segment.
@@ -23,7 +23,7 @@ Each function returns a formula over history variables (see `model/target/invari
 means that p implies both q and r.
 
 The rest of the invariant says what each message in flight guarantees
-(`model/target/invariants/guarantees.py`), and what is true of each role's state (the `*_steps`
+(`model/invariants/guarantees.py`), and what is true of each role's state (the `*_steps`
 modules).
 """
 
