@@ -8,6 +8,7 @@ import tomllib
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from typing import ClassVar
 
 from malachi_model.checker.support.checkouts import FOLDERS
 
@@ -18,6 +19,9 @@ NO_TESTS = shutil.ignore_patterns("tests")
 
 class Checkout:
     """A copy of the sources in an empty folder."""
+
+    warm_cache: ClassVar[Path | None] = None
+    """A cache whose machine code each new copy gets. Benchmarks have none."""
 
     def __init__(self, folder: Path, source: Path = ROOT) -> None:
         self.root, self.cache = folder / "checkout", folder / "cache"
@@ -36,6 +40,10 @@ class Checkout:
         # The checker distrusts byte code that is older than the copy of its source.
         for compiled in self.root.rglob("*.pyc"):
             compiled.touch()
+        if self.warm_cache is not None:
+            self.cache.mkdir()
+            for file in self.warm_cache.glob("kernels-*.txt"):
+                shutil.copy(file, self.cache)
 
     def run(self, *arguments: str) -> subprocess.CompletedProcess[str]:
         """Run its `malachi-model`."""

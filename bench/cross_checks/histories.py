@@ -95,7 +95,7 @@ def checker_of(commit: str) -> Iterator[Callable[[Sequence[str]], int]]:
     """The same with the sources of a commit, in one process for all calls."""
     with TemporaryDirectory() as name:
         folder = Path(name).resolve()
-        archive = ["git", "archive", commit, "spec", "reference", "checker", "src"]
+        archive = ["git", "archive", commit]
         packed = subprocess.run(archive, cwd=ROOT, capture_output=True, check=True).stdout
         subprocess.run(["tar", "x"], cwd=folder, input=packed, check=True)
         with subprocess.Popen(

@@ -17,7 +17,7 @@ from malachi_model.checker.support.exits import Exit
 from testbed.checkouts import COMMAND, ROOT, Checkout
 
 LIMIT = 3_600
-ROWS = ("busy", "cold", "unchanged", "fencecore", "memory", "conform", "roles", "tests")
+ROWS = ("start", "busy", "cold", "unchanged", "fencecore", "memory", "conform", "roles", "tests")
 OPEN, STATES = "open-split-repaired:acts=4", (40_000, 400_000)
 """The search whose memory is measured, and the two sizes at which it is stopped."""
 HEADING = """\
@@ -31,10 +31,10 @@ def check(copy: Checkout, *arguments: str, code: Exit = Exit.OK) -> Run:
     return run(command, copy.root, LIMIT, copy.variables, code)
 
 
-def cold_check(copy: Checkout) -> Run:
-    """Run the default check with nothing cached or compiled."""
+def cold_check(copy: Checkout, *scopes: str) -> Run:
+    """Run a check with nothing cached or compiled."""
     shutil.rmtree(copy.cache, ignore_errors=True)
-    return check(copy)
+    return check(copy, *scopes)
 
 
 def conform_run(copy: Checkout) -> Run:
@@ -111,6 +111,17 @@ class Bench:
         for copy in (self.old, self.new):
             check(copy, "fencecore-2-2-1", "--no-cache")
         self.versions(f"`check {name} --no-cache`", lambda copy: check(copy, name, "--no-cache"))
+
+    def start(self) -> None:
+        """Measure two small commands, whose time goes mostly to loading code."""
+        small = "machine:produce=1,roll=1"
+        for copy, source in ((self.old, self.release), (self.new, ROOT)):
+            shutil.copytree(source / "docs", copy.root / "docs")
+        self.versions(f"`check {small}`, empty cache", lambda copy: cold_check(copy, small))
+        self.versions(f"`check {small}`, again", lambda copy: check(copy, small))
+        command = [*COMMAND, "explain", "record_seal/5"]
+        both = [partial(run, command, it.root, LIMIT, it.variables) for it in (self.old, self.new)]
+        self.pair("`explain record_seal/5`", ("release", "now"), both, lambda it: (1, *it[:3]))
 
     def busy(self) -> None:
         """Measure a scope of the whole cluster."""

@@ -15,7 +15,9 @@ from unittest.mock import patch
 import pytest
 from hypothesis import HealthCheck, settings
 
+from malachi_model.checker.search.cache import cache_folder
 from malachi_model.checker.versions import edits
+from testbed.checkouts import Checkout
 from tests.support.harness.ordering import rank_by_changes
 from tests.support.harness.plain_imports import import_product_as_written
 from tests.support.harness.sampling import mark_cases
@@ -43,6 +45,7 @@ os.environ["MALACHI_MODEL_NO_CACHE"] = "1"  # tests search, whatever earlier run
 os.environ["MALACHI_MODEL_NO_PROGRESS"] = "1"  # what it prints depends on the speed of the machine
 # An idle Erlang node would spin, and take the cores from the other tests.
 os.environ["ERL_FLAGS"] = "+sbwt none +sbwtdcpu none +sbwtdio none"
+Checkout.warm_cache = cache_folder()  # or else each copy would compile the search again
 gc.set_threshold(200_000, 20)  # imports and searches make many objects, and few cycles
 
 
