@@ -5,7 +5,8 @@ import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from functools import cache
+from functools import cache, partial
+from inspect import getsourcefile, getsourcelines, unwrap
 from pathlib import Path
 
 from malachi_model.checker.support import checkouts
@@ -217,3 +218,16 @@ def cited_anywhere(root: Path = ROOT) -> Mapping[str, str]:
                 for each in ID.findall(page.read_text("utf-8-sig")):
                     found.setdefault(each, relative_path(page, root))
     return found
+
+
+def place_of(function: Callable[..., object]) -> SourcePlace | None:
+    """Return the source location of a function, or None if it has no source file."""
+    plain = unwrap(function.func if isinstance(function, partial) else function)
+    file = getsourcefile(plain) if callable(plain) and hasattr(plain, "__code__") else None
+    if file is None:
+        return None
+    module = plain.__module__.removeprefix("malachi_model.").split(".")
+    shown = "/".join([*module[:-1], Path(file).name])
+    lines, first = getsourcelines(plain)
+    begins = next((at for at, line in enumerate(lines) if line.lstrip().startswith("def ")), 0)
+    return SourcePlace(shown, first + begins, plain.__name__, first_paragraph(plain.__doc__ or ""))

@@ -223,19 +223,13 @@ def describe_deviation(name: str) -> Facts:
 
 def describe_call(name: str) -> Facts:
     """Describe a call of the wire protocol, of a recording or of a case."""
-    call, recorded = CALLS.get(name), RECORDED_CALLS.get(name)
-    about, *cited = docstring_facts(call.function if call else RECORDED_CALLS[name].function)
-    yield about
-    if function := broker_map.function_named(name):
-        yield from broker_map.function_facts(function)
-    yield from cited
-    if call:
-        yield "arguments", ", ".join(call.arguments) or "none"
-        yield "effects", ", ".join(call.effects) or "none"
-        yield "profile", call.profile
-    elif recorded:
-        yield "arguments", ", ".join(each.said_as for each in recorded.arguments.values()) or "none"
-        yield "used in", "cases and recordings, not on the wire"
+    if name in CALLS:
+        yield from broker_map.call_facts(CALLS[name])
+        return
+    recorded = RECORDED_CALLS[name]
+    yield from docstring_facts(recorded.function)
+    yield "arguments", ", ".join(each.said_as for each in recorded.arguments.values()) or "none"
+    yield "used in", "cases and recordings, not on the wire"
 
 
 def mention_catalogue(field: str) -> Catalogue:

@@ -13,8 +13,8 @@ from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS
 from malachi_model.checker.model.malachi.defects.seeding import Defect
 from malachi_model.checker.model.malachi.invariants.bindings import all_invariants
-from malachi_model.checker.report.lookup.citations import ID, SourcePlace
-from malachi_model.checker.report.malachi.bugs.explanations import place_of
+from malachi_model.checker.report.lookup.catalogues import docstring_facts
+from malachi_model.checker.report.lookup.citations import ID, SourcePlace, place_of
 from malachi_model.checker.support.checkouts import GENERATED
 from malachi_model.checker.support.inputs import shipped_toml
 from malachi_model.reference import frontend
@@ -120,6 +120,18 @@ def issue_named(name: str) -> str | None:
     """Return the key in `ISSUES` for `#41`, `issue #41` or `issue 41`; None for other words."""
     key = re.sub(r"^issue +#?", "#", name.lower())
     return key if key in ISSUES else None
+
+
+def call_facts(call: Call) -> Iterator[tuple[str, str]]:
+    """Yield what a call does, its function's part of the map, and its form on the wire."""
+    about, *cited = docstring_facts(call.function)
+    yield about
+    if function := function_named(call.name):
+        yield from function_facts(function)
+    yield from cited
+    yield "arguments", ", ".join(call.arguments) or "none"
+    yield "effects", ", ".join(call.effects) or "none"
+    yield "profile", call.profile
 
 
 def function_facts(function: DocumentedFunction) -> Iterator[tuple[str, str]]:

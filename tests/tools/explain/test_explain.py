@@ -12,7 +12,6 @@ from pathlib import Path
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.commands.tools import explain as explain_command
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS
 from malachi_model.checker.model.malachi.defects.seeding import Defect
@@ -37,6 +36,7 @@ from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Model, Outcome, Step
 from malachi_model.checker.search.report import Move, Trace
 from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.tools.explain import meanings as explain_command
 from malachi_model.checker.tools.explain.by_name import (
     explanation_of,
     known_names,

@@ -8,8 +8,6 @@ from typing import get_args
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.commands.tools import explain
-from malachi_model.checker.commands.tools.explain import look_up
 from malachi_model.checker.conform.frontend.scenarios.scenarios import shipped_names
 from malachi_model.checker.conform.frontend.stand_ins.defective import FAULTY_BROKERS
 from malachi_model.checker.conform.transport.messages import LEVELS
@@ -32,7 +30,8 @@ from malachi_model.checker.report.lookup.citations import spec_invariant_names
 from malachi_model.checker.report.lookup.guarantees import WHILE_A_FAULT_LASTS
 from malachi_model.checker.report.lookup.spec_lookup import properties
 from malachi_model.checker.support.exits import Exit
-from malachi_model.checker.tools.explain import known_ids
+from malachi_model.checker.tools.explain import known_ids, meanings
+from malachi_model.checker.tools.explain.meanings import look_up
 from malachi_model.extensions.observe.histories import anomalies
 from malachi_model.extensions.observe.live.live_run import Generation
 from malachi_model.extensions.observe.logs.formats.log_format import KIND_OF
@@ -138,7 +137,7 @@ def test_an_id_with_several_meanings_gets_all_in_every_format(capsys, monkeypatc
     kinds = [each["kind"] for each in report["entries"]]
     assert {"scope", "call", "check of event logs"} <= {*kinds}
     for form, is_watched in (("markdown", False), ("text", False), ("text", True)):
-        monkeypatch.setattr(explain, "is_terminal", lambda found=is_watched: found)
+        monkeypatch.setattr(meanings, "is_terminal", lambda found=is_watched: found)
         assert run(["explain", "read", "--format", form]) == Exit.OK
         said = capsys.readouterr().out
         assert all(f"read ({kind})" in said.lower() for kind in kinds)

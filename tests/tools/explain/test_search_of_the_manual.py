@@ -6,12 +6,12 @@ import re
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.commands.tools.explain import look_up
 from malachi_model.checker.report.lookup.citations import ROOT
 from malachi_model.checker.report.lookup.glossary import foreign_terms
 from malachi_model.checker.report.lookup.manual_search import search_manual
 from malachi_model.checker.report.lookup.spec_queries import answer_query
 from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.tools.explain.meanings import look_up
 from tests.support.outputs.schemas import validator
 
 

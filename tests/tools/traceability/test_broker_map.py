@@ -4,13 +4,13 @@ import pytest
 
 from malachi_model import FunctionError, check
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.commands.tools.explain import look_up
 from malachi_model.checker.model.malachi.calls.calls import CALL_OF_RULE, CALLS
 from malachi_model.checker.model.malachi.defects.defects import defect_named
 from malachi_model.checker.model.malachi.defects.seeding import judged_by, model_with
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.tools.explain.meanings import look_up
 from malachi_model.checker.tools.traceability.broker_map import FUNCTIONS, function_named
 
 
@@ -75,3 +75,12 @@ def test_only_the_control_planes_refusal_prevents_the_harm_of_an_unfenced_split(
 
     assert verdict("D01") == "holds"
     assert verdict("D01", "D71") == "broken"
+
+
+def test_a_function_with_its_arity_is_explained_as_by_its_name(capsys):
+    """The first form takes a short cut past the catalogues."""
+    assert run(["explain", "record_seal/5"]) == 0
+    with_arity = capsys.readouterr().out
+
+    assert run(["explain", "record_seal"]) == 0
+    assert with_arity == capsys.readouterr().out

@@ -1,10 +1,8 @@
 """Collects the facts that explain an invariant, a defect or a known counterexample."""
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
-from functools import cache, partial
-from inspect import getsourcefile, getsourcelines, unwrap
-from pathlib import Path
+from functools import cache
 
 from malachi_model.checker.model.malachi.bugs.bugs import bug_shown_by
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
@@ -22,7 +20,7 @@ from malachi_model.checker.model.malachi.defects.seeding import Defect, all_chec
 from malachi_model.checker.model.scopes.counts import is_claimed
 from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.report.lookup import citations
-from malachi_model.checker.report.lookup.citations import SourcePlace, first_paragraph
+from malachi_model.checker.report.lookup.citations import SourcePlace, place_of
 from malachi_model.checker.report.lookup.spec_lookup import properties
 from malachi_model.checker.search.model import Law, ProgressGoal, StepLaw
 from malachi_model.spec.clauses import Clause, clauses, sentence_of
@@ -221,16 +219,3 @@ def replacement_places(defect: Defect) -> Iterator[SourcePlace]:
         place = place_of(function) if callable(function) else None
         if place is not None:
             yield place
-
-
-def place_of(function: Callable[..., object]) -> SourcePlace | None:
-    """Return the source location of a function, or None if it has no source file."""
-    plain = unwrap(function.func if isinstance(function, partial) else function)
-    file = getsourcefile(plain) if callable(plain) and hasattr(plain, "__code__") else None
-    if file is None:
-        return None
-    module = plain.__module__.removeprefix("malachi_model.").split(".")
-    shown = "/".join([*module[:-1], Path(file).name])
-    lines, first = getsourcelines(plain)
-    begins = next((at for at, line in enumerate(lines) if line.lstrip().startswith("def ")), 0)
-    return SourcePlace(shown, first + begins, plain.__name__, first_paragraph(plain.__doc__ or ""))

@@ -7,6 +7,12 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS
+from malachi_model.checker.report.common.fact_tables import (
+    WIDTH,
+    plain_facts,
+    rich_facts,
+    wrap_text,
+)
 from malachi_model.checker.report.malachi.bugs.expectations import (
     ExpectedSearch,
     expectation_of,
@@ -33,15 +39,12 @@ from malachi_model.checker.search.model import Parts
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.differences import differences, shown
 from malachi_model.checker.support.processes import map_in_workers
-from malachi_model.checker.support.wording import FOREVER, step_lines, wrapped
+from malachi_model.checker.support.wording import FOREVER, step_lines
 
 UNBROKEN = "No seeded defect or known bug violates it. Only its unit tests do (tests/spec)."
 
 
 DIAGRAM = "The same run as a sequence diagram, for Mermaid:"
-
-WIDTH = 110
-"""The line width for the facts of an explanation, in characters."""
 
 
 class FieldChange(NamedTuple):
@@ -169,23 +172,6 @@ def _plain_run_lines(found: Explanation, told: DisplayedRun) -> Iterator[str]:
 def _violation_line(found: Explanation) -> str:
     invariant = found.invariant
     return f"This violates {invariant.name} [{invariant.rule_id}]: {invariant.sentence}"
-
-
-def plain_facts(title: str, said: Sequence[tuple[str, str]]) -> Iterator[str]:
-    """Yield a title, and below it labelled facts in two aligned columns."""
-    yield title
-    width = max(len(what) for what, _ in said)
-    for what, text in said:
-        # A rule's explanation has paragraphs and list items, each of which begins a new line.
-        paragraphs = [line for line in text.splitlines() if line.strip()] or [""]
-        first, *more = [line for each in paragraphs for line in wrap_text(each, WIDTH - width)]
-        yield f"  {what:<{width}}  {first}"
-        yield from (f"  {'':<{width}}  {line}" for line in more)
-
-
-def wrap_text(text: str, width: int) -> list[str]:
-    """Wrap a string to `width` columns, breaking only at whitespace."""
-    return wrapped(text, width=width) or [""]
 
 
 def change_lines(rows: tuple[FieldChange, ...]) -> Iterator[str]:
@@ -329,18 +315,6 @@ def step_changes(states: Sequence[Parts]) -> Iterator[tuple[FieldChange, ...]]:
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
-
-
-def rich_facts(title: str, said: Iterable[tuple[str, str]]) -> Iterator["RenderableType"]:
-    """Yield a title and a table of labelled facts as Rich renderables, for a terminal."""
-    from rich.table import Table  # noqa: PLC0415 - not needed in a pipe, and slow to import
-    from rich.text import Text  # noqa: PLC0415 - slow to import
-
-    yield Text(title, style="bold")
-    table = Table(show_header=False, box=None, pad_edge=False)
-    for what, text in said:
-        table.add_row(Text(what, style="dim"), Text(text))
-    yield table
 
 
 def rich_explanation(found: Explanation, told: DisplayedRun) -> Iterator["RenderableType"]:
