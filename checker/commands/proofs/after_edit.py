@@ -48,7 +48,7 @@ def contracts_after_edit(
     if names:
         complain(f"proving the contracts ({protocol}), which --no-proof or Ctrl-C leaves out")
     try:
-        proof.run(names, jobs, limit)
+        proof.run(record, names, jobs, limit)
     except RuleError as error:
         return ProofNews("unknown", [f"{title} is undecided: {error}"], [], names)
     left = [name for name in names if all(it["step"] != name for it in proof.results)]

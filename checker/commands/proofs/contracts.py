@@ -14,6 +14,7 @@ from malachi_model.checker.commands.proofs.outcome import ProofOutcome
 from malachi_model.checker.commands.proofs.reports import print_invariant_table, print_open_points
 from malachi_model.checker.prove.contracts import guards
 from malachi_model.checker.prove.contracts.claims import INVARIANTS_OF, READING, Claims
+from malachi_model.checker.prove.contracts.large_runs import ON_LARGE, scenes
 from malachi_model.checker.prove.contracts.obligations import obligations
 from malachi_model.checker.prove.contracts.record import PROVER_FILES, Record
 from malachi_model.checker.prove.contracts.worker import contract_prover
@@ -76,6 +77,10 @@ class ContractProof:
     asked: ProofSetup
     defect: str | None = None
     results: list[Any] = field(default_factory=list)
+    large_runs: list[Any] = field(default_factory=list)
+    """The results on larger inputs. They can refute, but prove nothing."""
+    is_doubted: bool = False
+    """Whether the obligations hold, but do not cover an edit."""
 
     @property
     def command(self) -> str:
@@ -84,20 +89,33 @@ class ContractProof:
         return f"malachi-model prove{options.get(self.claims.protocol, '')}"
 
     def run(
-        self, names: Sequence[str], jobs: int, limit: float = math.inf, *, notes_calls: bool = True
+        self,
+        record: Record,
+        names: Sequence[str],
+        jobs: int,
+        limit: float = math.inf,
+        *,
+        notes_calls: bool = True,
     ) -> None:
-        """Prove some obligations, until one is refuted or they have taken `limit` CPU seconds."""
+        """Prove some obligations, until one is refuted or they have taken `limit` CPU seconds.
+
+        After an edit of the rules, the runs on larger inputs follow.
+        """
+        steps = [*names]
+        if record.edited_rules:
+            steps += (name + ON_LARGE for name in scenes(self.claims.premises))
 
         def note_result(result: Any) -> None:  # noqa: ANN401 - JSON
-            self.results.append(result)
+            (self.results if result["step"] in names else self.large_runs).append(result)
             METER.show(f"{len(self.results)} of {len(names)} obligations, last: {result['step']}")
-            is_late = sum(each["seconds"] for each in self.results) >= limit
+            seconds = sum(each["seconds"] for each in self.results)
+            is_late = seconds >= limit and len(self.results) < len(names)
             if is_late or any(verdict["refuted"] for verdict in result["laws"]):
                 raise _EndError
 
         prover = partial(contract_prover, self.claims.protocol, notes_calls=notes_calls)
         with METER.running(f"0 of {len(names)} obligations"), suppress(_EndError):
-            prove_in_parallel(names, self.asked, self.defect, jobs, note_result, prover)
+            prove_in_parallel(steps, self.asked, self.defect, jobs, note_result, prover)
         self.results.sort(key=lambda result: names.index(result["step"]))
 
     def outcome(self, record: Record, wanted: Sequence[str], *, is_uniform: bool) -> ProofOutcome:
@@ -106,12 +124,13 @@ class ContractProof:
             {key: value for key, value in result.items() if key not in {"taken", "constants"}}
             for result in self.results
         ]
+        shown += (result for result in self.large_runs if result["laws"] or result["unknown"])
         outcome = ProofOutcome(shown, wanted)
-        if outcome.refuted or outcome.unknown or is_uniform:
+        if outcome.refuted or outcome.unknown:
             return outcome
-        return ProofOutcome(
-            shown + [crashed_result(*it) for it in guards.doubts(record, self.results)]
-        )
+        doubts = [crashed_result(*it) for it in guards.doubts(record, self.results)]
+        self.is_doubted = bool(doubts)
+        return outcome if is_uniform else ProofOutcome(shown + doubts)
 
 
 @dataclass(frozen=True, slots=True)
@@ -167,7 +186,7 @@ def report_contracts(
     every = list(obligations(claims.premises))
     names = _to_prove(record, every, wanted, chosen)
     complain(f"{counted(len(names), 'obligation')} to prove")
-    proof.run(names, jobs, notes_calls=chosen.records or bool(record.edited))
+    proof.run(record, names, jobs, notes_calls=chosen.records or bool(record.edited))
     if saved := snapshot.changed_file():
         why = f"{saved} changed during the proof: run it again"
         proof.results.append(crashed_result("the source", why))
@@ -176,20 +195,24 @@ def report_contracts(
     due = sorted(wanted.difference(*map(record.proved_in, kept)))
     outcome = proof.outcome(record, due, is_uniform=chosen.is_uniform)
     conclusion = conclude(_checklist(proof, outcome, chosen, len(wanted), len(kept)))
+    assumed = record.edited_rules if proof.is_doubted and chosen.is_uniform else set()
+    assumptions = _assumptions(claims, sorted({*record.assumed, *assumed}))
     if conclusion.verdict == "PASS" and chosen.records:
-        record.write(every, proof.results, guards.bounded_uses(record))
+        record.write(
+            every, proof.results, guards.bounded_uses(record), assumed if record.known else ()
+        )
     if form == "json":
         about = {
             "protocol": claims.protocol,
             "properties": _properties(claims, chosen) if conclusion.verdict == "PASS" else [],
             "conditional": claims.conditional,
-            "assumptions": _assumptions(claims),
+            "assumptions": assumptions,
         }
         asked = replace(proof.asked, segments=2)
         outcome.write_json(conclusion, asked, proof.defect, _left_out(claims), contracts=about)
         return conclusion
     if conclusion.verdict == "PASS":
-        _print_proved(claims, chosen)
+        _print_proved(claims, chosen, assumptions)
     else:
         _print_failures(claims, outcome)
     if chosen.is_verbose and conclusion.verdict == "PASS":
@@ -218,10 +241,13 @@ def _properties(claims: Claims, chosen: ContractOptions) -> list[str]:
     return [name for name in claims.properties if name in chosen.names or not chosen.names]
 
 
-def _assumptions(claims: Claims) -> list[str]:
+def _assumptions(claims: Claims, assumed: Sequence[str]) -> list[str]:
     of_pages = () if claims.premises is None else OF_PAGES
     condition = f"only for the {len(claims.conditional)} invariants of pages: {CONDITION}"
-    return [*ASSUMPTIONS, *of_pages, *([condition] if claims.conditional else [])]
+    found = [*ASSUMPTIONS, *of_pages, *([condition] if claims.conditional else [])]
+    if assumed:
+        found.append(f"by --assume-uniform, the edits of {listed(assumed)} treat all sizes alike")
+    return found
 
 
 def _checklist(
@@ -238,11 +264,20 @@ def _checklist(
         subject += " and the theorem on reading"
     if any(name in claims.conditional for name in chosen.names):
         subject += ", under premises that Malachi does not keep"
+    if proof.is_doubted and chosen.is_uniform:
+        subject += ", if the edit treats long lists like short ones (--assume-uniform)"
     recorded = [Passed("what no edit touches", kept, "recorded obligation")] if kept else []
+    runs = sum(result["paths"] for result in proof.large_runs)
+    tested = [Passed("larger inputs", runs, "random run")] if runs else []
     return Checklist(
         protocol=f"{with_defect(title, proof.defect)}, mode raft",
         claim=f"Z3 has proved {subject}",
-        items=[*obligation_items(outcome), *recorded, *edits_of_other_protocols(is_target=False)],
+        items=[
+            *obligation_items(outcome),
+            *recorded,
+            *tested,
+            *edits_of_other_protocols(is_target=False),
+        ],
         limits=f"The proof covers {counted(invariants, 'invariant')} of single steps, for all"
         " integers but short lists. It does not show that records are kept.",
         next_step=_next_step(proof, outcome, chosen),
@@ -256,7 +291,7 @@ def _next_step(proof: ContractProof, outcome: ProofOutcome, chosen: ContractOpti
         return "To see what each repair is for: malachi-model spec repairs"
     if outcome.refuted:
         return "These inputs may be unreachable. To look for a run: malachi-model check"
-    if len(outcome.results) > len(proof.results):
+    if proof.is_doubted and not chosen.is_uniform:
         return (
             "If the edit treats all inputs like those of the proof, say so:"
             f" {proof.command} --edited --record --assume-uniform"
@@ -266,7 +301,7 @@ def _next_step(proof: ContractProof, outcome: ProofOutcome, chosen: ContractOpti
     return THEOREMS
 
 
-def _print_proved(claims: Claims, chosen: ContractOptions) -> None:
+def _print_proved(claims: Claims, chosen: ContractOptions, assumptions: list[str]) -> None:
     sentences = {**properties(), READING: THEOREM}
     proved = [
         f"{it}: {sentences.get(it) or in_words(it)}" for it in chosen.names or claims.properties
@@ -277,7 +312,7 @@ def _print_proved(claims: Claims, chosen: ContractOptions) -> None:
             *(f"{name}: {why}" for name, why in _left_out(claims).items()),
             "all other properties: `malachi-model spec --properties` has their verdicts",
         ]
-    for heading, lines in (sections | {"it assumes": _assumptions(claims)}).items():
+    for heading, lines in (sections | {"it assumes": assumptions}).items():
         say(f"{heading}:")
         for line in lines:
             print_wrapped(f"  {line}", "    ")

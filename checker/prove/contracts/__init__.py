@@ -8,4 +8,5 @@ result by the invariants of `spec.laws`. Restarts, stale views and known bugs ne
 - `arbitrary` makes any value of a type, and `judging` follows every path of an obligation.
 - `calls`, `services` and `pages` (on `streams`) have the obligations, and `obligations` lists them.
 - `record` keeps the last results, and `guards` finds the edits that the small inputs may miss.
+- After an edit, `large_runs` tests the contracts on `large_inputs`.
 """

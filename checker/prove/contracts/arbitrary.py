@@ -22,6 +22,7 @@ from malachi_model.checker.prove.engine.stand_ins import (
     lazy_roll,
     lazy_tuple,
     run_of,
+    tuple_of_runs,
 )
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.frontend import Frontend, Options
@@ -137,6 +138,8 @@ class Bounds:
     """The type of the journal's entry. Only a refresh looks at it."""
     unset: tuple[str, ...] = ()
     """The fields of a frontend that keep their defaults."""
+    ranges: tuple[RangeId, ...] = (RANGE,)
+    """The ranges that the values may name."""
 
     def any_value(self, kind: Drawn, name: str) -> Drawn:
         """Return any value of a type. Its unknowns and choices are named after `name`."""
@@ -212,6 +215,10 @@ class Bounds:
         front = self.any_instance(Frontend, name, options=options, **given)
         guessed = late(frozenset, "guesses", lambda: front.guessed & frozenset(front.offsets))
         return replace(front, guessed=guessed)
+
+    def any_batch(self, name: str) -> tuple[Record, ...]:
+        """Return at least one record."""
+        return tuple_of_runs([any_records(name)])
 
     def any_roll(self, name: str) -> Roll:
         """Return any roll, sent or not."""

@@ -17,6 +17,7 @@ from malachi_model.checker.model.malachi.invariants.subjects import (
     StepEvents,
     Subject,
     commands_in,
+    each_named_item,
     is_unanswered,
 )
 from malachi_model.checker.model.malachi.invariants.table import COMMANDING, SEALING, is_undone
@@ -65,6 +66,7 @@ BATCH_REPLY = replies.Appended | replies.Sealed | replies.Failed
 PRODUCING = ("produce", "produce_plan")
 HEALING = ("apply_heal", "apply_heal_reply")
 NOWHERE = Services()
+_ELSEWHERE = "a call for another range"
 
 
 class _Answers:
@@ -98,11 +100,12 @@ def _make_call(
         case "refresh":
             calls.install(front, bounds.any_view("read"))
         case "adopt_offsets":
-            sent = bounds.any_instance(Dispatch, "sent", records=(any_records("batch"),))
+            sent = bounds.any_instance(Dispatch, "sent", records=(*bounds.any_batch("batch"),))
             calls.adopt_answer(front, sent, integer("last"))
         case "give_up":
             args = {"segment": bounds.any_value(SegmentId, "id"), "answer": replies.Failed("lost")}
-            calls.add(name, args, front, rules.give_up(front, RANGE, integer("count", 1)))
+            after = rules.give_up(front, args["segment"].range_id, integer("count", 1))
+            calls.add(name, args, front, after)
         case _:
             kinds = CALLS[name].arguments.items()
             arguments = [given.get(key) or bounds.any_value(kind, key) for key, kind in kinds]
@@ -117,7 +120,11 @@ def any_call(name: str, bounds: Bounds, rules: Rules, claimed: Collection[str]) 
     """Any frontend makes the named call."""
     event = _make_call(name, bounds.any_frontend("f"), _Answers(bounds), rules)
     checks = checks_of(claimed, set(), [event], NOWHERE, NOWHERE)
-    checks += [partial(_with_subject, check, event) for check in _CHECKS]
+    checks += [
+        partial(_with_subject, check, event, it) for it in bounds.ranges for check in _CHECKS
+    ]
+    if name in PRODUCING and isinstance(event.reply, replies.Refusal):
+        checks.append(partial(_with_subject, partial(_of_failed_produce, bounds), event, RANGE))
     return Scene(checks, partial(story_of, event, _answers_in(event)))
 
 
@@ -161,20 +168,38 @@ def produce_to_two_ranges(name: str, rules: Rules, claimed: Collection[str]) -> 
     )
 
 
-def _with_subject(check: Callable[[Subject], Iterator[Case]], event: Event) -> Iterator[Case]:
+def _with_subject(
+    check: Callable[[Subject], Iterator[Case]], event: Event, range_id: RangeId
+) -> Iterator[Case]:
     """Run a check with the table's values, which are computed anew on each of its paths."""
     segment_id = event.args["roll"].segment_id if "roll" in event.args else None
-    return check(Subject(StepEvents((), NOWHERE, NOWHERE), event, RANGE, segment_id))
+    return check(Subject(StepEvents((), NOWHERE, NOWHERE), event, range_id, segment_id))
 
 
-def _kind_of(event: Event) -> str:
-    """Return the key of `contracts.MAY_CHANGE` for a call."""
+def _is_named(event: Event, range_id: RangeId) -> bool:
+    """Whether a call concerns a range. One that names no range concerns them all."""
+    if not event.args.keys() & {"range", "segment", "roll"}:
+        return True
+    named = each_named_item(StepEvents((), NOWHERE, NOWHERE), event)
+    return any(it.range_id == range_id for it in named)
+
+
+def _kind_of(event: Event, range_id: RangeId) -> str:
+    """Return the key of `contracts.MAY_CHANGE` for what a call does to a range."""
+    if not _is_named(event, range_id):
+        return "a request" if event.call in COMMANDING else _ELSEWHERE
     if event.call in HEALING:
         seals = (it for it in event.args["commands"] if isinstance(it, commands.SealSegment))
-        after = projection.seen_by(event.after, RANGE)
-        is_sealed = any(is_sealed_in(after.listing, seal.segment_id) for seal in seals)
+        # A later command of the same heal may delete the segment that it has sealed.
+        views = event.after.view, *(effect.answer[0] for effect in event.effects[:-1])
+        is_sealed = any(
+            is_sealed_in(projection.listing_in(view, range_id), seal.segment_id)
+            for seal in seals
+            if seal.segment_id.range_id == range_id
+            for view in views
+        )
         return "a heal that seals" if is_sealed else "a heal"
-    if event.call == "fences_to_send" and event.reply:
+    if event.call == "fences_to_send" and any(it.range_id == range_id for it in event.reply):
         return "a sent fence"
     is_request = event.call not in contracts.MAY_CHANGE and event.call in COMMANDING
     return "a request" if is_request else event.call
@@ -186,7 +211,10 @@ def _is_touched(event: Event, *fields: str) -> bool:
 
 
 def _what_stays(it: Subject) -> Iterator[Case]:
-    before, after, kind = it["before: Seen"], it["after: Seen"], _kind_of(it.event)
+    before, after, kind = it["before: Seen"], it["after: Seen"], _kind_of(it.event, it.range_id)
+    if it.event.call == "seed_unrecovered_range" and kind == _ELSEWHERE:
+        # Today's protocol has no guesses, which it models by dropping them all here (TDY-22).
+        before = replace(before, is_guessed=before.is_guessed and after.is_guessed)
     yield case(contracts.a_call_changes_only_what_it_is_for, kind, before, after)
     if kind != "a sent fence" and _is_touched(it.event, "rolling"):
         yield case(contracts.only_sending_a_fence_marks_a_roll, before, after)
@@ -206,9 +234,10 @@ def _known_end(it: Subject) -> Iterator[Case]:
 
 def _own_contract(it: Subject) -> Iterator[Case]:
     event, args = it.event, it.event.args
-    if event.call in PRODUCING:
-        yield from _of_produce(it)
-    elif event.call in SEALING:
+    if isinstance(event.reply, replies.Produced) and args["records"]:
+        keeps = producing.a_produce_keeps_only_the_batches_that_were_stored
+        yield case(keeps, it["before: Seen"], it["replicated"], it["after: Seen"])
+    elif event.call in SEALING and _is_named(event, it.range_id):
         yield from _of_seal(it)
     elif event.call == "apply_heal":
         yield case(refreshing.a_heal_sends_every_command, it["asked: Asked"], it["commands"])
@@ -216,19 +245,27 @@ def _own_contract(it: Subject) -> Iterator[Case]:
         yield case(contracts.a_heal_with_a_garbled_reply_fails, it["asked: Asked"])
     elif event.call == "range_awaiting_fence":
         invariant = rolling.a_fence_is_awaited_only_inside_its_window
-        yield case(invariant, it["seen"], event.reply == RANGE, args["now"], args["window"])
+        # A reply that names one range says nothing about the others.
+        is_awaited = event.reply == it.range_id
+        if is_awaited or (
+            event.reply not in event.before.fencing and it.range_id.topic == args["topic"]
+        ):
+            yield case(invariant, it["seen"], is_awaited, args["now"], args["window"])
 
 
-def _of_produce(it: Subject) -> Iterator[Case]:
-    event, before = it.event, it["before: Seen"]
-    if isinstance(event.reply, replies.Produced) and event.args["records"]:
-        invariant = producing.a_produce_keeps_only_the_batches_that_were_stored
-        yield case(invariant, before, it["replicated"], it["after: Seen"])
-    elif isinstance(event.reply, replies.Refusal):
-        block = projection.range_entry(event.before.view, RANGE)
-        is_routable = block is not None and block.state is State.ACTIVE
-        given = before, is_routable, _answers_in(event), event.reply
-        yield case(contracts.a_produce_fails_only_for_a_cause, *given)
+def _of_failed_produce(bounds: Bounds, it: Subject) -> Iterator[Case]:
+    event, answers = it.event, _answers_in(it.event)
+    ranges = [each for each in bounds.ranges if each.topic == event.args["topic"]]
+    blocks = (projection.range_entry(event.before.view, each) for each in ranges)
+    is_routable = all(block is not None and block.state is State.ACTIVE for block in blocks)
+    invariant = contracts.a_produce_fails_only_for_a_cause
+    causes = [
+        case(invariant, projection.seen_by(event.before, each), is_routable, answers, event.reply)
+        for each in ranges
+    ]
+    # A cause in one range is enough.
+    yield next((cause for cause in causes[1:] if cause.holds()), causes[0])
+    if not ranges[1:] or not any(isinstance(answer, replies.Appended) for answer in answers):
         yield _keeps_no_view(it)
 
 

@@ -5,12 +5,12 @@ from dataclasses import replace
 
 from malachi_model.checker.model.malachi.calls.events import Event
 from malachi_model.checker.model.malachi.cluster.state import range_name, segment_name
-from malachi_model.checker.model.malachi.invariants import projection
-from malachi_model.checker.model.malachi.mechanisms.variables import RANGE
 from malachi_model.checker.prove.engine.stand_ins import AnyRun, LazyRoll
 from malachi_model.checker.support.differences import Names, shown
 from malachi_model.checker.support.wording import counted
 from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.vnodes import View, merged
+from malachi_model.spec.truth import Listing
 from malachi_model.spec.vocabulary import RangeId, Record, SegmentId
 
 
@@ -33,12 +33,17 @@ def lines_of(values: Mapping[str, object]) -> list[str]:
     return [f"{name}: {shown(value, names=_NAMES)}" for name, value in values.items()]
 
 
+def all_segments(view: View) -> Listing:
+    """Return the segments that a view lists, of all ranges."""
+    return tuple(sorted(merged(view).segments.items()))
+
+
 def story_of(event: Event, answers: object) -> tuple[dict[str, object], dict[str, object]]:
     """Return a call's frontend and arguments, and then its answers, frontend and reply."""
     before, after = (_fields_of(front) for front in (event.before, event.after))
     args = {f"argument {name}": value for name, value in event.args.items()}
     if event.call == "refresh":
-        args = {"segments read": projection.listing_in(event.args["read"].view, RANGE)}
+        args = {"segments read": all_segments(event.args["read"].view)}
     # What has stayed is shown too, since that may be the violation.
     left = {name: value for name, value in after.items() if value or before[name]}
     inputs = {name: value for name, value in before.items() if value}
@@ -47,5 +52,5 @@ def story_of(event: Event, answers: object) -> tuple[dict[str, object], dict[str
 
 def _fields_of(front: Frontend) -> dict[str, object]:
     names = (name for name in Frontend.__dataclass_fields__ if name not in {"options", "view"})
-    listing = projection.listing_in(front.view, RANGE)
+    listing = all_segments(front.view)
     return {"segments in the view": listing} | {name: getattr(front, name) for name in names}

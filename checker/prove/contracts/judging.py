@@ -170,7 +170,7 @@ class Attempt:
         except RuleError:
             raise
         except Exception as error:  # noqa: BLE001 - a rule may raise anything, and nothing is proved then
-            unknown = _in_words(error)
+            unknown = error_in_words(error)
         unknown = unknown or (None if count else NEVER_TAKEN)
         why_open = unknown or ("a counterexample ended the proof" if self._refuted else None)
         verdicts = [
@@ -214,7 +214,7 @@ class Attempt:
         return {"label": self._name, **texts, "picks": draw.picks, "values": draw.values}
 
 
-def _in_words(error: Exception) -> str:
+def error_in_words(error: Exception) -> str:
     """Say why an obligation is undecided, with the line of the rules at which it stopped."""
     if isinstance(error, UndecidedError):
         return str(error)

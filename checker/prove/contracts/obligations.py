@@ -39,7 +39,7 @@ def obligations(premises: frozenset[str] | None) -> dict[str, Obligation]:
     for kind in get_args(commands.Command):
         if kind is not commands.InsertTopic:
             found[f"the control plane gets {kind.tag}"] = partial(services.control_plane, kind)
-    found |= {"a store": services.store, "a failover": services.failover}
+    found |= {"a store": partial(services.store, Bounds()), "a failover": services.failover}
     if premises is not None:
         streams = STREAMS | BEYOND_THE_THEOREM if premises else STREAMS
         found |= {name: partial(any_read, *given, premises) for name, given in streams.items()}

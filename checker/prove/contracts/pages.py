@@ -6,7 +6,7 @@ earlier ones: it keeps the page so far, and adds an exact page. Exact pages that
 make an exact page, which covers any number of reads and ancestors. That last step is on paper.
 """
 
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import AbstractContextManager
 from functools import partial
 
@@ -20,12 +20,8 @@ from malachi_model.checker.prove.contracts.judging import (
     the_proof_covers_the_result,
 )
 from malachi_model.checker.prove.contracts.streams import (
-    OWN,
-    SOURCES,
     Shape,
     Stream,
-    records_at,
-    span_of,
     unread_record,
 )
 from malachi_model.checker.prove.engine.stand_ins import AnyRun, tuple_of_runs
@@ -37,7 +33,6 @@ from malachi_model.spec.truth import Passage, Passed, Seen
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import DONE, START, Cursor, HistoryPage, Page
 
-RANGE = SOURCES[OWN]
 _EARLIER_SKIP = object()
 """Stands for the skips of earlier turns. A rule that looks at them leaves the proof undecided."""
 
@@ -84,14 +79,15 @@ class _Turn:
 class _Request:
     """Any request to read a stream. Each public method makes one call, and returns its checks."""
 
-    def __init__(self, shape: Shape, premises: frozenset[str], rules: Rules) -> None:
-        self._rules, self._stream = rules, Stream(shape, premises)
-        self._cursor: Drawn = Cursor(min(shape.segments), integer("at"))
-        self._budget = integer("budget", None)
+    def __init__(self, stream: Stream, rules: Rules) -> None:
+        self._rules, self._stream, self._own = rules, stream, stream.own
+        self._range = stream.sources[stream.own]
+        self._cursor: Drawn
+        self._cursor, self._budget = stream.any_request()
         self._answer: Drawn = None
 
     def _call(self, function: Callable[..., object], *given: object) -> None:
-        self._answer = function(self._stream.front, RANGE, *given, self._stream.read)
+        self._answer = function(self._stream.front, self._range, *given, self._stream.read)
 
     def _may_start_at(self, *cursors: object) -> None:
         if self._cursor.source == 0:
@@ -106,7 +102,10 @@ class _Request:
         def of_turn() -> Iterator[Case]:
             yield case(the_proof_covers_the_result, turn.keeps_the_page)
             if isinstance(page := self._answer, Page):
-                stood, added = self._cursor, ([*map(span_of, page.records)], page.skips)
+                stood, added = (
+                    self._cursor,
+                    ([*map(self._stream.span_of, page.records)], page.skips),
+                )
                 yield case(invariants.a_turn_stays_in_its_source_or_begins_the_next, stood, page)
                 yield case(
                     invariants.a_turn_adds_only_of_its_source, self._passage(), stood, *added
@@ -141,31 +140,39 @@ class _Request:
         self._call(self._rules.read, self._cursor.offset, self._budget)
 
         def at_any_offset() -> Iterator[Case]:
-            records, offset = [*getattr(self._answer, "records", ())], integer("x")
-            behind = sum(span_of(records[-1])[1:]) if records else None
-            record = unread_record(OWN, offset, is_stored=False)
-            if offset < self._stream.ends[OWN]:
-                is_known = behind is not None or offset < self._stream.readable_end(OWN)
-                record = replace(self._stream.record_at(OWN, offset), is_known=is_known)
-            given = self._cursor.offset, behind, records_at(records, OWN, offset), record
-            yield case(invariants.a_read_steps_over_no_stored_record, *given)
+            records = [*getattr(self._answer, "records", ())]
+            behind = sum(self._stream.span_of(records[-1])[1:]) if records else None
+            for _, offset in self._stream.places(self._own):
+                record = unread_record(self._own, offset, is_stored=False)
+                if offset < self._stream.ends[self._own]:
+                    is_known = behind is not None or offset < self._stream.readable_end(self._own)
+                    record = replace(self._stream.record_at(self._own, offset), is_known=is_known)
+                given = (
+                    self._cursor.offset,
+                    behind,
+                    self._stream.records_at(records, self._own, offset),
+                    record,
+                )
+                yield case(invariants.a_read_steps_over_no_stored_record, *given)
 
         is_served = isinstance(self._answer, Records | Eof)
         return [self._of_any_read, at_any_offset] if is_served else [self._of_any_read]
 
     def _passage(self) -> Passage:
-        return Passage(SOURCES, self._cursor, self._budget, self._answer, ())
+        return Passage(self._stream.sources, self._cursor, self._budget, self._answer, ())
 
     def _seen(self, counter: Drawn = None) -> Seen:
-        is_recovered = RANGE not in self._stream.front.unrecovered
-        return Seen(counter, None, None, None, None, self._stream.listing(OWN), (), is_recovered)
+        is_recovered = self._range not in self._stream.front.unrecovered
+        return Seen(
+            counter, None, None, None, None, self._stream.listing(self._own), (), is_recovered
+        )
 
     def _page_checks(self, *, is_over: bool) -> list[Check]:
         def of_reply() -> Iterator[Case]:
             stream, answer = self._stream, self._answer
             yield case(invariants.a_range_whose_end_is_unknown_serves_no_page, self._seen(), answer)
             if is_over and isinstance(answer, Page):
-                seen = self._seen(min(stream.readable_end(OWN), stream.ends[OWN]))
+                seen = self._seen(min(stream.readable_end(self._own), stream.ends[self._own]))
                 yield case(
                     invariants.a_page_with_room_has_read_to_the_known_end, self._passage(), seen
                 )
@@ -183,7 +190,9 @@ class _Request:
         yield case(invariants.a_page_asks_primaries_alone, stream.reads, (*stream.listed.items(),))
 
     def _of_page(self) -> Iterator[Case]:
-        yield case(invariants.a_page_stands_in_order, [*map(span_of, self._answer.records)])
+        yield case(
+            invariants.a_page_stands_in_order, [*map(self._stream.span_of, self._answer.records)]
+        )
         for invariant in (
             invariants.a_page_keeps_within_its_budget,
             invariants.a_page_never_goes_back,
@@ -193,26 +202,34 @@ class _Request:
         ):
             yield case(invariant, self._passage())
 
-    def _any_place(self, page: Page | HistoryPage) -> tuple[int, Drawn, tuple[Passed, ...]]:
-        """Return any source and offset, and the record there if the page's cursor has passed it."""
-        source, offset = pick("x.source", *range(len(SOURCES))), integer("x")
+    def _places(self) -> Iterable[tuple[int, Drawn]]:
+        return self._stream.places(*range(len(self._stream.sources)))
+
+    def _passed(self, page: Page | HistoryPage, source: int, offset: Drawn) -> tuple[Passed, ...]:
+        """Return the record at an offset of a source, if the page's cursor has passed it."""
         begun, ended = (
-            (len(SOURCES), 0) if cursor == DONE else invariants.cursor_of(cursor)
+            (len(self._stream.sources), 0) if cursor == DONE else invariants.cursor_of(cursor)
             for cursor in (self._cursor, page.cursor)
         )
         # Comparing the pairs would take one more path, for an offset that equals a cursor's.
         has_begun = source > begun[0] or (source == begun[0] and offset >= begun[1])
         if not has_begun or source > ended[0] or (source == ended[0] and offset >= ended[1]):
-            return source, offset, ()
+            return ()
         if offset < self._stream.ends[source]:
-            return source, offset, (self._stream.record_at(source, offset),)
+            return (self._stream.record_at(source, offset),)
         # A cursor beyond the end of the range itself would miss a record that is written later.
-        is_missed = source == OWN and page.cursor != DONE
-        return source, offset, (unread_record(source, offset, is_stored=True),) if is_missed else ()
+        is_missed = source == self._own and page.cursor != DONE
+        return (unread_record(source, offset, is_stored=True),) if is_missed else ()
 
     def _of_page_at_any_offset(self) -> Iterator[Case]:
-        source, offset, passed = self._any_place(self._answer)
-        page = replace(self._answer, records=records_at(self._answer.records, source, offset))
+        for source, offset in self._places():
+            yield from self._of_page_at(source, offset)
+
+    def _of_page_at(self, source: int, offset: Drawn) -> Iterator[Case]:
+        passed = self._passed(self._answer, source, offset)
+        page = replace(
+            self._answer, records=self._stream.records_at(self._answer.records, source, offset)
+        )
         passage = replace(self._passage(), page=page, passed=passed)
         yield case(invariants.a_page_delivers_what_is_stored_between_its_cursors, passage)
         yield case(invariants.a_page_lists_what_it_passed_and_is_no_longer_stored, passage)
@@ -227,9 +244,13 @@ class _Request:
 
     def _of_history(self, page: HistoryPage) -> Iterator[Case]:
         yield case(invariants.a_page_of_a_history_is_further_on, self._cursor, page)
-        yield case(invariants.a_page_stands_in_order, [*map(span_of, page.records)])
-        source, offset, passed = self._any_place(page)
-        came = HistoryPage(records_at(page.records, source, offset), page.cursor)
+        yield case(invariants.a_page_stands_in_order, [*map(self._stream.span_of, page.records)])
+        for source, offset in self._places():
+            yield from self._of_history_at(page, source, offset)
+
+    def _of_history_at(self, page: HistoryPage, source: int, offset: Drawn) -> Iterator[Case]:
+        passed = self._passed(page, source, offset)
+        came = HistoryPage(self._stream.records_at(page.records, source, offset), page.cursor)
         # A history leaves a source at the end that its frontend knows.
         has_left = not isinstance(page.cursor, Cursor) or source < page.cursor.source
         if passed and has_left and not came.records and offset >= self._stream.readable_end(source):
@@ -239,7 +260,7 @@ class _Request:
     def story(self) -> tuple[dict[str, object], dict[str, object]]:
         """Return what was asked, and what was answered."""
         stream, front = self._stream, self._stream.front
-        asked = {"sources": SOURCES, "segments in the view": stream.listed}
+        asked = {"sources": self._stream.sources, "segments in the view": stream.listed}
         known = {
             "offsets": front.offsets,
             "durable": front.durable,
@@ -253,5 +274,10 @@ def any_read(
     call: str, shape: Shape, premises: frozenset[str], rules: Rules, _claimed: Collection[str]
 ) -> Scene:
     """A frontend reads any stream with the named call, or takes one `turn` of `read_consume`."""
-    request = _Request(shape, premises, rules)
+    return read_scene(call, Stream(shape, premises), rules)
+
+
+def read_scene(call: str, stream: Stream, rules: Rules) -> Scene:
+    """A frontend reads this stream."""
+    request = _Request(stream, rules)
     return Scene(getattr(request, call)(), request.story)

@@ -89,9 +89,12 @@ class Record:
         self.known: Mapping[str, str] = saved.get("definitions", {})
         self.accepted: Mapping[str, str] = saved.get("accepted", {})
         """For each function that depends on the bounds, a hash of how it does: see `guards`."""
+        self.assumed: Sequence[str] = saved.get("assumed", ())
+        """The definitions whose edits were recorded only thanks to `--assume-uniform`."""
         self.obligations: Mapping[str, Mapping[str, Any]] = saved.get("obligations", {})
         self.edited = {name for name, _ in self._hashes.items() ^ self.known.items()}
         """The definitions that are changed, new or gone."""
+        self.edited_rules = {name for name in self.edited if not name.startswith(OF_INVARIANTS)}
         self._is_same_prover = saved.get("prover") == self._prover
         self._is_all_edited = not all(map(self.shows_in_calls, self.edited))
 
@@ -129,15 +132,18 @@ class Record:
     @property
     def is_current(self) -> bool:
         """Whether the recorded proof is of these very rules, and all its results count."""
-        are_rules_same = all(name.startswith(OF_INVARIANTS) for name in self.edited)
-        return self._is_same_prover and are_rules_same and not self.running_edits()
+        return self._is_same_prover and not self.edited_rules and not self.running_edits()
 
     def proved_in(self, name: str) -> list[str]:
         """Return the invariants whose precondition a recorded obligation has met."""
         return str(self.obligations[name]["proved"]).split()
 
     def write(
-        self, names: Collection[str], results: Sequence[Any], accepted: Mapping[str, str]
+        self,
+        names: Collection[str],
+        results: Sequence[Any],
+        accepted: Mapping[str, str],
+        assumed: Collection[str],
     ) -> None:
         """Record a proof that holds. Obligations without a new result keep their old one."""
         new = {
@@ -152,6 +158,7 @@ class Record:
             "prover": self._prover,
             "obligations": {name: new.get(name) or self.obligations[name] for name in names},
             "accepted": accepted,
+            "assumed": sorted({*self.assumed, *assumed} & self.definitions.keys()),
             "definitions": self._hashes,
         }
         sealed = {"seal": hash_of_text(json.dumps(saved)), **saved}

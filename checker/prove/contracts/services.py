@@ -1,6 +1,6 @@
 """The obligations of what a frontend talks to: the control plane, a store and a failover."""
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 
 from malachi_model.checker.model.malachi.calls.event_recorder import Recorder
 from malachi_model.checker.model.malachi.calls.rules import NOW, Rules
@@ -12,7 +12,6 @@ from malachi_model.checker.prove.contracts.arbitrary import (
     SIBLING,
     Bounds,
     Drawn,
-    any_records,
     any_subset,
     assume,
     block_of,
@@ -20,6 +19,7 @@ from malachi_model.checker.prove.contracts.arbitrary import (
     pick,
     view_of,
 )
+from malachi_model.checker.prove.contracts.display import all_segments
 from malachi_model.checker.prove.contracts.judging import (
     BOUND,
     Case,
@@ -28,11 +28,11 @@ from malachi_model.checker.prove.contracts.judging import (
     checks_of,
     the_proof_covers_the_result,
 )
-from malachi_model.checker.prove.engine.stand_ins import tuple_of_runs
 from malachi_model.reference import calling, vnodes
 from malachi_model.reference.coordinating import FenceAnswer
 from malachi_model.reference.store import Latch, Log
-from malachi_model.spec.commands import CreateTopic, MergeRanges, SplitRange
+from malachi_model.reference.vnodes import View
+from malachi_model.spec.commands import Command, CreateTopic, MergeRanges, SplitRange
 from malachi_model.spec.laws import ranges, supporting
 from malachi_model.spec.maps import Map
 from malachi_model.spec.truth import Asking
@@ -67,43 +67,60 @@ def control_plane(kind: type, rules: Rules, claimed: Collection[str]) -> Scene:
         segments=bounds.any_segments("plane"),
         migrating=any_subset("migrating", TOPIC),
     )
-    of_states = (it for it in claimed if it in BOUND and BOUND[it].binding.subject_kind == "state")
-    for check in checks_of(of_states, {"control"}, (), Services(before), Services(before)):
-        assume(all(each.holds() for each in check()))
+    assume_invariants(before, claimed)
     request = bounds.any_value(kind, "command")
     if kind is MergeRanges:
         request = pick("merge", request, kind(RANGE, SIBLING), kind(SIBLING, RANGE))
     elif kind is CreateTopic and pick("the topic is new", False, True):
         before, request = view_of(), CreateTopic(TOPIC, 2)  # the base case of the induction
-    after, reply = rules.command(before, request)
-    old, new = (projection.listing_in(plane, RANGE) for plane in (before, after))
+    return command_scene(before, request, bounds, rules, claimed)
 
-    def of_listing() -> Iterator[Case]:
-        active = [key for key, segment in new if segment.state is State.ACTIVE]
-        endless = [key for key, segment in new if segment.length is None]
-        yield case(the_proof_covers_the_result, len(active) <= 1 and active == endless)
-        if kind in {SplitRange, MergeRanges}:
-            yield case(ranges.a_reshape_moves_no_segment, old, new)
+
+def assume_invariants(plane: View, claimed: Collection[str]) -> None:
+    """End this execution path unless a control plane satisfies the claimed invariants."""
+    of_states = (it for it in claimed if it in BOUND and BOUND[it].binding.subject_kind == "state")
+    for check in checks_of(of_states, {"control"}, (), Services(plane), Services(plane)):
+        assume(all(each.holds() for each in check()))
+
+
+def command_scene(
+    before: View, request: Command, bounds: Bounds, rules: Rules, claimed: Collection[str]
+) -> Scene:
+    """A control plane gets a command."""
+    after, reply = rules.command(before, request)
+
+    def of_listings() -> Iterator[Case]:
+        for range_id in bounds.ranges:
+            old, new = (projection.listing_in(plane, range_id) for plane in (before, after))
+            active = [key for key, segment in new if segment.state is State.ACTIVE]
+            endless = [key for key, segment in new if segment.length is None]
+            yield case(the_proof_covers_the_result, len(active) <= 1 and active == endless)
+            if isinstance(request, SplitRange | MergeRanges):
+                yield case(ranges.a_reshape_moves_no_segment, old, new)
 
     return Scene(
-        [*checks_of(claimed, {"control"}, (), Services(before), Services(after)), of_listing],
+        [*checks_of(claimed, {"control"}, (), Services(before), Services(after)), of_listings],
         lambda: (
-            {"range": blocks[RANGE], "segments": old, "command": request},
-            {"segments": new, "reply": reply},
+            {
+                "ranges": vnodes.merged(before).ranges,
+                "segments": all_segments(before),
+                "command": request,
+            },
+            {"segments": all_segments(after), "reply": reply},
         ),
     )
 
 
-def store(rules: Rules, claimed: Collection[str]) -> Scene:
+def store(bounds: Bounds, rules: Rules, claimed: Collection[str]) -> Scene:
     """Any copy whose latch names its end gets a batch or a fence, or its broker restarts."""
     calls = Recorder(rules)
-    records = tuple_of_runs([any_records("stored")] if pick("it has records", True, False) else [])
+    records = bounds.any_batch("stored") if pick("it has records", True, False) else ()
     log = Log(integer("log.start"), records)
     log = replace(log, latch=pick("fenced", None, Latch(log.end, integer("bytes"))))
     step = pick("step", "append", "restart", "fence", "fence without a copy")
     before = None if step == "fence without a copy" else log
     if step == "append":
-        after, _ = rules.append(log, tuple_of_runs([any_records("batch")]))
+        after, _ = rules.append(log, bounds.any_batch("batch"))
     elif step == "restart":
         after = rules.come_back(log)
     else:
@@ -129,24 +146,36 @@ def failover(rules: Rules, claimed: Collection[str]) -> Scene:
     """Each replica of an active segment is dead, has failed, or answers up to two times."""
     count = pick("replicas", *range(1, MOST_REPLICAS + 1))
     fates = {Broker(f"b{at}"): pick(f"b{at}", "dead", "failed", 0, 1, 2) for at in range(count)}
-    live = [broker for broker, fate in fates.items() if fate != "dead"]
-    failed = tuple(broker for broker, fate in fates.items() if fate == "failed")
-    answers = [Bounds().any_instance(FenceAnswer, it, broker=it) for it in live if fates[it]]
-    answers += [answer for answer in answers if fates[answer.broker] == 2]  # noqa: PLR2004 - twice
-    key, calls = SegmentId(RANGE, integer("seq")), Recorder(rules)
-    after = before = view_of(segments=Map({key: Segment(RANGE, (*fates,), integer("start"))}))
-    metadata, copies = vnodes.merged(before), [(key, broker) for broker in failed]
+    return failover_scene({SegmentId(RANGE, integer("seq")): fates}, rules, claimed)
 
-    asked = dict(rules.failover_candidates(metadata, live, copies)).get(key, ())
-    asking = Asking(key, asked, failed, tuple((it.broker, it.end_offset) for it in answers))
-    if asked and rules.may_fence(asked, (*fates,)):
-        calls.add_outer("failover_candidates", segment=key, asking=asking)
-    plan = rules.failover_plan(metadata, live, {key: answers}, NOW, copies)
+
+def failover_scene(
+    fates: Mapping[SegmentId, Mapping[Broker, Drawn]], rules: Rules, claimed: Collection[str]
+) -> Scene:
+    """Active segments fail over. A replica's fate is `dead`, `failed` or a count of answers."""
+    copies = [(key, broker, fate) for key, own in fates.items() for broker, fate in own.items()]
+    live = sorted({broker for _, broker, fate in copies if fate != "dead"})
+    failed = [(key, broker) for key, broker, fate in copies if fate == "failed"]
+    segments = {key: Segment(key.range_id, (*own,), integer("start")) for key, own in fates.items()}
+    after = before = view_of(segments=Map(segments))
+    metadata, calls = vnodes.merged(before), Recorder(rules)
+
+    candidates = dict(rules.failover_candidates(metadata, live, failed))
+    answers, askings = {}, []
+    for key, own in fates.items():
+        heard = [Bounds().any_instance(FenceAnswer, it, broker=it) for it in live if own.get(it)]
+        answers[key] = heard + [it for it in heard if own[it.broker] == 2]  # noqa: PLR2004 - twice
+        asked, lost = candidates.get(key, ()), tuple(it for it in own if own[it] == "failed")
+        asking = Asking(key, asked, lost, tuple((it.broker, it.end_offset) for it in answers[key]))
+        if asked and rules.may_fence(asked, (*own,)):
+            calls.add_outer("failover_candidates", segment=key, asking=asking)
+        calls.add_outer("failover_plan", segment=key, asking=asking)
+        askings.append(asking)
+    plan = rules.failover_plan(metadata, live, answers, NOW, failed)
     for request in plan:
         after, _ = rules.command(after, request)
-    calls.add_outer("failover_plan", segment=key, asking=asking)
     of_events = (name for name in claimed if name in BOUND and BOUND[name].binding.calls)
     return Scene(
         checks_of(of_events, {"control"}, calls.events, Services(before), Services(after)),
-        lambda: ({"segment": metadata.segments[key], "failover": asking}, {"commands": plan}),
+        lambda: ({"segments": segments, "failovers": askings}, {"commands": plan}),
     )

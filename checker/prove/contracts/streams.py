@@ -34,6 +34,7 @@ from malachi_model.spec.truth import Listing, Passed
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     Broker,
+    Cursor,
     Range,
     RangeId,
     Record,
@@ -68,10 +69,12 @@ def _position_of(key: object, _size: int = 0) -> Drawn:
 class Stream:
     """A frontend with its view of a stream, and the stores that answer its reads."""
 
+    sources, own = SOURCES, OWN
+
     def __init__(self, shape: Shape, premises: frozenset[str]) -> None:
         self._shape, self._premises = shape, premises
         self.listed: dict[SegmentId, Segment] = {}
-        self.ends: list[Drawn] = [0] * len(SOURCES)
+        self.ends: list[Drawn] = [0] * len(self.sources)
         """Where each source really ends."""
         self.reads: list[tuple[Broker, SegmentId]] = []
         self.replies: list[ReadReply] = []
@@ -81,10 +84,14 @@ class Stream:
             self._add_segments(source, pick(f"r{source} lists", *range(most + 1)))
             self._add_counter(source)
 
-        low, own = integer("low"), SOURCES[OWN]
-        self.block = Range(low, low + integer("width", 1), 1 << 32, parents=SOURCES[:OWN])
-        free = [SOURCES[it] for it in shape.segments if it == OWN or COUNTER not in premises]
-        mark = int | None if OWN in shape.segments else type(None)
+        low, own = integer("low"), self.sources[self.own]
+        self.block = Range(
+            low, low + integer("width", 1), 1 << 32, parents=self.sources[: self.own]
+        )
+        free = [
+            self.sources[it] for it in shape.segments if it == self.own or COUNTER not in premises
+        ]
+        mark = int | None if self.own in shape.segments else type(None)
         self.front = Frontend(
             Options(BROKERS, position_fun=_position_of),
             view_of(ranges=Map({own: self.block}), segments=Map(self.listed)),
@@ -96,7 +103,9 @@ class Stream:
 
     def listing(self, source: int) -> Listing:
         """Return the segments that the view lists for a source."""
-        return tuple(pair for pair in self.listed.items() if pair[0].range_id == SOURCES[source])
+        return tuple(
+            pair for pair in self.listed.items() if pair[0].range_id == self.sources[source]
+        )
 
     def _add_segments(self, source: int, count: int) -> None:
         """List any segments of the form that the searches check in each view."""
@@ -104,21 +113,23 @@ class Stream:
         for seq in range(count):
             name = f"r{source}.s{seq}"
             start, end = integer(f"{name}.start", None), integer(f"{name}.end", None)
-            segment = Segment(SOURCES[source], replicas, start)
+            segment = Segment(self.sources[source], replicas, start)
             if pick(f"{name} is sealed", True, False):
                 segment = replace(segment, state=State.SEALED, length=end - start)
             else:
                 assume(start <= end)
-            self.listed[SegmentId(SOURCES[source], Sequence(seq))] = segment
+            self.listed[SegmentId(self.sources[source], Sequence(seq))] = segment
             self.ends[source] = end
-        assume(a_view_is_as_the_proof_of_pages_assumes(self.listing(source), source != OWN, None))
+        assume(
+            a_view_is_as_the_proof_of_pages_assumes(self.listing(source), source != self.own, None)
+        )
 
     def _add_counter(self, source: int) -> None:
-        name, range_id, listing = f"r{source}", SOURCES[source], self.listing(source)
+        name, range_id, listing = f"r{source}", self.sources[source], self.listing(source)
         if COUNTER not in self._premises:
             counter = Bounds().any_value(int | None, f"{name}.counter")
-            assume(a_view_is_as_the_proof_of_pages_assumes(listing, source != OWN, counter))
-        elif source == OWN:
+            assume(a_view_is_as_the_proof_of_pages_assumes(listing, source != self.own, counter))
+        elif source == self.own:
             counter = integer(f"{name}.counter")
             assume(all(counter >= it.start_offset + (it.length or 0) for _, it in listing))
         elif pick(f"{name} is recovered", True, False):
@@ -138,14 +149,17 @@ class Stream:
         self.replies.append(self._any_reply(f"read {len(self.reads)}", segment_id, offset, most))
         return self.replies[-1]
 
-    def _any_reply(self, name: Drawn, segment_id: Drawn, offset: Drawn, most: int) -> ReadReply:
+    def _faults(self) -> tuple[ReadReply, ...]:
         lies = () if COPIES in self._premises else (Eof(), Records(()))
+        return Failed("down"), *lies
+
+    def _any_reply(self, name: Drawn, segment_id: Drawn, offset: Drawn, most: int) -> ReadReply:
         if self._shape.is_faulty:
-            fault: ReadReply | None = pick(name, None, Failed("down"), *lies)
+            fault: ReadReply | None = pick(name, None, *self._faults())
             if fault is not None:
                 return fault
         if self.listed[segment_id].length is None:
-            most = min(most, self.ends[OWN] - offset)
+            most = min(most, self.ends[self.own] - offset)
         if most < 1:
             return Eof()
         count = integer(f"{name}.count", 1)
@@ -163,9 +177,9 @@ class Stream:
     def readable_end(self, source: int) -> Drawn:
         """Return the offset below which the frontend has to serve what a source lists."""
         if COUNTER in self._premises:
-            return self._counters.get(SOURCES[source], 0)
+            return self._counters.get(self.sources[source], 0)
         edges = (it.start_offset + (it.length or 0) for _, it in self.listing(source))
-        return max([self.front.durable.get(SOURCES[source], 0), *edges])
+        return max([self.front.durable.get(self.sources[source], 0), *edges])
 
     def record_at(self, source: int, offset: Drawn) -> Passed:
         """Return what was written at an offset below a source's end."""
@@ -176,12 +190,33 @@ class Stream:
             if segment.length is None or offset < segment.start_offset + segment.length
         ]
         for batch in self._batches():
-            for record in records_at(batch, source, offset):
+            for record in self.records_at(batch, source, offset):
                 if record.value in holders:
                     low, high = self.block.key_start, self.block.key_end
-                    is_wanted = source == OWN or low <= _position_of(record.key) < high
+                    is_wanted = source == self.own or low <= _position_of(record.key) < high
                     return Passed(source, record, True, is_wanted, True)
         return unread_record(source, offset, is_stored=bool(holders))
+
+    def span_of(self, run: Drawn) -> tuple[int, int, int]:
+        """Return the source, the first offset and the length of a run of records."""
+        return self.sources.index(run.value.range_id), run.offset, getattr(run, "count", 1)
+
+    def records_at(self, runs: Iterable[Record], source: int, offset: Drawn) -> tuple[Record, ...]:
+        """Return those of some records that have this source and offset."""
+        found = []
+        for run in runs:
+            its_source, first, count = self.span_of(run)
+            if its_source == source and first <= offset < first + count:
+                found.append(Record(run.key, run.value, offset=offset))
+        return tuple(found)
+
+    def any_request(self) -> tuple[Cursor, Drawn]:
+        """Return a cursor, and a number of records to ask for."""
+        return Cursor(min(self._shape.segments), integer("at")), integer("budget", None)
+
+    def places(self, *sources: int) -> Iterable[tuple[int, Drawn]]:
+        """Return where to check a page: at any offset of one of these sources."""
+        return [(pick("x.source", *sources), integer("x"))]
 
 
 class _Reply(RunTuple):
@@ -203,18 +238,3 @@ class _Reply(RunTuple):
 def unread_record(source: int, offset: Drawn, *, is_stored: bool) -> Passed:
     """Return a record that no read has returned. In the worst case, it has a key of the range."""
     return Passed(source, Record(None, b"", offset=offset), is_stored, True, True)
-
-
-def span_of(run: Drawn) -> tuple[int, int, int]:
-    """Return the source, the first offset and the length of a run of records."""
-    return SOURCES.index(run.value.range_id), run.offset, getattr(run, "count", 1)
-
-
-def records_at(runs: Iterable[Record], source: int, offset: Drawn) -> tuple[Record, ...]:
-    """Return those of some records that have this source and offset."""
-    found = []
-    for run in runs:
-        its_source, first, count = span_of(run)
-        if its_source == source and first <= offset < first + count:
-            found.append(Record(run.key, run.value, offset=offset))
-    return tuple(found)

@@ -8,8 +8,14 @@ from malachi_model.checker.model.malachi.calls.rules import Rules, with_changes
 from malachi_model.checker.model.malachi.calls.todays_rules import rules_for_callers
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
 from malachi_model.checker.prove.contracts.claims import CLAIMS
-from malachi_model.checker.prove.contracts.guards import edited_modules
+from malachi_model.checker.prove.contracts.guards import edited_constants, edited_modules
 from malachi_model.checker.prove.contracts.judging import Attempt
+from malachi_model.checker.prove.contracts.large_runs import (
+    FIRST_SIZES,
+    ON_LARGE,
+    LargeRuns,
+    sizes_beyond,
+)
 from malachi_model.checker.prove.contracts.learning import LearningSolver
 from malachi_model.checker.prove.contracts.obligations import obligations
 from malachi_model.checker.prove.contracts.record import Record, module_named
@@ -50,7 +56,20 @@ def contract_prover(
     gc.freeze()
     gc.set_threshold(50_000)
 
+    def run_large(name: str) -> dict[str, Any]:
+        called = set[str]()
+        # The obligation `refresh with a replay` belongs to the runs of `refresh`, and so on.
+        is_touched = any(name in obligation for obligation in record.running_edits())
+        runs = LargeRuns(name, claims, rules)
+        with noting_first_calls(functions, called):
+            runs.play(FIRST_SIZES)
+        if is_touched or called & record.edited:
+            runs.play(sizes_beyond(edited_constants(record)))
+        return runs.result()
+
     def prove(name: str) -> dict[str, Any]:
+        if name.endswith(ON_LARGE):
+            return run_large(name.removesuffix(ON_LARGE))
         attempt = Attempt(name, obligations(claims.premises)[name], rules, claims.invariants)
         hear, called = asked.hearer(name), set[str]()
         solver = Solver(asked.timeout, hear) if hear else LearningSolver(asked.timeout)

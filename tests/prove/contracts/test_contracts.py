@@ -135,7 +135,7 @@ def test_each_guard_stops_an_edit_that_is_wrong_only_beyond_the_bounds(copy):
     assert recorded_claims("documented"), STALE
     lines = {
         "forget_fence": "if roll.range_id.topic == 'orders': return front",
-        "request_rolls": "segments = [*segments][:100]",
+        "request_rolls": "segments = [*segments][:5000]",
         "is_awaiting_fence": "due_rolls(front)",
     }
     with (
@@ -146,8 +146,44 @@ def test_each_guard_stops_an_edit_that_is_wrong_only_beyond_the_bounds(copy):
         done = copy.run("prove", "--edited", "--record", "--jobs=1")
 
     assert done.returncode == Exit.UNDETERMINED
-    for words in ("'orders'` is true", "constant 100", "request_rolls: it is edited", "a new way"):
+    for words in (
+        "'orders'` is true",
+        "constant 5,000",
+        "request_rolls: it is edited",
+        "a new way",
+    ):
         assert words in done.stdout
+
+
+def proof_after(copy, old, new, *options):
+    text = (ROOT / ROLLING).read_text("utf-8")
+    assert text.count(old) == 1
+    with copy.edited(ROLLING, text.replace(old, new)):
+        done = copy.run("prove", "--edited", "--jobs=1", "--format=json", *options)
+    validator("prove").validate(report := json.loads(done.stdout))
+    return done.returncode, report
+
+
+@pytest.mark.slow
+def test_sending_only_the_first_due_fence_is_refuted_even_with_the_assumption(copy):
+    code, report = proof_after(
+        copy, "in due_rolls(front)", "in due_rolls(front)[:1]", "--assume-uniform"
+    )
+
+    assert code == Exit.BROKEN
+    assert report["steps"][-1]["laws"][0]["law"] in INVARIANTS_OF["S25"]
+
+
+@pytest.mark.long
+def test_a_proof_that_rests_on_the_assumption_says_so_and_so_does_its_record(tmp_path):
+    edit = Checkout(tmp_path), "in due_rolls(front)", "in list(due_rolls(front))"
+
+    code, first = proof_after(*edit, "--assume-uniform", "--record")
+    _, later = proof_after(*edit)
+
+    assert code == Exit.OK
+    assert "--assume-uniform" in str(first["conclusion"])
+    assert "rolling.fences_to_send" in later["contracts"]["assumptions"][-1]
 
 
 SMALL_CHECK = """
