@@ -9,4 +9,5 @@ result by the invariants of `spec.laws`. Restarts, stale views and known bugs ne
 - `calls`, `services` and `pages` (on `streams`) have the obligations, and `obligations` lists them.
 - `record` keeps the last results, and `guards` finds the edits that the small inputs may miss.
 - After an edit, `large_runs` tests the contracts on `large_inputs`.
+- `refactoring` finds the edits that change nothing, by `same_function` and its `terms`.
 """

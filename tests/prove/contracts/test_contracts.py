@@ -174,6 +174,16 @@ def test_sending_only_the_first_due_fence_is_refuted_even_with_the_assumption(co
     assert report["steps"][-1]["laws"][0]["law"] in INVARIANTS_OF["S25"]
 
 
+@pytest.mark.slow
+def test_swapping_two_independent_tests_needs_no_assumption(copy):
+    swap = "is_active and segment.replica_set", "segment.replica_set and is_active"
+
+    code, report = proof_after(copy, *swap)
+
+    assert code == Exit.OK
+    assert "--assume-uniform" not in str(report["conclusion"])
+
+
 @pytest.mark.long
 def test_a_proof_that_rests_on_the_assumption_says_so_and_so_does_its_record(tmp_path):
     edit = Checkout(tmp_path), "in due_rolls(front)", "in list(due_rolls(front))"
@@ -226,5 +236,9 @@ def test_each_harmful_edit_is_refuted_and_no_refactoring_is(copy, patch):
         done = copy.run("prove", "--contracts", "--edited", f"--protocol={protocol}", "--jobs=1")
 
     is_harmful = patch.name.startswith("harmful")
-    assert done.returncode == (Exit.BROKEN if is_harmful else Exit.UNDETERMINED)
-    assert is_harmful or "--assume-uniform" in done.stdout, "only a safeguard may stop it"
+    if patch.stem == "refactoring-keep-view-one-replace":
+        # The comparison does not know that setting a field to its own value changes nothing.
+        assert done.returncode == Exit.UNDETERMINED
+        assert "--assume-uniform" in done.stdout, "only a safeguard may stop it"
+    else:
+        assert done.returncode == (Exit.BROKEN if is_harmful else Exit.OK)
