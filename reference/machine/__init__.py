@@ -9,7 +9,7 @@ By default, two frontends write one topic. Each segment has three replicas, on f
 The other two files can wait. `rules.py` lists the functions that the actions call, and
 `variants.py` has the steps that only today's Malachi or a repair takes.
 
-The machine leaves out time, rolls by size, retried produces, lost or late commands, committed
-offsets, further topics and vnodes, lost disks, and brokers that come back. A split, a recovery and
-a write-back each take one step.
+The machine leaves out time, retries by clients, lost or late commands, committed offsets, further
+topics and vnodes, lost disks, and brokers that come back. A split, a recovery and a write-back each
+take one step.
 """

@@ -69,6 +69,9 @@ class Rules(Protocol):
     active_roll: Callable[[Frontend, RangeId], Roll | None]
     request_rolls: Callable[[Frontend, Listing], Frontend]
     fences_to_send: Callable[[Frontend, Millis, Millis], tuple[Frontend, tuple[Roll, ...]]]
+    due_rolls: Callable[[Frontend], tuple[Roll, ...]]
+    is_awaiting_fence: Callable[[Frontend, RangeId, SegmentId, Millis, Millis], bool]
+    forget_fence: Callable[[Frontend, Roll], Frontend]
     record_fence: Callable[[Frontend, Roll, Offset, ByteSize, Millis, CommandFun], Commanded]
     record_seal: Callable[[Frontend, Roll, Offset, ByteSize, Millis, CommandFun], Commanded]
     forget_sealed: Callable[[Frontend, RangeId, SegmentId, Offset], Frontend]
@@ -97,6 +100,9 @@ class Rules(Protocol):
 
     # calling.py
     adopt_answer: Callable[[Frontend, Dispatch, Offset], tuple[Frontend, bool]]
+    is_planned_again: Callable[[bool, bool], bool]
+    is_released: Callable[[bool, bool], bool]
+    is_let_go: Callable[[bool, bool], bool]
     end_without_fence: Callable[[Frontend, Roll], tuple[Offset, ByteSize] | None]
     reshape: Callable[[Frontend, tuple[RangeId, ...], CommandFun], Commanded]
     install: Callable[[Frontend, PendingRead], Frontend]

@@ -27,6 +27,8 @@ def plain_facts(title: str, said: Sequence[tuple[str, str]]) -> Iterator[str]:
 
 def wrap_text(text: str, width: int) -> list[str]:
     """Wrap a string to `width` columns, breaking only at whitespace."""
+    if text.startswith("malachi-model check "):
+        return [text]  # a command in two lines cannot be pasted
     return wrapped(text, width=width) or [""]
 
 

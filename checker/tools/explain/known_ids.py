@@ -52,6 +52,7 @@ from malachi_model.checker.support.checkouts import MACHINE
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.tools.explain.by_name import invariants_of_spec_rule
 from malachi_model.checker.tools.traceability import broker_map
+from malachi_model.checker.tools.traceability.machine_stories import stories_about
 from malachi_model.checker.tools.traceability.properties import checks_by_property
 from malachi_model.reference.machine.invariants import ALWAYS
 from malachi_model.reference.repair_table import REPAIRS
@@ -377,6 +378,8 @@ def searched_entries(query: str) -> list[IdEntry]:
     """Return what the manual has on words that are no id: their definition, and some passages."""
     definitions = [each for each in OTHERS if each.kind in {"word", FOREIGN_TERM}]
     entries = entries_of(subject_of(query), definitions)
+    for story in stories_about(query):
+        entries.append(IdEntry("story of the API document", story.name, tuple(story.facts())))
     facts = tuple(("in", f"{found.place}: {found.excerpt}") for found in search_manual(query))
     if facts:
         entries.append(IdEntry("search of the manual", query, facts))

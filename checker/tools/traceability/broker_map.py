@@ -17,6 +17,7 @@ from malachi_model.checker.report.lookup.catalogues import docstring_facts
 from malachi_model.checker.report.lookup.citations import ID, SourcePlace, place_of
 from malachi_model.checker.support.checkouts import GENERATED
 from malachi_model.checker.support.inputs import shipped_toml
+from malachi_model.checker.tools.traceability.machine_stories import stories_about
 from malachi_model.reference import frontend
 from malachi_model.spec.clauses import Clause, clauses
 from malachi_model.spec.premises import is_tempting
@@ -162,3 +163,5 @@ def issue_facts(name: str) -> Iterator[tuple[str, str]]:
     yield "the guard", issue["guard"]
     yield "with it", f"malachi-model defects {issue['defect']} --harm"
     yield "without it", f"malachi-model defects {issue['unguarded']} --harm"
+    for story in stories_about(f"issue {name}"):
+        yield "in the machine", story.command

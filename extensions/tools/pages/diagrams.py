@@ -41,7 +41,7 @@ from malachi_model.spec.vocabulary import Range, RangeId, SegmentId, Sequence, T
 FIRST = SegmentId(RangeId(TopicName("t"), Sequence(0)), Sequence(0))
 """The id of a topic's first segment, whose life cycle the generated pictures show."""
 UNLISTED = "not listed"
-WALKS, TRIES = 40, 200
+WALKS, TRIES = 80, 200
 MOST = 2_000
 """The most states explored per model for a picture.
 
@@ -262,9 +262,12 @@ def observed_sends() -> set[tuple[Action, Action]]:
     """Return each action with each kind of message that it has sent in some random runs."""
     dice, found = Random(0), set[tuple[Action, Action]]()  # noqa: S311 - the same runs every time
     for _ in range(WALKS):
-        state = start_of(MachineSettings({}, (), "documented", frozenset()))
+        constants = {"segment_records": dice.choice((0, 1)), "wait": True}
+        state = start_of(MachineSettings({}, (), "documented", frozenset(), constants))
+        # Faults would cut short most produces that wait for a fence, so some runs have none.
+        allowed = dice.choice((actions.ACTIONS, (actions.produce, *actions.MESSAGES)))
         for _ in range(TRIES):
-            action, frontend = dice.choice(actions.ACTIONS), dice.choice(FRONTENDS)
+            action, frontend = dice.choice(allowed), dice.choice(FRONTENDS)
             if afters := Acting(state, action, frontend).states_after(state):
                 after = dice.choice(afters)
                 found.update((action, sent.action) for sent in after.network - state.network)

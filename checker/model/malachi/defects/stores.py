@@ -272,6 +272,14 @@ def last_one_first(original: Planning, *given: object) -> Plan:
 
 
 @change(
+    rule="orphaned_fence_plan", scope="split-again", invariant="a_closed_head_is_recorded_at_last"
+)
+def orphans_ignored(*_: object) -> Plan:
+    """A coordinator never seals an active segment that was left fenced."""
+    return ()
+
+
+@change(
     rule="orphaned_fence_plan",
     scope="failover",
     invariant="an_orphaned_fence_is_sealed_where_it_ends",

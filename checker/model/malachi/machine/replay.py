@@ -6,6 +6,7 @@ searched like any other, but a run with it is not replayed.
 """
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.cluster.acts import consuming
@@ -47,6 +48,7 @@ TASKS = {
     "replicate": "batch_reaches_follower",
     "acknowledge": "batch_is_answered",
     "refuse": "batch_is_answered",
+    "retry": "plan",
     "fence": "fence_arrives",
     "seal": "fence_is_answered",
     "fence_next": "next_copy",
@@ -66,7 +68,7 @@ JOINED = {
     "probes_are_answered",
 }
 """The messages of the cluster model that the machine delivers in the step that sends them."""
-REPLAYED = {*LINES, *TASKS, "produce", "consume", "lose"}
+REPLAYED = {*LINES, *TASKS, "produce", "consume", "fail_fence", "lose"}
 
 
 class DriftError(Exception):
@@ -83,10 +85,12 @@ class Replay:
             names,
             fronts[0].options,
             (),
-            window=actions.NO_DELAY,
+            window=actions.WINDOW,
             is_today=start.is_today,
             has_instant_delivery=False,
         )
+        if not start.constants.wait:
+            rules = replace(rules, is_planned_again=lambda *_: False)
         variables = (*fronts, start.control, start.disks, Surroundings(now=NOW), Callers())
         self._cluster = Cluster(setup, rules, variables)
         self._under_way: list[Task] = []
@@ -104,6 +108,8 @@ class Replay:
             raise DriftError(f"the cluster model has no {name}")
         if name in LINES:
             self._begin(step, LINES[name], after)
+        elif name == "fence":
+            self._deliver_fence(step, after)
         elif name in TASKS:
             self._deliver(step, after)
         elif name == "produce":
@@ -111,11 +117,15 @@ class Replay:
             self._perform(
                 Task("plan_at_the_leader" if after.is_today else "plan", step.frontend, (request,))
             )
+        elif name == "fail_fence":
+            self._fail_fences(before.network - after.network)
         elif name == "consume":
             if not before.cursors:  # an invariant may have brought in a new consumer
                 self._cluster.set_callers(cursors=Map())
             self._cluster.switch_to(step.frontend)
             consuming.consume_here(self._cluster, actions.PAGE)
+        if name in {"produce", "retry"}:
+            self._perform(Task("send_fences", step.frontend, ()))
         self._compare(after)
 
     def _begin(self, step: Step, line: str, after: State) -> None:
@@ -123,15 +133,32 @@ class Replay:
             refreshes = self._cluster.callers.refreshes
             self._cluster.set_callers(refreshes=without(refreshes, step.frontend))
         line = line.format(*step.arguments, frontend=step.frontend, live=" ".join(after.live))
+        # A timer of the machine sends a fence again at once, since no time passes there.
+        setup = self._cluster.setup
+        self._cluster.setup = replace(setup, window=actions.NO_DELAY)
         self._perform(parse_task(line.removesuffix(" from None"), is_atomic=False))
+        self._cluster.setup = setup
+
+    def _deliver_fence(self, step: Step, after: State) -> None:
+        """Deliver a fence, but lose its error if it has one. Only `fail_fence` brings an error."""
+        cluster = self._cluster
+        if step.arguments[0].primary in after.live:
+            cluster.switch_to(step.frontend)
+            front, held = cluster.front, cluster.callers.held
+            self._deliver(step, after)
+            cluster.front = front
+            cluster.set_callers(held=held)
+
+    def _fail_fences(self, failed: frozenset[Step]) -> None:
+        for message in failed:
+            head = message.arguments[:1]
+            self._perform(Task("fence_arrives", message.frontend, head, fault="the fence fails"))
 
     def _deliver(self, step: Step, after: State) -> None:
         restarts = after.restarts[step.frontend]
         is_heard = step.restarts == restarts
         if not is_heard and step.action not in actions.TO_BROKERS:
             return
-        if step.action is actions.fence and step.arguments[0].primary not in after.live:
-            return  # the cluster model would answer with an error; the machine loses the fence
         for task in reversed(self._under_way):
             if _is_same_message(task, step) and (task.incarnation == restarts) == is_heard:
                 self._under_way = [other for other in self._under_way if other is not task]
@@ -168,6 +195,8 @@ class Replay:
             ),
             "acknowledged": acknowledged
             == {(it.value, it.range_id, it.offset) for it in state.acknowledged},
+            "held": {(name, request.records) for name, _, request in cluster.callers.held}
+            == {(name, batch.records) for name, batch in state.held},
             "cursors": cursors == dict(state.cursors),
         }
         for name, is_equal in are_equal.items():
@@ -176,8 +205,12 @@ class Replay:
 
 
 def _is_same_message(task: Task, step: Step) -> bool:
-    if task.name != TASKS[step.action.__name__] or task.front != step.frontend:
-        return False
+    name = task.name.removesuffix("_at_the_leader")
+    is_of_kind = name == TASKS[step.action.__name__] and task.front == step.frontend
+    return is_of_kind and _has_same_arguments(task, step)
+
+
+def _has_same_arguments(task: Task, step: Step) -> bool:
     match step.action.__name__, step.arguments:
         case "install", _:
             return True  # only the latest read is under way in the machine
@@ -186,6 +219,8 @@ def _is_same_message(task: Task, step: Step) -> bool:
             return (sent.segment_id, sent.log, sent.target) == step.arguments
         case "acknowledge", (batch, offset):
             return task.given[1:] == (batch, Appended(offset))
+        case "retry", records:
+            return bool(task.given[0].records == records)
         case "refuse", (batch, end):
             return task.given[1:] == (batch, Sealed(end))
         case _:

@@ -31,7 +31,7 @@ from malachi_model.spec.vocabulary import Cursor, RangeId, Record, Roll, Segment
 
 Show = Callable[[Parts], Parts]
 Entries = Iterator[tuple[str, Hashable]]
-UNTOLD = ("control", "restarts", "holders", "produced", "ordered", "expired", "withheld")
+UNTOLD = ("control", "restarts", "holders", "produced", "ordered", "expired", "withheld", "retried")
 """The variables of the machine that a story does not show under their own names."""
 
 
@@ -78,6 +78,7 @@ def machine_text(state: Mapping[str, Any]) -> Parts:
     acks = sorted(state["acknowledged"])
     words["acknowledged"] = _joined(f"{it.value.decode()} at {it.offset}" for it in acks)
     words["delivered"] = _joined(value.decode() for value in state["delivered"])
+    words["held"] = _joined(sorted(it.records[0].value.decode() for _, it in state["held"]))
     words["cursors"] = brief(state["cursors"]) or "none"
     words["live"] = brief(state["live"])
     # What remains are the variables that a user has added.

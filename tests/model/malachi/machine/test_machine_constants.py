@@ -7,6 +7,7 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.malachi.calls.rules import RAFT
 from malachi_model.reference.machine import actions, invariants
 from malachi_model.reference.machine.state import initial
+from malachi_model.spec.clauses import page
 from tests.support.machine.comparing import compared
 from tests.support.machine.sources import Machine
 
@@ -59,3 +60,17 @@ def test_a_counterexample_with_other_constants_names_its_bug_and_plays_again(tmp
     assert run(["check", name, "--jobs", "1", "--out", str(tmp_path)]) == 1
     assert "refused-command" in capsys.readouterr().out
     assert run(["run", *map(str, tmp_path.glob("*.toml"))]) == 0
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("budget", "invariant"),
+    [
+        ("produce=1,stop=1,replicas=1", "produce_succeeds"),
+        ("produce=2,roll=1,stop=1,lose=1,replicas=2", "consumer_catches_up"),
+        ("produce=1,stop=1,notice=1,brokers=2,replicas=2", "acknowledged_is_durable"),
+    ],
+)
+def test_the_repairs_have_the_limits_that_the_chapter_states(budget, invariant):
+    assert f"`machine-repaired:{budget}`" in page("machine")
+    assert check(f"machine-repaired:{budget}").invariant == invariant

@@ -8,7 +8,7 @@ from malachi_model.checker.model.malachi.calls.rules import RAFT
 from malachi_model.checker.model.malachi.calls.todays_rules import rules_for_callers
 from malachi_model.checker.model.malachi.machine.replay import REPLAYED, DriftError, Replay
 from malachi_model.reference.machine import actions
-from malachi_model.reference.machine.state import FRONTENDS, initial
+from malachi_model.reference.machine.state import initial
 from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.spec.values import replace
 
@@ -29,7 +29,7 @@ def random_run(state, seed):
     weights = {
         (action, frontend): dice.choice((0.2, 1, 1, 3)) * (1 if action in budget else 10)
         for action in ACTIONS
-        for frontend in FRONTENDS
+        for frontend in state.constants.frontends
     }
     while True:
         for action, frontend in sorted(weights, key=lambda it: dice.expovariate(weights[it])):
@@ -66,19 +66,40 @@ def test_random_runs_of_the_machine_replay_with_equal_states(protocol, runs):
     taken = replayed_actions(initial(rules, is_today=protocol == "today"), rules, range(runs))
 
     only_of_repairs = set() if protocol == "repaired" else {"copy_tail"}
-    assert {action.__name__ for action in ACTIONS} - taken == only_of_repairs
+    assert {action.__name__ for action in actions.ACTIONS} - taken == {"retry", *only_of_repairs}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("runs", [12, pytest.param(200, marks=pytest.mark.long)])
+@pytest.mark.parametrize("replicas", range(1, 6))
+@pytest.mark.parametrize("protocol", RULES)
+def test_runs_with_other_constants_replay(protocol, replicas, runs):
+    rules, taken = RULES[protocol], set()
+    for frontends, segment_records, wait in ((2, 1, True), (3, 2, replicas % 2)):
+        start = initial(
+            rules,
+            is_today=protocol == "today",
+            frontends=frontends,
+            replicas=replicas,
+            segment_records=segment_records,
+            wait=wait,
+        )
+        taken |= replayed_actions(start, rules, range(runs))
+
+    assert {"acknowledge", "retry", "fail_fence"} <= taken
 
 
 def test_a_failover_of_two_segments_replays():
     rules = RULES["repaired"]
 
-    assert {"split", "seal_highest"} <= replayed_actions(initial(rules), rules, [1359])
+    assert {"split", "seal_highest"} <= replayed_actions(initial(rules), rules, [33])
 
 
 @pytest.mark.parametrize(
     ("rule", "function", "complaint"),
     [
         ("forget_sealed", lambda front, *_: front, "differ in frontends"),
+        ("forget_fence", lambda front, _: front, "after fail_fence"),
         ("remove", lambda log: log, "differ in disks"),
         ("end_without_fence", lambda *_: (0, 0), "has not sent this seal"),
     ],
