@@ -69,7 +69,7 @@ BAD = {
     "malachi-model judge": 'title = "a case"',
     "mine.toml:2: in a, there is no setting 'fault'": "[a.world]\nfault = 1",
     "mine.toml:2: in a, `size` is only": "[a]\nsize = [1, 1, 1]\nworld = {}",
-    "a table `world` or `network` is missing": "[a]",
+    "a table `budget`, `world` or `network` is missing": "[a]",
     "that of a listed scope": "[roll.world]",
     "no suffix": "[a-repaired.world]",
     "in 'a\\nb', the name": '["a\\nb".world]',

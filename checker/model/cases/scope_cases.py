@@ -384,6 +384,18 @@ def case_of(
     return case_types.ScopeCase(case_types.Heading(name, about, cited), setup, tuple(steps), breaks)
 
 
+def with_built_in_violation(case: case_types.ScopeCase) -> case_types.ScopeCase:
+    """Return a case that plays without the user's functions, since a case never loads code.
+
+    It expects the first violation of its scope's own invariants, if its run has one.
+    """
+    plain = replace(case, breaks=None)
+    broken = run_scope_case(plain).broken
+    if not broken:
+        return plain
+    return replace(case, breaks=case_types.Breaks(broken[0].invariant, broken[0].step))
+
+
 def new_values(before: Parts, after: Parts) -> dict[str, Term]:
     """Return the new value at each path that a step changed."""
     places = (place for name in before for place in differences(before[name], after[name], name))

@@ -85,7 +85,7 @@ def error_in(function: Callable[..., Any], said: str) -> RuleError:
     if (written := written_function(function)) is None:
         return RuleError(said, PATH)
     code = written.__code__
-    return RuleError(said, path_in_model(code.co_filename) or PATH, code.co_firstlineno)
+    return RuleError(said, path_in_model(code.co_filename) or code.co_filename, code.co_firstlineno)
 
 
 def invariants_in(module: ModuleType) -> tuple[dict[str, Callable[..., Any]], list[str]]:
@@ -115,10 +115,10 @@ def invariants_in(module: ModuleType) -> tuple[dict[str, Callable[..., Any]], li
         if name not in used and _is_rule_in_form_of_invariant(value)
     )
     for name, function in found.items():
-        _refuse_namesakes(module, name)
+        refuse_namesakes(module, name)
         written = written_function(function)
         if written is not None and written.__module__ in sys.modules:
-            _refuse_namesakes(sys.modules[written.__module__], written.__name__)
+            refuse_namesakes(sys.modules[written.__module__], written.__name__)
     return found, helpers
 
 
@@ -160,7 +160,7 @@ def _refuse_members(name: str, value: object, named: Iterable[object]) -> None:
             raise RuleError(f"the invariants inside {name} would not be checked: {advice}", PATH)
 
 
-def _refuse_namesakes(module: ModuleType, name: str) -> None:
+def refuse_namesakes(module: ModuleType, name: str) -> None:
     """Raise RuleError if a module binds a name twice, so that Python has kept only the second."""
     lines = {
         ast.dump(statement): statement.lineno
@@ -170,7 +170,7 @@ def _refuse_namesakes(module: ModuleType, name: str) -> None:
     if len(lines) > 1:
         first, second, *_ = lines.values()
         said = f"{name} hides the invariant of that name in line {first}: rename one"
-        raise RuleError(said, path_in_model(str(module.__file__)) or PATH, second)
+        raise RuleError(said, path_in_model(str(module.__file__)) or module.__file__, second)
 
 
 def _names_bound_by(statement: ast.stmt) -> Iterator[str]:

@@ -14,11 +14,15 @@ from malachi_model.checker.model.common.own_invariants import OWN
 from malachi_model.checker.model.common.refused_reads import failing_after_a_refusal
 from malachi_model.checker.model.common.statements import title_of
 from malachi_model.checker.model.malachi.defects.seeding import invariant_names_of
+from malachi_model.checker.model.malachi.machine.model import is_machine
+from malachi_model.checker.model.malachi.machine.moves import Asking, Settling
+from malachi_model.checker.model.malachi.machine.variables import variables_of
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.model import Law, Model, Parts
 from malachi_model.checker.search.report import Trace
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.machine.state import State
 from malachi_model.reference.vnodes import View
 
 Harm = Callable[..., str | None]
@@ -27,6 +31,8 @@ _CACHE_IGNORES = ("error_in",)  # it only words an error
 
 CONTROL = "control"
 """The state variable that holds the control plane."""
+OF_MACHINE = ("state",)
+"""The parameters of a function that gets the machine's whole state."""
 
 
 def allowed_parameters(invariant: Harm, allowed: Sequence[tuple[str, ...]]) -> tuple[str, ...]:
@@ -34,15 +40,18 @@ def allowed_parameters(invariant: Harm, allowed: Sequence[tuple[str, ...]]) -> t
     names = parameters_of(invariant)
     if names not in allowed:
         forms = " or ".join(f"({', '.join(each)})" for each in allowed)
+        if names == OF_MACHINE:
+            forms += ": only the machine has a `state`, as in machine:produce=1"
         raise TypeError(f"in this scope, {invariant.__name__} must have the parameters {forms}")
     return names
 
 
-def extended(scope: Scope) -> Scope:
-    """Return a scope that also checks what `spec/own_invariants.py` says of Malachi's protocols."""
-    if scope.extension or not OWN.of_malachi:
+def extended(scope: Scope, given: Sequence[Harm] = ()) -> Scope:
+    """Return a scope with the `given` invariants, or else those of `spec/own_invariants.py`."""
+    own = given or OWN.of_malachi
+    if scope.extension or not own:
         return scope
-    build = partial(_build_with, scope.build, OWN.of_malachi, is_scripted=scope.script is not None)
+    build = partial(_build_with, scope.build, own, is_scripted=scope.script is not None)
     return replace(scope, build=build)
 
 
@@ -61,8 +70,14 @@ def with_own_invariants(model: Model, own: Sequence[Harm], *, is_scripted: bool)
     """Return a model of the documented protocol that checks the user's invariants in each state."""
     frontends = [name for name, value in model.initial.items() if isinstance(value, Frontend)]
     invariants = []
+    allowed = (OF_MACHINE, *OF_DOCUMENTED) if is_machine(model.initial) else OF_DOCUMENTED
     for invariant in own:
-        names = allowed_parameters(invariant, OF_DOCUMENTED)
+        names = allowed_parameters(invariant, allowed)
+        if names == OF_MACHINE:
+            start = start_in(model)
+            asking = Asking(start, invariant)
+            invariants.append(Law(*title_of(invariant), variables_of(start), asking))
+            continue
         if "metadata" in names and not isinstance(model.initial.get(CONTROL), View):
             raise ValueError(f"{model.name} has no control plane for {invariant.__name__}")
         reads = (*[CONTROL] * ("metadata" in names), *frontends * ("frontend" in names))
@@ -70,6 +85,13 @@ def with_own_invariants(model: Model, own: Sequence[Harm], *, is_scripted: bool)
         invariants.append(Law(*title_of(invariant), reads, holds))
     # The cluster's own search knows only its own invariants.
     return replace(model, laws=(*model.laws, *invariants), own_search=None) if invariants else model
+
+
+def start_in(model: Model) -> State:
+    """Return the initial state of a model of the machine."""
+    rule = model.steps[-1].rule
+    assert isinstance(rule, Settling), "it is a model of the machine"
+    return rule.start
 
 
 def _guarded(invariant: Harm, *, is_scripted: bool) -> Harm:
@@ -99,7 +121,7 @@ def harm_at_end(trace: Trace, given: Sequence[Harm] = ()) -> str:
     """Return a counterexample's harm, if it violates one of `given` or of the user's file."""
     last = trace.moves[-1].parts if trace.moves else trace.initial
     for invariant in (*given, *OWN.of_malachi):
-        if invariant.__name__ == trace.law.name:
+        if invariant.__name__ == trace.law.name and parameters_of(invariant) != OF_MACHINE:
             return f"{harm_in(invariant, last)}."
     return ""
 

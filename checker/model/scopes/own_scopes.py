@@ -27,6 +27,12 @@ from malachi_model.checker.model.malachi.scopes.idle_faults import idle_faults
 from malachi_model.checker.model.malachi.scopes.malachi_settings import malachi_mistakes
 from malachi_model.checker.model.malachi.scopes.name_parts import RUN, parse_name
 from malachi_model.checker.model.malachi.scopes.naming import rules_for
+from malachi_model.checker.model.scopes.machine_scopes import (
+    is_of_machine,
+    machine_scope,
+    model_of,
+    parse_machine,
+)
 from malachi_model.checker.model.scopes.scope_kinds import scope_kind
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import formatter_of, scope_named
@@ -34,7 +40,7 @@ from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Limits
 from malachi_model.checker.support.wording import DataFileError, unknown
 
-OWN_KEYS = ("sentence", "findings", "world", "network")
+OWN_KEYS = ("sentence", "findings", "world", "network", "budget")
 NAME = re.compile(r"[A-Za-z0-9_-]+")
 SENTENCE = "a scope of one's own"
 
@@ -63,7 +69,9 @@ def definitions_in(file: str, chosen: str | None = None) -> list[Definition]:
             stem = parse_name(name).base
             if stem not in entries:
                 raise DataFileError(f"{file}: {unknown('scope', stem, entries)}")
-            if isinstance(own := settings[stem], ScopeSettings):
+            if "budget" in entries[stem]:
+                definition = _of_budget(file, name, entries[stem])
+            elif isinstance(own := settings[stem], ScopeSettings):
                 definition = _of_settings(file, name, entries[stem], own)
             else:
                 definition = _of_network(file, name, entries, own)
@@ -91,7 +99,7 @@ def _settings_in(entries: Mapping[str, Table]) -> dict[str, object]:
             raise error_at(name, words, reason)
         if "network" in entry:
             found[name] = scope_kind().settings_of(name, entries)
-        else:
+        elif "world" in entry:
             found[name] = all_settings[name] = naming.settings_of(
                 name, entry["world"], all_settings
             )
@@ -114,15 +122,23 @@ def _mistakes(name: str, entry: object) -> Iterator[tuple[str, str]]:
             "a table such as [mine.world] is missing; to run a case, use `malachi-model judge`",
         )
         return
+    if isinstance(entry.get("budget"), dict):
+        for key in sorted(entry.keys() & {"world", "network", "findings"}):
+            yield key, f"a scope with a `budget` has no `{key}`: take it out"
+        entry = {**entry, "budget": {}}  # its settings are checked as those of a name
     yield from mistakes_in(entry)
     for key in (each for each in entry if each not in OWN_KEYS):
         yield key, f"`{key}` is only for the listed scopes: take it out"
     if not NAME.fullmatch(name) or parse_name(name).base != name:
         yield "", "the name must have only letters, digits, _ and -, and no suffix such as -raft"
-    if name == RUN or name in naming.scope_entries() or scope_named(name) is not None:
+    if name == RUN or name in naming.scope_entries() or is_of_machine(name) or scope_named(name):
         yield "", "the name is that of a listed scope: choose another"
-    if "world" not in entry and "network" not in entry:
-        yield "", "a table `world` or `network` is missing"
+    if entry.keys().isdisjoint({"budget", "world", "network"}):
+        yield "", "a table `budget`, `world` or `network` is missing"
+    yield from _mistakes_in_findings(entry)
+
+
+def _mistakes_in_findings(entry: Table) -> Iterator[tuple[str, str]]:
     if "findings" in entry:
         from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES  # noqa: PLC0415 - slow to import
 
@@ -133,6 +149,30 @@ def _mistakes(name: str, entry: object) -> Iterator[tuple[str, str]]:
         for each in entry["findings"]:
             if each not in known:
                 yield each, unknown("finding", each, known, "malachi-model findings")
+
+
+def _of_budget(file: str, name: str, entry: Table) -> Definition:
+    """Return a scope of the machine. A setting in its name overrides that of its `budget`."""
+    stem = parse_name(name).base
+    suffix, _, added = name.removeprefix(stem).partition(":")
+    overridden = {setting.partition("=")[0] for setting in added.split(",")} - {"repairs"}
+    settings = []
+    for word, value in entry["budget"].items():
+        text = "+".join(map(str, value)) if isinstance(value, list) else value
+        if word == "repaired":
+            if not isinstance(value, bool):
+                raise error_at(stem, word, "`repaired` has to be true or false")
+            if value:
+                suffix = f"{suffix.removesuffix('-repaired')}-repaired"
+        elif word not in overridden and value != []:
+            settings.append(f"{word}={text}")
+    full_name = f"machine{suffix}:{','.join(filter(None, [*settings, added]))}"
+    scope = machine_scope(full_name, entry.get("sentence", SENTENCE))
+    if scope is None or scope.machine is None:
+        raise error_at(stem, "budget", str(parse_machine(full_name)))
+    build = partial(model_of, name, scope.machine)
+    own = replace(scope, name=name, build=build, file=file, full_name=full_name)
+    return Definition(own, scope.machine)
 
 
 def _of_network(file: str, name: str, entries: Mapping[str, Table], bounds: object) -> Definition:

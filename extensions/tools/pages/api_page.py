@@ -23,7 +23,7 @@ INTRODUCTION = (
     "`from malachi_model import Cluster`. It is generated from the docstrings. For examples, see "
     "[the guide](../guides/python.md).\n\n"
     "The main entry points are [`Broker`](#broker), [`Cluster`](#cluster), "
-    "[`connect`](#connect) and [`check`](#check). "
+    "[`connect`](#connect), [`check`](#check) and [`reach`](#reach). "
     "[The last list](#other-types) says where to find the types that have no section here. "
     "A call with a wrong argument raises `TypeError` or `ValueError`, and changes nothing.\n"
 )

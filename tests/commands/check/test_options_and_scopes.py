@@ -35,6 +35,7 @@ MACHINE = ("machine", "broken", "today")
 OTHERS = tuple(kind for kind in SCOPES if kind not in MACHINE)
 FILES = {
     "own.toml": '[own.world.script]\ntogether = [["f1 produces a0"], ["f1 refreshes"]]\n',
+    "ask.py": "def few(state):\n    return state.produced < 2\n",
     "fixes.toml": 'fixed = ["low-horizon"]\n',
 }
 
@@ -58,8 +59,7 @@ USES = {
     "--fail-fast": {},
     "--shrink": {},
     "--protocol documented": {"target": OTHER_PROTOCOL},
-    "--protocol today": each(OTHER_PROTOCOL, OTHERS)
-    | each(Refused("add the setting callers=today"), ("machine", "broken")),
+    "--protocol today": each(OTHER_PROTOCOL, OTHERS) | {"broken": Exit.OK},
     "--protocol target": each(OTHER_PROTOCOL) | {"target": Exit.OK},
     "--repaired": NO_REPAIRS | {"broken": Exit.OK, "today": Refused("leave out one")},
     "--repairs keep-latch": NO_REPAIRS,
@@ -78,7 +78,9 @@ USES = {
     "--no-cache": {},
     "--all-defects": {},
     "--no-proof": {},
-    "--config fixes.toml": {"today": Refused("the setting `fixed`: leave it out")},
+    "--config fixes.toml": {},
+    "--invariant ask.py": each(Refused("needs the machine"), OTHERS),
+    "--reach ask.py": each(Refused("needs the machine"), OTHERS) | {"broken": Exit.OK},
     "--jobs 1": {},
     "--memory 8G": {},
     "--spill .": {},

@@ -23,8 +23,10 @@ from malachi_model.checker.model.malachi.fixes.declared_fixes import (
 from malachi_model.checker.model.malachi.fixes.fix_check import CASES, TODAY, closed_cases
 from malachi_model.checker.model.malachi.fixes.fix_options import cases_of
 from malachi_model.checker.model.malachi.fixes.fix_results import Harm, recorded
+from malachi_model.checker.model.malachi.machine.transitions import harm_at_end
 from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
 from malachi_model.checker.model.malachi.scopes.naming import name_of_run, settings_named
+from malachi_model.checker.model.scopes.budget_trial import BudgetTrial
 from malachi_model.checker.model.scopes.fix_trial import (
     ADDED,
     Counterexample,
@@ -32,8 +34,10 @@ from malachi_model.checker.model.scopes.fix_trial import (
 )
 from malachi_model.checker.model.scopes.own_scopes import definitions_in
 from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.report.common.failures import broken_lines
 from malachi_model.checker.report.malachi.bugs.fix_reports import HARMS, compared_lines
 from malachi_model.checker.report.malachi.bugs.required_tests import tested_changes
+from malachi_model.checker.report.malachi.runs.malachi_stories import story_of
 from malachi_model.checker.search.report import collector_paused
 from malachi_model.checker.support import ci_formats
 from malachi_model.checker.support.exits import Exit
@@ -71,6 +75,15 @@ class Part(NamedTuple):
     run: Callable[[FixTrial], object]
 
 
+class BudgetResult(NamedTuple):
+    """What the search of a budget of the machine has found."""
+
+    problems: Sequence[Failed | Untested] = ()
+    bugs: frozenset[str] = frozenset()
+    story: Sequence[str] = ()
+    """Its counterexample as text."""
+
+
 class PartResult(NamedTuple):
     """What a part's `FixTrial` has found, and which of the maintainer's functions ran."""
 
@@ -78,6 +91,7 @@ class PartResult(NamedTuple):
     costs: set[Harm]
     skipped_runs: int
     evidence: Evidence
+    budget: BudgetResult = BudgetResult()
 
 
 @dataclass
@@ -111,13 +125,35 @@ class FixedCheck:
             yield from self._single_runs()
         for scope in self.scopes:
             name = "the script" if scope.is_one_run else scope.name
-            yield Part(Passed(name, 1, "scope"), partial(_try_scope, scope))
+            try_scope = self._try_budget if scope.machine else _try_scope
+            yield Part(Passed(name, 1, "scope"), partial(try_scope, scope))
         if self.is_whole and self.fixed.own:
             for case in (case for fix in self.fixed.own for case in cases_of(fix.bug)):
                 item = Passed(f"the case {case} with further acts", 1, "varied case")
                 yield Part(item, partial(FixTrial.try_variations, case=case))
             guide = partial(_try_guided_runs, self.seeds.stop)
             yield Part(Passed("the guided runs", GUIDED_RUNS, "guided run"), guide)
+
+    def _try_budget(self, scope: Scope, trial: FixTrial) -> BudgetResult:
+        search = BudgetTrial(scope, trial)
+        if (found := search.counterexample()) is None:
+            # A fix may rightly keep an action of a default budget from happening.
+            doubts = [
+                Untested(scope.name, f"no run reaches the goal {goal!r}", is_optional=self.is_whole)
+                for goal in search.missed_goals
+            ]
+            if search.stopped_by:
+                reason = f"the search was stopped by {search.stopped_by}"
+                doubts = [Untested(scope.name, reason, Exit.UNFINISHED)]
+            return BudgetResult(doubts, frozenset(search.bugs))
+        trace, reason = found
+        story = [
+            *story_of(scope, search.model, trace).step_lines(),
+            *broken_lines(scope, trace.law, f"{harm_at_end(search.model, trace)}."),
+            self._replay_line(scope.argument_for(scope.name)),
+        ]
+        failed = Failed(scope.name, f"a run violates {trace.law.name}, {reason}", "broken")
+        return BudgetResult([failed], story="\n".join(story).split("\n"))
 
     def _single_runs(self) -> Iterator[Part]:
         for fix in self.fixed.own:
@@ -155,7 +191,9 @@ class FixedCheck:
                 self._collect(parts, workers)
             if self.counterexample:
                 self._tell(self.counterexample)
-            elif len(self.results) < len(parts):
+            if self.story:
+                return
+            if len(self.results) < len(parts):
                 self.items.append(Untested("the check", "it was interrupted", Exit.UNFINISHED))
             else:
                 self.items += self._gaps()
@@ -175,15 +213,18 @@ class FixedCheck:
                     reason = f"{HARMS[harm]}, {reason}" if harm else reason
                     self.items.append(Failed(item.name, reason, "broken"))
                     return
-                self.items.append(item)
+                self.items += result.budget.problems or [item]
+                if result.budget.story:
+                    self.story += result.budget.story
+                    return
 
     def _result_of(self, part: Part) -> PartResult | None:
         """Do one part. Return None if an interrupt may have cut it short."""
         trial = FixTrial(self.fixed)
         with self.fixed.blaming_files(), collector_paused(), gathering() as evidence:
-            if not REQUEST.is_made:
-                part.run(trial)
-        result = PartResult(trial.counterexample, trial.costs, trial.skipped_runs, evidence)
+            found = None if REQUEST.is_made else part.run(trial)
+        budget = found if isinstance(found, BudgetResult) else BudgetResult()
+        result = PartResult(trial.counterexample, trial.costs, trial.skipped_runs, evidence, budget)
         return None if REQUEST.is_made else result
 
     def _tell(self, found: Counterexample) -> None:
@@ -198,9 +239,12 @@ class FixedCheck:
             self.missing_fix = trial.missing_fix(found.run)
         if found.run.steps:
             self.story += compared_lines(found.run, TODAY, trial.after)
-        options = ["--config", str(self.config)] if self.config else []
         scope = CASES[found.case] if found.case else name_of_run(found.run, ())
-        self.story.append(f"Replay it: malachi-model check {shlex.join([*options, scope])}")
+        self.story.append(self._replay_line(scope))
+
+    def _replay_line(self, scope: str) -> str:
+        options = ["--config", str(self.config)] if self.config else []
+        return f"Replay it: malachi-model check {shlex.join([*options, scope])}"
 
     def _gaps(self) -> Iterator[Untested]:
         """Yield what a check without a counterexample has not shown."""
@@ -248,6 +292,11 @@ class FixedCheck:
                 f"It leaves out {counted(len(reported), 'stored run')} that these steps of our"
                 " order made worse: see `findings --plan`."
             )
+        if bugs := sorted({bug for result in self.results for bug in result.budget.bugs}):
+            limits.append(
+                f"Open bugs violate the machine's invariants: {listed(bugs)}. Only one run to each"
+                " such state was judged, and none was followed past a violation of safety."
+            )
         costs = [COSTS[cost] for cost in Harm if any(cost in it.costs for it in self.results)]
         if costs:
             limits.append(f"The fixes have a cost: in some run {', or '.join(costs)}.")
@@ -256,13 +305,13 @@ class FixedCheck:
                 f"present-day protocol; {self.fixed.title}",
                 "nothing is broken apart from the remaining known bugs",
                 self.items,
-                " ".join(limits_of_shrinking() if self.counterexample else limits),
+                " ".join(limits_of_shrinking() if self.story else limits),
                 self._next_step(),
             )
         )
 
     def _next_step(self) -> str:
-        if self.counterexample is None:
+        if not self.story:
             return self.fixed.advice() if all(map(allows_a_pass, self.items)) else ""
         if self.missing_fix:
             return f"This run passes if you also fix {self.missing_fix}."
@@ -283,7 +332,7 @@ class FixedCheck:
         if form == "json":
             write_json("check", self._as_json(conclusion))
             return conclusion.exit_code
-        if self.counterexample and is_on_github():
+        if self.story and is_on_github():
             message = f"{conclusion.lines[0]}\n{text}"
             say(ci_formats.github_annotation("error", message, title=self.fixed.title))
         say(f"{text}\n")

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from malachi_model.checker.commands.core.checking.check_state import CheckState
 from malachi_model.checker.commands.core.shared import blame, search_verdicts
 from malachi_model.checker.commands.core.shared.protocols import all_protocols, protocol_of
-from malachi_model.checker.model.common.own_design import own_items
+from malachi_model.checker.model.common.own_design import items_of_invariants, own_items
 from malachi_model.checker.model.malachi.scopes.name_parts import RUN, parse_name
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.report import Report
@@ -52,6 +52,11 @@ def items_of(run: CheckState) -> Iterator[Item]:
     yield from _left_out_items(run)
     if run.error is None and not run.is_broken:
         yield from _items_of_own_code(run)
+    elif run.probed is not None:
+        broken = {it.invariant.name for it in blame.broken_invariants(run.reports)}
+        yield from (
+            unfinished(it, _why_left(run)) for it in run.probed.failures if it not in broken
+        )
     for protocol in all_protocols():
         is_proved = run.proof_verdict_of(protocol) == "proved"
         if run.error is None and not is_proved and protocol.is_unproved():
@@ -77,6 +82,9 @@ def _items_of_own_code(run: CheckState) -> Iterator[Item]:
     ):
         if item.name not in left_out:
             yield item
+    if run.probed is not None:
+        asked = {name: ways for name, ways in run.probed.failures.items() if name not in left_out}
+        yield from items_of_invariants(asked, evidence, is_optional=False)
     if run.watched_edits is not None:
         yield from run.watched_edits.untested(evidence)
 

@@ -4,7 +4,13 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 
-from malachi_model.checker.commands.core.shared.protocols import all_protocols
+from malachi_model.checker.commands.core.shared.protocols import (
+    DOCUMENTED,
+    TODAY,
+    Protocol,
+    all_protocols,
+    protocol_of,
+)
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 from malachi_model.checker.model.scopes.lookup import (
@@ -93,6 +99,33 @@ def _scopes_meant_by(name: str, *, reads_files: bool) -> list[Scope]:
 
         raise CommandError(no_such_scope(name))
     return [scope]
+
+
+def with_protocol(
+    protocol: Protocol, scopes: Sequence[Scope], names: Sequence[str]
+) -> tuple[Scope, ...]:
+    """Return the scopes that `names` mean in a protocol. Raises CommandError if one has another."""
+    # `machine` stands for scopes of three protocols, among which the options may choose.
+    are_named = any(name != MACHINE for name in names)
+    if are_named and protocol == TODAY:
+        scopes = scopes_named([*map(_argument_for_today, scopes)], reads_files=True)
+    chosen = protocol.scopes_among(scopes, are_named=are_named)
+    if not protocol.repairs:
+        return chosen
+    repaired = with_repairs(protocol.repairs, chosen, are_named=are_named)
+    if repaired or not names:
+        return repaired
+    # No default budget is listed with just these repairs.
+    documented = DOCUMENTED.scopes_among(chosen, are_named=False)
+    return with_repairs(protocol.repairs, documented, are_named=True)
+
+
+def _argument_for_today(scope: Scope) -> str:
+    """Return how to name a budget in today's protocol, unless it has chosen one itself."""
+    name = scope.name
+    if scope.machine and protocol_of(scope) == DOCUMENTED and "callers=" not in name:
+        name += f"{',' if ':' in name else ':'}callers=today"
+    return scope.argument_for(name)
 
 
 def with_repairs(

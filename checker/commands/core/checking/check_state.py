@@ -36,6 +36,7 @@ if TYPE_CHECKING:
         RecordResult,
         ResultsByKind,
     )
+    from malachi_model.checker.versions.probed_invariants import ProbedInvariants
     from malachi_model.checker.versions.rule_edits import RuleEdit
 
 
@@ -102,6 +103,8 @@ class CheckState:
     """The options of the command that choose its random runs, each after a space."""
     edit_check: "EditCheck | None" = None
     """The check of the edit, if the rules differ from the recorded ones."""
+    probed: "ProbedInvariants | None" = field(default=None, kw_only=True)
+    """The invariants of `--invariant`."""
     watched_edits: WatchedEdits | None = None
     """The edits that `edit_check` does not try, if the rules are edited."""
     can_probe: bool = True

@@ -98,11 +98,12 @@ class DeclaredFixes:
     @property
     def title(self) -> str:
         """How a verdict names the combination."""
-        return f"fixed: {', '.join(fix.entry for fix in self.entries)}"
+        return f"fixed: {', '.join(fix.entry for fix in self.entries) or 'nothing'}"
 
-    def rules(self) -> Rules:
-        """Return today's rules with exactly these fixes. A file is applied only once."""
-        return todays_rules_with(self.changes, {str(fix.file): fix.functions for fix in self.own})
+    def rules(self, further: frozenset[str] = frozenset()) -> Rules:
+        """Return today's rules with these fixes and `further` ones. A file is applied only once."""
+        own = {str(fix.file): fix.functions for fix in self.own}
+        return todays_rules_with(self.changes | further, own)
 
     def with_advised_fix(self, bug: Bug) -> "DeclaredFixes":
         """Return these fixes with the entry for one more bug."""
@@ -242,7 +243,7 @@ def _where_to_begin(bug: Bug) -> str:
 
 def _rules_in(file: Path, bug: Bug) -> dict[str, Function]:
     """Return the rules that a file defines. Raises CommandError."""
-    module = _load(file)
+    module = load_file(file)
     functions: dict[str, Function] = {}
     for name, value in vars(module).items():
         if name.startswith("_") or inspect.isclass(value) or not callable(value):
@@ -275,7 +276,7 @@ class _GuardedSource(Source, RuleLoader):  # type: ignore[misc]  # the stubs of 
     """A maintainer's file, whose functions get the guards of the reference."""
 
 
-def _load(file: Path) -> ModuleType:
+def load_file(file: Path) -> ModuleType:
     """Run a file. Under this module name, its functions are supervised like our own rules."""
     folder = str(file.absolute().parent)
     if folder not in sys.path:

@@ -7,7 +7,13 @@ from itertools import islice
 from typing import NoReturn
 
 from malachi_model.checker.model.malachi.machine.labels import call_text
-from malachi_model.checker.model.malachi.machine.moves import SETTLING, Acting, Holding, Settling
+from malachi_model.checker.model.malachi.machine.moves import (
+    SETTLING,
+    Acting,
+    Asking,
+    Holding,
+    Settling,
+)
 from malachi_model.checker.model.malachi.machine.slips import (
     explained,
     require_repeatable,
@@ -95,9 +101,8 @@ def _holds(invariant: Law, state: Parts) -> object:
 
 def _try_invariants(model: Model, state: Parts) -> None:
     for invariant in model.laws:
-        function = (
-            invariant.holds.invariant if isinstance(invariant.holds, Holding) else invariant.holds
-        )
+        holds = invariant.holds
+        function = holds.invariant if isinstance(holds, Holding | Asking) else holds
         call = partial(invariant.holds, *(state[name] for name in invariant.reads))
         call_model_function(f"the invariant {invariant.name}", _try_call, function, call)
 

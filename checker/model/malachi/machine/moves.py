@@ -150,6 +150,18 @@ class Holding:
 
 
 @dataclass(frozen=True, slots=True)
+class Asking:
+    """The predicate of a user's invariant. It sees no settled state, which is beyond the budget."""
+
+    start: State
+    invariant: Invariant
+
+    def __call__(self, *values: Hashable) -> bool:
+        """Return whether the invariant holds, given the values of the variables."""
+        return harm_in(_state(self.start, values), self.invariant) is None
+
+
+@dataclass(frozen=True, slots=True)
 class Arriving:
     """The goal that a message of one kind can arrive, or else that a guard blocks one.
 

@@ -13,7 +13,7 @@ from malachi_model.checker.model.malachi.machine.variables import FIELDS
 from malachi_model.checker.search.contract import why_mutable
 from malachi_model.checker.support.checkouts import path_in_model
 from malachi_model.checker.support.errors import RuleError
-from malachi_model.checker.support.rule_errors import as_rule_error
+from malachi_model.checker.support.rule_errors import OWN_RULES, as_rule_error
 from malachi_model.checker.support.wording import unknown
 from malachi_model.checker.versions.tracing import tracing_lines
 from malachi_model.reference.machine import actions
@@ -177,7 +177,7 @@ def _at_line_of_step(before: State, step: Step, said: str) -> RuleError:
 def _is_users(frame: FrameType) -> bool:
     """Whether a frame runs an action, an invariant or their helper, and no method of a value."""
     module: str = frame.f_globals.get("__name__", "")
-    return module.startswith(f"{actions.__package__}.") and module != State.__module__
+    return module.startswith((f"{actions.__package__}.", OWN_RULES)) and module != State.__module__
 
 
 def _place_of(frame: FrameType, line: int) -> tuple[str, int]:

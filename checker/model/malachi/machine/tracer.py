@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from malachi_model.checker.model.malachi.machine.moves import Holding, harm_in
+from malachi_model.checker.model.malachi.machine.moves import Asking, Holding, harm_in
 from malachi_model.checker.model.malachi.machine.numbering import Numbering, Task, frozen, thawed
 from malachi_model.checker.model.malachi.machine.traced_state import Recording, TracedState
 from malachi_model.checker.model.malachi.machine.variables import CONSTANTS, FIELDS, values_of
@@ -179,7 +179,7 @@ def _is_always(invariant: Law) -> bool:
 
 def _verdict(invariant: Law, state: State) -> int:
     """Evaluate an invariant of the machine, or one that a user has added to the model."""
-    if isinstance(invariant.holds, Holding):
+    if isinstance(invariant.holds, Holding | Asking):
         holds = harm_in(state, invariant.holds.invariant) is None
     else:
         holds = require_bool(

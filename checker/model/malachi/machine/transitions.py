@@ -9,6 +9,7 @@ from malachi_model.checker.model.malachi.machine.labels import call_text
 from malachi_model.checker.model.malachi.machine.moves import (
     FAILED,
     Acting,
+    Asking,
     Settling,
     all_invariants,
     harm_in,
@@ -122,6 +123,9 @@ def harm_at_end(model: search.Model, trace: Trace) -> str | None:
     rule = model.steps[-1].rule
     assert isinstance(rule, Settling), "it is a model of the machine"
     state = state_of(rule.start, trace.moves[-1].parts if trace.moves else trace.initial)
+    for invariant in model.laws:
+        if invariant.name == trace.law.name and isinstance(invariant.holds, Asking):
+            return harm_in(state, invariant.holds.invariant)
     return _harm_by_name(state, trace.law.name) if trace.law.name in INVARIANTS else None
 
 

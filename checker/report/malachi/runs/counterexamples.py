@@ -116,10 +116,15 @@ def save_trace(
     """Write a counterexample in each format that applies, named by the first word of `name`."""
     from malachi_model.checker.model.cases.case_files import case_to_toml  # noqa: PLC0415 - slow to import
     from malachi_model.checker.model.cases.exporting import export_trace  # noqa: PLC0415 - slow to import
-    from malachi_model.checker.model.cases.scope_cases import case_of  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.model.cases.scope_cases import case_of, with_built_in_violation  # noqa: PLC0415 - slow to import
 
     stem = safe_file_stem(name.split(" ", 1)[0])
     case = case_of(trace, setup, scope.show, name, about)
+    if scope.options:
+        if not trace.moves:
+            complain(f"{stem} is not saved: the initial state violates your invariant")
+            return
+        case = with_built_in_violation(case)
     replace_file(folder / f"{stem}.toml", case_to_toml(case))
     exported = export_trace(scope.build(), trace, name, about)
     save_exported(folder, stem, exported, has_defect=setup.defect is not None)

@@ -1,0 +1,91 @@
+"""Asks whether the machine can reach a state, by a search whose only invariant denies that."""
+
+import os
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field, replace
+from functools import wraps
+from pathlib import Path
+from typing import Literal
+
+from malachi_model.checker.model.cases.case_files import case_to_toml
+from malachi_model.checker.model.cases.case_types import ScopeCase, Setup
+from malachi_model.checker.model.cases.scope_cases import case_of, with_built_in_violation
+from malachi_model.checker.model.malachi.machine.slips import slip
+from malachi_model.checker.model.malachi.machine.variables import state_of
+from malachi_model.checker.model.scopes.added_invariants import start_in, with_own_invariants
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.report.malachi.runs.malachi_stories import story_of
+from malachi_model.checker.search.model import Model
+from malachi_model.checker.search.report import Report
+from malachi_model.checker.support.wording import counted, wrapped
+from malachi_model.reference.machine.state import State
+
+
+@dataclass(frozen=True, slots=True)
+class ReachResult:
+    """The result of `reach`. It is true only if the state is reached, and prints as a report."""
+
+    verdict: Literal["reached", "unreachable", "undecided"]
+    """It is `undecided` if the search was stopped, missed a goal, or never called your rule."""
+    states: int
+    """How many states were searched."""
+    _text: str = field(repr=False)
+    steps: tuple[str, ...] = field(default=(), repr=False)
+    """The steps of the witness, which is a shortest run to such a state."""
+    state: State | None = field(default=None, repr=False)
+    """The state in which the witness ends."""
+    _case: ScopeCase | None = field(default=None, repr=False)
+
+    def __bool__(self) -> bool:
+        return self.verdict == "reached"
+
+    def __str__(self) -> str:
+        return self._text
+
+    def save(self, path: str | os.PathLike[str]) -> None:
+        """Write the witness as a case, which `malachi-model judge` plays again."""
+        if not self.steps:
+            raise ValueError("there is no witness with a step, and so nothing to save")
+        if self._case is None:
+            raise ValueError("a case cannot hold your `rules`: print the witness instead")
+        Path(path).write_text(case_to_toml(with_built_in_violation(self._case)), "utf-8")
+
+
+def negated(model: Model, condition: Callable[[State], object]) -> Model:
+    """Return a model whose counterexamples are the runs to a state that meets a condition."""
+
+    @wraps(condition)
+    def never(state: State) -> str | None:
+        # A forgotten `return` must not pass for the answer "unreachable".
+        if not isinstance(result := condition(state), bool):
+            raise slip(condition, f"must return True or False, not {type(result).__name__}")
+        return "it is reached" if result else None
+
+    return with_own_invariants(replace(model, laws=()), [never], is_scripted=False)
+
+
+def result_of(
+    scope: Scope, model: Model, report: Report, doubts: Sequence[str] = ()
+) -> ReachResult:
+    """Return the answer that the search of a `negated` model gives."""
+    (question,) = model.laws
+    subject = f"{scope.name}: {question.name}"
+    if trace := report.trace:
+        story = story_of(scope, model, trace)
+        lines = story.step_lines()
+        steps = tuple(move.label for move in trace.moves)
+        heading = f"{subject} is reached. The shortest run has {counted(len(steps), 'step')}."
+        text = "\n".join([heading, *wrapped(story.legend(lines)), *lines])
+        state = state_of(start_in(model), trace.moves[-1].parts if steps else trace.initial)
+        setup = Setup(scope.full_name or scope.name)
+        case = case_of(trace, setup, scope.show, question.name, question.sentence)
+        return ReachResult("reached", report.states, text, steps, state, case)
+    missed = [f"no run reaches the goal {goal.name!r}" for goal in report.goals if not goal.reached]
+    doubts = [f"stopped by {report.stopped_by}"] if report.stopped_by else [*doubts, *missed]
+    text = f"{subject} is true in none of {'at least ' * report.is_reduced}"
+    text += counted(report.states, "state")
+    if doubts:
+        return ReachResult(
+            "undecided", report.states, f"{text}, but undecided: {'; '.join(doubts)}."
+        )
+    return ReachResult("unreachable", report.states, f"{text}: unreachable within this budget.")
