@@ -165,4 +165,8 @@ def _set_anchors(document: nodes.document) -> set[str]:
             anchor = f"{wanted}-{count}"
         taken.add(anchor)
         section["ids"], document.ids[anchor] = [anchor], section
+        # A rule has its id as its anchor, but a link in the manual has to work on GitHub too.
+        if "spec-rule" in section["classes"] and slug not in taken:
+            taken.add(slug)
+            section["ids"].append(slug)
     return taken
