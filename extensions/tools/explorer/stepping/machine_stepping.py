@@ -41,7 +41,7 @@ from malachi_model.reference.machine.state import Ack, State
 
 ARRIVALS = "A message arrives"
 RECOVERY = "The test of recovery"
-FAULTY_ACTIONS = ("restart", "stop", "lose")
+FAULTY_ACTIONS = ("restart", "stop", "lose", "fail_fence")
 AT_REST = (
     "No message can arrive, so the checker runs the periodic jobs, and then tries what a client"
     " would do. The picture shows the result."
@@ -120,8 +120,9 @@ class MachineStepper(ModelStepper):
         if not isinstance(rule, Acting):
             return AT_REST
         summary = " ".join((getdoc(rule.action) or "").partition("\n\n")[0].split())
-        # A user's rule may do just what the docstring denies.
-        return f"As specified: {summary}" if summary and self._settings is None else summary
+        # A user's rule or a seeded defect may do just what the docstring denies.
+        is_changed = self._settings is None or self._settings.defects
+        return f"With unchanged rules: {summary}" if summary and is_changed else summary
 
     def sent_lines(self, path: Path) -> list[str]:
         """Return a line for each message that a run's last step has put into the network."""

@@ -232,6 +232,8 @@ def model_of(scope: Scope, rule: str) -> Model:
 def rule_in_words(rule: str, scope: str = "") -> str:
     """Return the label of a set of rules, such as `With all repairs` or `As specified`."""
     repairs = [each for each in REPAIRS if each in {*repairs_in(rule), *parse_name(scope).repairs}]
+    machine = require_scope(scope).machine if is_of_machine(scope) else None
+    seeded = f", but with {' and '.join(machine.defects)}" if machine and machine.defects else ""
     match evidence_named(rule.removesuffix(REMEDY)):
         case Defect() as defect:
             return f"{defect.name}: {defect.change}"
@@ -242,11 +244,13 @@ def rule_in_words(rule: str, scope: str = "") -> str:
         case assumptions.Assumption() as assumption:
             return f"Without {assumption.name}: {assumption.without}"
         case None if repairs and rule not in PROGRAMS:
-            return f"With {'all repairs' if len(repairs) == len(REPAIRS) else ', '.join(repairs)}"
+            named = "all repairs" if len(repairs) == len(REPAIRS) else ", ".join(repairs)
+            return f"With {named}{seeded}"
         case None if rule != SPECIFIED:
             return f"With the rules of {rule}" if rule in PROGRAMS else f"Mode {rule}"
         case _:
-            return "As specified"
+            is_today = machine and machine.callers == "today"
+            return ("As in today's Malachi" if is_today else "As specified") + seeded
 
 
 @lru_cache(maxsize=32)

@@ -23,7 +23,7 @@ from malachi_model.reference.machine.state import State
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.vocabulary import SegmentId, Sequence
 
-DRAWN = ("live", "disks", "acknowledged", "cursors", "delivered")
+DRAWN = ("live", "disks", "acknowledged", "cursors", "delivered", "held")
 
 
 def cluster_of_machine(state: State, start: State) -> DrawnCluster:
@@ -66,6 +66,9 @@ def _add_clients(cluster: DrawnCluster, state: State) -> None:
         place = f"offset {ack.offset} of {range_text(ack.range_id)}"
         expiry = ", and expired since" if ack.value in state.expired else ""
         cluster.facts[PRODUCERS][name] = f"✓ acknowledged by {ack.frontend} at {place}{expiry}"
+    held = ((it.value, frontend) for frontend, batch in state.held for it in batch.records)
+    for value, frontend in sorted(held):
+        cluster.facts[PRODUCERS][record_name(value)] = f"held by {frontend} until the seal"
     for range_id, cursor in sorted(state.cursors.items()):
         cluster.cursors.append(("consumer", range_id, cursor))
     if state.delivered:

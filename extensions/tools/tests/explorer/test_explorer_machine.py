@@ -239,3 +239,15 @@ def test_the_picture_has_the_frontends_brokers_and_replicas_of_the_settings():
     assert "Frontend f3" in drawn
     assert "b6 up" in drawn
     assert "open from 0 on b1 b2 b3 b4 b5]" in drawn
+
+
+def test_a_produce_that_waits_for_its_own_fence_is_drawn():
+    steps = ("f1: produce", "f1: roll", "f1: fence", "f1: append", "f1: refuse")
+
+    assert "rec-1: held by f1" in picture(after("machine:wait=1", *steps))
+
+
+def test_the_heading_names_the_protocol_and_the_seeded_defects():
+    (side,) = look("machine:callers=today,defects=D02").sides
+
+    assert side.rules == "As in today's Malachi, but with D02"
