@@ -297,13 +297,15 @@ def test_the_addresses_of_the_last_release_still_exist(whole):
 
 @pytest.mark.long
 def test_a_page_has_one_title_a_language_and_no_anchor_twice(whole):
+    pages = [manual.page_name(file) for file in manual.manual_files(ROOT)]
+    redirects = manual.redirects(pages).keys() - pages
     for path in whole.rglob("*.html"):
         page = parsed(path)
         name = path.relative_to(whole).as_posix().removesuffix(".html")
 
         assert [each["lang"] for each in page.tags["html"]] == ["en"], path
         assert len(page.ids) == len(set(page.ids)), path
-        assert len(page.tags["h1"]) == 1 or name in {"search", *manual.RELEASED}, path
+        assert len(page.tags["h1"]) == 1 or name in {"search", *redirects}, path
 
 
 @pytest.mark.long
