@@ -33,7 +33,7 @@ def link_to_program(path: Path) -> Link:
     PROGRAMS[path.name] = ExplorerSubject(
         path.name,
         f"The machine as your program has checked it. {found}",
-        scope.name,
+        scope.full_name or scope.name,
         rule=path.name,
         recorded=tuple(visit.token for visit in visits[1:]),
         stages={path.name: stage},

@@ -251,3 +251,19 @@ def test_the_heading_names_the_protocol_and_the_seeded_defects():
     (side,) = look("machine:callers=today,defects=D02").sides
 
     assert side.rules == "As in today's Malachi, but with D02"
+
+
+@pytest.mark.slow
+def test_a_program_may_check_a_scope_file_with_an_invariant_of_the_state(race, monkeypatch):
+    monkeypatch.chdir(race.parent)
+    race.with_name("own.toml").write_text("[mine]\nbudget = { produce = 1 }\n")
+    race.write_text(
+        "from malachi_model import check\n"
+        "def is_empty(state):\n"
+        "    return 'a broker has a record' if state.disks else None\n"
+        "check('own.toml', invariants=[is_empty])\n"
+    )
+
+    screen = look(link_to(str(race)), at=END, beside="repaired")
+
+    assert [it.sentence for it in screen.sides[0].violations] == ["A broker has a record."]
