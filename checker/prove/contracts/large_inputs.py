@@ -45,7 +45,7 @@ from malachi_model.spec.vocabulary import (
 LISTS = ("ranges", "segments", "arguments", "replicas")
 """The kinds of list. A journal and a batch count as arguments, and ancestors as ranges."""
 FEW = 4
-MOST_PLACES = 60
+MOST_PLACES = 300
 """A page is checked at so many offsets, since each check reads all of it."""
 
 
@@ -248,8 +248,10 @@ class LargeStream(Stream):
         super().__init__(Shape({}), premises)
         if self.own > FEW:
             dice().most["arguments"] = FEW
+        self._first: int = pick("source", 0, self.own, dice().random.randint(0, self.own))
         for source in range(self.own + 1):
-            self._add_segments(source, dice().length("segments"))
+            if not dice().is_odd("no segment"):
+                self._add_segments(source, dice().length("segments"))
             self._add_counter(source)
         range_id, end = self.sources[self.own], self.ends[self.own]
         mark: Drawn = dice().random.randint(0, end) if dice().is_odd("mark") else end
@@ -267,6 +269,8 @@ class LargeStream(Stream):
         for seq in range(count):
             start = self.ends[source] + (2 if dice().is_odd("gap") else 0)
             length: Drawn = dice().length("arguments")
+            if seq + 1 == count and pick("an empty segment keeps the end", False, False, True):
+                start, length = start + 1, 0
             segment = Segment(self.sources[source], any_brokers(1), start)
             if (source, seq + 1) != (self.own, count) or pick("sealed", False, True):
                 segment = replace(segment, state=State.SEALED, length=length)
@@ -275,7 +279,9 @@ class LargeStream(Stream):
 
     def _add_counter(self, source: int) -> None:
         range_id = self.sources[source]
-        if dice().is_odd("unrecovered"):
+        # A page seldom gets past an unrecovered ancestor, unless it begins there.
+        begins_here = source == self._first != self.own
+        if (begins_here and pick("unrecovered", False, True)) or dice().is_odd("unrecovered"):
             self._unrecovered.add(range_id)
             if source != self.own:
                 return
@@ -299,10 +305,9 @@ class LargeStream(Stream):
     def any_request(self) -> tuple[Cursor, Drawn]:
         """Return a cursor, and a budget that is often enough for the whole stream."""
         random, total = dice().random, sum(self.ends) + 1
-        source = pick("source", 0, self.own, random.randint(0, self.own))
-        offset = pick(
-            "at", 0, self.ends[source], *random.choices(range(self.ends[source] + 2), k=2)
-        )
+        source = self._first
+        end = self.ends[source]
+        offset = pick("at", 0, max(0, end - 1), end, *random.choices(range(end + 2), k=2))
         return Cursor(source, offset), pick("budget", total, random.randint(0, total))
 
     def places(self, *sources: int) -> Iterable[tuple[int, Drawn]]:

@@ -49,11 +49,15 @@ FIRST_SIZES = (2, 3) * 6
 """Each scene has these runs. It gets more if it reaches edited code."""
 RUNS_BY_SIZE = {2: 100, 3: 200, 5: 200, 8: 120, 14: 60, 30: 20}
 LONGEST = 1100
+READS = ("read_consume", "stream_history")
+TIMES = dict.fromkeys((*READS, "a failover"), 6)
+"""These scenes have the most cases, so they get a multiple of the usual runs."""
 
 
-def sizes_beyond(constants: Iterable[int]) -> list[int]:
+def sizes_for(scene: str, constants: Iterable[int] = ()) -> list[int]:
     """Return the size of each run, with some that exceed each constant. Small ones come first."""
-    runs = Counter(RUNS_BY_SIZE)
+    times = TIMES.get(scene, 1)
+    runs = Counter({size: times * usual for size, usual in RUNS_BY_SIZE.items()})
     for number in constants:
         if 2 < number <= LONGEST:  # noqa: PLR2004 - most runs exceed that anyway
             runs[number * 3 // 2 + 2] += min(200, max(24, 6000 // number))
@@ -104,7 +108,7 @@ def scenes(premises: frozenset[str] | None) -> dict[str, Obligation]:
         name: partial(_with_bounds, bounded[name]) for name in obligations(None) if name in bounded
     }
     if premises is not None:
-        reads = "read_consume", "stream_history", *(BEYOND_THE_THEOREM if premises else ())
+        reads = *READS, *(BEYOND_THE_THEOREM if premises else ())
         found |= {call: partial(_read, call, premises) for call in reads}
     return found
 

@@ -14,7 +14,7 @@ from malachi_model.checker.prove.contracts.large_runs import (
     FIRST_SIZES,
     ON_LARGE,
     LargeRuns,
-    sizes_beyond,
+    sizes_for,
 )
 from malachi_model.checker.prove.contracts.learning import LearningSolver
 from malachi_model.checker.prove.contracts.obligations import obligations
@@ -64,7 +64,7 @@ def contract_prover(
         with noting_first_calls(functions, called):
             runs.play(FIRST_SIZES)
         if is_touched or called & record.edited:
-            runs.play(sizes_beyond(edited_constants(record)))
+            runs.play(sizes_for(name, edited_constants(record)))
         return runs.result()
 
     def prove(name: str) -> dict[str, Any]:

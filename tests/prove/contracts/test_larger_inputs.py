@@ -9,7 +9,7 @@ from malachi_model.checker.prove.contracts.large_runs import (
     FIRST_SIZES,
     LargeRuns,
     scenes,
-    sizes_beyond,
+    sizes_for,
 )
 from malachi_model.checker.prove.contracts.worker import rules_of
 from malachi_model.checker.versions.patching import Patch, replaced
@@ -72,14 +72,17 @@ EDITS = [
     ("a failover", coordinating.failover_plan, "heard.values()", "[*heard.values()][:4]"),
     ("read_consume", reading.read_consume, "*block.parents", "*block.parents[-3:]"),
     ("read_consume", vars(reading)["_with_skip"], "*walk.skips", "*walk.skips[-3:]"),
+    ("read_consume", vars(reading)["_is_unread"], "(front, source)", "(front, source)[:4]"),
+    ("read_consume", vars(reading)["_next_source"], "in listed)", "in listed[:4])"),
+    ("a failover", vars(coordinating)["_candidates"], "replica_set", "replica_set[:4]"),
     ("stream_history", vars(reading)["_serving"], "(front, source)", "(front, source)[:5]"),
 ]
 
 
-def played(name, sizes, protocol="documented"):
+def played(name, constants, protocol="documented"):
     rules = rules_of(protocol, REPAIRS if protocol == "repaired" else ())
     runs = LargeRuns(name, CLAIMS[protocol], rules)
-    runs.play([*FIRST_SIZES, *sizes])
+    runs.play([*FIRST_SIZES, *sizes_for(name, constants)])
     return runs
 
 
@@ -89,7 +92,7 @@ def violated_after(scene, function, old, new, constants=()):
     code = compile(source.replace(old, new), function.__code__.co_filename, "exec")
     exec(code, function.__globals__, made)  # noqa: S102 - our own source
     with replaced([Patch(function, "__code__", made[function.__name__].__code__)]):
-        return [it["law"] for it in played(scene, sizes_beyond(constants)).result()["laws"]]
+        return [it["law"] for it in played(scene, constants).result()["laws"]]
 
 
 @pytest.mark.long_except(every=3)
@@ -117,7 +120,7 @@ def test_an_exception_refutes_an_edit():
 def test_the_unedited_rules_pass_and_meet_each_precondition(protocol):
     claims, met = CLAIMS[protocol], set()
     for name in scenes(claims.premises):
-        runs = played(name, sizes_beyond([]), protocol)
+        runs = played(name, (), protocol)
         assert (runs.result()["laws"], runs.result()["unknown"]) == ([], None)
         met |= runs.met
 
