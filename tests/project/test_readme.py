@@ -16,7 +16,6 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS, RANKED_PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.scopes import counts
-from malachi_model.checker.report.lookup.guarantees import recorded_table
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.machine import actions, invariants
 from malachi_model.reference.repair_table import REPAIRS
@@ -26,16 +25,6 @@ README = (ROOT / "README.md").read_text("utf-8")
 PAGE_OF_BUGS = (ROOT / "docs" / "reference" / "holes.md").read_text("utf-8")
 USES = dict(re.findall(r"(?m)^\| \[(.+?)\]\S+ \| `malachi-model (.+?)`", README))
 """The arguments for each use in the first table. `test_docs.py` runs the console blocks."""
-GUARANTEES = {
-    "no_acknowledged_record_is_lost": "An acknowledged record is kept.",
-    "no_acknowledged_record_is_hidden": "An acknowledged record can be read.",
-    "a_producer_is_told_where_its_records_are": "An acknowledgement has the right offsets.",
-    "the_records_of_a_key_are_delivered_in_order": "Without retries, each key stays in order.",
-    "a_consumer_is_never_stuck": "Once faults end and writes pause, no consumer is stuck.",
-    "no_request_fails_without_a_cause": "A valid request fails only for an accepted reason.",
-    "clients_are_served_while_a_fault_lasts": "Clients are served while a fault lasts.",
-}
-"""The rows of the table of guarantees that the README shows, in its words."""
 
 
 @pytest.mark.long
@@ -97,19 +86,6 @@ def test_the_command_for_ci_passes_and_writes_its_report(tmp_path, with_cache_of
 
     assert done.returncode == Exit.OK, done.stdout + done.stderr
     assert "no_acknowledged_record_is_lost" in (tmp_path / "report.xml").read_text("utf-8")
-
-
-def test_the_guarantees_of_the_readme_have_the_verdicts_of_the_whole_table() -> None:
-    header, _, *shown = re.search(r"(?m)^\| guarantee .*\n(?:.+\n)+", README)[0].splitlines()
-    protocols = re.findall(r"\w+", header)[1:]
-
-    rows = []
-    for name, words in GUARANTEES.items():
-        cells = (recorded_table()[name][protocol] for protocol in protocols)
-        verdicts = (f"{cell.verdict} {cell.limit}".strip() for cell in cells)
-        rows.append(f"| {words} | {' | '.join(verdicts)} |")
-
-    assert shown == rows, "put these rows into README.md:\n" + "\n".join(rows)
 
 
 def test_the_readme_counts_the_bugs_as_they_are_listed() -> None:

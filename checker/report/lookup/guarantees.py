@@ -36,6 +36,8 @@ class Cell:
     """Why it is not applicable, or has no result."""
     evidence: Sequence[str] = field(default_factory=list)
     """How often each invariant applied in searches and samples, or a proof's bounds."""
+    invariants: Sequence[str] = field(default_factory=list)
+    """What held or was proved. A positive verdict without any is that of a theorem."""
 
     def text(self, most_bugs: int | None = None) -> str:
         """Return the verdict in words, with all its bugs or with the first few."""
@@ -66,6 +68,8 @@ def verdict_facts(name: str) -> Iterator[tuple[str, str]]:
     """Yield each protocol with the lines of its verdict; nothing if the table has no such row."""
     for protocol, cell in recorded_table().get(name, {}).items():
         lines = [cell.text(), *cell.evidence]
+        if cell.invariants:
+            lines.insert(1, f"this verdict is only about: {', '.join(cell.invariants)}")
         if cell.suspects:
             lines.append(f"also suspected, without a stored run: {', '.join(cell.suspects)}")
         if cell.command:

@@ -3,17 +3,20 @@
 from pathlib import Path
 
 from malachi_model.checker.support.output import write_file
-from tests.support.pages import broker_page, guarantee_table
+from tests.support.pages import broker_page, checked_page, guarantee_table, machine_table
 
 ROOT = Path(__file__).resolve().parents[3]
 FILES = {
     "checker/generated/guarantees.json": guarantee_table.record,
     "docs/reference/guarantees.md": guarantee_table.page,
     "docs/reference/broker-map.md": broker_page.page,
+    "docs/reference/checked.md": checked_page.page,
 }
+SEARCHED_FILES = {"README.md": machine_table.readme, machine_table.PAGE: machine_table.page}
+"""These have no record to be derived from, so writing them searches the machine."""
 
 
 def write_all():
     """Write each file again."""
-    for name, text in FILES.items():
+    for name, text in (FILES | SEARCHED_FILES).items():
         write_file(ROOT / name, text())

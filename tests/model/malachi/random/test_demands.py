@@ -60,7 +60,7 @@ def test_the_fix_of_its_bug_cures_a_witness(witness, protocol):
 @pytest.mark.parametrize(
     ("witness", "protocol"), [case for case in CASES if "settle" in str(case.values[0].steps)]
 )
-def test_a_witness_that_the_coordinator_cures_counts_only_as_a_lasting_fault(witness, protocol):
+def test_a_witness_that_the_coordinator_cures_refutes_no_liveness(witness, protocol):
     """Liveness assumes that the coordinator runs, and `things settle` alone leaves it out."""
     steps = []
     for step in witness.steps:
@@ -71,7 +71,8 @@ def test_a_witness_that_the_coordinator_cures_counts_only_as_a_lasting_fault(wit
     is_cured = witness.invariant not in replace(witness, steps=steps).play(protocol).violated
 
     assert is_cured == (witness.bug == "an orphaned fence")
-    assert witness.row in WHILE_A_FAULT_LASTS or not is_cured
+    row = witness.row or witness.invariant
+    assert row in {*WHILE_A_FAULT_LASTS, "no_request_fails_without_a_cause"} or not is_cured
 
 
 def test_each_invariant_of_whole_runs_has_a_witness_or_a_defect():

@@ -1,0 +1,97 @@
+"""Decides each invariant of the machine in each protocol, by searching the listed budgets.
+
+A search stops at its first violation, and then says nothing about the other invariants. So it is
+repeated without the violated ones, until it exhausts its budget or no invariant is left.
+"""
+
+import tomllib
+from dataclasses import dataclass
+from functools import cache
+from pathlib import Path
+
+from malachi_model.checker.model.common.scopes_file import listed_entries
+from malachi_model.checker.model.malachi.defects.seeding import build_skipping
+from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.search.explore import search
+from malachi_model.reference.machine.invariants import ALWAYS, AT_REST
+from malachi_model.reference.machine.state import REPLICAS
+
+LISTED = tomllib.loads(Path(__file__).with_name("machine_budgets.toml").read_text("utf-8"))
+INVARIANTS = {invariant.__name__: invariant for invariant in (*ALWAYS, *AT_REST)}
+SCOPE_NAMES = {
+    "documented": "machine:{}",
+    "today": "machine:{},callers=today",
+    "repaired": "machine-repaired:{}",
+}
+
+
+@dataclass(frozen=True)
+class Search:
+    """One search that has ended with a counterexample or an exhausted budget."""
+
+    scope: str
+    without: tuple[str, ...]
+    violated: tuple[str, ...]
+    states: int
+
+    @property
+    def command(self):
+        """The command that repeats it."""
+        return " --without ".join((f"malachi-model check {self.scope}", *self.without))
+
+
+@dataclass(frozen=True)
+class Verdict:
+    """The results for one invariant in one protocol."""
+
+    violations: dict[int, Search]
+    """A counterexample for each number of replicas that has one."""
+    held: Search | None = None
+    """An exhausted budget, if none with the default number of replicas violates the invariant."""
+    seeded: Search | None = None
+    """The counterexample in that budget with a seeded defect."""
+
+
+def budgets():
+    """Return the listed budgets, as they are written in a scope's name."""
+    built_in = [
+        ",".join(f"{word}={number}" for word, number in entry["budget"].items())
+        for entry in listed_entries().values()
+        if "budget" in entry
+    ]
+    return list(dict.fromkeys((*built_in, LISTED["shown"], *LISTED["budgets"])))
+
+
+@cache
+def searched(scope, without):
+    """Search a scope without some invariants."""
+    report = search(build_skipping(scope_named(scope).build, without))
+    violated = tuple(law.name for law in report.laws if law.verdict == "broken")
+    is_exhausted = report.verdict == "holds" and all(goal.reached for goal in report.goals)
+    assert violated or is_exhausted, f"{scope} is undecided"
+    return Search(scope, without, violated, report.states)
+
+
+def deciding_search(scope, invariant):
+    """Return the search that violates an invariant, or that exhausts the budget with it."""
+    found = searched(scope, ())
+    # Several can fail at the same depth, and `check` prints the run of only one.
+    while others := [name for name in found.violated if name != invariant]:
+        found = searched(scope, (*found.without, *others))
+    return found
+
+
+def verdict_on(invariant, protocol, listed):
+    """Return what the listed budgets say about an invariant."""
+    violations = {}
+    for scope in map(SCOPE_NAMES[protocol].format, listed):
+        if (found := deciding_search(scope, invariant)).violated:
+            replicas = scope_named(scope).machine.constants.get("replicas", REPLICAS)
+            if replicas == REPLICAS:
+                return Verdict({replicas: found})
+            violations.setdefault(replicas, found)
+    shown = SCOPE_NAMES[protocol].format(LISTED["shown"])
+    defect = LISTED["defects"].get(invariant)
+    seeded = defect and deciding_search(f"{shown},defects={defect}", invariant)
+    assert seeded and seeded.violated, f"machine_budgets.toml needs a defect against {invariant}"  # noqa: PT018 - one advice
+    return Verdict(violations, deciding_search(shown, invariant), seeded)
