@@ -54,12 +54,12 @@ class Point(Generic[Part]):
         return found
 
 
-def not_installed(name: str) -> Exception:
+def not_installed(name: str, needs: str = "needs") -> Exception:
     """Return the error for something that only a missing extension could do."""
     from malachi_model.checker.support.exits import CommandError  # noqa: PLC0415 - slow to import
 
     return CommandError(
-        f"`{name}` needs the folder extensions/, which this copy lacks: install the whole package"
+        f"`{name}` {needs} the folder extensions/, which this copy lacks: install the whole package"
     )
 
 

@@ -176,6 +176,7 @@ def cli() -> None:
 assert isinstance(cli, LazyGroup)
 cli.places = COMMANDS
 cli.groups = GROUPS
+cli.expected = frozenset(name for group in GROUPS.values() for name in group)
 cli.common = COMMON
 cli.nested = ("conform",)
 cli.ending = (

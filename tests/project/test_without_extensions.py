@@ -86,6 +86,9 @@ def test_the_library_has_its_broker_and_checks_an_invariant_of_the_user(core):
     [
         "serve",
         "explore",
+        "conform live --demo",
+        "scopes --protocol target",
+        "check race --record",
         "check --protocol target",
         "check network.toml",
         "check race --shard 1/2",
@@ -101,3 +104,12 @@ def test_what_needs_an_extension_is_refused_in_one_line(core, line):
     assert done.returncode == 2
     (said,) = done.stderr.splitlines()
     assert "needs the folder extensions/" in said
+
+
+def test_an_edit_of_the_target_does_not_pass_unchecked(core):
+    file = "reference/target/store.py"
+    with core.edited(file, core.with_first_line(file, "replicate", "assert store")):
+        done = core.run("check", "race")
+
+    assert done.returncode == 2
+    assert file in done.stderr

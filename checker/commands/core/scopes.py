@@ -2,7 +2,7 @@
 
 import click
 
-from malachi_model.checker.commands.core.shared.protocols import protocol_of
+from malachi_model.checker.commands.core.shared.protocols import chosen_protocol, protocol_of
 from malachi_model.checker.commands.options import Format, format_option
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.scopes.scope_types import Scope
@@ -32,6 +32,7 @@ def scopes(protocol: str | None, form: Format) -> None:
     A scope is a small cluster with limits on its nodes, records and faults, so that a search can
     visit all of its states.
     """
+    chosen_protocol(protocol)  # it refuses that of a missing extension
     listed = [scope for scope in ALL_SCOPES if protocol in {None, protocol_of(scope).name}]
     if form == "json":
         write_json("scopes", {"scopes": [scope_json(scope) for scope in listed]})

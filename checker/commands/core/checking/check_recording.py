@@ -11,6 +11,7 @@ from malachi_model.checker.commands.core.shared.protocols import (
     all_protocols,
 )
 from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.registry import ADDED_PROTOCOLS, not_installed
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.checkouts import CHECKED
 from malachi_model.checker.support.exits import CommandError, Exit
@@ -18,8 +19,10 @@ from malachi_model.checker.support.output import complain
 from malachi_model.checker.support.processes import REQUEST
 from malachi_model.checker.support.verdicts import Untested
 from malachi_model.checker.versions.recorded_rules import (
+    TARGET,
     are_rules_edited,
     current_sources,
+    edited_files,
     record_rules,
     recorded_sources,
 )
@@ -31,6 +34,12 @@ NO_RULES = "the rules are not recorded, because"
 
 def prepare_records(run: CheckState) -> None:
     """Take the snapshot for `--record`, and do what `--record-rules` asks for."""
+    if not ADDED_PROTOCOLS.places():
+        # The records also hold the target's rules and numbers, which nothing here could check.
+        if run.is_recording or run.records_rules:
+            raise not_installed("check --record")
+        if edited := [name for name in edited_files() if name.startswith(TARGET)]:
+            raise not_installed(f"reference/{edited[0]}", "is edited, and to check that needs")
     if run.is_recording:
         run.snapshot = Snapshot([f"{folder}/**/*.py" for folder in CHECKED])
     if run.records_rules:
