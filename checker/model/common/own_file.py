@@ -85,7 +85,8 @@ def error_in(function: Callable[..., Any], said: str) -> RuleError:
     if (written := written_function(function)) is None:
         return RuleError(said, PATH)
     code = written.__code__
-    return RuleError(said, path_in_model(code.co_filename) or code.co_filename, code.co_firstlineno)
+    file = PATH if code.co_filename.startswith("<") else code.co_filename  # made by `exec`
+    return RuleError(said, path_in_model(file) or file, code.co_firstlineno)
 
 
 def invariants_in(module: ModuleType) -> tuple[dict[str, Callable[..., Any]], list[str]]:
