@@ -17,10 +17,13 @@ import click
 from malachi_model.checker.commands.options import int_option, protocol_options
 from malachi_model.checker.model.cases.case_files import CaseError, case_to_toml, load_case
 from malachi_model.checker.model.cases.recordings import case_of_recording
+from malachi_model.checker.model.common.scopes_file import read_entries_of
 from malachi_model.checker.model.common.terms import MalformedError
 from malachi_model.checker.model.malachi.counterexamples.catalogue import counterexample_named
 from malachi_model.checker.model.malachi.scopes.naming import is_scripted
+from malachi_model.checker.model.scopes.lookup import IN_FILE
 from malachi_model.checker.model.scopes.machine_scopes import is_of_machine
+from malachi_model.checker.model.scopes.own_scopes import definitions_in
 from malachi_model.checker.model.scopes.scopes import repaired_scope
 from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.support.exits import PROGRAM, CommandError, Exit
@@ -28,6 +31,7 @@ from malachi_model.checker.support.garbage import infrequent_gc
 from malachi_model.checker.support.inputs import UnreadableError, read_lines
 from malachi_model.checker.support.output import flush_stdout, say
 from malachi_model.checker.support.progress import METER
+from malachi_model.checker.support.wording import DataFileError
 from malachi_model.extensions.tools.explorer.screens import OF_A_LOG, handle_request
 from malachi_model.extensions.tools.explorer.server import ExplorerServer
 from malachi_model.extensions.tools.explorer.stepping import subjects
@@ -97,9 +101,9 @@ def explore(
     You choose each step, see how the cluster changes, and can go back at any time. The page is
     served on 127.0.0.1 until you press Ctrl-C.
 
-    Begin with `explore machine`, or give the machine a budget (machine:produce=1,roll=1). If WHAT
-    is a Python file, the explorer runs it, and opens the counterexample that its `check` of the
-    machine finds, with your rules.
+    Begin with `explore machine`, or give the machine a budget (machine:produce=1,roll=1), which
+    may be saved in FILE.toml[:NAME]. If WHAT is a Python file, the explorer runs it, and opens the
+    counterexample that its `check` of the machine finds, with your rules.
 
     WHAT can also be a lesson (lesson-1), a scope (roll), a seeded defect (D02), a known bug
     (expired-range), a counterexample (F6) or an assumption (A1). Or it is a case, a
@@ -156,6 +160,8 @@ def link_to(what: str) -> links.Link:
         from malachi_model.extensions.tools.explorer.stepping.programs import link_to_program  # noqa: PLC0415 - slow to import
 
         return link_to_program(path)
+    if (in_file := IN_FILE.fullmatch(what)) and has_budget(in_file[1]):
+        return link_to_budget(in_file[1], in_file[2])
     if what == "-" or (is_file and is_event_log(path)):
         return link_to_log([path])
     if not is_file and (
@@ -167,6 +173,25 @@ def link_to(what: str) -> links.Link:
     except (MalformedError, OSError) as error:
         raise CommandError(f"{path}: {getattr(error, 'strerror', error)}") from None
     return links.Link(case=links.pack(case_to_toml(case)))
+
+
+def has_budget(file: str) -> bool:
+    """Return whether a file is one of scopes with a budget, and so no case."""
+    if os.path.isfile(file):  # noqa: PTH113 - a link is too long a name for Path
+        with suppress(DataFileError):  # the reader of cases will say what is wrong
+            entries = read_entries_of(file).values()
+            return any(isinstance(entry, dict) and "budget" in entry for entry in entries)
+    return False
+
+
+def link_to_budget(file: str, name: str | None) -> links.Link:
+    """Return a link to a saved budget, which opens without its file."""
+    budgets = [it.scope for it in definitions_in(file, name) if it.scope.machine]
+    if not budgets:
+        raise CommandError(f"{file}: {name} has no `budget`: name a scope of the machine")
+    if budgets[1:]:
+        raise CommandError(f"{file} has several budgets: name one, as in {file}:{budgets[0].name}")
+    return links.Link(budgets[0].full_name)
 
 
 def with_repairs(link: links.Link, repairs: tuple[str, ...]) -> links.Link:
