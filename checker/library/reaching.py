@@ -10,8 +10,8 @@ from typing import Literal
 from malachi_model.checker.model.cases.case_files import case_to_toml
 from malachi_model.checker.model.cases.case_types import ScopeCase, Setup
 from malachi_model.checker.model.cases.scope_cases import case_of, with_built_in_violation
-from malachi_model.checker.model.malachi.machine.slips import slip
-from malachi_model.checker.model.malachi.machine.variables import state_of
+from malachi_model.checker.model.malachi.machine.questions import as_condition
+from malachi_model.checker.model.malachi.machine.transitions import states_in
 from malachi_model.checker.model.scopes.added_invariants import start_in, with_own_invariants
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.malachi.runs.malachi_stories import story_of
@@ -35,6 +35,8 @@ class ReachResult:
     state: State | None = field(default=None, repr=False)
     """The state in which the witness ends."""
     _case: ScopeCase | None = field(default=None, repr=False)
+    run: tuple[State, ...] = field(default=(), repr=False, compare=False)
+    """The witness's initial state, and its state after each step."""
 
     def __bool__(self) -> bool:
         return self.verdict == "reached"
@@ -53,13 +55,11 @@ class ReachResult:
 
 def negated(model: Model, condition: Callable[[State], object]) -> Model:
     """Return a model whose counterexamples are the runs to a state that meets a condition."""
+    is_met = as_condition(condition)
 
     @wraps(condition)
     def never(state: State) -> str | None:
-        # A forgotten `return` must not pass for the answer "unreachable".
-        if not isinstance(result := condition(state), bool):
-            raise slip(condition, f"must return True or False, not {type(result).__name__}")
-        return "it is reached" if result else None
+        return "it is reached" if is_met(state) else None
 
     return with_own_invariants(replace(model, laws=()), [never], is_scripted=False)
 
@@ -76,10 +76,10 @@ def result_of(
         steps = tuple(move.label for move in trace.moves)
         heading = f"{subject} is reached. The shortest run has {counted(len(steps), 'step')}."
         text = "\n".join([heading, *wrapped(story.legend(lines)), *lines])
-        state = state_of(start_in(model), trace.moves[-1].parts if steps else trace.initial)
+        run = states_in(start_in(model), trace)
         setup = Setup(scope.full_name or scope.name)
         case = case_of(trace, setup, scope.show, question.name, question.sentence)
-        return ReachResult("reached", report.states, text, steps, state, case)
+        return ReachResult("reached", report.states, text, steps, run[-1], case, run)
     missed = [f"no run reaches the goal {goal.name!r}" for goal in report.goals if not goal.reached]
     doubts = [f"stopped by {report.stopped_by}"] if report.stopped_by else [*doubts, *missed]
     text = f"{subject} is true in none of {'at least ' * report.is_reduced}"

@@ -181,6 +181,8 @@ class Report:
     """A run that gets stuck, perhaps only because of the model's bounds."""
     evidence: Evidence = field(default_factory=Evidence, compare=False)
     """What the user's own code has done, if the search ran `with_evidence`."""
+    fired: tuple[tuple[str, bool], ...] = ()
+    """After a whole search of the machine, each possible action with whether it has happened."""
 
     @property
     def caveat(self) -> str:

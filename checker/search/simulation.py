@@ -242,7 +242,7 @@ class WalkReport:
     seconds: float
     goals: tuple[GoalReport, ...]
     unfired_rules: tuple[str, ...]
-    """The rules that were enabled in no visited state; a longer walk may enable them."""
+    """The rules that no walk has taken; a longer walk may take them."""
     stopped_by: str | None
     """`max_seconds` if the time limit ended the walks, otherwise None."""
     broken: InvariantReport | None = None
@@ -314,6 +314,7 @@ class _RandomWalker:
         self.walks = self.steps = self.rests = 0
         """The numbers of walks, of their steps, and of walks that came to rest."""
         self._longest: list[Choice] = []
+        self._unfired = {step.rule_name for step in model.steps}
         self._model, self._most_steps = model, most_steps
         self.limits = Limits(max_seconds=max_seconds)
 
@@ -331,6 +332,8 @@ class _RandomWalker:
                 error.run = failed_run(self._model, (each.label for each in moves), error)
             raise
         self._longest = max(self._longest, run, key=len)
+        taken = found.run if found else run
+        self._unfired -= {self._model.steps[step].rule_name for step, _ in taken}
         return found
 
     def _walk_to_violation(self, rng: random.Random, run: list[Choice]) -> FailingWalk | None:
@@ -383,7 +386,7 @@ class _RandomWalker:
 
     def report(self, seed: int, found: FailingWalk | None) -> WalkReport:
         """Return the report of all walks taken."""
-        model, tables = self._model, self.monitor.tables
+        model = self._model
         return WalkReport(
             model=model.name,
             verdict="unbroken" if found is None else "broken",
@@ -395,7 +398,7 @@ class _RandomWalker:
             goals=tuple(
                 GoalReport(goal.name, goal.name in self.monitor.reached) for goal in model.goals
             ),
-            unfired_rules=tuple(sorted(tables.rule_names(fired=False))),
+            unfired_rules=tuple(sorted(self._unfired)),
             stopped_by="max_seconds" if found is None and self.limits.is_out_of_time() else None,
             broken=None if found is None else violation_report(found.broken),
             trace=None if found is None else self._shrunk_trace(found),

@@ -220,3 +220,13 @@ def test_random_runs_of_the_machine_report_only_the_goals_of_its_budget(capsys):
 
     goals = json.loads(capsys.readouterr().out)["goals"]
     assert goals == [{"name": "use up the budget produce=1", "reached": True}]
+
+
+@pytest.mark.slow
+def test_random_runs_of_the_machine_name_what_they_have_not_taken(capsys):
+    assert run(["simulate", "machine:produce=1,roll=1", "--steps", "1"]) == 0
+
+    printed = capsys.readouterr().out
+    assert "not fired   append" in printed, "it was only enabled"
+    assert "at rest" not in printed
+    assert "Not tested: roll (taken in no run)." in printed

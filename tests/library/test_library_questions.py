@@ -1,6 +1,7 @@
 """A user's invariants of the machine's state, and the question whether a state can be reached."""
 
 from copy import copy, deepcopy
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
@@ -23,6 +24,7 @@ def sent(state):
 
 
 def assigning(state):
+    state = copy(state)
     state.produced += 1
     return state.produced > 2
 
@@ -44,6 +46,11 @@ CONDITIONS = {
     "history": (TWO, lambda state: bool(state.ordered)),
     "no history": (ROLL, lambda state: bool(state.ordered)),
     "assigning": (ROLL, assigning),
+    "replacing": (ROLL, lambda state: replace(state, produced=1) == state),
+    "running": (
+        ROLL,
+        lambda state: bool(invariants.run(state, ("f2",), actions.consume).delivered),
+    ),
     "untraceable": ("machine:produce=1", lambda state: bool(deepcopy(state).acknowledged)),
 }
 
@@ -106,3 +113,45 @@ def test_a_question_that_cannot_be_answered_is_refused(tmp_path):
         check("race", invariants=[lambda _state: True])
     with pytest.raises(ValueError, match="no witness"):
         reach(ROLL, lambda _state: False).save(tmp_path / "case.toml")
+
+
+def test_an_invariant_may_not_change_the_state_or_mix_true_with_none():
+    with pytest.raises(FunctionError, match=r"questions.py:\d+: .* assigns to state.disks"):
+        check(ROLL, invariants=[lambda state: state.store(None, "b1", None)])
+    with pytest.raises(FunctionError, match="mixes bools with None"):
+        check(ROLL, invariants=[lambda state: state.cursors.get(None) and False])
+
+
+def test_an_action_property_sees_each_step_that_changes_the_state():
+    def nothing_is_acknowledged(before, after):
+        assert before.acknowledged == after.acknowledged
+
+    found = check(ROLL, invariants=[nothing_is_acknowledged])
+
+    assert [len(state.acknowledged) for state in found.run] == [0, 0, 0, 0, 1]
+    assert check(ROLL, invariants=[lambda before, after: before.produced <= after.produced])
+    assert check("machine:produce=1,consume=2", invariants=[lambda before, after: before != after])
+
+
+def test_a_run_has_the_state_after_each_step_and_ends_settled():
+    witness = reach(TWO, lambda state: state.produced == 2)
+    found = check("machine:produce=1,fail_over=1")
+
+    assert [state.produced for state in witness.run] == [0, 1, 2]
+    assert len(found.run) == len(found.steps) + 1
+    assert found.run[-2] != found.run[-1] == invariants.settled(found.run[-2])
+
+
+def test_only_the_delivery_of_messages_is_fair():
+    def produced(state):
+        return state.produced > 0
+
+    def verdict(budget, cause, outcome):
+        return check(f"machine:produce=1{budget}", leads_to=[(cause, outcome)]).verdict
+
+    assert verdict("", produced, lambda state: bool(state.acknowledged)) == "holds"
+    assert verdict(",lose=1", produced, lambda state: bool(state.acknowledged)) == "broken"
+    assert verdict("", lambda _state: True, produced) == "broken"
+    assert verdict("", lambda _state: False, produced) == "undecided"
+    with pytest.raises(FunctionError, match="must return bool"):
+        verdict("", produced, lambda _state: None)

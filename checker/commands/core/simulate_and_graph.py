@@ -2,6 +2,7 @@
 
 import json
 import shlex
+from dataclasses import replace
 from pathlib import Path
 from typing import Literal
 
@@ -30,6 +31,8 @@ from malachi_model.checker.commands.core.shared.protocols import (
 from malachi_model.checker.commands.options import FILE, int_option, seconds
 from malachi_model.checker.model.cases.scope_cases import NO_INVARIANT
 from malachi_model.checker.model.common.own_design import with_own_code
+from malachi_model.checker.model.malachi.machine.model import ONLY_RECOVERY
+from malachi_model.checker.model.malachi.machine.moves import SETTLING_RULE
 from malachi_model.checker.model.malachi.scopes.naming import tolerated_counterexamples
 from malachi_model.checker.model.scopes.lookup import with_users_invariants
 from malachi_model.checker.model.scopes.machine_scopes import without_arrival_goals
@@ -184,6 +187,8 @@ def simulate_command(
             progress=show_progress,
         )
     METER.skip_rest()
+    unfired = tuple(rule for rule in report.unfired_rules if rule != SETTLING_RULE)
+    report = replace(report, unfired_rules=unfired)
     if report.trace is None and report.stopped_by is None and not scope.size:
         reject_unmet_faults(scope)
     if folder is not None:
@@ -220,6 +225,10 @@ def walk_checklist(scope: Scope, report: WalkReport, repairs: tuple[str, ...]) -
             limits += f" They tolerated any of {', '.join(known)}."
         next_step = f"To search every state: {scope.command}"
     items = [item, *refused_repairs(repairs, [scope])]
+    if scope.machine and isinstance(item, Passed):
+        limits += f" {ONLY_RECOVERY}"
+        idle = (action for action in scope.build().bounds if action in report.unfired_rules)
+        items += (Untested(action, "taken in no run", is_optional=True) for action in idle)
     claim = pass_claim(has_known_bugs=bool(known))
     return Checklist(protocol_title(protocol.adjective), claim, items, limits, next_step)
 

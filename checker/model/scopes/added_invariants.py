@@ -15,17 +15,25 @@ from malachi_model.checker.model.common.refused_reads import failing_after_a_ref
 from malachi_model.checker.model.common.statements import title_of
 from malachi_model.checker.model.malachi.defects.seeding import invariant_names_of
 from malachi_model.checker.model.malachi.machine.model import is_machine
-from malachi_model.checker.model.malachi.machine.moves import Asking, Settling
+from malachi_model.checker.model.malachi.machine.moves import (
+    SETTLING_RULE,
+    Asking,
+    Settling,
+    Stepping,
+)
+from malachi_model.checker.model.malachi.machine.questions import as_condition
 from malachi_model.checker.model.malachi.machine.variables import variables_of
 from malachi_model.checker.model.scopes.scope_types import Scope
-from malachi_model.checker.search.model import Law, Model, Parts
+from malachi_model.checker.search.model import Goal, Law, Model, Parts, ProgressGoal, StepLaw
 from malachi_model.checker.search.report import Trace
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.machine.actions import MESSAGES
 from malachi_model.reference.machine.state import State
 from malachi_model.reference.vnodes import View
 
 Harm = Callable[..., str | None]
+Condition = Callable[[State], bool]
 
 _CACHE_IGNORES = ("error_in",)  # it only words an error
 
@@ -33,6 +41,9 @@ CONTROL = "control"
 """The state variable that holds the control plane."""
 OF_MACHINE = ("state",)
 """The parameters of a function that gets the machine's whole state."""
+OF_STEP = ("before", "after")
+"""Those of an action property, which gets the states around a step of the machine."""
+ONLY_OF_MACHINE = (OF_MACHINE, OF_STEP)
 
 
 def allowed_parameters(invariant: Harm, allowed: Sequence[tuple[str, ...]]) -> tuple[str, ...]:
@@ -40,7 +51,7 @@ def allowed_parameters(invariant: Harm, allowed: Sequence[tuple[str, ...]]) -> t
     names = parameters_of(invariant)
     if names not in allowed:
         forms = " or ".join(f"({', '.join(each)})" for each in allowed)
-        if names == OF_MACHINE:
+        if names in ONLY_OF_MACHINE and OF_MACHINE not in allowed:
             forms += ": only the machine has a `state`, as in machine:produce=1"
         raise TypeError(f"in this scope, {invariant.__name__} must have the parameters {forms}")
     return names
@@ -70,13 +81,18 @@ def with_own_invariants(model: Model, own: Sequence[Harm], *, is_scripted: bool)
     """Return a model of the documented protocol that checks the user's invariants in each state."""
     frontends = [name for name, value in model.initial.items() if isinstance(value, Frontend)]
     invariants = []
-    allowed = (OF_MACHINE, *OF_DOCUMENTED) if is_machine(model.initial) else OF_DOCUMENTED
+    allowed = (*ONLY_OF_MACHINE, *OF_DOCUMENTED) if is_machine(model.initial) else OF_DOCUMENTED
     for invariant in own:
         names = allowed_parameters(invariant, allowed)
         if names == OF_MACHINE:
             start = start_in(model)
             asking = Asking(start, invariant)
             invariants.append(Law(*title_of(invariant), variables_of(start), asking))
+            continue
+        if names == OF_STEP:
+            rules = frozenset(step.rule_name for step in model.steps) - {SETTLING_RULE}
+            of_steps = StepLaw(*title_of(invariant), rules, Stepping(start_in(model), invariant))
+            model = replace(model, step_laws=(*model.step_laws, of_steps))
             continue
         if "metadata" in names and not isinstance(model.initial.get(CONTROL), View):
             raise ValueError(f"{model.name} has no control plane for {invariant.__name__}")
@@ -85,6 +101,28 @@ def with_own_invariants(model: Model, own: Sequence[Harm], *, is_scripted: bool)
         invariants.append(Law(*title_of(invariant), reads, holds))
     # The cluster's own search knows only its own invariants.
     return replace(model, laws=(*model.laws, *invariants), own_search=None) if invariants else model
+
+
+def leads_to_name(pair: Sequence[Condition]) -> str:
+    """Return what a report calls the property that one condition leads to another."""
+    return "_leads_to_".join(condition.__name__ for condition in pair)
+
+
+def with_leads_to(model: Model, pairs: Sequence[Sequence[Condition]]) -> Model:
+    """Return a model of the machine in which each pair's first condition leads to its second."""
+    for pair in pairs:
+        start, name = start_in(model), leads_to_name(pair)
+        reads = variables_of(start)
+        owed, reached = (Asking(start, as_condition(condition)) for condition in pair)
+        sentence = f"Whenever {pair[0].__name__} holds, {pair[1].__name__} holds then or later."
+        goal = ProgressGoal(name, "own", sentence, "inevitable", reads, reached, owed)
+        model = replace(
+            model,
+            progress=(*model.progress, goal),
+            goals=(*model.goals, Goal(f"the first condition of {name}", reads, owed)),
+            fair=frozenset(message.__name__ for message in MESSAGES),
+        )
+    return model
 
 
 def start_in(model: Model) -> State:
@@ -121,7 +159,7 @@ def harm_at_end(trace: Trace, given: Sequence[Harm] = ()) -> str:
     """Return a counterexample's harm, if it violates one of `given` or of the user's file."""
     last = trace.moves[-1].parts if trace.moves else trace.initial
     for invariant in (*given, *OWN.of_malachi):
-        if invariant.__name__ == trace.law.name and parameters_of(invariant) != OF_MACHINE:
+        if invariant.__name__ == trace.law.name and parameters_of(invariant) not in ONLY_OF_MACHINE:
             return f"{harm_in(invariant, last)}."
     return ""
 

@@ -44,7 +44,9 @@ STACK, STACK_END, REGISTER_BYTES, VECTOR_WORDS, VARIABLES, TWINS, ROOTS, CODE = 
 CODE_END, TRACE, CHOICES, CHOICE_COUNT, LOSS_PRICE, GUARDS, GOALS, GOAL_COUNT = range(21, 29)
 REST_INVARIANTS, INVARIANTS_END, BROKEN, SYMMETRY, ABSORPTION, DOMINANCE = range(29, 35)
 NEXT, END, STATES, TRANSITIONS, MOVES, CULPRIT, FAILS_AT_REST, ARRIVED, BLOCKED = range(35, 44)
-CONTEXT_WORDS = 44
+PAID = 44
+"""The prices of all choices and losses that were taken. Each price is one bit."""
+CONTEXT_WORDS = 45
 
 # The status with which a loop ends early.
 FULL, MISSED, RAISED, NOT_SYMMETRIC, NOT_ABSORBING = range(1, 6)
@@ -654,7 +656,12 @@ def follow(context: int, move: int, budget: int) -> int:
             note_blocked(context, move, state)
         return 0
     if is_current:
-        store(context, ARRIVED, load(context, ARRIVED) | 1 << kind)
+        # A message that only sends itself again is as good as blocked.
+        is_back = is_same(state + VECTOR_START, after + VECTOR_START, load(context, VECTOR_WORDS))
+        is_back &= load_half(state, MAIL) == load_half(after, MAIL)
+        is_back &= load_half(state, IDLE) == load_half(after, IDLE)
+        kinds = BLOCKED if is_back else ARRIVED
+        store(context, kinds, load(context, kinds) | 1 << kind)
     store(context, MOVES, load(context, MOVES) + 1)
     # With absorption, the state itself stands for the one after an idle message.
     if (kind and is_idle and load(context, ABSORPTION)) == 0:
@@ -692,11 +699,14 @@ def expand(context: int, row: int) -> None:
     for choice in range(load(context, CHOICE_COUNT)):
         price = load(choices, 2 * choice + 1)
         if affords(context, budget, price) and load(context, STATUS) == 0:
-            follow(context, load(choices, 2 * choice), budget - price)
+            is_taken = follow(context, load(choices, 2 * choice), budget - price)
+            if is_taken and load(context, STATUS) == 0:
+                store(context, PAID, load(context, PAID) | price)
     can_arrive = deliver_each(context, mail, budget)
     deliver_each(context, idle, budget)
     price = load(context, LOSS_PRICE)
-    if price and affords(context, budget, price):
+    if price and (mail or idle) and affords(context, budget, price):
+        store(context, PAID, load(context, PAID) | price)
         lose_each(context, vector, mail, budget - price)
         lose_each(context, vector, idle, budget - price)
     other_vector, other_mail = vector, mail

@@ -64,6 +64,55 @@ def test_an_invariant_that_never_applies_or_is_cut_short_does_not_pass(check):
     assert check(f"{broken} --without produce_succeeds")[0] == Exit.OK
 
 
+def test_an_assert_is_a_violation_and_a_none_among_bools_is_refused(check):
+    line = f"{ONE} --invariant a.py"
+
+    code, printed, _ = check(line, a_py="def few(state):\n assert not state.produced, 'too many'")
+
+    assert (code, "Harm: too many." in printed) == (Exit.BROKEN, True)
+    assert check(line, a_py="def few(state):\n assert state.produced < 2")[0] == Exit.OK
+    assert check(line, a_py="def few(state):\n return state.produced < 1 or None")[0] == Exit.USAGE
+    assert "mixes" in check(line, a_py="def few(state):\n return state.disks.get(0) and False")[2]
+
+
+def test_a_built_in_name_leaves_out_only_the_other_built_in_invariants(check):
+    line = f"{ONE},fail_over=1 --invariant"
+
+    code, printed, _ = check(f"{line} offsets_are_unique --invariant a.py", a_py=FEW)
+
+    assert code == Exit.OK
+    assert "and 1 own invariant). Not tested: the other built-in invariants" in printed
+    assert check(f"{line} produce_succeeds")[0] == Exit.BROKEN
+
+
+@pytest.mark.parametrize("rest", ["--no-cache", "--invariant a.py"])
+def test_both_searches_say_which_actions_have_fired(rest, check):
+    """`stop` fires, although no run can use up its budget. An action property is not traced."""
+    source = "def grows(before, after):\n return before.produced <= after.produced"
+
+    _, printed, _ = check(f"{ONE},stop=2,merge=1,lose=1 -v {rest}", a_py=source)
+
+    assert "  fired      produce, stop, lose, append, replicate, acknowledge\n" in printed
+    assert "  not fired  merge, fence, " in printed
+    assert "  no budget  consume, split, roll, " in printed
+    assert "produce_succeeds: only in the states at rest" in printed
+
+
+def test_leads_to_passes_only_if_it_was_checked(check):
+    source = "def p(state): return state.produced > 0\ndef q(state): return bool(state.disks)"
+    asked = "--leads-to a.py:p a.py:q"
+
+    code, printed, _ = check(f"{ONE} {asked}", a_py=source)
+
+    assert (code, "1 liveness goal" in printed) == (Exit.OK, True)
+    assert "only a test of recovery" in printed
+    assert "a run violates p_leads_to_q" in check(f"{ONE},lose=1 {asked} --out cases")[1]
+    assert run(["judge", "cases"]) == Exit.OK
+    assert "Not checked: p_leads_to_q" in check(f"{ONE},fail_over=1 {asked}")[1]
+    for wrong in ("--leads-to a.py a.py:q", f"{asked} {asked}", f"{asked} --reach a.py"):
+        assert check(f"{ONE} {wrong}")[0] == Exit.USAGE
+
+
 def test_each_condition_gets_its_answer_in_json(check):
     source = f"{FEW}def many(state):\n    return not few(state)\n"
 
@@ -90,6 +139,7 @@ def test_each_condition_gets_its_answer_in_json(check):
         ("a.py", FEW + FEW.replace("2", "3"), "a.py:3"),
         ("a.py", "def few(state): return 1", "a.py:1: few must return"),
         ("a.py", "def few(state): return state.produce", "did you mean produced"),
+        ("a.py", "def few(state):\n state.produced = 0", "a.py:2: few assigns to state.produced"),
         ("a.py race", FEW, "needs the machine"),
         ("a.py --checkpoint saved", FEW, "--checkpoint does not go"),
         ("a.py --shard 1/2", FEW, "--shard does not go"),

@@ -80,6 +80,7 @@ USES = {
     "--no-proof": {},
     "--config fixes.toml": {},
     "--invariant ask.py": each(Refused("needs the machine"), OTHERS),
+    "--leads-to ask.py ask.py": each(Refused("needs the machine"), OTHERS),
     "--reach ask.py": each(Refused("needs the machine"), OTHERS) | {"broken": Exit.OK},
     "--jobs 1": {},
     "--memory 8G": {},

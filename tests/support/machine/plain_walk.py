@@ -13,7 +13,7 @@ class Walk:
     depth: int = 0
     broken: set = field(default_factory=set)
     stuck: set = field(default_factory=set)
-    """The kinds of message that a guard blocks, and that never arrive."""
+    """The kinds of message that never arrive, because of a guard or since they only come back."""
     reached: dict = field(default_factory=dict)
     """Each state by its key, whatever is left of the budget."""
 
@@ -87,8 +87,8 @@ def _stuck(actions, start, states):
             name = message.action.__name__
             if name in arrived or message.restarts != state.restarts[message.frontend]:
                 continue
-            if actions.take(state, message) is not None:
-                arrived.add(name)
+            if (after := actions.take(state, message)) is not None:
+                (blocked if key_of(after) == key_of(state) else arrived).add(name)
             elif actions.take(revived, message) is None:
                 blocked.add(name)
     return blocked - arrived

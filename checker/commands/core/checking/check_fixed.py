@@ -23,6 +23,7 @@ from malachi_model.checker.model.malachi.fixes.declared_fixes import (
 from malachi_model.checker.model.malachi.fixes.fix_check import CASES, TODAY, closed_cases
 from malachi_model.checker.model.malachi.fixes.fix_options import cases_of
 from malachi_model.checker.model.malachi.fixes.fix_results import Harm, recorded
+from malachi_model.checker.model.malachi.machine.model import ONLY_RECOVERY
 from malachi_model.checker.model.malachi.machine.transitions import harm_at_end
 from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
 from malachi_model.checker.model.malachi.scopes.naming import name_of_run, settings_named
@@ -297,6 +298,8 @@ class FixedCheck:
                 f"Open bugs violate the machine's invariants: {listed(bugs)}. Only one run to each"
                 " such state was judged, and none was followed past a violation of safety."
             )
+        if not self.is_whole and any(scope.machine for scope in self.scopes):
+            limits.append(ONLY_RECOVERY)
         costs = [COSTS[cost] for cost in Harm if any(cost in it.costs for it in self.results)]
         if costs:
             limits.append(f"The fixes have a cost: in some run {', or '.join(costs)}.")

@@ -51,12 +51,14 @@ def items_of(run: CheckState) -> Iterator[Item]:
     yield from run.untested
     yield from _left_out_items(run)
     if run.error is None and not run.is_broken:
-        yield from _items_of_own_code(run)
+        own = _items_of_own_code(run)
+        yield from map(_uncounted, own) if all(scope.machine for scope in run.scopes) else own
     elif run.probed is not None:
         broken = {it.invariant.name for it in blame.broken_invariants(run.reports)}
         yield from (
             unfinished(it, _why_left(run)) for it in run.probed.failures if it not in broken
         )
+    yield from _liveness_items(run)
     for protocol in all_protocols():
         is_proved = run.proof_verdict_of(protocol) == "proved"
         if run.error is None and not is_proved and protocol.is_unproved():
@@ -87,6 +89,21 @@ def _items_of_own_code(run: CheckState) -> Iterator[Item]:
         yield from items_of_invariants(asked, evidence, is_optional=False)
     if run.watched_edits is not None:
         yield from run.watched_edits.untested(evidence)
+
+
+def _uncounted(item: Item) -> Item:
+    """Leave out an invariant's number of calls: in the machine, one stands for many states."""
+    return Passed(item.name, 1, "own invariant") if isinstance(item, Passed) else item
+
+
+def _liveness_items(run: CheckState) -> Iterator[Item]:
+    for name in run.liveness:
+        results = [it for _, report in run.reports for it in report.laws if it.name == name]
+        if sum(it.verdict == "holds" for it in results) == len(run.scopes):
+            if all(it.met for it in results):  # otherwise its scope has missed a goal
+                yield Passed(name, 1, "liveness goal")
+        elif all(it.verdict != "broken" for it in results):
+            yield unfinished(name, _why_left(run))
 
 
 def unfinished(name: str, reason: str) -> Untested:

@@ -103,6 +103,8 @@ class CheckState:
     """The options of the command that choose its random runs, each after a space."""
     edit_check: "EditCheck | None" = None
     """The check of the edit, if the rules differ from the recorded ones."""
+    liveness: tuple[str, ...] = field(default=(), kw_only=True)
+    """The names of the properties of `--leads-to`."""
     probed: "ProbedInvariants | None" = field(default=None, kw_only=True)
     """The invariants of `--invariant`."""
     watched_edits: WatchedEdits | None = None

@@ -12,6 +12,7 @@ from malachi_model.checker.commands.core.shared.protocols import (
     protocol_of,
 )
 from malachi_model.checker.model.common.own_design import with_overruled
+from malachi_model.checker.model.malachi.machine.model import ARRIVES, ONLY_RECOVERY
 from malachi_model.checker.model.scopes.counts import count_problem
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.shrinking import limits_of_shrinking
@@ -36,6 +37,8 @@ def conclusion_of(run: CheckState) -> Conclusion:
     is_pass = all(map(allows_a_pass, items))
     if is_pass:
         limits = list(_limits_of_a_pass(run, protocols))
+        if run.is_named and any(scope.machine for scope in run.scopes):
+            limits.append(ONLY_RECOVERY)
         next_step = _further_reading(run, has_known_bugs=has_known_bugs)
     else:
         limits, next_step = limits_of_shrinking(), _remedy(run, items)
@@ -142,12 +145,14 @@ def _remedy(run: CheckState, items: Sequence[Item]) -> str:
 
 
 def _how_to_finish(run: CheckState) -> str:
-    """Return which of the user's limits to raise; an empty string if none has stopped a search."""
+    """Return what has kept a search from a result; an empty string if there is no advice."""
     stops = {report.stopped_by for _, report in run.reports}
     if run.max_states and "max_states" in stops:
         return "Raise --max-states, or leave it out."
     if run.max_seconds and "max_seconds" in stops:
         return "Raise --max-seconds, or leave it out."
+    if any(goal.endswith(ARRIVES) for _, report in run.reports for goal in report.missed_goals):
+        return "See whether a guard always blocks that message, or it only sends itself again."
     return ""
 
 

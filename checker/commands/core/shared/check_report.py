@@ -21,6 +21,8 @@ from malachi_model.checker.commands.core.shared.search_verdicts import (
     why_idle,
     why_undetermined,
 )
+from malachi_model.checker.model.malachi.machine.model import is_only_at_rest
+from malachi_model.checker.model.scopes.machine_scopes import BUDGETED
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.common.failures import MOST, wrap_sentence
 from malachi_model.checker.report.common.narrators import narrator_of
@@ -57,8 +59,10 @@ def invariant_lines(scope: Scope, report: Report) -> Iterator[str]:
             if is_vacuous
             else with_counterexamples(invariant.verdict, invariant.but_for)
         )
+        is_at_rest = scope.machine and is_only_at_rest(invariant.name)
+        cases = ": only in the states at rest" if is_at_rest else cases_note(invariant)
         yield (
-            f"{word:<10} [{invariant.clause}] {invariant.name}{cases_note(invariant)}"
+            f"{word:<10} [{invariant.clause}] {invariant.name}{cases}"
             f"{precondition_note(scope, invariant)}"
         )
     for bug, times in report.known:
@@ -69,6 +73,13 @@ def invariant_lines(scope: Scope, report: Report) -> Iterator[str]:
         yield f"dead       the rule {name} never fires"
     for name in report.woken_rules:
         yield f"woken      the rule {name} fires, although it is declared dead"
+    if fired := dict(report.fired):
+        groups = {
+            "fired": [action for action in fired if fired[action]],
+            "not fired": [action for action in fired if not fired[action]],
+            "no budget": [action for action in BUDGETED if action not in fired],
+        }
+        yield from (f"{word:<10} {', '.join(names)}" for word, names in groups.items() if names)
 
 
 def _is_unviolated(invariant: InvariantReport) -> bool:

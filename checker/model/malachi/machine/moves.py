@@ -9,23 +9,26 @@ from collections.abc import Callable, Hashable, Iterator
 from contextlib import suppress
 from copy import copy
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 from malachi_model.checker.model.malachi.machine.labels import label_of
 from malachi_model.checker.model.malachi.machine.plumbing import edited_plumbing
 from malachi_model.checker.model.malachi.machine.slips import (
     blaming_actions,
+    explained,
     require_valid_state,
     slip,
 )
 from malachi_model.checker.model.malachi.machine.variables import state_of, values_of, variables_of
-from malachi_model.checker.search.model import Outcome
+from malachi_model.checker.search.model import Outcome, Parts
 from malachi_model.reference.machine import actions, invariants
 from malachi_model.reference.machine.state import Action, State, Step
 
 Invariant = Callable[[State], object]
 
 SETTLING = "the cluster comes to rest"
+SETTLING_RULE = "a failure at rest"
 FAILED = "failed at rest"
 """The variable with the names of the invariants that have failed in the settled state."""
 
@@ -37,7 +40,11 @@ def all_invariants() -> tuple[Invariant, ...]:
 
 def harm_in(state: State, invariant: Invariant) -> str | None:
     """Return how a state violates an invariant, or None."""
-    match invariant(state):
+    return _harm_of(invariant, invariant(state))
+
+
+def _harm_of(invariant: Callable[..., object], result: object) -> str | None:
+    match result:
         case None | True:
             return None
         case False:
@@ -158,12 +165,31 @@ class Asking:
 
     def __call__(self, *values: Hashable) -> bool:
         """Return whether the invariant holds, given the values of the variables."""
-        return harm_in(_state(self.start, values), self.invariant) is None
+        return explained(partial(harm_in, _state(self.start, values), self.invariant)) is None
+
+
+@dataclass(frozen=True, slots=True)
+class Stepping:
+    """The predicate of a user's action property. As in TLA+, a step may always change nothing."""
+
+    start: State
+    invariant: Callable[[State, State], object]
+
+    def __call__(self, _step: object, before: Parts, after: Parts) -> bool:
+        """Return whether a step keeps the property."""
+        return explained(partial(self.harm, before, after)) is None
+
+    def harm(self, before: Parts, after: Parts) -> str | None:
+        """Return how a step violates the property, or None."""
+        old, new = state_of(self.start, before), state_of(self.start, after)
+        return None if old == new else _harm_of(self.invariant, self.invariant(old, new))
 
 
 @dataclass(frozen=True, slots=True)
 class Arriving:
-    """The goal that a message of one kind can arrive, or else that a guard blocks one.
+    """The goal that a message of one kind can arrive, or else that one is blocked.
+
+    It is blocked by a guard, or if all that it does is to send itself again.
 
     A message from before a restart does not count, since it may arrive without being heard. Nor
     does one that only waits for a stopped broker.
@@ -177,7 +203,7 @@ class Arriving:
         """Return whether a state reaches the goal, given the values of the variables."""
         state = _state(self.start, values)
         return any(
-            self._is_stuck(state, message) if self.is_blocked else _can_arrive(state, message)
+            self._is_stuck(state, message) if self.is_blocked else _has_effect(state, message)
             for message in state.network
             if message.action is self.action
             and message.restarts == state.restarts[message.frontend]
@@ -185,12 +211,18 @@ class Arriving:
 
     def _is_stuck(self, state: State, message: Step) -> bool:
         if _can_arrive(state, message):
-            return False
+            return not _has_effect(state, message)
         revived = copy(state)
         revived.live = self.start.live
         with suppress(Exception):  # no run reaches this state
             return not _can_arrive(revived, message)
         return True
+
+
+def _has_effect(state: State, message: Step) -> bool:
+    with blaming_actions():
+        after = actions.take(state, message)
+    return after is not None and values_of(after) != values_of(state)
 
 
 def _can_arrive(state: State, message: Step) -> bool:

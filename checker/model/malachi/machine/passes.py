@@ -34,7 +34,7 @@ INTERPRETED_STATES = 100
 BATCH = 1024
 """The most states that are expanded between two looks at the limits."""
 REDUCTIONS = {k.SYMMETRY: "symmetry", k.ABSORPTION: "absorption", k.DOMINANCE: "dominance"}
-COUNTERS = (k.NEXT, k.STATES, k.TRANSITIONS, k.ARRIVED, k.BLOCKED)
+COUNTERS = (k.NEXT, k.STATES, k.TRANSITIONS, k.ARRIVED, k.BLOCKED, k.PAID)
 """The fields of the loops that say how far a pass has come."""
 
 

@@ -132,6 +132,8 @@ def _report(passes: Passes, trace: Trace | None) -> Report:
         )
         for it in model.laws
     )
+    paid = passes.budget.decode(fields[k.PAID])
+    unfired = {step.rule_name for step in model.steps if paid.get(step.reads[-1]) == 0}
     report = Report(
         model=model.name,
         verdict="holds" if passes.stopped_by is None else "unfinished",
@@ -141,7 +143,7 @@ def _report(passes: Passes, trace: Trace | None) -> Report:
         seconds=passes.limits.seconds(),
         laws=tuple(results),
         goals=tuple(_goal_report(passes, goal, is_exact=is_exact) for goal in model.goals),
-        dead_rules=(),
+        dead_rules=tuple(sorted(unfired)) if is_whole else (),
         woken_rules=(),
         bounds=tuple(BoundReport(name, text, "always") for name, text in model.bounds.items()),
         rule_calls=passes.tracer.calls,

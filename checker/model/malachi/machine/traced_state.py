@@ -10,10 +10,12 @@ serves every frontend. What cannot be followed raises `UnfollowedError`.
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from copy import copy
 from functools import wraps
 from typing import Any, NoReturn, Self, SupportsIndex
 
 from malachi_model.checker.model.malachi.machine.numbering import Numbering, frozen, thawed
+from malachi_model.checker.model.malachi.machine.questions import ReadOnly
 from malachi_model.checker.model.malachi.machine.variables import FIELDS
 from malachi_model.checker.search.compiled import tree_kernels as k
 from malachi_model.checker.search.compiled.tree_tables import STEP_REGISTERS, Trees, instruction
@@ -365,6 +367,8 @@ def _by_tree(helper: Callable[..., object]) -> Callable[..., object]:
 def _by_runs(plain: Callable[..., State]) -> Callable[..., State]:
     @wraps(plain)
     def run(state: State, frontends: tuple[str, ...], action: Action, *arguments: Any) -> State:  # noqa: ANN401 - those of the action
+        if type(state) is ReadOnly:
+            state = copy(state)
         if type(state) is TracedState and action not in actions.MESSAGES:
             step = state.recording.numbering.action_id(action, arguments)
             if step is not None:

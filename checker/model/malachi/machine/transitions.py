@@ -8,9 +8,11 @@ from typing import ClassVar, NamedTuple, Self, cast
 from malachi_model.checker.model.malachi.machine.labels import call_text
 from malachi_model.checker.model.malachi.machine.moves import (
     FAILED,
+    SETTLING,
     Acting,
     Asking,
     Settling,
+    Stepping,
     all_invariants,
     harm_in,
 )
@@ -118,11 +120,26 @@ def run_of(model: search.Model, trace: Trace) -> list[tuple[Transition, ...]]:
     ]
 
 
+def states_in(start: State, trace: Trace) -> tuple[State, ...]:
+    """Return a trace's first state, and that after each move. Coming to rest lets it settle."""
+    states = [state_of(start, trace.initial)]
+    for move in trace.moves:
+        state = state_of(start, move.parts)
+        states.append(invariants.settled(state) if move.step == SETTLING else state)
+    return tuple(states)
+
+
 def harm_at_end(model: search.Model, trace: Trace) -> str | None:
     """Return what the violated invariant says of a trace's end, if it is one of the machine."""
     rule = model.steps[-1].rule
     assert isinstance(rule, Settling), "it is a model of the machine"
-    state = state_of(rule.start, trace.moves[-1].parts if trace.moves else trace.initial)
+    path = [trace.initial, *(move.parts for move in trace.moves)]
+    state = state_of(rule.start, path[-1])
+    if any(goal.name == trace.law.name for goal in model.progress):
+        return f"the outcome that {trace.law.name} waits for never comes"
+    for of_steps in model.step_laws:
+        if of_steps.name == trace.law.name and isinstance(of_steps.holds, Stepping):
+            return of_steps.holds.harm(*path[-2:])
     for invariant in model.laws:
         if invariant.name == trace.law.name and isinstance(invariant.holds, Asking):
             return harm_in(state, invariant.holds.invariant)

@@ -15,7 +15,7 @@ from malachi_model.checker.model.malachi.machine.labels import label_of
 from malachi_model.checker.model.malachi.machine.moves import SETTLING
 from malachi_model.checker.model.scopes.machine_scopes import BUDGETED, start_of
 from malachi_model.checker.model.scopes.scopes import scope_named
-from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.extensions.tools.commands.explore import link_to
 from malachi_model.extensions.tools.explorer.stepping.machine_stepping import FAULTY_ACTIONS, MARKS
 from malachi_model.extensions.tools.explorer.stepping.subjects import PROGRAMS
@@ -267,3 +267,28 @@ def test_a_program_may_check_a_scope_file_with_an_invariant_of_the_state(race, m
     screen = look(link_to(str(race)), at=END, beside="repaired")
 
     assert [it.sentence for it in screen.sides[0].violations] == ["A broker has a record."]
+
+
+def test_a_saved_budget_opens_like_its_name(tmp_path):
+    file = tmp_path / "own.toml"
+    file.write_text("[one]\nbudget = { produce = 1, replicas = 1 }\n")
+    assert link_to(str(file)) == link_to("machine:produce=1,replicas=1")
+
+    file.write_text(file.read_text() + "[two]\nbudget = { produce = 2 }\n")
+    assert link_to(f"{file}:two") == link_to("machine:produce=2")
+    with pytest.raises(CommandError, match="several budgets"):
+        link_to(str(file))
+
+
+@pytest.mark.slow
+def test_a_program_may_check_an_action_property(race):
+    race.write_text(
+        "from malachi_model import check\n"
+        "def stays(before, after):\n"
+        "    assert before.disks == after.disks, 'a disk has changed'\n"
+        "check('machine:produce=1', invariants=[stays])\n"
+    )
+
+    screen = look(link_to(str(race)), at=END)
+
+    assert [it.sentence for it in screen.sides[0].violations] == ["A disk has changed."]

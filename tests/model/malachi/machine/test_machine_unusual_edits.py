@@ -253,6 +253,16 @@ def test_a_seal_that_never_arrives_leaves_the_search_undecided(sources, tmp_path
     assert found.report.missed_goals == ("a seal that was sent arrives",)
 
 
+def test_a_seal_that_only_sends_itself_again_leaves_the_search_undecided(sources, tmp_path):
+    sources.begin_with("actions.seal", "return state.send(seal, head, end, size)")
+
+    with sources.imported(tmp_path) as machine:
+        model = machine.model_of({"produce": 1, "roll": 1})
+        found = [compared(machine, {"produce": 1, "roll": 1}), searched(model, engine="plain")]
+
+    assert {it.report.missed_goals for it in found} == {("a seal that was sent arrives",)}
+
+
 def test_a_message_that_only_waits_for_a_stopped_broker_is_not_stuck(sources, check):
     sources.add_message("farewell", "require(broker in state.live)", "TO_BROKERS", "state, broker")
     sources.begin_with("actions.stop", "state.send(farewell, broker)")
