@@ -2,20 +2,19 @@
 
 Each version runs on uninterpreted terms, and becomes an ordered decision tree with its results at
 the leaves. So `if a and b` and `if b and a` give the same tree. A loop is a term that holds the
-tree of one turn, which needs no bound. Uses of a callback or an iterator are *effects*, and their
-order is part of the result.
+tree of one turn, which needs no bound.
 
-Equal trees are not enough, since `x[0] and x` fails where `x and x[0]` does not. So each operation
-that may raise or hang is noted as a *risk*, with the tests that lead to it. The new version may
-take a risk only where the old one takes it too.
+Each call, and each other operation that may raise, hang or change something, is an *effect*. Both
+versions must have the same effects in the same order, so `x[0] and x` differs from `x and x[0]`.
+Only tests, sums and products of integers, and reads of a frozen record's fields may move.
 
-This trusts the recorded code: its annotations are true, and its functions change no argument or
-global. Anything that is not modelled here counts as different.
+This trusts the recorded code. Its annotations are true, and it changes no argument, global or part
+of a frozen record. It tells no equal values apart, and no function that it calls lets a
+StopIteration out. Anything that is not modelled here counts as different.
 """
 
 import ast
 import builtins
-from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from enum import Enum, EnumType
@@ -28,13 +27,9 @@ from malachi_model.checker.prove.contracts import terms
 from malachi_model.checker.prove.contracts.terms import Kind, Term, constant, term
 from malachi_model.checker.versions.definitions import form_of
 from malachi_model.spec import values
-from malachi_model.spec.maps import Map
 
 MOST_PATHS, MOST_TESTS = 500, 24
-TRUE, FALSE, NONE, EMPTY = constant(True), constant(False), constant(None), term("List")
-_MUTATORS = {*dir(list), *dir(set), *dir(dict)} - {*dir(tuple), *dir(frozenset), *dir(Map)} | {
-    "mutate"
-}
+TRUE, FALSE, NONE = constant(True), constant(False), constant(None)
 _STATEMENTS = (
     ast.Return,
     ast.Assign,
@@ -51,7 +46,6 @@ _STATEMENTS = (
 
 Answers = dict[Term, bool]
 """How each test on a path has come out."""
-Risks = set[tuple[Term, frozenset[tuple[Term, bool]]]]
 Names = dict[str, Term | None]
 """The local variables. One that may be unbound is None."""
 End = tuple[str, Term] | None
@@ -92,35 +86,16 @@ def is_same(old: ast.FunctionDef, before: Version, new: ast.FunctionDef, after: 
             given[it.arg] = term("given", it.arg, kind=object)
         for it in (*old.args.posonlyargs, *old.args.args, *old.args.kwonlyargs):
             given[it.arg] = term("given", it.arg, kind=hints.get(it.arg, object))
-        old_tree, taken = _explore(before, 0, lambda path: path.run(old, given))
-        new_tree, risks = _explore(after, 0, lambda path: path.run(new, given))
+        old_tree = _explore(before, 0, lambda path: path.run(old, given))
+        new_tree = _explore(after, 0, lambda path: path.run(new, given))
     except (_UnsupportedError, RecursionError, NameError):  # the last is from an annotation
         return False
-    where = defaultdict[Term, list[Answers]](list)
-    for risk, answers in taken:
-        where[risk].append(dict(answers))
-    return old_tree == new_tree and all(
-        _implies(dict(answers), where[risk]) for risk, answers in risks
-    )
+    return old_tree == new_tree
 
 
-def _agree(one: Answers, other: Answers) -> bool:
-    return all(other.get(test, answer) == answer for test, answer in one.items())
-
-
-def _implies(known: Answers, options: Iterable[Answers]) -> bool:
-    """Whether one of the options holds, however the tests come out that are not known."""
-    left = [option for option in options if _agree(option, known)]
-    if not left or any(option.keys() <= known.keys() for option in left):
-        return bool(left)
-    test = next(test for test in left[0] if test not in known)
-    return all(_implies(known | {test: answer}, left) for answer in (False, True))
-
-
-def _explore(version: Version, depth: int, run: Callable[["_Path"], Term]) -> tuple[Term, Risks]:
-    """Return the decision tree of some code, and the risks of all its paths."""
+def _explore(version: Version, depth: int, run: Callable[["_Path"], Term]) -> Term:
+    """Return the decision tree of some code."""
     leaves: list[tuple[Answers, Term]] = []
-    risks: Risks = set()
     waiting: list[Answers] = [{}]
     while waiting:
         _require(len(leaves) < MOST_PATHS)
@@ -129,11 +104,9 @@ def _explore(version: Version, depth: int, run: Callable[["_Path"], Term]) -> tu
             leaves.append((path.answers, term(run(path), path.effects)))
         except _OpenTestError as test:
             waiting += (path.answers | {test.args[0]: answer} for answer in (False, True))
-        else:
-            risks |= path.risks
     tests = sorted({test for answers, _ in leaves for test in answers}, key=repr)
     _require(len(tests) <= MOST_TESTS)  # the ordered tree may double with each
-    return _tree(leaves, tests), risks
+    return _tree(leaves, tests)
 
 
 def _tree(leaves: Sequence[tuple[Answers, Term]], tests: Sequence[Term]) -> Term:
@@ -141,19 +114,18 @@ def _tree(leaves: Sequence[tuple[Answers, Term]], tests: Sequence[Term]) -> Term
         return leaves[0][1]
     test, *later = (it for it in tests if any(it in answers for answers, _ in leaves))
     no, yes = (
-        _tree([it for it in leaves if _agree({test: side}, it[0])], later) for side in (False, True)
+        _tree([it for it in leaves if it[0].get(test, side) == side], later)
+        for side in (False, True)
     )
     return no if no == yes else term("if", test, yes, no)
 
 
 def _bound_in(code: ast.AST) -> list[str]:
-    """Return the variables that some code binds or appends to, outside of comprehensions."""
+    """Return the variables that some code binds, outside of comprehensions."""
     inside = [name for part in ast.iter_child_nodes(code) for name in _bound_in(part)]
     match code:
         case ast.Name(name, ast.Store()) | ast.MatchAs(name=str(name)):
             return [name, *inside]
-        case ast.Attribute(ast.Name(name), "append" | "extend"):
-            return [name]
         case ast.comprehension(ifs=tests):
             return [name for test in tests for name in _bound_in(test)]
         case _:
@@ -166,28 +138,13 @@ def _uses(name: str, *code: ast.AST) -> int:
 
 def _checked_body(function: ast.FunctionDef) -> list[ast.stmt]:
     """Return a function's statements, if they are all supported. Even dead code can matter."""
-    body, appends = function.body, defaultdict[str, list[int]](list)
-    for place, statement in enumerate(body):
+    body = function.body
+    for statement in body:
         for node in ast.walk(statement):
             _require(isinstance(node, _STATEMENTS) or not isinstance(node, ast.stmt))
             _require(
                 not isinstance(node, ast.Yield | ast.YieldFrom | ast.MatchStar | ast.MatchMapping)
             )
-            match node:
-                case ast.Attribute(ast.Name(name), "append" | "extend"):
-                    appends[name].append(place)
-                case _:
-                    pass
-    # A list counts as a value only if it is new, and nothing else sees it until it is complete.
-    for name, places in appends.items():
-        match next(statement for statement in body if _uses(name, statement)):
-            case ast.Assign([target], ast.List([])) | ast.AnnAssign(target, _, ast.List([])):
-                _require(_uses(name, *body[: places[-1] + 1]) == len(places) + 1)
-                _require(
-                    name in _bound_in(target) and _bound_in(function).count(name) == len(places) + 1
-                )
-            case _:
-                raise _UnsupportedError
     # A generator is supported only where it is used up, so move one there from the line before.
     match body[-2:]:
         case [
@@ -205,29 +162,29 @@ class _Path:
     def __init__(self, version: Version, depth: int, answers: Answers) -> None:
         self.version, self.depth, self.answers = version, depth, answers
         self.effects = term("no effect", depth)
-        self.asked: Answers = {}
-        self.risks: Risks = set()
+        self._lists = 0
 
     def holds(self, value: Term) -> bool:
         """Whether a value is true on this path."""
         if value in (TRUE, FALSE, NONE):
             return value == TRUE
+        value = self._as_of_now(value)
         if value not in self.answers:
             raise _OpenTestError(value)
-        return self.asked.setdefault(value, self.answers[value])
+        return self.answers[value]
 
-    def _note_risk(self, risk: Term, only_if: Answers) -> None:
-        if _agree(only_if, self.asked):
-            self.risks.add((risk, frozenset((self.asked | only_if).items())))
+    def _as_of_now(self, value: Term) -> Term:
+        """Return a term for a value's content, which any effect may change unless it is plain."""
+        return value if terms.is_plain(value.kind) else term("content", value, self.effects)
 
     def apply(self, *parts: object, kind: Kind = None) -> Term:
-        """Return the result of an operation that may fail, or be an effect."""
-        result = term(*parts, kind=kind)
-        if term(*parts).has_state or result.has_state:
-            result = term(self.effects.name, *parts, kind=kind)
-            self.effects = replace(result, has_state=True)
-        self._note_risk(result, {})
-        return result
+        """Add an effect, and return its result."""
+        self.effects = term(self.effects, *parts, kind=kind)
+        return self.effects
+
+    def _new_list(self, *elements: Term) -> Term:
+        self._lists += 1
+        return term("List", self.depth, self._lists, *elements, kind=list)
 
     # Statements
 
@@ -248,13 +205,8 @@ class _Path:
                 return type(node).__name__, NONE
             case ast.Assign([target], value) | ast.AnnAssign(target, _, ast.expr() as value):
                 self.assign(target, self.value(value, names), names)
-            case ast.Expr(
-                ast.Call(
-                    ast.Attribute(ast.Name(name) as row, "append" | "extend" as how), [item], []
-                )
-            ):
-                parts = how, self.value(row, names), self.value(item, names)
-                names[name] = term(*parts) if how == "append" else self.apply(*parts)
+            case ast.Expr(value):
+                self.value(value, names)
             case ast.If(test, yes, no):
                 return self.block(yes if self.holds(self.value(test, names)) else no, names)
             case ast.For(orelse=[]) | ast.While(orelse=[]):
@@ -322,10 +274,11 @@ class _Path:
         element = term("each", self.depth, source, kind=terms.element_of(source.kind))
         first = {name: value for name in _bound_in(node) if (value := names.get(name))}
         carried = {
-            name: Term(f"carried {self.depth} {at}", has_state=value.has_state or element.has_state)
-            for at, (name, value) in enumerate(first.items())
+            name: term("carried", self.depth, at, kind=first[name].kind)
+            for at, name in enumerate(first)
         }
         returned: list[Term] = []
+        retyped: set[str] = set()
 
         def turn(path: _Path) -> Term:
             own: Names = {**names, **carried}
@@ -336,17 +289,19 @@ class _Path:
             if end[0] == "Return":
                 returned.append(end[1])
                 return term(*end)
-            _require(
-                all(it.has_state or not term(own[name]).has_state for name, it in carried.items())
-            )
+            for name, before in carried.items():
+                if before.kind and (own[name] or NONE).kind != before.kind:
+                    retyped.add(name)
             return term(*end, *(own[name] for name in carried))
 
-        tree, risks = _explore(self.version, self.depth + 1, turn)
+        tree = _explore(self.version, self.depth + 1, turn)
+        while retyped:  # a variable has its first type only if each turn keeps that
+            name = retyped.pop()
+            carried[name] = replace(carried[name], kind=None)
+            tree = _explore(self.version, self.depth + 1, turn)
         whole = self.apply("loop", self.depth, source, tree, *first.values())
-        for risk, answers in risks:
-            self._note_risk(term(whole, risk), dict(answers))
         if returned and self.holds(term("returns", whole)):
-            return "Return", replace(term("result", whole), has_state=term(*returned).has_state)
+            return "Return", term("result", whole)
         names.update({name: term("after", whole.name, it) for name, it in carried.items()})
         return None
 
@@ -394,13 +349,18 @@ class _Path:
             case ast.Starred(ast.GeneratorExp(element, loops)):
                 return self.apply("*", self._collect(element, loops, names))
             case ast.Starred(inner):
-                return self.apply("*", of(inner))
+                row = of(inner)
+                return (
+                    term("*", row) if terms.origin_of(row.kind) is tuple else self.apply("*", row)
+                )
             case ast.Tuple(parts) if not any(isinstance(it, ast.Starred) for it in parts):
                 elements = tuple(map(of, parts))
                 return replace(term("Tuple", *elements), parts=elements)
-            case ast.Tuple(parts) | ast.List(parts):
-                return term(type(node).__name__, *map(of, parts))
-            case ast.Set(parts):
+            case ast.Tuple(parts):
+                return term("Tuple", *map(of, parts))
+            case ast.List(parts):
+                return self._new_list(*map(of, parts))
+            case ast.Set(parts) if not any(isinstance(it, ast.Starred) for it in parts):
                 return self.apply("Set", *map(of, parts))
             case ast.ListComp(element, loops):
                 return self._collect(element, loops, names)
@@ -423,16 +383,19 @@ class _Path:
     def _safe(self, result: Term, *operands: Term) -> Term:
         """Return the result of an operation that fails only if an operand is None."""
         for operand in operands:
-            if NoneType in terms.options_of(operand.kind):
-                self._note_risk(result, {term("is", operand, NONE): True})
+            if NoneType in terms.options_of(operand.kind) and self._compare(
+                ast.Is(), operand, NONE
+            ):
+                self.apply("fails", result)
         return result
 
     def _field(self, owner: Term, name: str) -> Term:
-        _require(name not in _MUTATORS)
         if isinstance(owner.value, ModuleType | EnumType) and hasattr(owner.value, name):
             return terms.of_global(f"{owner.name}.{name}", getattr(owner.value, name))
         if kind := terms.hints_of(terms.without_none(owner.kind)).get(name):
             return self._safe(term(".", owner, name, kind=kind), owner)
+        if terms.has_method(owner.kind, name):
+            return term(".", owner, name)
         return self.apply(".", owner, name)
 
     def _binary(self, operator: ast.operator, left: Term, right: Term) -> Term:
@@ -456,26 +419,28 @@ class _Path:
                 _require(
                     right == NONE or isinstance(right.value, Enum)
                 )  # equal terms may be copies
-                test = TRUE if left == right else term("is", left, right)
+                test = TRUE if left == right else term("is", left, right, kind=bool)
             case ast.Eq() | ast.NotEq():
-                test = term("==", *sorted((left, right), key=repr))
+                test = term("==", *sorted(map(self._as_of_now, (left, right)), key=repr), kind=bool)
             case ast.In() | ast.NotIn():
                 test = self.apply("in", left, right)
             case ast.Gt() | ast.GtE():
                 return self._compare(
                     ast.Lt() if isinstance(operator, ast.Gt) else ast.LtE(), right, left
                 )
-            case ast.LtE() if _is_integer(left) or _is_integer(right):  # two sets may be unordered
+            case ast.LtE() if _is_integer(left) and _is_integer(right):  # others may be unordered
                 return not self._compare(ast.Lt(), right, left)
             case ast.Lt() if _is_integer(left) and _is_integer(right):
-                test = self._safe(term("<", left, right), left, right)
+                test = self._safe(term("<", left, right, kind=bool), left, right)
             case _:
                 test = self.apply(form_of(operator), left, right)
         return self.holds(test) != is_negated
 
     def _is_instance(self, subject: Term, kind: Kind) -> bool:
         _require(all(isinstance(it, type) and terms.is_plain(it) for it in terms.options_of(kind)))
-        return any(self.holds(term("isinstance", subject, it)) for it in terms.options_of(kind))
+        return any(
+            self.holds(term("isinstance", subject, it, kind=bool)) for it in terms.options_of(kind)
+        )
 
     def _inline(self, helper: ast.FunctionDef, call: ast.Call, names: Names) -> Term:
         """Run a helper, whose annotations are not trusted. The call has to give each parameter."""
@@ -505,7 +470,7 @@ class _Path:
                 for it in (*node.args[1:], *(it.value for it in node.keywords))
             )
         )
-        _require(not is_lazy or not any(of(it.value).has_state for it in node.keywords))
+        _require(all(it.arg for it in node.keywords))
         if isinstance(node.func, ast.Attribute):
             owner = of(node.func.value)
             function = self._field(owner, node.func.attr)
@@ -513,6 +478,8 @@ class _Path:
                 kind = terms.method_result(owner.kind, node.func.attr, len(node.args))
         else:
             function = of(node.func)
+        # Without a default it raises StopIteration, which a generator turns into another error.
+        _require(function.value is not next or node.args[1:])
         match node.args, node.keywords:
             case [subject, classes], [] if function.value is isinstance and not isinstance(
                 subject, ast.Starred
@@ -523,6 +490,9 @@ class _Path:
             case [ast.GeneratorExp(element, loops), *rest], _ if function.value in terms.EAGER:
                 _require(not rest)
                 given = [self._collect(element, loops, names)]
+                if node.keywords or function.value not in (tuple, list, sorted):
+                    # It works on each element before the next is made, so a list would differ.
+                    given = [term("generator", *given)]
             case _:
                 given = [*map(of, node.args)]
         named = [term("=", it.arg, of(it.value)) for it in node.keywords]
@@ -538,7 +508,7 @@ class _Path:
         self, how: object, made: ast.GeneratorExp, default: list[Term], names: Names
     ) -> Term:
         """Run `any`, `all` or `next` as a loop that returns early."""
-        _require(len(default) <= (1 if how is next else 0))
+        _require(len(default) == (1 if how is next else 0))
         step: ast.stmt = ast.Return(made.elt)
         if how is not next:
             test = made.elt if how is any else ast.UnaryOp(ast.Not(), made.elt)
@@ -548,23 +518,22 @@ class _Path:
             )
         if end := self.block(*self._as_loop(step, made.generators, names)):
             return end[1]
-        return default[0] if default else self.apply("StopIteration")
+        return default[0]
 
     def _collect(self, element: ast.expr, loops: list[ast.comprehension], names: Names) -> Term:
         """Run a comprehension as a loop that appends to a list."""
         row = ast.Name(".list", ast.Load())
         step = ast.Expr(ast.Call(ast.Attribute(row, "append", ast.Load()), [element], []))
-        body, own = self._as_loop(step, loops, names)
-        own[row.id] = EMPTY
-        self.block(body, own)
-        return self.value(row, own)
+        made = self._new_list()
+        self.block(*self._as_loop(step, loops, names | {row.id: made}))
+        return made
 
     def _as_loop(
         self, step: ast.stmt, loops: list[ast.comprehension], names: Names
     ) -> tuple[list[ast.stmt], Names]:
         """Return the loops of a comprehension around a step, and the variables of their scope."""
         # `:=` binds outside of the comprehension, where the name must stay unbound.
-        escaping = {name for it in (step, *loops) for name in _bound_in(it)} - {".list"}
+        escaping = {name for it in (step, *loops) for name in _bound_in(it)}
         _require(not any(map(names.get, escaping)) and not any(it.is_async for it in loops))
         own = names | {".source": self.value(loops[0].iter, names)}
         for loop in reversed(loops):

@@ -15,9 +15,8 @@ from malachi_model.spec.values import replace
 Kind = Any
 """A type as in an annotation, or None if it is not known."""
 EAGER = (tuple, list, set, frozenset, dict, Map, sorted, min, max, sum)
-"""These use up their first argument at once, so a generator is as good as a list."""
-_PURE = (*EAGER, len, abs, any, all, bool, int, str, range, type, isinstance, replace)
-_COLLECTIONS = (tuple, list, frozenset, abc.Sequence, abc.Collection)
+"""These use up a generator before they return."""
+_COLLECTIONS = (tuple, frozenset, abc.Sequence, abc.Collection)
 _MAPS = (Map, abc.Mapping)
 
 
@@ -27,8 +26,6 @@ class Term:
 
     name: str
     kind: Kind = field(default=None, compare=False, repr=False)
-    has_state: bool = field(default=False, compare=False, repr=False)
-    """Whether it may be or hold a callback or an iterator, so that each use of it is an effect."""
     parts: tuple["Term", ...] = field(default=(), compare=False, repr=False)
     """The elements of a tuple that the code has built."""
     value: Any = field(default=None, compare=False, repr=False)
@@ -37,9 +34,7 @@ class Term:
 
 def term(*parts: object, kind: Kind = None) -> Term:
     """Return the term for an operation and its operands."""
-    has_state = any(isinstance(part, Term) and part.has_state for part in parts)
-    name = sha256(repr(parts).encode()).hexdigest()
-    return Term(name, kind, has_state if kind is None else not is_plain(kind))
+    return Term(sha256(repr(parts).encode()).hexdigest(), kind)
 
 
 def constant(value: object) -> Term:
@@ -48,11 +43,8 @@ def constant(value: object) -> Term:
 
 
 def of_global(name: str, value: object) -> Term:
-    """Return the term for a module's constant, class or function. Unknown ones may have a state."""
-    is_pure = (
-        any(value is it for it in _PURE) or is_plain(type(value)) or is_plain(result_of(value))
-    )
-    return Term(f"global {name}", int if type(value) is int else None, not is_pure, value=value)
+    """Return the term for a module's constant, class or function."""
+    return Term(f"global {name}", type(value) if is_plain(type(value)) else None, value=value)
 
 
 def origin_of(kind: Kind) -> object:
@@ -72,19 +64,29 @@ def without_none(kind: Kind) -> Kind:
 
 
 def is_plain(kind: Kind) -> bool:
-    """Whether the values of a type are mere data."""
+    """Whether the values of a type never change."""
     if origin_of(kind) in (*_COLLECTIONS, *_MAPS, Union, UnionType):
         return all(part is ... or is_plain(part) for part in get_args(kind))
     kind = getattr(kind, "__supertype__", kind)
     if not isinstance(kind, type):
         return origin_of(kind) is Literal
-    return is_record(kind) or issubclass(kind, int | str | bytes | Enum | None)
+    return _is_frozen(kind) or issubclass(kind, int | str | bytes | Enum | None)
+
+
+def _is_frozen(kind: Kind) -> bool:
+    return is_record(kind) and (issubclass(kind, tuple) or kind.__dataclass_params__.frozen)
+
+
+def has_method(kind: Kind, name: str) -> bool:
+    """Whether a type is a list or a map with this method, so that looking it up cannot fail."""
+    owner = origin_of(kind) or kind
+    return owner in (list, *_MAPS) and not name.startswith("_") and name in dir(owner)
 
 
 @cache
 def hints_of(owner: Kind) -> dict[str, Kind]:
-    """Return the types of a function's parameters, or of a record's fields."""
-    has_hints = isinstance(owner, FunctionType) or (isinstance(owner, type) and is_record(owner))
+    """Return the types of a function's parameters, or of a frozen record's fields."""
+    has_hints = isinstance(owner, FunctionType) or _is_frozen(owner)
     return get_type_hints(owner) if has_hints else {}
 
 
@@ -116,4 +118,4 @@ def element_of(kind: Kind, place: int | None = None) -> Kind:
     origin, parts = origin_of(kind), get_args(kind)
     if origin is tuple and ... not in parts:
         return parts[place] if place is not None and place < len(parts) else None
-    return parts[0] if origin in (*_COLLECTIONS, *_MAPS, abc.Iterable) else None
+    return parts[0] if origin in (*_COLLECTIONS, *_MAPS, list, abc.Iterable) else None

@@ -1,7 +1,6 @@
 """Two versions of a function count as the same only if the new one can replace the old one."""
 
 import random
-from contextlib import suppress
 from itertools import permutations, product
 from textwrap import indent
 
@@ -12,7 +11,16 @@ from malachi_model.checker.versions.definitions import stripped_definitions
 
 HEAD = """
 from collections.abc import Callable, Iterable
+from collections import deque
+from dataclasses import dataclass
+from heapq import heappop, heappush
+from itertools import islice
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Cursor
+@dataclass
+class Box:
+ n: int
+ tell: Callable[[int], int]
 def f(a: int, c: Cursor | None, xs: tuple[int, ...], it: Iterable[int], tell: Callable[[int], int]):
 """
 
@@ -80,6 +88,50 @@ DIFFERENT = [
     ("return g()\n\ndef g(): return 1", "return g()"),
     ("return N\n\nN = 1", "return N\n\nN = 2"),
 ]
+WITNESSED = [
+    # Whether something is raised, what, and after which effects.
+    ("x = 1 // a\nreturn a", "return a"),
+    ("return 1 // a, xs[0]", "x = xs[0]\nreturn 1 // a, x"),
+    ("return 1 // a, tell(1)", "x = tell(1)\nreturn 1 // a, x"),
+    ("return c.offset, tell(1)", "x = tell(1)\nreturn c.offset, x"),
+    ("return tuple(next(it) for x in 'ab')", "return tuple([next(it) for x in 'ab'])"),
+    ("return set([tell(x)] for x in xs)", "return set([[tell(x)] for x in xs])"),
+    ("return {[], *xs, tell(1)}", "x = tell(1)\nreturn {[], *xs, x}"),
+    # An iterator or a callback that no annotation shows.
+    ("return [*xs.__iter__()], [*xs.__iter__()]", "z = xs.__iter__()\nreturn [*z], [*z]"),
+    (
+        "g = lambda: iter('a')\nreturn [*g()], [*g()]",
+        "z = (lambda: iter('a'))()\nreturn [*z], [*z]",
+    ),
+    (
+        "b = replace(Box(a, tell))\nreturn b.tell(1), b.tell(1)",
+        "x = replace(Box(a, tell)).tell(1)\nreturn x, x",
+    ),
+    ("return dict(islice(it, 2) for x in it)", "return dict([islice(it, 2) for x in it])"),
+    # A value that changes.
+    ("s = {a}\nreturn len(s), s.update(xs)", "s = {a}\nx = s.update(xs)\nreturn len(s), x"),
+    (
+        "d = deque([a])\nreturn not d, d.popleft()",
+        "d = deque([a])\nx = d.popleft()\nreturn not d, x",
+    ),
+    ("r = [a]\nreturn r == [], heappop(r)", "r = [a]\nx = heappop(r)\nreturn r == [], x"),
+    ("r = []\nreturn heappush(r, 1), r", "return heappush([], 1), []"),
+    (
+        "b = Box(a, tell)\nreturn b.n, setattr(b, 'n', 9)",
+        "b = Box(a, tell)\nx = setattr(b, 'n', 9)\nreturn b.n, x",
+    ),
+    (
+        "d = dict()\nreturn dict(**d, k=d.update(n=1))",
+        "d = dict()\nx = d.update(n=1)\nreturn dict(**d, k=x)",
+    ),
+    # A value that is unordered, or equals only itself.
+    ("return a <= float('nan')", "return not float('nan') < a"),
+    (
+        "for x in xs:\n if a <= 9: tell(x)\n a = float('nan')",
+        "for x in xs:\n if not 9 < a: tell(x)\n a = float('nan')",
+    ),
+    ("v = dict().values()\nreturn v == v", "return dict().values() == dict().values()"),
+]
 
 
 @pytest.mark.parametrize(("old", "new"), SAME)
@@ -90,6 +142,12 @@ def test_a_refactoring_is_recognised_both_ways(old, new):
 
 @pytest.mark.parametrize(("old", "new"), DIFFERENT)
 def test_a_new_result_effect_or_exception_is_no_refactoring(old, new):
+    assert not can_replace(old, new)
+
+
+@pytest.mark.parametrize(("old", "new"), WITNESSED)
+def test_functions_that_some_input_tells_apart_are_not_the_same(old, new):
+    assert behaviour_of(module_of(old)[1]) != behaviour_of(module_of(new)[1])
     assert not can_replace(old, new)
 
 
@@ -115,11 +173,13 @@ def behaviour_of(namespace):
     found = {}
     for given in product((0, 1, 2), (None, namespace["Cursor"](0, 1)), ((), (0,), (2, 1, 3))):
         told = []
-        with suppress(ArithmeticError, AttributeError, LookupError):
+        try:
             result = namespace["f"](
                 *given, iter(given[2]), lambda n, told=told: told.append(n) or len(told)
             )
-            found[given] = result, told
+        except Exception as error:  # noqa: BLE001 - its class is the outcome
+            result = type(error)
+        found[given] = result, told
     return found
 
 
@@ -133,6 +193,6 @@ def test_random_functions_that_count_as_the_same_behave_alike():
         for (old, before), (new, after) in permutations(modules, 2):
             if old["f"].form != new["f"].form and is_same_module(old, new, after):
                 accepted += 1
-                assert behaviour_of(before).items() <= behaviour_of(after).items(), seed
+                assert behaviour_of(before) == behaviour_of(after), seed
 
     assert accepted > 50
