@@ -45,6 +45,8 @@ from malachi_model.spec.vocabulary import (
 LISTS = ("ranges", "segments", "arguments", "replicas")
 """The kinds of list. A journal and a batch count as arguments, and ancestors as ranges."""
 FEW = 4
+OUTAGES = 0.1
+"""The share of runs in which every request fails."""
 MOST_PLACES = 300
 """A page is checked at so many offsets, since each check reads all of it."""
 
@@ -77,6 +79,8 @@ class Dice(Draw):
     def integer(self, name: str, at_least: int | None = None) -> int:
         """Return a number that often equals another, such as that of a range's last segment."""
         del name
+        if self.is_odd("lowest number"):  # such as a head that all listed segments follow
+            return at_least or 0
         last = self.most["segments"] - 1
         near = last, last, last + 1, self.random.randint(0, last), self.random.randint(0, last + 9)
         return (at_least or 0) + self.random.choice(near)
@@ -84,6 +88,8 @@ class Dice(Draw):
     def pick(self, name: str, options: Sequence[Value]) -> Value:
         """Return one of the options. Among replies, success is the normal case."""
         if options[0] in (replies.Ok, replies.Appended) and self.most["arguments"] > 2:  # noqa: PLR2004 - a short list needs no help
+            if self.once("outage", lambda _: self.random.random() < OUTAGES):
+                return cast("Value", replies.Failed)
             return self.random.choice(options) if self.is_odd("reply") else options[0]
         del name
         return self.random.choice(options)
@@ -159,7 +165,8 @@ class LargeBounds(Bounds):
 
     def _listing(self, range_id: RangeId, *, has_head: bool) -> dict[SegmentId, Segment]:
         """Normally, segment n has just the offset n, and only the last can be active."""
-        seqs: Drawn = [it for it in range(dice().length("segments")) if not dice().is_odd("gap")]
+        kept = range(1 if dice().is_odd("first expired") else 0, dice().length("segments"))
+        seqs: Drawn = [it for it in kept if not dice().is_odd("gap")]
         if dice().is_odd("order"):
             dice().random.shuffle(seqs)
         listed, replicas = {}, any_brokers()

@@ -47,7 +47,7 @@ from malachi_model.spec.vocabulary import SegmentId
 ON_LARGE = " on larger inputs"
 FIRST_SIZES = (2, 3) * 6
 """Each scene has these runs. It gets more if it reaches edited code."""
-RUNS_BY_SIZE = {2: 100, 3: 200, 5: 200, 8: 120, 14: 60, 30: 20}
+RUNS_BY_SIZE = {2: 100, 3: 200, 5: 200, 8: 120, 14: 60, 30: 40}
 LONGEST = 1100
 READS = ("read_consume", "stream_history")
 TIMES = dict.fromkeys((*READS, "a failover"), 6)

@@ -76,6 +76,18 @@ EDITS = [
     ("read_consume", vars(reading)["_next_source"], "in listed)", "in listed[:4])"),
     ("a failover", vars(coordinating)["_candidates"], "replica_set", "replica_set[:4]"),
     ("stream_history", vars(reading)["_serving"], "(front, source)", "(front, source)[:5]"),
+    ("refresh", vars(refreshing)["_drop_stale_head"], "range_id) if", "range_id)[-4:] if"),
+    (
+        "apply_heal_reply",
+        healing.apply_heal_reply,
+        "    for command in commands:",
+        (
+            "    failures, reply = 0, None\n"
+            "    for command in commands:\n"
+            "        failures = failures + 1 if isinstance(reply, Refusal) else 0\n"
+            "        if failures == 5: break"
+        ),
+    ),
 ]
 
 
