@@ -81,6 +81,8 @@ class ContractProof:
     """The results on larger inputs. They can refute, but prove nothing."""
     is_doubted: bool = False
     """Whether the obligations hold, but do not cover an edit."""
+    has_new_limit: bool = False
+    """Whether that edit has a constant which `--assume-uniform` does not excuse."""
 
     @property
     def command(self) -> str:
@@ -130,6 +132,10 @@ class ContractProof:
             return outcome
         doubts = [crashed_result(*it) for it in guards.doubts(record, self.results)]
         self.is_doubted = bool(doubts)
+        limits = [crashed_result(*it) for it in guards.new_limits(record, self.results)]
+        self.has_new_limit = bool(doubts and limits)
+        if is_uniform and self.has_new_limit:
+            return ProofOutcome(shown + limits)
         return outcome if is_uniform else ProofOutcome(shown + doubts)
 
 
@@ -291,11 +297,14 @@ def _next_step(proof: ContractProof, outcome: ProofOutcome, chosen: ContractOpti
         return "To see what each repair is for: malachi-model spec repairs"
     if outcome.refuted:
         return "These inputs may be unreachable. To look for a run: malachi-model check"
-    if proof.is_doubted and not chosen.is_uniform:
-        return (
-            "If the edit treats all inputs like those of the proof, say so:"
-            f" {proof.command} --edited --record --assume-uniform"
-        )
+    if proof.has_new_limit or (proof.is_doubted and not chosen.is_uniform):
+        advice = "If the edit treats all inputs like those of the proof, say so"
+        if proof.has_new_limit:
+            advice = (
+                "If the new constant is harmless for lists of any length, add it to"
+                " harmless_constants in checker/prove/contracts/claims.toml, and then run"
+            )
+        return f"{advice}: {proof.command} --edited --record --assume-uniform"
     if outcome.unknown:
         return "Run the command again. If the time was used up, raise --timeout."
     return THEOREMS

@@ -9,6 +9,7 @@ READING = "reading"
 """The name of the theorem on reading, which stands beside the properties."""
 _DATA = shipped_toml("malachi_model.checker.prove.contracts", "claims.toml")
 INVARIANTS_OF: Mapping[str, list[str]] = _DATA["properties"]
+HARMLESS_CONSTANTS: Mapping[str, list[int]] = _DATA["harmless_constants"]
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,12 +21,7 @@ def is_refactoring(record: Record) -> bool:
         return False
     for module in {name.partition(".")[0] for name in record.edited_rules}:
         prefix, loaded = f"{module}.", module_named(module)
-        new = {
-            name.removeprefix(prefix): it
-            for name, it in record.definitions.items()
-            if name.startswith(prefix)
-        }
-        old = _as_proved(record, module, new)
+        old, new = versions_of(record, module)
         if loaded is None or len(old) != sum(name.startswith(prefix) for name in record.known):
             return False
         gone = old.keys() - new.keys()
@@ -38,16 +33,22 @@ def is_refactoring(record: Record) -> bool:
     return True
 
 
-def _as_proved(record: Record, module: str, current: Definitions) -> Definitions:
-    """Return those definitions of the recorded proof whose source is still somewhere."""
+def versions_of(record: Record, module: str) -> tuple[Definitions, Definitions]:
+    """Return a module's proved definitions whose source still exists, and its current ones."""
+    current = {
+        name.partition(".")[2]: it
+        for name, it in record.definitions.items()
+        if name.startswith(f"{module}.")
+    }
     texts = (it.get(f"{module}.py", b"") for it in (recorded_sources(), sources_before_last_edit()))
     earlier = (stripped_definitions(text.decode("utf-8-sig"), is_typed=True) for text in texts)
-    return {
+    proved = {
         name: definition
         for version in (*earlier, current)
         for name, definition in version.items()
         if record.known.get(f"{module}.{name}") == hash_of_text(definition.form)
     }
+    return proved, current
 
 
 def is_same_module(old: Definitions, new: Definitions, namespace: Mapping[str, object]) -> bool:

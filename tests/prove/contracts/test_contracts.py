@@ -23,6 +23,7 @@ from tests.support.outputs.schemas import validator
 
 STALE = "the recorded proof is stale: run `make record`"
 ROLLING = "reference/rolling.py"
+LIMITED = "in due_rolls(front)", "in due_rolls(front)[: 1 << 16]"
 
 
 @pytest.mark.slow
@@ -172,6 +173,25 @@ def test_sending_only_the_first_due_fence_is_refuted_even_with_the_assumption(co
 
     assert code == Exit.BROKEN
     assert report["steps"][-1]["laws"][0]["law"] in INVARIANTS_OF["S25"]
+
+
+@pytest.mark.slow
+def test_the_assumption_excuses_no_new_limit(copy):
+    code, report = proof_after(copy, *LIMITED, "--assume-uniform")
+
+    assert code == Exit.UNDETERMINED
+    assert "new constant 65,536" in str(report["conclusion"])
+
+
+@pytest.mark.long
+def test_the_assumption_excuses_a_constant_that_is_listed_as_harmless(copy):
+    path, table = "checker/prove/contracts/claims.toml", "[harmless_constants]\n"
+    text = (ROOT / path).read_text("utf-8")
+
+    with copy.edited(path, text.replace(table, f'{table}"rolling.fences_to_send" = [65536]\n')):
+        code, _ = proof_after(copy, *LIMITED, "--assume-uniform")
+
+    assert code == Exit.OK
 
 
 @pytest.mark.slow
