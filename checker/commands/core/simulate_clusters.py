@@ -140,6 +140,7 @@ class Simulating:
         """Yield what the runs have met, and any failing run."""
         for bug, runs in sampled.tally.bugs.most_common():
             yield f"  {bug} ended {counted(runs, 'run')}"
+        yield from sampled.seed_lines()
         if self.is_verbose:
             yield from sampled.race_lines()
             yield from sampled.cost_lines()
@@ -181,6 +182,6 @@ class Simulating:
                 items.append(Untested(f"the {request}", reason, kind="not exercised"))
                 next_step = "give more --runs, and check that the frontend handles the request."
         protocol = protocol_title(self.protocol.adjective)
-        claim = pass_claim(has_known_bugs=bool(tally.bugs))
+        claim = pass_claim(has_known_bugs=bool(tally.bugs), causes=tally.bugs)
         checklist = Checklist(protocol, claim, items, " ".join(limits), next_step)
         return with_overruled(checklist, tally.evidence)

@@ -65,7 +65,7 @@ def test_a_random_run_ends_a_topic_only_if_a_caller_can(protocol, is_drawn, line
     assert is_offered(line, player.situation()) == is_drawn
 
 
-def test_a_late_seal_of_a_topic_is_a_flaw_of_the_design_and_has_no_excuse_today():
+def test_a_late_seal_of_a_topic_is_a_flaw_of_the_design_and_no_listed_bug_today():
     """The refusal also triggers refused-command, which is innocent."""
     script = script_named(
         "run:messages=apart,steps=1: t begins to move to a new vnode;"
@@ -77,7 +77,7 @@ def test_a_late_seal_of_a_topic_is_a_flaw_of_the_design_and_has_no_excuse_today(
         return set(causes_in(protocol.sampler().new_player(1, script).play_script()).values())
 
     assert causes(DOCUMENTED) == {"late-deletion"}
-    assert causes(TODAY) == {None}
+    assert causes(TODAY) == {"unlisted"}
 
 
 @pytest.mark.slow

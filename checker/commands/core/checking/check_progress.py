@@ -55,7 +55,7 @@ class Part:
     searched: list[tuple[Scope, Report]] = field(default_factory=list)
     is_whole: bool = True
     """Whether every random run so far has ended, and without a violation."""
-    has_known_bugs: bool = False
+    bugs_in_runs: set[str] = field(default_factory=set)
 
 
 class CheckProgress:
@@ -131,7 +131,7 @@ class CheckProgress:
         protocol = run.campaigns.protocol_of(sample)
         part = self._part(protocol)
         part.is_whole &= tally.failing is None and tally.runs == len(sample.seeds)
-        part.has_known_bugs |= bool(tally.bugs)
+        part.bugs_in_runs.update(tally.bugs)
         if sample in self._costs:
             self._done["random run"] += tally.runs
         self._note(run, protocol, sample)
@@ -153,7 +153,7 @@ class CheckProgress:
         if part.waiting or len(self._parts) == 1 or run.is_named or run.is_broken:
             return
         result = check_table.result_of(
-            part.searched, are_runs_whole=part.is_whole, has_known_bugs=part.has_known_bugs
+            part.searched, are_runs_whole=part.is_whole, bugs_in_runs=part.bugs_in_runs
         )
         later = ", apart from edit-guided runs" if _has_guided_runs_left(run, protocol) else ""
         _tell(run, f"Checked the {protocol.adjective} protocol{later}: {result}.")

@@ -1,15 +1,17 @@
 """The summary of `check`: what it has shown, and what was not searched or decided."""
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from malachi_model.checker.commands.core.shared.failure_report import names_line
 from malachi_model.checker.commands.core.shared.protocols import TODAY, protocol_of
 from malachi_model.checker.commands.core.shared.search_verdicts import Searched, why_undetermined
+from malachi_model.checker.model.malachi.invariants import UNLISTED
 from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 from malachi_model.checker.model.scopes.counts import added_harm
 from malachi_model.checker.report.common.failures import MOST
+from malachi_model.checker.report.malachi.runs.known_causes import UNLISTED_HARM
 from malachi_model.checker.search.report import SAMPLED_COORDINATOR
 from malachi_model.checker.support.wording import counted
 from malachi_model.reference.repair_table import REPAIRS
@@ -52,8 +54,10 @@ def bugs_causing(violations: Violations) -> "list[ProtocolBug]":
     return [bug for bug in PROTOCOL_BUGS if names & {bug.name, *bug.variants}]
 
 
-def pass_claim(*, has_known_bugs: bool) -> str:
+def pass_claim(*, has_known_bugs: bool, causes: Collection[str] = ()) -> str:
     """Return what the verdict says of searches or random runs that have passed."""
+    if UNLISTED in causes:
+        return f"a run has {UNLISTED_HARM}"
     if has_known_bugs:
         return "nothing is broken apart from the known bugs"
     return "no invariant was violated"
@@ -108,7 +112,7 @@ def _known_bug_lines(searched: Searched, expected: "ResultsByKind | None") -> It
             which = "The documented protocol"
         found[which] |= known_violations([(scope, report)])
     for which, violations in found.items():
-        if violations:
+        if violations and all(cause != UNLISTED for _, cause in violations):
             yield f"{which} violates invariants, but only because of its known bugs."
     if any(map(losses, found.values())):
         yield "Some of these bugs lose acknowledged records, or hide them from consumers."

@@ -15,11 +15,13 @@ from malachi_model.checker.commands.core.shared.protocols import (
     protocol_of,
 )
 from malachi_model.checker.commands.core.shared.search_verdicts import Searched
+from malachi_model.checker.model.malachi.invariants import UNLISTED
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.support.wording import counted
 
 VIOLATED, CHANGED, UNFINISHED = "VIOLATES an invariant", "differs from the baseline", "unfinished"
 UNDECIDED, KNOWN_BUGS, CLEAN = "undecided", "only known bugs", "no violation found"
+UNLISTED_BUG = "an unlisted bug, which our fixes cure"
 KNOWN_LIMITS = "has known limits, none new"
 """Stored runs, which a check does not play, violate guarantees even with all repairs."""
 LOSS_IN_THE_MACHINE = "acknowledged_is_durable"
@@ -61,7 +63,7 @@ def row_protocol(scope: Scope, checked: Sequence[Protocol]) -> Protocol:
     return protocol if (protocol := protocol_of(scope)) in _in_order() else DOCUMENTED
 
 
-def result_of(searched: Searched, *, are_runs_whole: bool, has_known_bugs: bool) -> str:
+def result_of(searched: Searched, *, are_runs_whole: bool, bugs_in_runs: set[str]) -> str:
     """Return the result of one protocol's searches, given how its random runs have ended."""
     if any(report.trace for _, report in searched):
         return VIOLATED
@@ -71,7 +73,10 @@ def result_of(searched: Searched, *, are_runs_whole: bool, has_known_bugs: bool)
         return UNFINISHED
     if any(search_verdicts.why_undetermined(report) for _, report in searched):
         return UNDECIDED
-    return KNOWN_BUGS if has_known_bugs or check_summary.known_violations(searched) else CLEAN
+    causes = bugs_in_runs.union(*(report.but_for for _, report in searched))
+    if UNLISTED in causes:
+        return UNLISTED_BUG
+    return KNOWN_BUGS if causes else CLEAN
 
 
 def rows_of(run: CheckState) -> Iterator[Row]:
@@ -88,11 +93,11 @@ def rows_of(run: CheckState) -> Iterator[Row]:
         result = result_of(
             searched,
             are_runs_whole=not is_cut_short and runs == sum(len(it.seeds) for it in campaigns),
-            has_known_bugs=bool(bugs_in_runs),
+            bugs_in_runs=bugs_in_runs,
         )
         if any(tally.failing is not None for tally in tallies):
             result = VIOLATED
-        elif result in {KNOWN_BUGS, CLEAN}:
+        elif result in {UNLISTED_BUG, KNOWN_BUGS, CLEAN}:
             result = _result_of_other_checks(run, protocol) or result
         if protocol in {DOCUMENTED, TODAY} and result in {KNOWN_BUGS, CLEAN}:
             result = _loss_result(run, protocol, searched, bugs_in_runs) or result

@@ -51,6 +51,7 @@ def _detail_lines(run: CheckState, conclusion: Conclusion) -> Iterator[str]:
         yield from (line for each in run.campaigns.results for line in each.race_lines())
         yield from _branch_lines(run.untaken) if run.lists_branches else ()
         yield from _role_coverage_lines(run)
+    yield from (line for each in run.campaigns.results for line in each.seed_lines())
     sampled = run.campaigns.lines()
     is_told = not has_passed and (run.is_verbose or run.campaigns.failed_run)
     yield from sampled if is_told else ()

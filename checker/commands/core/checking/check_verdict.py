@@ -33,7 +33,9 @@ def conclusion_of(run: CheckState) -> Conclusion:
     """Return the verdict on all that a check has found so far."""
     items = list(items_of(run))
     protocols = _protocols_of(run)
-    has_known_bugs = _has_known_bugs(run)
+    causes = {cause for _, cause in check_summary.known_violations(run.reports, run.expected)}
+    causes.update(*(sampled.tally.bugs for sampled in run.campaigns.results))
+    has_known_bugs = bool(causes) or run.may_hide_known_bugs
     is_pass = all(map(allows_a_pass, items))
     if is_pass:
         limits = list(_limits_of_a_pass(run, protocols))
@@ -48,7 +50,7 @@ def conclusion_of(run: CheckState) -> Conclusion:
         limits[:0] = protocol.own_design_limits()
     if run.shard is not None:
         limits.insert(0, f"{run.shard.partial_warning().capitalize()}.")
-    claim = check_summary.pass_claim(has_known_bugs=has_known_bugs)
+    claim = check_summary.pass_claim(has_known_bugs=has_known_bugs, causes=causes)
     checklist = Checklist(_title(protocols), claim, items, " ".join(limits), next_step)
     return conclude(with_overruled(checklist, run.evidence))
 
@@ -89,12 +91,6 @@ def _title(protocols: Sequence[Protocol]) -> str:
         return f"all {len(all_protocols())} protocols"
     names = list(dict.fromkeys(protocol.adjective for protocol in protocols))
     return protocol_title(names[0]) if len(names) == 1 else f"{listed(names)} protocols"
-
-
-def _has_known_bugs(run: CheckState) -> bool:
-    in_runs = any(sampled.tally.bugs for sampled in run.campaigns.results)
-    in_searches = bool(check_summary.known_violations(run.reports, run.expected))
-    return in_runs or in_searches or run.may_hide_known_bugs
 
 
 def _limits_of_a_pass(run: CheckState, protocols: Sequence[Protocol]) -> Iterator[str]:

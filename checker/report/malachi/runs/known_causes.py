@@ -9,6 +9,7 @@ from collections.abc import Collection, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from malachi_model.checker.model.malachi.invariants import UNLISTED
 from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.model import Law, Model, Parts, StepLaw
@@ -21,11 +22,14 @@ from malachi_model.checker.versions.tracing import tracing_calls
 if TYPE_CHECKING:
     from malachi_model.checker.model.malachi.bugs.protocol_bugs import ProtocolBug
 
+UNLISTED_HARM = "a harm that no listed bug explains, but that our fixes cure"
+
 
 def with_counterexamples(verdict: str, causes: Sequence[str]) -> str:
     """Return a verdict for people, to whom `holds` means that not even a known bug violates it."""
     if causes and verdict == "holds":
-        return f"known violation{'s' if causes[1:] else ''} by {causes_text(causes)}"
+        known = "" if UNLISTED in causes else "known "
+        return f"{known}violation{'s' if causes[1:] else ''} by {causes_text(causes)}"
     return verdict
 
 
@@ -39,7 +43,8 @@ def bugs_behind(causes: Sequence[str]) -> list[str]:
 def causes_text(causes: Sequence[str]) -> str:
     """Return the causes of known violations with their bugs, as in `F7, F8 (refused-command)`."""
     bugs = ", ".join(bug for bug in bugs_behind(causes) if bug not in causes)
-    return ", ".join(causes) + (f" ({bugs})" if bugs else "")
+    names = ("an unlisted bug" if cause == UNLISTED else cause for cause in causes)
+    return ", ".join(names) + (f" ({bugs})" if bugs else "")
 
 
 def may_be_known(scope: Scope) -> bool:
