@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 @dataclass(slots=True)
 class Campaign:
-    """The random runs of one protocol. They end as soon as an invariant is broken."""
+    """The random runs of one protocol. Unless it `goes_on`, the first failure ends them."""
 
     protocol: Protocol
     seeds: range
@@ -33,13 +33,14 @@ class Campaign:
     """The scope that consists of the shrunk failing run, and its report."""
     is_first_share: bool = True
     """False in every shard but the first."""
+    goes_on: bool = False
 
     def samples(self) -> "list[Sample]":
         """Return the runs in batches."""
         from malachi_model.checker.commands.core.shared import random_runs  # noqa: PLC0415 - slow to import
 
         samples = random_runs.make_samples(self.protocol.sampler(), self.seeds)
-        return [replace(sample, has_both_sorts=True) for sample in samples]
+        return [replace(sample, has_both_sorts=True, goes_on=self.goes_on) for sample in samples]
 
     def ended_tallies(self) -> "list[Tally]":
         """Return the results of the runs so far, even if the report leaves the campaign out."""
@@ -127,7 +128,8 @@ class Campaigns:
         for campaign in self.campaigns:
             if campaign.sampled is not None:
                 continue
-            if playing is None or REQUEST.is_made or self.failed_run is not None:
+            is_over = self.failed_run is not None and not campaign.goes_on
+            if playing is None or REQUEST.is_made or is_over:
                 self._judge(campaign, random_runs.sum_tallies(campaign.tallies))
             else:
                 self._judge(campaign, random_runs.play_all(campaign.samples(), playing))

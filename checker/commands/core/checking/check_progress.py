@@ -150,7 +150,8 @@ class CheckProgress:
         part = self._parts[protocol]
         part.waiting.discard(task)
         # With one protocol, or after a violation, the next thing to read is the final report.
-        if part.waiting or len(self._parts) == 1 or run.is_named or run.is_broken:
+        has_failed = run.is_broken or run.campaigns.is_failure_announced
+        if part.waiting or len(self._parts) == 1 or run.is_named or has_failed:
             return
         result = check_table.result_of(
             part.searched, are_runs_whole=part.is_whole, bugs_in_runs=part.bugs_in_runs
