@@ -9,7 +9,7 @@ from inspect import isfunction, signature
 from types import ModuleType
 from typing import Any
 
-from malachi_model.checker.support.checkouts import path_in_model
+from malachi_model.checker.support.checkouts import PROGRAM_FOLDERS, path_in_model
 from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.versions.probed_invariants import (
     ProbedInvariants,
@@ -23,7 +23,7 @@ SUBJECTS = ("segment", "change", "call", "rest", "operation")
 OF_DOCUMENTED = (("metadata",), ("frontend",), ("metadata", "frontend"))
 """The parameters of an invariant of Malachi's protocols."""
 _FORMS = (*OF_DOCUMENTED, *(("truth", subject) for subject in SUBJECTS))
-_OURS = ("malachi_model.checker.", "malachi_model.reference.", "malachi_model.spec.laws.")
+_OURS = tuple(f"malachi_model.{it}." for it in (*PROGRAM_FOLDERS, "reference", "spec.laws"))
 # They read source files, but only during the import or to word an error.
 _CACHE_IGNORES = ("ProbedInvariants", "error_in", "invariants_in")
 
