@@ -60,7 +60,7 @@ OF_EXTRAS = {
     "site": r"tools\.site\.\w+",
     "pytest": r"conform\.plugin(\.\w+)?|tools\.mutants\.mutant_worker",
     "dask": r"(?!)",
-    "hypothesis": r"library\.stateful",
+    "hypothesis": r"target\.library\.stateful",
 }
 """For each extra, the modules of the checker that cannot be imported without it."""
 IMPORTS = """
@@ -73,7 +73,7 @@ for path in sorted(root.rglob("*.py")):
         if parts[-1] != "__main__":
             importlib.import_module(name)
     except ModuleNotFoundError:
-        print(name.removeprefix("malachi_model.checker."))
+        print(name.split(".", 2)[-1])
 print("done")
 """
 WITH_DASK = """

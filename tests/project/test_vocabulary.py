@@ -55,7 +55,7 @@ USE = re.compile(
     r"""
     ^[ ]*from[ ]\S+[ ]import[ ](?:\([^)]*\)|.*)  # an import
     | (?<!self)\.\w+                             # an attribute of another object
-    | \b(?:(?:step_)?laws|clauses?|findings?)=   # a keyword argument
+    | \b(?:(?:step_)?laws?|clauses?|findings?)=  # a keyword argument
     | (?<!def[ ])\bclauses\(                     # a call of `spec.clauses.clauses`
     | \blaws(?=\.__)                             # the package `spec.laws`
     """,

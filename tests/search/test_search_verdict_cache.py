@@ -445,7 +445,15 @@ def test_the_key_stays_when_an_unrelated_package_is_installed(tmp_path, monkeypa
 def test_the_key_has_every_package_that_the_rules_a_search_or_a_proof_import():
     """Each third-party import must be in `LIBRARIES`, whose versions are part of the key."""
     files = files_in_the_key(parallel_searches) | files_in_the_key(proof_run)
-    for folder in ("spec", "reference", "checker/search", "checker/model", "checker/prove"):
+    of_target = (f"extensions/target/{it}" for it in ("covering", "model", "prove", "scopes"))
+    for folder in (
+        "spec",
+        "reference",
+        "checker/search",
+        "checker/model",
+        "checker/prove",
+        *of_target,
+    ):
         assert (ROOT / folder).is_dir()
         files.update((ROOT / folder).rglob("*.py"))
     imported = set()

@@ -135,10 +135,10 @@ def _mistakes(name: str, entry: object) -> Iterator[tuple[str, str]]:
         yield "", "the name is that of a listed scope: choose another"
     if entry.keys().isdisjoint({"budget", "world", "network"}):
         yield "", "a table `budget`, `world` or `network` is missing"
-    yield from _mistakes_in_findings(entry)
+    yield from _mistakes_in_tolerated(entry)
 
 
-def _mistakes_in_findings(entry: Table) -> Iterator[tuple[str, str]]:
+def _mistakes_in_tolerated(entry: Table) -> Iterator[tuple[str, str]]:
     if "findings" in entry:
         from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES  # noqa: PLC0415 - slow to import
 

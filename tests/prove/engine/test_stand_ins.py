@@ -35,6 +35,7 @@ from malachi_model.checker.prove.repaired import (
     scenes,
     symbols,
 )
+from malachi_model.extensions.target import prove as target_proof
 from malachi_model.extensions.target.prove.symbolic import records
 from malachi_model.reference import frontend
 from malachi_model.reference.controlplane import Metadata
@@ -516,7 +517,11 @@ def test_a_stand_in_does_what_the_real_value_does_or_refuses(kind):
 
 @pytest.mark.slow
 def test_every_stand_in_of_the_provers_is_compared():
-    modules = (import_module(it.name) for it in walk_packages(prove.__path__, f"{prove.__name__}."))
+    modules = (
+        import_module(it.name)
+        for package in (prove, target_proof)
+        for it in walk_packages(package.__path__, f"{package.__name__}.")
+    )
     classes = {
         value
         for module in modules

@@ -66,7 +66,7 @@ def budgets():
 def searched(scope, without):
     """Search a scope without some invariants."""
     report = search(build_skipping(scope_named(scope).build, without))
-    violated = tuple(law.name for law in report.laws if law.verdict == "broken")
+    violated = tuple(it.name for it in report.laws if it.verdict == "broken")
     is_exhausted = report.verdict == "holds" and all(goal.reached for goal in report.goals)
     assert violated or is_exhausted, f"{scope} is undecided"
     return Search(scope, without, violated, report.states)

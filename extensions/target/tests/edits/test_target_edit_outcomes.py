@@ -238,7 +238,7 @@ def test_a_refuted_edit_is_recorded_only_on_request_and_is_remembered_until_it_i
     assert run(["check", SCOPE]) == Exit.OK
     assert "does not cover these rules" in verdict_block(capsys.readouterr().out)
 
-    monkeypatch.setattr(recorded_rules, "GENERATED", tmp_path)
+    monkeypatch.setattr(recorded_rules, "TARGET_GENERATED", tmp_path)
     (tmp_path / "last_proof.json").write_text('{"source": {"reference/": "abc"}}')
     assert not recorded_rules.lack_a_proof()
 
