@@ -13,7 +13,6 @@ import pytest
 from junitparser import JUnitXml
 
 from malachi_model.checker.commands.core.checking import check_functions, check_run, check_selection
-from malachi_model.checker.commands.core.shared import protocols
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.proofs import after_edit
 from malachi_model.checker.model.common.scope_levels import Level
@@ -23,7 +22,7 @@ from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.versions import recorded_rules
 from malachi_model.checker.versions.record_format import RulesRecord, encode_record
 from malachi_model.checker.versions.rule_edits import rule_edit
-from malachi_model.extensions.target.commands.protocol import TARGET_RUNS
+from malachi_model.extensions.target.commands.protocol import TARGET, TARGET_RUNS
 from malachi_model.extensions.target.model.defects.catalogue import (
     TARGET_DEFECTS,
     target_defect_named,
@@ -62,7 +61,7 @@ sys.exit(run(sys.argv[2:]))
 def record_fences(monkeypatch, tmp_path):
     """Make the check small, and return a function that makes `closing.fences` an edit."""
     monkeypatch.setattr(check_selection, "SCOPES", [scope_named(SCOPE)])
-    monkeypatch.setattr(type(protocols.TARGET), "play_defects", lambda *_: [])
+    monkeypatch.setattr(type(TARGET), "play_defects", lambda *_: [])
     monkeypatch.setattr(check_run, "record_sizes", lambda _: False)
     monkeypatch.setitem(TARGET_RUNS, Level.QUICK, 4)
     monkeypatch.setattr(recorded_rules, "PATH", tmp_path / "rules.txt")
@@ -275,7 +274,7 @@ def test_a_pass_says_that_only_mutated_arguments_reached_part_of_the_edit(
 def test_edit_guided_runs_are_the_same_on_any_number_of_cores(record_fences, monkeypatch):
     record_fences(FEWER_FENCES)
     monkeypatch.setattr(near_edit, "ROUND", 4)
-    watcher = protocols.TARGET.watcher(rule_edit())
+    watcher = TARGET.watcher(rule_edit())
 
     def trials_on(workers):
         # The first two fields of a trial are its seed and its turns: where it switches to other
@@ -317,7 +316,7 @@ def test_edit_guided_runs_include_the_scripted_run_of_each_defect(record_fences)
     seeded bug's run.
     """
     record_fences(FEWER_FENCES)
-    near = near_edit.NearEdit(protocols.TARGET.watcher(rule_edit()), 0)
+    near = near_edit.NearEdit(TARGET.watcher(rule_edit()), 0)
 
     played = {near.next_trial().arranged for _ in range(1_000)} - {None}
 

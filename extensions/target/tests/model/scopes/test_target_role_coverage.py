@@ -13,6 +13,7 @@ from malachi_model.checker.model.parallel.parallel_searches import Searches
 from malachi_model.checker.model.scopes.scopes import TARGET_SCOPES, scope_named
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.support.exits import Exit
+from malachi_model.extensions.target.commands.protocol import TARGET
 from malachi_model.extensions.target.model import role_coverage
 from malachi_model.extensions.target.model.scope_model import build_model
 from malachi_model.extensions.target.model.scopes.bounds import Bounds, LineError
@@ -75,10 +76,10 @@ def test_a_verbose_check_lists_what_its_scopes_do_not_reach(monkeypatch, capsys)
 
 @pytest.mark.long
 def test_the_default_scopes_reach_95_of_100_branch_outcomes():
-    names = [each.name for each in TARGET_SCOPES if each.level is Level.QUICK]
+    scopes = [each for each in TARGET_SCOPES if each.level is Level.QUICK]
 
     with Searches() as searches:
-        coverage = searches.role_coverage(names, workers=1)
+        coverage = TARGET.coverage(scopes, searches, 1)
 
     assert coverage.reached >= 0.95 * coverage.total, coverage.unreached
 
