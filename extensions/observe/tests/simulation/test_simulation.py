@@ -67,7 +67,7 @@ from malachi_model.extensions.observe.simulation.seeded_run import (
     play,
 )
 from malachi_model.extensions.observe.simulation.shrinking import ScheduleShrinker
-from malachi_model.reference import controlplane, rolling
+from malachi_model.reference import controlplane, rolling, vnodes
 from malachi_model.reference.frontend import Options
 from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.spec.vocabulary import RangeId, Segment, State
@@ -392,6 +392,15 @@ def test_worse_service_is_shrunk_although_the_run_also_breaks_a_promise_by_chanc
 
 
 @pytest.mark.slow
+def test_a_run_with_a_segment_of_negative_length_is_played_to_its_end():
+    """A known bug seals it below its start. The final check derives limits from such lengths."""
+    played = run_of(272)
+
+    segments = vnodes.merged(played.events[-1].after.plane).segments.values()
+    assert min(segment.length or 0 for segment in segments) < 0
+    assert played.mismatch is None
+
+
 def test_a_loss_is_reported_with_the_record_that_is_lost(capsys):
     given = "cluster --seed 3 --frontends D02,reference --actions 12 --faults none"
 
