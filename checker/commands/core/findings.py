@@ -222,7 +222,8 @@ def reproduce_and_show(
         if not (is_whole or folder):
             return Exit.OK
         say("")
-    METER.announce(f"searching the model for {counted(len(chosen), 'known counterexample')}")
+    if chosen:
+        METER.announce(f"searching the model for {counted(len(chosen), 'known counterexample')}")
     searched = expectations.search_recorded([expectations.expectation_of(each) for each in chosen])
     runs, of_callers = search_with_todays_callers([] if searched.unsearched else statuses)
     played, of_runs = play_model_runs(subjects if names else [*BUGS.values()])
