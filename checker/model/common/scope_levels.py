@@ -10,7 +10,7 @@ class Level(StrEnum):
     QUICK = "quick"
     """The default check: seconds."""
     DEEP = "deep"
-    """The nightly check: minutes."""
+    """The nightly check: at most two CPU hours."""
     EXHAUSTIVE = "exhaustive"
     """The full check, with no limit on its time."""
 
