@@ -570,7 +570,12 @@ def missing_head_answers_eof(it: Served, cluster: Cluster) -> bool:
     own, listed = (
         _listed_segment(each, it.segment_id) for each in (cluster.front.view, cluster.control)
     )
-    return own is not None and own.length is None and (listed is None or bool(listed.length))
+    if own is None or own.length is not None:
+        return False
+    if listed is None or listed.length:
+        return True
+    # `keep-edge` lists an expired segment as an empty one at its end.
+    return "keep-edge" in cluster.rules.repairs and listed.start_offset > own.start_offset
 
 
 @detects("missing-copy", "any-replica")
@@ -745,6 +750,21 @@ def deleted_copy_is_listed(it: Naming, cluster: Cluster) -> bool:
     """Return whether healing records a new replica whose copy has been deleted meanwhile."""
     copy = cluster.copies(it.segment_id).get(it.spare)
     return it.is_copied and bool(it.seen.length) and (copy is None or not copy.records)
+
+
+@detects("late-removal", "numbered-removals")
+def deleted_copy_is_listed_late(it: Applied, cluster: Cluster) -> bool:
+    """Return whether a late command lists a new replica whose copy is gone by now."""
+    command = it.command
+    if not isinstance(command, commands.SetSegmentReplicas) or not move_lands_late(it, cluster):
+        return False
+    if cluster.setup.has_instant_delivery:
+        return False  # no order to delete can be late
+    old, copies = _listed_segment(it.before, command.segment_id), cluster.copies(command.segment_id)
+    if old is None or not old.length:
+        return False
+    added = set(command.replica_set).difference(old.replica_set)
+    return any(each not in copies or not copies[each].records for each in added)
 
 
 @detects("thin-tail", "write-back")
