@@ -70,6 +70,11 @@ def test_a_name_takes_a_bug_out_of_todays_code(name, code):
     assert run(["check", name, "--jobs", "1"]) == code
 
 
+def test_a_script_with_todays_protocol_is_told_which_setting_it_lacks(capsys):
+    assert run(["check", "client-refused-cursor", "--protocol", "today"]) == Exit.USAGE
+    assert "the setting callers=today" in capsys.readouterr().err
+
+
 def test_the_shards_play_each_kept_seed_once_and_as_it_is():
     played = []
     for number in (1, 2, 3):
