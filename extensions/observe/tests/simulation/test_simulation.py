@@ -401,6 +401,7 @@ def test_a_run_with_a_segment_of_negative_length_is_played_to_its_end():
     assert played.mismatch is None
 
 
+@pytest.mark.slow
 def test_a_loss_is_reported_with_the_record_that_is_lost(capsys):
     given = "cluster --seed 3 --frontends D02,reference --actions 12 --faults none"
 
