@@ -149,6 +149,7 @@ def test_the_whole_legend_has_an_example_in_each_sentence_that_needs_one(capsys)
     text = printed(capsys, "explain", "legend")
 
     assert "t/r0/s1 is segment 1 of range 0" in text
+    assert "rec-1 is the record of the machine's produce number 1" in text
     assert "A fence closes" in text
     assert "\\" not in text
 

@@ -77,6 +77,7 @@ TERMS = {
 """The sentences of a legend, each by the pattern of what it explains."""
 TEXT_TERMS = {
     r"\bf\d+: \w+\(": "`f1: x()` is the action x of reference/machine, on behalf of f1.",
+    r"\brec-(\d+)": r"\g<0> is the record of the machine's produce number \1.",
     **TERMS,
     r"\b(f\d+) lists": r'"\g<0>" is what \1 has cached of the control plane.',
     r"\bf\d+ (?:owes|awaits)": "A frontend owes the fence of a segment that it has to seal, and"
@@ -85,7 +86,7 @@ TEXT_TERMS = {
     " -> ": '"->" leads from an old value to the new one.',
 }
 """The legend of a run in text, which also shows how the state changes."""
-EXAMPLES = ("t/r0/s1", 'commits t/r0 at 0.2 rec-a0 rec-a_ rec-a- f1.2 "x" f1 lists')
+EXAMPLES = ("t/r0/s1", 'commits t/r0 at 0.2 rec-1 rec-a0 rec-a_ rec-a- f1.2 "x" f1 lists')
 """Text for each sentence of the legend that quotes its run."""
 
 
