@@ -144,10 +144,12 @@ def test_an_extension_is_deferred_only_while_its_files_are_those_that_passed(ci,
 
 @pytest.mark.slow
 def test_deferring_makes_only_the_slow_tests_of_that_extension_long(pytester, monkeypatch):
+    """The test itself must not see the mark, or it would do other work than in the first tier."""
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
     pytester.makeini("[pytest]\nmarkers =\n slow\n long\n guard")
     text = (
-        "from pytest import mark\ndef test_quick(): pass\n@mark.slow\ndef test_slow(): pass\n"
+        "from pytest import mark\ndef test_quick(): pass\n"
+        "@mark.slow\ndef test_slow(request): assert not request.node.get_closest_marker('long')\n"
         "@mark.slow\n@mark.guard\ndef test_guard(): pass"
     )
     pytester.makepyfile(**{"extensions/a/test_a": text, "extensions/b/test_b": text})

@@ -8,6 +8,8 @@ import pytest
 
 from tests.support.harness import sharing
 
+DEFERRED = pytest.mark.long(deferred=True)
+
 
 def pytest_addoption(parser):
     parser.addoption(
@@ -37,9 +39,16 @@ def pytest_itemcollected(item):
     marks = {mark.name for mark in item.iter_markers()}
     folders = tuple(f"extensions/{name}/" for name in item.config.getoption("defer"))
     if item.nodeid.startswith(folders) and "slow" in marks and "guard" not in marks:
-        item.add_marker(pytest.mark.long)
+        item.add_marker(DEFERRED)
     if "after_check" in marks and item.path.parent.name != "project":
         pytest.fail(f"{item.nodeid}: only tests in tests/project can be marked after_check")
+
+
+def pytest_collection_finish(session):
+    """Let `--defer` only select tests: some try a larger workload if they have the mark `long`."""
+    for item in session.items:
+        if DEFERRED.mark in item.own_markers:
+            item.own_markers.remove(DEFERRED.mark)
 
 
 def pytest_terminal_summary(terminalreporter, config):
