@@ -50,7 +50,7 @@ def test_check_finds_the_harm_anew_and_its_run_plays_again(copy, edit, tmp_path)
 
     outcome, evidence = outcome_of(done)
     assert outcome in edit.expected, f"with {FIRST_SEED}: {evidence}"
-    # Even a known miss must not pass.
+    # Even where `check` misses the harm, it must not end with 0.
     assert done.returncode == (Exit.UNDETERMINED if outcome == "not exercised" else Exit.BROKEN)
     validator("check").validate(json.loads(done.stdout))
     # The saved case expects the violation. A known miss leaves no case.
