@@ -27,7 +27,7 @@ MACHINE = "reference/machine/"
 """The state machine. It calls the rules, and only its own scopes call it."""
 MODELLED = ("spec", "reference", *SCOPED)
 """The source folders that define the models."""
-CHECKED = ("spec", "reference", "checker/model", "checker/generated", *EXTENDING)
+CHECKED = ("spec", "reference", "checker/machine", "checker/model", "checker/generated", *EXTENDING)
 """The source folders on which a verdict about the protocol depends."""
 FROZEN = "extensions/target/released"
 """The folder with the archive of each earlier revision of the target protocol."""

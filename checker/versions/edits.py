@@ -32,6 +32,7 @@ from malachi_model.checker.versions.recorded_rules import differing_texts, recor
 
 UNRECORDED = (
     "spec/*.py",
+    "checker/machine/*.py",
     "checker/model/*.py",
     *(f"{root}/*.py" for root in EXTENDING),
     ":!*/tests/*",

@@ -82,11 +82,12 @@ def is_in(name: str, package: str) -> bool:
         ("spec", ("reference", "checker", "extensions")),
         ("reference", ("spec.laws", "checker", "extensions")),
         ("checker.search", ("spec", "reference", "checker.model")),
+        ("checker.machine", ("checker.model", "extensions")),
         ("checker.model.malachi", ("extensions.target.model", "reference.target")),
         ("extensions.target.model", ("checker.model.malachi", "spec.laws")),
         ("checker.model.common", ("reference", "spec.laws")),
     ],
-    ids=["spec", "reference", "search", "malachi", "target", "common"],
+    ids=["spec", "reference", "search", "machine", "malachi", "target", "common"],
 )
 def test_a_package_imports_nothing_that_it_must_not_know(package, banned) -> None:
     inside = [path for path in modules() if is_in(dotted(path), package)]
@@ -251,7 +252,7 @@ def test_the_checker_has_no_further_tracer_or_loader(pattern, expected) -> None:
     assert found == {f"checker/{it}" for it in expected}, "see docs/maintainers/mechanisms.md"
 
 
-BASE = ("generated", "support", "versions", "search", "model", "report")
+BASE = ("generated", "support", "versions", "search", "machine", "model", "report")
 
 
 def allowed(table: int) -> dict[str, set[str]]:

@@ -4,6 +4,15 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial, wraps
 
+from malachi_model.checker.machine.model import is_machine
+from malachi_model.checker.machine.moves import (
+    SETTLING_RULE,
+    Asking,
+    Settling,
+    Stepping,
+)
+from malachi_model.checker.machine.questions import as_condition
+from malachi_model.checker.machine.variables import variables_of
 from malachi_model.checker.model.common import withheld
 from malachi_model.checker.model.common.own_file import (
     OF_DOCUMENTED,
@@ -14,15 +23,6 @@ from malachi_model.checker.model.common.own_invariants import OWN
 from malachi_model.checker.model.common.refused_reads import failing_after_a_refusal
 from malachi_model.checker.model.common.statements import title_of
 from malachi_model.checker.model.malachi.defects.seeding import invariant_names_of
-from malachi_model.checker.model.malachi.machine.model import is_machine
-from malachi_model.checker.model.malachi.machine.moves import (
-    SETTLING_RULE,
-    Asking,
-    Settling,
-    Stepping,
-)
-from malachi_model.checker.model.malachi.machine.questions import as_condition
-from malachi_model.checker.model.malachi.machine.variables import variables_of
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.model import Goal, Law, Model, Parts, ProgressGoal, StepLaw
 from malachi_model.checker.search.report import Trace

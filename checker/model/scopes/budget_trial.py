@@ -11,13 +11,13 @@ from collections.abc import Iterator
 from functools import cache
 from operator import not_
 
+from malachi_model.checker.machine.moves import SETTLING
+from malachi_model.checker.machine.transitions import is_kept_after, run_of
+from malachi_model.checker.model.malachi.bugs.machine_replay import triggered_bugs
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import bugs_left_in, fixes_of
 from malachi_model.checker.model.malachi.bugs.today import ABSENT_BUGS
 from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.fixes.fix_check import TODAY
-from malachi_model.checker.model.malachi.machine.moves import SETTLING
-from malachi_model.checker.model.malachi.machine.replay import triggered_bugs
-from malachi_model.checker.model.malachi.machine.transitions import is_kept_after, run_of
 from malachi_model.checker.model.scopes.fix_trial import ADDED, UNEXPLAINED, FixTrial
 from malachi_model.checker.model.scopes.machine_scopes import model_of, start_of
 from malachi_model.checker.model.scopes.scope_types import Scope

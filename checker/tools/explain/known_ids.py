@@ -10,6 +10,7 @@ from dataclasses import fields
 from functools import cache
 from typing import get_args
 
+from malachi_model.checker.machine import transitions
 from malachi_model.checker.model.cases.deviations import known_deviations
 from malachi_model.checker.model.cases.machine import CALLS as RECORDED_CALLS
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS, RANKED_PROTOCOL_BUGS
@@ -21,7 +22,6 @@ from malachi_model.checker.model.malachi.counterexamples.catalogue import (
     counterexample_named,
 )
 from malachi_model.checker.model.malachi.defects.defects import defect_named
-from malachi_model.checker.model.malachi.machine import transitions
 from malachi_model.checker.model.malachi.random.whole_runs import OF_WHOLE_RUNS
 from malachi_model.checker.model.malachi.scopes.naming import scope_entries
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES, scope_named

@@ -18,7 +18,7 @@ from subprocess import run
 import networkx as nx
 import pydot
 
-from malachi_model.checker.model.malachi.machine.moves import Acting
+from malachi_model.checker.machine.moves import Acting
 from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
 from malachi_model.checker.model.malachi.mechanisms.variables import Copies
 from malachi_model.checker.model.scopes.machine_scopes import start_of

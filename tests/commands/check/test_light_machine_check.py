@@ -45,7 +45,7 @@ def test_a_passing_search_loads_no_other_model(tmp_path):
 
         loaded = {it.removeprefix("malachi_model.") for it in done.stdout.splitlines()[-1].split()}
         assert (", cached" in done.stdout) == is_cached
-        assert "checker.model.malachi.machine.model" in loaded
+        assert "checker.machine.model" in loaded
         assert {it for it in loaded if it.startswith(OTHER_MODELS)} <= ONLY_DATA
         assert "llvmlite" not in loaded  # this cache has no machine code
 
@@ -69,7 +69,7 @@ def copy(tmp_path_factory):
         ("reference/producing.py", "produce_plan"),
         ("reference/machine/actions.py", "produce"),
         ("reference/machine/state.py", "require"),
-        ("checker/model/malachi/machine/traced_search.py", "_has_only_known_checks"),
+        ("checker/machine/traced_search.py", "_has_only_known_checks"),
     ],
 )
 def test_an_edit_of_code_that_the_search_runs_leads_to_a_new_search(copy, name, function):

@@ -11,14 +11,13 @@ from textwrap import dedent, indent
 from types import SimpleNamespace
 from unittest.mock import patch
 
-from malachi_model import reference
-from malachi_model.checker.model import malachi
+from malachi_model import checker, reference
 from malachi_model.checker.model.malachi.calls.todays_rules import rules_for_callers
 from malachi_model.reference import machine
 from malachi_model.reference.repair_table import REPAIRS
 
 MACHINE = machine.__name__
-ITS_SEARCH = f"{malachi.__name__}.machine"
+ITS_SEARCH = f"{checker.__name__}.machine"
 PROTOCOLS = {
     "documented": ("documented", frozenset()),
     "today": ("today", frozenset()),
@@ -90,7 +89,7 @@ class Sources:
         real = _take_modules()
         sys.modules[MACHINE] = package = module_from_spec(spec)
         try:
-            with patch.object(reference, "machine", package), patch.object(malachi, "machine"):
+            with patch.object(reference, "machine", package), patch.object(checker, "machine"):
                 yield Machine()
         finally:
             _take_modules()

@@ -13,6 +13,8 @@ from typing import NamedTuple
 from malachi_model.checker.commands.core.checking.check_verdict import allows_a_pass, json_verdict
 from malachi_model.checker.commands.options import Format
 from malachi_model.checker.conform.frontend.runner.fixed_bugs import changes_outside
+from malachi_model.checker.machine.model import ONLY_RECOVERY
+from malachi_model.checker.machine.transitions import harm_at_end
 from malachi_model.checker.model.common.own_design import has_own_invariants
 from malachi_model.checker.model.edits.fix_watcher import try_guided_runs
 from malachi_model.checker.model.malachi.fixes.declared_fixes import (
@@ -22,8 +24,6 @@ from malachi_model.checker.model.malachi.fixes.declared_fixes import (
 from malachi_model.checker.model.malachi.fixes.fix_check import CASES, TODAY, closed_cases
 from malachi_model.checker.model.malachi.fixes.fix_options import cases_of, options_of
 from malachi_model.checker.model.malachi.fixes.fix_results import Harm, recorded
-from malachi_model.checker.model.malachi.machine.model import ONLY_RECOVERY
-from malachi_model.checker.model.malachi.machine.transitions import harm_at_end
 from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
 from malachi_model.checker.model.malachi.scopes.naming import name_of_run, settings_named
 from malachi_model.checker.model.scopes.budget_trial import BudgetTrial

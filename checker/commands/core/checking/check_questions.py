@@ -20,11 +20,11 @@ from malachi_model.checker.commands.core.checking.check_state import CheckState
 from malachi_model.checker.commands.core.checking.check_verdict import json_verdict
 from malachi_model.checker.commands.core.shared.protocols import protocol_of
 from malachi_model.checker.library.reaching import ReachResult, negated, result_of
+from malachi_model.checker.machine.questions import as_invariant
+from malachi_model.checker.machine.transitions import INVARIANTS
+from malachi_model.checker.machine.user_files import load_file
 from malachi_model.checker.model.common.own_file import parameters_of, refuse_namesakes
 from malachi_model.checker.model.malachi.defects.seeding import build_without_invariants
-from malachi_model.checker.model.malachi.fixes.declared_fixes import load_file
-from malachi_model.checker.model.malachi.machine.questions import as_invariant
-from malachi_model.checker.model.malachi.machine.transitions import INVARIANTS
 from malachi_model.checker.model.scopes.added_invariants import (
     OF_MACHINE,
     ONLY_OF_MACHINE,

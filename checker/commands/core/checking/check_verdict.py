@@ -11,8 +11,8 @@ from malachi_model.checker.commands.core.shared.protocols import (
     all_protocols,
     protocol_of,
 )
+from malachi_model.checker.machine.model import ARRIVES, ONLY_RECOVERY
 from malachi_model.checker.model.common.own_design import with_overruled
-from malachi_model.checker.model.malachi.machine.model import ARRIVES, ONLY_RECOVERY
 from malachi_model.checker.model.scopes.counts import count_problem
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.shrinking import limits_of_shrinking

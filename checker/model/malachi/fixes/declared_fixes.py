@@ -8,15 +8,13 @@ Their file looks like `local_fixes.py`, but each function has the name of the ru
 
 import inspect
 import json
-import sys
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, fields
 from functools import partial
 from pathlib import Path
-from traceback import extract_tb
-from types import ModuleType
 
+from malachi_model.checker.machine.user_files import load_file
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS, Bug
 from malachi_model.checker.model.malachi.bugs.plan import (
     FIX_ORDER,
@@ -29,12 +27,9 @@ from malachi_model.checker.model.malachi.calls.todays_rules import todays_rules_
 from malachi_model.checker.model.malachi.fixes.fix_options import cases_of, options_of
 from malachi_model.checker.support.errors import EndlessRuleError
 from malachi_model.checker.support.exits import CommandError, unknown_name
-from malachi_model.checker.support.inputs import UnreadableError, read_text
-from malachi_model.checker.support.rule_errors import OWN_RULES, as_rule_error
-from malachi_model.checker.support.rule_loader import RuleLoader
+from malachi_model.checker.support.rule_errors import as_rule_error
 from malachi_model.checker.support.wording import DataFileError, listed, unknown
 from malachi_model.checker.versions.evidence import note
-from malachi_model.checker.versions.loading import Source
 from malachi_model.reference.local_fixes import LOCAL_FIXES
 from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.today_table import CODE_BUGS, REPLACED_BY
@@ -302,25 +297,3 @@ def _rules_in(file: Path, bug: Bug) -> dict[str, Function]:
 def _call_noted(name: str, function: Function, *given: object) -> object:
     note(name)
     return function(*given)
-
-
-class _GuardedSource(Source, RuleLoader):  # type: ignore[misc]  # the stubs of their bases disagree
-    """A maintainer's file, whose functions get the guards of the reference."""
-
-
-def load_file(file: Path) -> ModuleType:
-    """Run a file. Under this module name, its functions are supervised like our own rules."""
-    folder = str(file.absolute().parent)
-    if folder not in sys.path:
-        sys.path.append(folder)  # last, so that a neighbour of the file hides no installed module
-    try:
-        source = _GuardedSource(OWN_RULES + file.stem, file, read_text(file))
-        return source.load(is_importable=True)  # `dataclass` looks the module up
-    except UnreadableError as error:
-        raise CommandError(error.with_location(file)) from None
-    except SyntaxError as error:
-        raise CommandError(f"{file}:{error.lineno or 1}: no valid Python: {error.msg}") from None
-    except (Exception, SystemExit) as error:  # noqa: BLE001 - a user's code may raise anything
-        frames = [frame for frame in extract_tb(error.__traceback__) if frame.filename == str(file)]
-        place = f"{file}:{frames[-1].lineno}" if frames else file
-        raise CommandError(f"{place}: the file raises {type(error).__name__}: {error}") from None

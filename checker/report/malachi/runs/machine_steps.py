@@ -3,17 +3,17 @@
 from collections.abc import Sequence
 from dataclasses import replace
 
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS, fixes_of
-from malachi_model.checker.model.malachi.bugs.today import ABSENT_BUGS
-from malachi_model.checker.model.malachi.machine.labels import label_of
-from malachi_model.checker.model.malachi.machine.moves import SETTLING
-from malachi_model.checker.model.malachi.machine.replay import triggered_bugs
-from malachi_model.checker.model.malachi.machine.transitions import (
+from malachi_model.checker.machine.labels import label_of
+from malachi_model.checker.machine.moves import SETTLING
+from malachi_model.checker.machine.transitions import (
     Transition,
     is_kept_after,
     run_of,
 )
-from malachi_model.checker.model.malachi.machine.variables import values_of
+from malachi_model.checker.machine.variables import values_of
+from malachi_model.checker.model.malachi.bugs.machine_replay import triggered_bugs
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS, fixes_of
+from malachi_model.checker.model.malachi.bugs.today import ABSENT_BUGS
 from malachi_model.checker.model.scopes.machine_scopes import rules_of, start_of
 from malachi_model.checker.model.scopes.scope_types import MachineSettings
 from malachi_model.checker.report.malachi.runs.shown_steps import PLANE, Message, ShownStep

@@ -9,10 +9,10 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
 
+from malachi_model.checker.machine.transitions import harm_at_end
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import ProtocolBug
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
-from malachi_model.checker.model.malachi.machine.transitions import harm_at_end
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.common.edited_code import edited_code_lines
 from malachi_model.checker.report.common.severity import STAKES, severity_of

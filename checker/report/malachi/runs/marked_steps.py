@@ -13,11 +13,11 @@ from functools import partial
 from types import FrameType
 from typing import Any, NamedTuple
 
+from malachi_model.checker.machine.model import is_machine
 from malachi_model.checker.model.malachi.calls.events import Event
 from malachi_model.checker.model.malachi.cluster.search.checked_model import JudgedRule
 from malachi_model.checker.model.malachi.cluster.search.model import tasks_in
 from malachi_model.checker.model.malachi.cluster.state import Task
-from malachi_model.checker.model.malachi.machine.model import is_machine
 from malachi_model.checker.model.malachi.mechanisms.stepping import events_in
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.common.story_parts import DEFECT, EDIT, Mark, Words, mark_lines

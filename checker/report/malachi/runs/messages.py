@@ -9,6 +9,8 @@ from collections.abc import Set as AbstractSet
 from dataclasses import replace
 from typing import Any
 
+from malachi_model.checker.machine.model import is_machine
+from malachi_model.checker.machine.transitions import run_of, transitions_in
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS, ProtocolBug
 from malachi_model.checker.model.malachi.calls.event_recorder import AnyEvent, OuterEvent
 from malachi_model.checker.model.malachi.calls.events import Event
@@ -34,8 +36,6 @@ from malachi_model.checker.model.malachi.invariants.subjects import (
     effects_of,
     is_unanswered,
 )
-from malachi_model.checker.model.malachi.machine.model import is_machine
-from malachi_model.checker.model.malachi.machine.transitions import run_of, transitions_in
 from malachi_model.checker.model.malachi.mechanisms.stepping import events_in
 from malachi_model.checker.report.malachi.runs.machine_steps import shown_move
 from malachi_model.checker.report.malachi.runs.notation import script_text

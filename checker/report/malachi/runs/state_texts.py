@@ -7,10 +7,10 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 from dataclasses import fields
 from typing import Any
 
+from malachi_model.checker.machine.model import is_machine
+from malachi_model.checker.machine.variables import FIELDS, frontends_in
 from malachi_model.checker.model.malachi.cluster.reporting import error_of
 from malachi_model.checker.model.malachi.cluster.state import Disks, Surroundings
-from malachi_model.checker.model.malachi.machine.model import is_machine
-from malachi_model.checker.model.malachi.machine.variables import FIELDS, frontends_in
 from malachi_model.checker.model.malachi.mechanisms import fencecore
 from malachi_model.checker.report.malachi.runs.notation import (
     range_text,

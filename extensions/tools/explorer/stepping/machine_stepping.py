@@ -10,11 +10,11 @@ from inspect import getdoc
 from itertools import combinations
 from typing import Any
 
+from malachi_model.checker.machine import transitions
+from malachi_model.checker.machine.labels import call_text, format_state
+from malachi_model.checker.machine.moves import SETTLING, Acting, Settling
+from malachi_model.checker.machine.variables import state_of
 from malachi_model.checker.model.cases.scope_cases import NO_INVARIANT
-from malachi_model.checker.model.malachi.machine import transitions
-from malachi_model.checker.model.malachi.machine.labels import call_text, format_state
-from malachi_model.checker.model.malachi.machine.moves import SETTLING, Acting, Settling
-from malachi_model.checker.model.malachi.machine.variables import state_of
 from malachi_model.checker.model.scopes import added_invariants
 from malachi_model.checker.model.scopes.scope_types import MachineSettings
 from malachi_model.checker.report.malachi.runs.machine_steps import known_bugs_in

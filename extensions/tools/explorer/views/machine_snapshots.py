@@ -4,8 +4,8 @@ Messages are drawn as the calls that they are, and any variable without a place 
 its own name. So a user's new message or variable needs no code here.
 """
 
-from malachi_model.checker.model.malachi.machine.labels import call_text
-from malachi_model.checker.model.malachi.machine.variables import FIELDS
+from malachi_model.checker.machine.labels import call_text
+from malachi_model.checker.machine.variables import FIELDS
 from malachi_model.checker.report.malachi.runs.notation import range_text
 from malachi_model.checker.report.malachi.runs.state_texts import UNTOLD
 from malachi_model.checker.support.differences import shown

@@ -11,8 +11,8 @@ import pytest
 
 from extensions.tools.tests.explorer.test_explorer import END, after, look, picture
 from malachi_model.checker.commands.main import run as main
-from malachi_model.checker.model.malachi.machine.labels import label_of
-from malachi_model.checker.model.malachi.machine.moves import SETTLING
+from malachi_model.checker.machine.labels import label_of
+from malachi_model.checker.machine.moves import SETTLING
 from malachi_model.checker.model.scopes.machine_scopes import BUDGETED, start_of
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.support.exits import CommandError, Exit

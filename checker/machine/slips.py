@@ -9,7 +9,7 @@ from contextlib import contextmanager, suppress
 from functools import cache
 from types import FrameType
 
-from malachi_model.checker.model.malachi.machine.variables import FIELDS
+from malachi_model.checker.machine.variables import FIELDS
 from malachi_model.checker.search.contract import why_mutable
 from malachi_model.checker.support.checkouts import path_in_model
 from malachi_model.checker.support.errors import RuleError

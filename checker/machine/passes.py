@@ -11,12 +11,12 @@ The search has *passes*. Each begins at the initial state, and keeps the trees o
 from dataclasses import replace
 from typing import Any
 
-from malachi_model.checker.model.malachi.machine.budgets import Budget
-from malachi_model.checker.model.malachi.machine.moves import FAILED
-from malachi_model.checker.model.malachi.machine.numbering import mirror_image
-from malachi_model.checker.model.malachi.machine.traced_state import UnfollowedError, calling_trees
-from malachi_model.checker.model.malachi.machine.tracer import Tracer
-from malachi_model.checker.model.malachi.machine.variables import FIELDS, values_of
+from malachi_model.checker.machine.budget_bits import Budget
+from malachi_model.checker.machine.moves import FAILED
+from malachi_model.checker.machine.numbering import mirror_image
+from malachi_model.checker.machine.traced_state import UnfollowedError, calling_trees
+from malachi_model.checker.machine.tracer import Tracer
+from malachi_model.checker.machine.variables import FIELDS, values_of
 from malachi_model.checker.search.compiled import tree_kernels as k
 from malachi_model.checker.search.compiled.budget import NEARLY_FULL, disk_full_text, memory_budget
 from malachi_model.checker.search.compiled.tree_checkpoints import TreeKeeper

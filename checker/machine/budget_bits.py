@@ -3,10 +3,10 @@
 from collections.abc import Iterator
 from operator import not_
 
-from malachi_model.checker.model.malachi.machine.moves import FAILED, Acting
-from malachi_model.checker.model.malachi.machine.numbering import Numbering
-from malachi_model.checker.model.malachi.machine.traced_state import UnfollowedError
-from malachi_model.checker.model.malachi.machine.variables import variables_of
+from malachi_model.checker.machine.moves import FAILED, Acting
+from malachi_model.checker.machine.numbering import Numbering
+from malachi_model.checker.machine.traced_state import UnfollowedError
+from malachi_model.checker.machine.variables import variables_of
 from malachi_model.checker.search.compiled import tree_kernels as k
 from malachi_model.checker.search.compiled.tree_tables import Trees
 from malachi_model.checker.search.model import Goal, Model

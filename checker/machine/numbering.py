@@ -4,7 +4,7 @@ from collections.abc import Callable, Hashable, Sequence
 from functools import cache
 from typing import Any, Literal, NamedTuple
 
-from malachi_model.checker.model.malachi.machine.variables import FIELDS
+from malachi_model.checker.machine.variables import FIELDS
 from malachi_model.checker.search.compiled import tree_kernels as k
 from malachi_model.checker.search.compiled.tree_tables import Trees
 from malachi_model.checker.search.contract import Rechecks, why_mutable

@@ -8,6 +8,7 @@ searched like any other, but a run with it is not replayed.
 from collections.abc import Sequence
 from dataclasses import replace
 
+from malachi_model.checker.machine.transitions import Transition
 from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.cluster.acts import consuming
 from malachi_model.checker.model.malachi.cluster.acts.scripts import parse_task
@@ -20,7 +21,6 @@ from malachi_model.checker.model.malachi.cluster.state import (
     Task,
 )
 from malachi_model.checker.model.malachi.guarantees import facts
-from malachi_model.checker.model.malachi.machine.transitions import Transition
 from malachi_model.reference.frontend import without
 from malachi_model.reference.machine import actions
 from malachi_model.reference.machine.state import NOW, TOPIC, State, Step

@@ -15,10 +15,10 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from malachi_model.checker.model.malachi.machine.moves import Asking, Holding, harm_in
-from malachi_model.checker.model.malachi.machine.numbering import Numbering, Task, frozen, thawed
-from malachi_model.checker.model.malachi.machine.traced_state import Recording, TracedState
-from malachi_model.checker.model.malachi.machine.variables import CONSTANTS, FIELDS, values_of
+from malachi_model.checker.machine.moves import Asking, Holding, harm_in
+from malachi_model.checker.machine.numbering import Numbering, Task, frozen, thawed
+from malachi_model.checker.machine.traced_state import Recording, TracedState
+from malachi_model.checker.machine.variables import CONSTANTS, FIELDS, values_of
 from malachi_model.checker.search.compiled import tree_kernels as k
 from malachi_model.checker.search.compiled.tree_tables import Trees, instruction
 from malachi_model.checker.search.model import Law

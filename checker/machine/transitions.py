@@ -5,8 +5,8 @@ from contextlib import suppress
 from copy import copy
 from typing import ClassVar, NamedTuple, Self, cast
 
-from malachi_model.checker.model.malachi.machine.labels import call_text
-from malachi_model.checker.model.malachi.machine.moves import (
+from malachi_model.checker.machine.labels import call_text
+from malachi_model.checker.machine.moves import (
     FAILED,
     SETTLING,
     Acting,
@@ -16,7 +16,7 @@ from malachi_model.checker.model.malachi.machine.moves import (
     all_invariants,
     harm_in,
 )
-from malachi_model.checker.model.malachi.machine.variables import state_of, values_of
+from malachi_model.checker.machine.variables import state_of, values_of
 from malachi_model.checker.search import model as search
 from malachi_model.checker.search.report import Trace
 from malachi_model.reference.machine import actions, invariants

@@ -4,9 +4,9 @@ import random
 
 import pytest
 
+from malachi_model.checker.model.malachi.bugs.machine_replay import REPLAYED, DriftError, Replay
 from malachi_model.checker.model.malachi.calls.rules import RAFT
 from malachi_model.checker.model.malachi.calls.todays_rules import rules_for_callers
-from malachi_model.checker.model.malachi.machine.replay import REPLAYED, DriftError, Replay
 from malachi_model.reference.machine import actions
 from malachi_model.reference.machine.state import initial
 from malachi_model.reference.repair_table import REPAIRS

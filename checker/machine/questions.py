@@ -11,7 +11,7 @@ from inspect import currentframe, unwrap
 from types import FrameType
 from typing import Any, NoReturn
 
-from malachi_model.checker.model.malachi.machine.slips import slip
+from malachi_model.checker.machine.slips import slip
 from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.support.rule_errors import PACKAGE
 from malachi_model.reference.machine.state import State

@@ -12,13 +12,13 @@ from dataclasses import dataclass, replace
 from itertools import pairwise
 from operator import not_
 
-from malachi_model.checker.model.malachi.machine import plumbing
-from malachi_model.checker.model.malachi.machine.confirming import confirmed_trace, raise_slip_after
-from malachi_model.checker.model.malachi.machine.moves import Arriving, Holding
-from malachi_model.checker.model.malachi.machine.numbering import Numbering
-from malachi_model.checker.model.malachi.machine.passes import REDUCTIONS, Passes
-from malachi_model.checker.model.malachi.machine.traced_state import HIDDEN, UnfollowedError
-from malachi_model.checker.model.malachi.machine.variables import values_of, variables_of
+from malachi_model.checker.machine import plumbing
+from malachi_model.checker.machine.confirming import confirmed_trace, raise_slip_after
+from malachi_model.checker.machine.moves import Arriving, Holding
+from malachi_model.checker.machine.numbering import Numbering
+from malachi_model.checker.machine.passes import REDUCTIONS, Passes
+from malachi_model.checker.machine.traced_state import HIDDEN, UnfollowedError
+from malachi_model.checker.machine.variables import values_of, variables_of
 from malachi_model.checker.search.compiled import tree_kernels as k
 from malachi_model.checker.search.evaluation import with_verdict
 from malachi_model.checker.search.explore.options import Options

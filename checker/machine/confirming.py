@@ -6,22 +6,22 @@ from functools import partial
 from itertools import islice
 from typing import NoReturn
 
-from malachi_model.checker.model.malachi.machine.labels import call_text
-from malachi_model.checker.model.malachi.machine.moves import (
+from malachi_model.checker.machine.labels import call_text
+from malachi_model.checker.machine.moves import (
     SETTLING,
     Acting,
     Asking,
     Holding,
     Settling,
 )
-from malachi_model.checker.model.malachi.machine.slips import (
+from malachi_model.checker.machine.slips import (
     explained,
     require_repeatable,
     require_valid_state,
     runs_line_of,
 )
-from malachi_model.checker.model.malachi.machine.transitions import steps_to_error_at_rest
-from malachi_model.checker.model.malachi.machine.variables import state_of
+from malachi_model.checker.machine.transitions import steps_to_error_at_rest
+from malachi_model.checker.machine.variables import state_of
 from malachi_model.checker.search.contract import call_model_function
 from malachi_model.checker.search.model import Law, Model, Parts, Step
 from malachi_model.checker.search.report import InvariantReport, Move, Trace

@@ -14,9 +14,9 @@ from copy import copy
 from functools import wraps
 from typing import Any, NoReturn, Self, SupportsIndex
 
-from malachi_model.checker.model.malachi.machine.numbering import Numbering, frozen, thawed
-from malachi_model.checker.model.malachi.machine.questions import ReadOnly
-from malachi_model.checker.model.malachi.machine.variables import FIELDS
+from malachi_model.checker.machine.numbering import Numbering, frozen, thawed
+from malachi_model.checker.machine.questions import ReadOnly
+from malachi_model.checker.machine.variables import FIELDS
 from malachi_model.checker.search.compiled import tree_kernels as k
 from malachi_model.checker.search.compiled.tree_tables import STEP_REGISTERS, Trees, instruction
 from malachi_model.checker.versions.patching import Patch, replaced
