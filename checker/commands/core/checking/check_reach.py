@@ -1,0 +1,84 @@
+"""`check --reach`: searches the machine for a state that meets a user's condition."""
+
+from collections.abc import Sequence
+from functools import partial
+from itertools import product
+
+from malachi_model.checker.commands.core.checking.check_questions import functions_for
+from malachi_model.checker.commands.core.checking.check_searches import (
+    search_options_for,
+    show_progress,
+)
+from malachi_model.checker.commands.core.checking.check_state import CheckState
+from malachi_model.checker.commands.core.checking.check_verdict import json_verdict
+from malachi_model.checker.commands.core.shared.protocols import protocol_of
+from malachi_model.checker.library.reaching import ReachResult, negated, result_of
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.report.malachi.runs.counterexamples import safe_file_stem
+from malachi_model.checker.search.explore import search
+from malachi_model.checker.support.exits import CommandError, Exit
+from malachi_model.checker.support.output import complain, make_folder, say, write_json
+from malachi_model.checker.support.verdicts import (
+    Checklist,
+    Failed,
+    Item,
+    Passed,
+    Untested,
+    conclude,
+    protocol_title,
+)
+from malachi_model.checker.support.wording import listed, printable
+from malachi_model.checker.versions.probed_invariants import (
+    noting_calls,
+)
+
+
+def answer(values: Sequence[str], scopes: Sequence[Scope], run: CheckState) -> Exit:
+    """Search each scope for each condition of `--reach`, and print the report."""
+    functions = functions_for("--reach", values, scopes)
+    items: list[Item] = []
+    answers = []
+    for scope, name in product(scopes, functions):
+        model = negated(scope.build(), noting_calls(name, functions[name]))
+        report = search(
+            model,
+            max_states=run.max_states,
+            max_seconds=run.max_seconds,
+            progress=partial(show_progress, scope),
+            options=search_options_for(model, None, run.given),
+        )
+        result = result_of(scope, model, report)
+        items.append(_item_of(f"{name} in {scope.name}", result, report.stopped_by))
+        found = {"verdict": result.verdict, "states": result.states, "steps": [*result.steps]}
+        answers.append({"scope": scope.name, "condition": name, **found})
+        if run.form == "text":
+            say("\n".join(map(printable, f"{result}\n".split("\n"))))
+        if result.steps and run.folder is not None:
+            make_folder(run.folder)
+            path = run.folder / f"{safe_file_stem(f'{scope.name}-{name}')}.toml"
+            try:
+                result.save(path)
+            except OSError as error:
+                raise CommandError(f"cannot write {path}: {error.strerror}") from None
+            complain(f"the witness is in {path}")
+        if report.stopped_by == "interrupt":
+            break
+    titles = {protocol_title(protocol_of(scope).adjective) for scope in scopes}
+    claim = f"{listed([*functions])} can be reached"
+    limits = "This asks a model, not Malachi's code. No invariant was checked."
+    conclusion = conclude(Checklist(", ".join(sorted(titles)), claim, items, limits))
+    if run.form == "text":
+        return conclusion.show()
+    verdict = {"verdict": json_verdict(conclusion), "conclusion": conclusion.as_json()}
+    write_json("check", {"scopes": [], "unsearched": [], **verdict, "reach": answers})
+    return conclusion.exit_code
+
+
+def _item_of(name: str, result: ReachResult, stopped_by: str | None) -> Item:
+    if result:
+        return Passed(name, 1, "run")
+    if result.verdict == "unreachable":
+        return Failed(name, "no state within this budget is such a one", "unreachable")
+    if stopped_by:
+        return Untested(name, f"the search was stopped by {stopped_by}", Exit.UNFINISHED)
+    return Untested(name, "no state is such a one, but a part of the scope happens in no run")
