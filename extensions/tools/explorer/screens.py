@@ -12,7 +12,7 @@ from malachi_model.checker.model.common.terms import MalformedError
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import protocol_bug_of
 from malachi_model.checker.model.malachi.counterexamples.assumptions import Assumption
 from malachi_model.checker.model.malachi.counterexamples.catalogue import KnownCounterexample
-from malachi_model.checker.model.malachi.defects.seeding import Defect
+from malachi_model.checker.model.malachi.defects.seeding import Defect, all_checks
 from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS as GUARANTEES
 from malachi_model.checker.report.common.story_parts import DEFECT
 from malachi_model.checker.report.malachi.runs.known_causes import causes_text
@@ -152,6 +152,9 @@ def screen_of(walk: Walk) -> Screen:
         at: f"⚠ triggers the known bug {it.bugs[0].name}" for at, it in enumerate(steps) if it.bugs
     }
     opened |= {at: "⚠ the defect matters here" for at, it in enumerate(steps) if it.mark}
+    for last, visit in enumerate(walk.path):
+        for loop in visit.loops.values():
+            opened |= dict.fromkeys(range(loop + 1, last + 1), "↺ may repeat for ever")
     planned = subject.recorded if guide is not None and guide.back is None else walk.tokens
 
     def sort_key(choice: Choice) -> tuple[bool, bool, bool, str]:
@@ -309,7 +312,7 @@ def panel_of(walk: Walk, rule: str, path: Path, picture: list[Box], notes: list[
 
 def _invariant_lines(stage: Stepper) -> list[str]:
     if isinstance(stage, MachineStepper):
-        return [f"{invariant.name}: {invariant.sentence}" for invariant in stage.model.laws]
+        return [f"{check.name}: {check.sentence}" for check in all_checks(stage.model)]
     return [f"{in_words(name)} {rule_id}" for name, rule_id in stage.invariants.items()]
 
 

@@ -23,6 +23,7 @@ from malachi_model.checker.report.malachi.runs.answer_harm import describe_answe
 from malachi_model.checker.report.malachi.runs.notation import record_text, segment_text
 from malachi_model.checker.report.malachi.runs.symptoms import SYMPTOMS
 from malachi_model.extensions.tools.explorer.stepping.case_stepping import Stepper
+from malachi_model.extensions.tools.explorer.stepping.liveness import loop_sentence
 from malachi_model.extensions.tools.explorer.stepping.machine_stepping import MachineStepper
 from malachi_model.extensions.tools.explorer.stepping.stages import ModelStepper, Path
 from malachi_model.extensions.tools.explorer.views.marks import (
@@ -71,6 +72,8 @@ def harm_of(stage: Stepper, path: Path, invariant: str) -> Harm | None:
 def _harm_in_machine(stage: MachineStepper, path: Path, invariant: str) -> Harm:
     """Return what an invariant says, and why a lost record does not count although it is drawn."""
     said = as_sentence(stage.harm_at_end(path, invariant) or f"{invariant} does not hold")
+    if how := loop_sentence(path, invariant):
+        return Harm(f"{said} {how}")
     harmed = tuple(stage.harmed_records(path[-1], invariant))
     cluster = stage.cluster(path[-1])
     lost = {record.value for record in harmed if record.mark is Mark.LOST}

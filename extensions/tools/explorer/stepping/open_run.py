@@ -21,6 +21,7 @@ from malachi_model.extensions.tools.explorer.stepping import stages
 from malachi_model.extensions.tools.explorer.stepping.case_stepping import CallStepper
 from malachi_model.extensions.tools.explorer.stepping.harms import harm_of
 from malachi_model.extensions.tools.explorer.stepping.known_violations import without_excuses
+from malachi_model.extensions.tools.explorer.stepping.liveness import mark_endless_run
 from malachi_model.extensions.tools.explorer.stepping.machine_stepping import MachineStepper
 from malachi_model.extensions.tools.explorer.stepping.subjects import (
     refuse_long_run,
@@ -97,7 +98,8 @@ class Walk:
         self.subject = subject = subject_of(link)
         self.rule = link.rule or subject.rule
         self.stage = subject.stepper_for(self.rule)
-        self.path = [self.stage.first]
+        self.path: list[stages.Visit] = []
+        self._arrive_at(self.stage.first)
         self.notices: list[str] = []
         begun = len(subject.lesson.given) if subject.lesson else 0
         recorded = subject.recorded[:begun] if subject.lesson else subject.recorded
@@ -175,7 +177,12 @@ class Walk:
             if visit is None:
                 self.notices.append(f"{step} cannot be taken here, so the run stops before it.")
                 return
-            self.path.append(visit)
+            self._arrive_at(visit)
+
+    def _arrive_at(self, visit: stages.Visit) -> None:
+        self.path.append(visit)
+        if isinstance(self.stage, MachineStepper):
+            mark_endless_run(self.stage.model, self.path)
 
     def take(self, tokens: tuple[str, ...]) -> None:
         """Take the steps with these ids from here; replace the later steps if they differ."""
@@ -229,7 +236,10 @@ class Walk:
         if not isinstance(self.stage, stages.ModelStepper):
             return self._next_violation()
         broken = violations_of_run(self.past)
-        model = judged_by(self.stage.model, self.stage.invariants.keys() - broken.keys())
+        names = {*self.stage.invariants}
+        if isinstance(self.stage, MachineStepper):
+            names.update(goal.name for goal in self.stage.model.progress)
+        model = judged_by(self.stage.model, names - broken.keys())
         from_here = replace(
             # The machine excuses nothing, and its fast search knows its invariants as they are.
             model if isinstance(self.stage, MachineStepper) else without_excuses(model),

@@ -66,6 +66,8 @@ class Visit:
     following: dict[str, "Visit"] = field(default_factory=dict)
     shown: tuple[ShownStep, ...] = ()
     """The steps up to here with their messages; empty in a case of calls."""
+    loops: dict[str, int] = field(default_factory=dict)
+    """For each liveness property among `broken`, the number of steps before its loop."""
 
     @property
     def text(self) -> str:
