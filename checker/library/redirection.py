@@ -26,10 +26,10 @@ class Redirection:
 
     def __init__(self, originals: Mapping[str, FunctionType]) -> None:
         self.own: dict[str, Function] = {}
-        """The user's function for each rule. It has to be set before a copy is called."""
+        """The user's function for each rule, which takes `original` first. Set it before a call."""
         self.bypassed: set[str] = set()
         """The rules whose original has run where the user's function was due."""
-        self._originals = originals
+        self.originals = originals
         self._names = {id(each.__code__): name for name, each in originals.items()}
         self._running: set[str] = set()
         self._copies: dict[int, Any] = {
@@ -39,7 +39,7 @@ class Redirection:
 
     def copy(self, value: Any) -> Any:  # noqa: ANN401 - whatever a function can name
         """Return a value whose functions call the user's rules; itself if it has none."""
-        if not self._originals:
+        if not self.originals:
             return value
         if id(value) in self._copies:
             return self._copies[id(value)]
@@ -54,6 +54,25 @@ class Redirection:
             return bound
         return value
 
+    def reaching(self, value: Any) -> Any:  # noqa: ANN401 - whatever a function can name
+        """Return a copy only if it is needed. Some steps tell a rule by its identity."""
+        return self.copy(value) if self.rules_below(value) else value
+
+    def entry(self, name: str, rule: Function) -> Function:
+        """Return the user's function for a rule, with this version of it as its `original`."""
+        original = self.reaching(rule)
+
+        @wraps(rule)
+        def enter(*values: object, **named: object) -> object:
+            # The plain function inside `original` must not lead to the user's a second time.
+            outer, self._running = self._running, self._running | {name}
+            try:
+                return self.own[name](original, *values, **named)
+            finally:
+                self._running = outer
+
+        return enter
+
     def rules_below(self, function: object) -> set[str]:
         """Return the replaced rules that a function names, or one that it names, and so on."""
         seen, left = set(), [function]
@@ -62,7 +81,7 @@ class Redirection:
             if id(value) not in seen:
                 seen.add(id(value))
                 left += named_by(value)
-        return {name for name, each in self._originals.items() if id(each) in seen}
+        return {name for name, each in self.originals.items() if id(each) in seen}
 
     def observed(self, function: Function) -> Function:
         """Return a function that does the same, and notes in `bypassed` what it calls."""
@@ -76,7 +95,7 @@ class Redirection:
 
     def _note_call(self, frame: FrameType, event: str, _argument: object) -> None:
         if event == "call" and (name := self._names.get(id(frame.f_code))):
-            is_copy = frame.f_globals is not self._originals[name].__globals__
+            is_copy = frame.f_globals is not self.originals[name].__globals__
             if not is_copy and name not in self._running:
                 self.bypassed.add(name)
 
@@ -85,11 +104,13 @@ class Redirection:
 
         @wraps(original)
         def switch(*values: object, **named: object) -> object:
-            function = self._inner[name] if name in self._running else self.own[name]
+            is_inside = name in self._running
             # This toggles, so that an original which calls itself gets the user's function again.
             self._running ^= {name}
             try:
-                return function(*values, **named)
+                if is_inside:
+                    return self._inner[name](*values, **named)
+                return self.own[name](switch, *values, **named)
             finally:
                 self._running ^= {name}
 

@@ -232,7 +232,8 @@ def test_a_documented_rule_applies_where_the_reference_calls_it(scope, file):
 
     assert search(rules={"record_seal": too_short}).verdict == "broken"
     assert search(rules={**same, "record_seal": too_short}).verdict == "broken"
-    assert search(rules={**same, "record_seal": rolling.record_seal}) == search()
+    unchanged = search(rules={**same, "record_seal": rolling.record_seal})
+    assert str(unchanged).endswith(str(search()))  # the repaired protocol has a warning first
 
 
 @pytest.mark.parametrize(

@@ -525,6 +525,13 @@ class Rules(Calls):
             return commanding.authoritative
         return None
 
+    @property
+    def has_our_horizon(self) -> bool:
+        """Whether the rules have REP-6 itself, which also changes how an end is recovered."""
+        # A user's function wraps the protocol's version, and does not change which that is.
+        rule = getattr(self.recovered_end, "__wrapped__", self.recovered_end)
+        return rule is not calling.recovered_end
+
     def _install(self, front: Frontend, read: View | PendingRead, *tell: CommandFun) -> Frontend:
         """Install a snapshot without wrappers; if `is_told_again`, resend replayed commands."""
         calls: Calls = self

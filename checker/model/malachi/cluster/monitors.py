@@ -32,7 +32,6 @@ from malachi_model.checker.model.malachi.guarantees.internal_events import (
     VersionCounted,
 )
 from malachi_model.checker.model.malachi.invariants.projection import sources_of
-from malachi_model.reference import calling
 from malachi_model.reference.controlplane import active_segment, segments_of
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.repair_table import REPAIRS
@@ -233,16 +232,11 @@ def _retry_target_cases(it: Sending, cluster: Cluster) -> Cases:
 @monitor_for(invariants.no_record_is_served_at_or_above_the_horizon)
 def _horizon_cases(it: Read, cluster: Cluster) -> Cases:
     """Yield the last offset that a read served, the range's segments and its durable offset."""
-    if cluster.setup.is_today and it.call != "read_consume" and not _has_our_horizon(cluster):
+    if cluster.setup.is_today and it.call != "read_consume" and not cluster.rules.has_our_horizon:
         return  # [TDY-5] Malachi's own horizon bounds no other read
     if (end := _end_of_served_records(it, it.range_id)) and not isinstance(it.reply, Refusal):
         front = cluster.front
         yield end - 1, _listed_segments(front.view, it.range_id), front.durable.get(it.range_id, 0)
-
-
-def _has_our_horizon(cluster: Cluster) -> bool:
-    """Return whether the rules have REP-6 itself, which also changes how an end is recovered."""
-    return cluster.rules.recovered_end is not calling.recovered_end
 
 
 # Today's Malachi recovers a range at its primary's end, and asks a majority only afterwards.

@@ -359,8 +359,7 @@ def _ask_for_ends(cluster: Cluster, *, are_primaries_slow: bool = False) -> Hear
             _send_tail_to_followers(cluster, segment_id, segment)
             answers = _replica_ends(cluster, segment_id, segment)
             end, own = cluster.rules.recovered_end(segment, answers), answers[replicas[0]]
-            asks_followers = cluster.rules.recovered_end is not calling.recovered_end
-            cluster.emit(Measured(segment_id, segment, answers, end, asks_followers))
+            cluster.emit(Measured(segment_id, segment, answers, end, cluster.rules.has_our_horizon))
             holders = sum(each >= own for each in answers.values())
             if len(answers) < len(replicas) and 2 * holders <= len(replicas):
                 unconfirmed[segment_id] = own
