@@ -12,7 +12,7 @@ from typing import NamedTuple
 import junitparser
 
 from malachi_model.checker.support.job_logs import Annotation
-from malachi_model.checker.support.verdicts import Conclusion
+from malachi_model.checker.support.verdicts import Conclusion, Failed, Passed
 from malachi_model.checker.support.wording import escape_text, printable
 
 IN_MESSAGE = {ord(each): f"%{ord(each):02X}" for each in "%\r\n"}
@@ -69,6 +69,19 @@ def junit_report(
         xml.write(written, pretty=True)
         return written.getvalue().decode()
     return _with_totals(xml)
+
+
+def junit_of_items(conclusion: Conclusion, suite: str, text: str) -> str:
+    """Return a report with a test for each item of a checklist. A failed one shows `text`."""
+    tests = []
+    for item in conclusion.items:
+        if isinstance(item, Failed):
+            tests.append(Case(item.name, suite, [Failure(item.reason, item.kind, text)]))
+        elif isinstance(item, Passed):
+            tests.append(Case(item.name, suite))
+        else:
+            tests.append(Case(item.name, suite, skipped=item.reason))
+    return junit_report(conclusion, {suite: tests})
 
 
 def error_suite(text: str) -> Suites:

@@ -338,7 +338,7 @@ class FixedCheck:
             lines += ["", *map(printable, self.story)]
         text = "\n".join(lines)
         if junit:
-            write_file(junit, _junit_report(conclusion, self.fixed.title, text))
+            write_file(junit, ci_formats.junit_of_items(conclusion, self.fixed.title, text))
         if markdown:
             heading, details = f"Invariants: {conclusion.verdict}", [ci_formats.code_block(text)]
             write_file(markdown, ci_formats.markdown_page(heading, conclusion, details))
@@ -373,16 +373,3 @@ def _try_guided_runs(first_seed: int, trial: FixTrial) -> None:
     try_guided_runs(
         trial, GUIDED_RUNS, first_seed, is_done=lambda: trial.counterexample is not None
     )
-
-
-def _junit_report(conclusion: Conclusion, suite: str, text: str) -> str:
-    tests = []
-    for item in conclusion.items:
-        if isinstance(item, Failed):
-            failure = ci_formats.Failure(item.reason, item.kind, text)
-            tests.append(ci_formats.Case(item.name, suite, [failure]))
-        elif isinstance(item, Passed):
-            tests.append(ci_formats.Case(item.name, suite))
-        else:
-            tests.append(ci_formats.Case(item.name, suite, skipped=item.reason))
-    return ci_formats.junit_report(conclusion, {suite: tests})
