@@ -12,7 +12,7 @@ from malachi_model.checker.support.output import complain, write_file
 
 REPORTS = {
     "--junit": rb"\s*(<\?xml[^>]*>\s*)?<testsuite",
-    "--markdown": rb"## (Invariants|Conformance|Live test|Proof|Scenario|No result)",
+    "--markdown": rb"## (Invariants|Conformance|Live test|Proof|Reachability|Scenario|No result)",
     "--sarif": rb'(?s)\{.*"name": "malachi-model"',
     "--html": rb"(?s)<!doctype html>.*<title>Conformance of ",
     "--events": rb'\{"event": ?"header", ?"schema": ?"malachi-model/conform-events/',

@@ -38,12 +38,22 @@ Functions = dict[str, Callable[..., Any]]
 
 WITH_BOTH = {
     *("names", "protocol", "is_repaired", "repairs", "config", "max_states", "max_seconds"),
-    *("workers", "memory", "spill", "folder", "form", "is_fresh", "skips_proof"),
+    *(
+        "workers",
+        "memory",
+        "spill",
+        "folder",
+        "form",
+        "is_fresh",
+        "skips_proof",
+        "junit",
+        "markdown",
+    ),
 }
 WITH_PROPERTIES = {
     *WITH_BOTH,
     *("invariants", "leads_to", "without", "is_fail_fast", "is_verbose", "is_audited"),
-    *("most_traces", "junit", "markdown"),
+    "most_traces",
 }
 GOES_WITH = {
     "--reach": {*WITH_BOTH, "conditions"},

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from functools import partial
 from itertools import product
+from pathlib import Path
 
 from malachi_model.checker.commands.core.checking.check_questions import functions_for
 from malachi_model.checker.commands.core.checking.check_searches import (
@@ -17,9 +18,10 @@ from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.malachi.runs.counterexamples import safe_file_stem
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.support.exits import CommandError, Exit
-from malachi_model.checker.support.output import complain, make_folder, say, write_json
+from malachi_model.checker.support.output import complain, make_folder, say, write_file, write_json
 from malachi_model.checker.support.verdicts import (
     Checklist,
+    Conclusion,
     Failed,
     Item,
     Passed,
@@ -33,11 +35,18 @@ from malachi_model.checker.versions.probed_invariants import (
 )
 
 
-def answer(values: Sequence[str], scopes: Sequence[Scope], run: CheckState) -> Exit:
-    """Search each scope for each condition of `--reach`, and print the report."""
+def answer(
+    values: Sequence[str],
+    scopes: Sequence[Scope],
+    run: CheckState,
+    junit: Path | None,
+    markdown: Path | None,
+) -> Exit:
+    """Search each scope for each condition of `--reach`, and write and print the reports."""
     functions = functions_for("--reach", values, scopes)
     items: list[Item] = []
     answers = []
+    texts = []
     for scope, name in product(scopes, functions):
         model = negated(scope.build(), noting_calls(name, functions[name]))
         report = search(
@@ -51,8 +60,9 @@ def answer(values: Sequence[str], scopes: Sequence[Scope], run: CheckState) -> E
         items.append(_item_of(f"{name} in {scope.name}", result, report.stopped_by))
         found = {"verdict": result.verdict, "states": result.states, "steps": [*result.steps]}
         answers.append({"scope": scope.name, "condition": name, **found})
+        texts.append("\n".join(map(printable, str(result).split("\n"))))
         if run.form == "text":
-            say("\n".join(map(printable, f"{result}\n".split("\n"))))
+            say(f"{texts[-1]}\n")
         if result.steps and run.folder is not None:
             make_folder(run.folder)
             path = run.folder / f"{safe_file_stem(f'{scope.name}-{name}')}.toml"
@@ -67,11 +77,25 @@ def answer(values: Sequence[str], scopes: Sequence[Scope], run: CheckState) -> E
     claim = f"{listed([*functions])} can be reached"
     limits = "This asks a model, not Malachi's code. No invariant was checked."
     conclusion = conclude(Checklist(", ".join(sorted(titles)), claim, items, limits))
+    if junit or markdown:
+        _write_ci_files(conclusion, texts, junit, markdown)
     if run.form == "text":
         return conclusion.show()
     verdict = {"verdict": json_verdict(conclusion), "conclusion": conclusion.as_json()}
     write_json("check", {"scopes": [], "unsearched": [], **verdict, "reach": answers})
     return conclusion.exit_code
+
+
+def _write_ci_files(
+    conclusion: Conclusion, texts: Sequence[str], junit: Path | None, markdown: Path | None
+) -> None:
+    from malachi_model.checker.support import ci_formats  # noqa: PLC0415 - slow to import
+
+    if junit:
+        write_file(junit, ci_formats.junit_of_items(conclusion, "reach", "\n\n".join(texts)))
+    if markdown:
+        heading, details = f"Reachability: {conclusion.verdict}", map(ci_formats.code_block, texts)
+        write_file(markdown, ci_formats.markdown_page(heading, conclusion, details))
 
 
 def _item_of(name: str, result: ReachResult, stopped_by: str | None) -> Item:
