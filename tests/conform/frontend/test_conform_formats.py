@@ -15,6 +15,7 @@ from xmlschema import XMLSchema
 
 from malachi_model.checker.conform.frontend.reports import junit, markdown, page, sarif
 from malachi_model.checker.conform.frontend.reports.summary import Summary
+from tests.conform.frontend import test_conform_reports
 from tests.conform.frontend.test_conform_reports import HOSTILE, summary
 
 TEXT = {"text", "strong_open", "strong_close", "text_special", "html_inline"}
@@ -38,6 +39,27 @@ def test_a_sarif_file_keeps_to_the_schema_of_the_standard(is_whole: bool) -> Non
 
     Draft202012Validator(schema, format_checker=FormatChecker()).validate(log)
     assert log["runs"][0]["results"]
+
+
+def test_every_message_of_a_sarif_file_doubles_its_braces(monkeypatch: pytest.MonkeyPatch) -> None:
+    """SARIF's placeholders and their escapes are those of `str.format`."""
+    said = "{:error, {0}} }"
+    monkeypatch.setattr(test_conform_reports, "HOSTILE", said)
+    monkeypatch.setattr(sarif, "untested_lines", lambda _: [said])
+    monkeypatch.setattr(sarif, "RULES", dict.fromkeys(sarif.RULES, (said, said)))
+    monkeypatch.setattr(Summary, "stop_message", said)
+    texts = []
+
+    def collect(found: dict) -> dict:
+        texts.extend(value.format() for key, value in found.items() if key == "text")
+        return found
+
+    (run,) = json.loads(sarif.sarif_report(summary(is_whole=False)), object_hook=collect)["runs"]
+
+    (notification,) = run["invocations"][0]["toolExecutionNotifications"]
+    for each in (run["results"][0], run["results"][-1], notification):
+        assert said in each["message"]["text"].format()
+    assert texts.count(said) > 2, "the rules have it too"
 
 
 @pytest.mark.parametrize("is_whole", [True, False])

@@ -86,18 +86,23 @@ def sarif_report(summary: Summary) -> str:
     return json.dumps({"$schema": FORMAT, "version": "2.1.0", "runs": [run]}, indent=1) + "\n"
 
 
+def message(text: str) -> dict[str, str]:
+    """Return a text as a SARIF message, in which a single brace would begin a placeholder."""
+    return {"text": escape_text(text).replace("{", "{{").replace("}", "}}")}
+
+
 def sarif_invocation(summary: Summary) -> dict[str, object]:
     """Return the SARIF invocation: how the run ended, and any interruption or omitted results."""
     left_out = len(summary.causes) - MOST
     notified = []
     if summary.interruption:
-        notified.append({"level": "error", "message": {"text": escape_text(summary.stop_message)}})
+        notified.append({"level": "error", "message": message(summary.stop_message)})
     if left_out > 0:
         text = f"{left_out:,} more results are left out"
-        notified.append({"level": "warning", "message": {"text": text}})
+        notified.append({"level": "warning", "message": message(text)})
     if summary.bad_endings:
-        text = escape_text("\n".join(ending_lines(summary.bad_endings)))
-        notified.append({"level": "error", "message": {"text": text}})
+        text = "\n".join(ending_lines(summary.bad_endings))
+        notified.append({"level": "error", "message": message(text)})
     exit_code = conclusion_of(summary).exit_code
     ended = {"executionSuccessful": summary.is_whole, "exitCode": int(exit_code)}
     return {**ended, **({"toolExecutionNotifications": notified} if notified else {})}
@@ -122,9 +127,9 @@ def sarif_rule(name: str) -> dict[str, object]:
     paragraphs = [each for each in (sentence, why, shown) if each]
     return {
         "id": name,
-        "shortDescription": {"text": title},
-        "fullDescription": {"text": sentence},
-        "help": {"text": "\n\n".join(paragraphs)},
+        "shortDescription": message(title),
+        "fullDescription": message(sentence),
+        "help": message("\n\n".join(paragraphs)),
     }
 
 
@@ -140,7 +145,7 @@ def cause_result(group: FailureGroup, rules: list[str], summary: Summary) -> dic
         "ruleId": rule_id_of(group),
         "ruleIndex": rules.index(rule_id_of(group)),
         "level": "error",
-        "message": {"text": cause_message(group, summary)},
+        "message": message(cause_message(group, summary)),
         "locations": [{**place, "logicalLocations": logical}],
         "partialFingerprints": fingerprints(group.title),
     }
@@ -151,7 +156,7 @@ def cause_message(group: FailureGroup, summary: Summary) -> str:
     more = len(group.shown) - NAMED
     names = [each.id for each in group.shown[:NAMED]] + ([f"{more:,} more"] if more > 0 else [])
     lines = [f"{group.title}.", *group.lines(summary.rerun), f"Shown by {', '.join(names)}"]
-    return escape_text("\n".join(lines))
+    return "\n".join(lines)
 
 
 def untested_result(rules: list[str], summary: Summary) -> dict[str, object]:
@@ -162,7 +167,7 @@ def untested_result(rules: list[str], summary: Summary) -> dict[str, object]:
         "ruleId": NOT_TESTED,
         "ruleIndex": rules.index(NOT_TESTED),
         "level": "warning",
-        "message": {"text": escape_text(text)},
+        "message": message(text),
         **({"locations": [place]} if place else {}),
         "partialFingerprints": fingerprints(NOT_TESTED),
     }
