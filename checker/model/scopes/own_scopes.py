@@ -7,6 +7,7 @@ from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
+from malachi_model.checker.machine.budgets import CONSTANTS
 from malachi_model.checker.model.common.scopes_file import (
     ScopeError,
     Table,
@@ -43,6 +44,8 @@ from malachi_model.checker.support.wording import DataFileError, unknown
 OWN_KEYS = ("sentence", "findings", "world", "network", "budget")
 NAME = re.compile(r"[A-Za-z0-9_-]+")
 SENTENCE = "a scope of one's own"
+SWITCH = range(2)
+"""The values of a setting that is off or on. A count takes no `true`, which could mean `any`."""
 
 
 class Definition(NamedTuple):
@@ -159,6 +162,8 @@ def _of_budget(file: str, name: str, entry: Table) -> Definition:
     settings = []
     for word, value in entry["budget"].items():
         text = "+".join(map(str, value)) if isinstance(value, list) else value
+        if isinstance(value, bool) and CONSTANTS.get(word) == SWITCH:
+            text = int(value)
         if word == "repaired":
             if not isinstance(value, bool):
                 raise error_at(stem, word, "`repaired` has to be true or false")
