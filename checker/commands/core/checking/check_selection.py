@@ -12,6 +12,7 @@ from malachi_model.checker.commands.core.shared.protocols import (
     protocol_of,
 )
 from malachi_model.checker.model.common.scope_levels import Level
+from malachi_model.checker.model.common.scopes_file import read_entries_of
 from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 from malachi_model.checker.model.scopes.lookup import (
     IN_FILE,
@@ -25,6 +26,7 @@ from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.support.exits import CommandError, unknown_name
 from malachi_model.checker.support.output import complain
+from malachi_model.reference.repair_table import REPAIRS
 
 
 class _ListedScopes:
@@ -123,9 +125,37 @@ def with_protocol(
 def _argument_for_today(scope: Scope) -> str:
     """Return how to name a budget in today's protocol, unless it has chosen one itself."""
     name = scope.name
-    if scope.machine and protocol_of(scope) == DOCUMENTED and "callers=" not in name:
+    if scope.machine and protocol_of(scope) == DOCUMENTED:
+        if "callers" in _settings_written_in(scope):
+            raise _names_its_protocol(scope)
         name += f"{',' if ':' in name else ':'}callers=today"
     return scope.argument_for(name)
+
+
+def _settings_written_in(scope: Scope) -> set[str]:
+    """Return the settings that the user has given a budget, in its name or in its file."""
+    written = {it.partition("=")[0] for it in scope.name.partition(":")[2].split(",")}
+    if scope.file:
+        written.update(read_entries_of(scope.file)[parse_name(scope.name).base]["budget"])
+    return written
+
+
+def _refuse_other_repairs(repairs: Collection[str], scope: Scope) -> None:
+    """Raise CommandError if some repairs would override what a budget says of its protocol."""
+    if scope.machine is None or scope.machine.repairs.issuperset(repairs):
+        return
+    written = _settings_written_in(scope)
+    has_chosen = not scope.machine.repairs.isdisjoint(REPAIRS) or written & {"repairs", "repaired"}
+    # Single repairs are added to the protocol of `callers`, but all of them are another protocol.
+    if has_chosen or ("callers" in written and {*repairs} == {*REPAIRS}):
+        raise _names_its_protocol(scope)
+
+
+def _names_its_protocol(scope: Scope) -> CommandError:
+    return CommandError(
+        f"{scope.argument_for(scope.name)} names its protocol, and an option chooses another:"
+        " leave out one"
+    )
 
 
 def with_repairs(
@@ -141,6 +171,7 @@ def with_repairs(
     names = []
     for scope in scopes:
         if are_named or (is_scripted(scope.name) and _has_no_other_repairs(repairs, scope)):
+            _refuse_other_repairs(repairs, scope)
             name, refusing = repaired_scope(scope, repairs)
             names.append(scope.argument_for(name))
             if refusing:
