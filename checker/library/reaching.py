@@ -46,11 +46,14 @@ class ReachResult:
 
     def save(self, path: str | os.PathLike[str]) -> None:
         """Write the witness as a case, which `malachi-model judge` plays again."""
+        Path(path).write_text(self._case_text(), "utf-8")
+
+    def _case_text(self) -> str:
         if not self.steps:
             raise ValueError("there is no witness with a step, and so nothing to save")
         if self._case is None:
             raise ValueError("a case cannot hold your `rules`: print the witness instead")
-        Path(path).write_text(case_to_toml(with_built_in_violation(self._case)), "utf-8")
+        return case_to_toml(with_built_in_violation(self._case))
 
 
 def negated(model: Model, condition: Callable[[State], object]) -> Model:

@@ -37,7 +37,7 @@ from malachi_model.checker.model.malachi.counterexamples.catalogue import counte
 from malachi_model.checker.model.malachi.defects.defects import defect_named
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report.malachi.bugs.expectations import expectation_of
-from malachi_model.checker.report.malachi.runs.counterexamples import save_exported
+from malachi_model.checker.report.malachi.runs.counterexamples import save_exported, unused_stem
 from malachi_model.checker.report.malachi.runs.malachi_stories import story_of
 from malachi_model.checker.report.malachi.runs.marked_steps import defect_in, edit_in
 from malachi_model.checker.support.exits import CommandError, Exit
@@ -117,6 +117,7 @@ class CaseRunner:
         self.results: list[tuple[Path, CaseResult]] = []
         self.unreadable: list[str] = []
         self.unplayed: list[Untested] = []
+        self._saved_names: set[str] = set()
 
     def run_case(self, path: Path, content: Path) -> None:
         """Run the case file `content`, and store its result or its error under the name `path`."""
@@ -131,7 +132,8 @@ class CaseRunner:
                 complain(f"{path} is not saved: a case of the target protocol has no other form")
             else:
                 has_defect = isinstance(case, ScopeCase) and case.setup.defect is not None
-                save_exported(self.folder, path.stem, export_case(case), has_defect=has_defect)
+                stem = unused_stem(path.stem, self._saved_names)
+                save_exported(self.folder, stem, export_case(case), has_defect=has_defect)
         except MalformedError as error:
             self.refuse(path, error_with_location(path, written, error))
 

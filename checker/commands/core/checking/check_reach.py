@@ -15,10 +15,10 @@ from malachi_model.checker.commands.core.checking.check_verdict import json_verd
 from malachi_model.checker.commands.core.shared.protocols import protocol_of
 from malachi_model.checker.library.reaching import ReachResult, negated, result_of
 from malachi_model.checker.model.scopes.scope_types import Scope
-from malachi_model.checker.report.malachi.runs.counterexamples import safe_file_stem
+from malachi_model.checker.report.malachi.runs.counterexamples import safe_file_stem, unused_stem
 from malachi_model.checker.search.explore import search
-from malachi_model.checker.support.exits import CommandError, Exit
-from malachi_model.checker.support.output import complain, make_folder, say, write_file, write_json
+from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.support.output import complain, replace_file, say, write_file, write_json
 from malachi_model.checker.support.verdicts import (
     Checklist,
     Conclusion,
@@ -64,12 +64,9 @@ def answer(
         if run.form == "text":
             say(f"{texts[-1]}\n")
         if result.steps and run.folder is not None:
-            make_folder(run.folder)
-            path = run.folder / f"{safe_file_stem(f'{scope.name}-{name}')}.toml"
-            try:
-                result.save(path)
-            except OSError as error:
-                raise CommandError(f"cannot write {path}: {error.strerror}") from None
+            stem = unused_stem(safe_file_stem(f"{scope.name}-{name}"), run.saved_names)
+            path = run.folder / f"{stem}.toml"
+            replace_file(path, result._case_text())  # noqa: SLF001 - `save` keeps no earlier file
             complain(f"the witness is in {path}")
         if report.stopped_by == "interrupt":
             break

@@ -56,6 +56,8 @@ class CheckState:
     max_seconds: float | None
     folder: Path | None = None
     """The folder to which counterexamples are written, if any."""
+    saved_names: set[str] = field(default_factory=set, kw_only=True)
+    """The file names that the runs in that folder have taken."""
     protocols: Sequence[Protocol] = field(default_factory=all_protocols)
     """The protocols that are checked."""
     scopes: Sequence[Scope] = ()

@@ -118,7 +118,7 @@ def save_trace(
     from malachi_model.checker.model.cases.exporting import export_trace  # noqa: PLC0415 - slow to import
     from malachi_model.checker.model.cases.scope_cases import case_of, with_built_in_violation  # noqa: PLC0415 - slow to import
 
-    stem = safe_file_stem(name.split(" ", 1)[0])
+    stem = safe_file_stem(name)
     case = case_of(trace, setup, scope.show, name, about)
     if scope.options:
         if not trace.moves:
@@ -151,5 +151,15 @@ def save_exported(folder: Path, stem: str, exported: "ExportedRun", *, has_defec
 
 
 def safe_file_stem(name: str) -> str:
-    """Convert a name to a file name, without extension, that is valid on any file system."""
-    return UNSAFE.sub("-", name).strip("-.") or "case"
+    """Convert a name's first word to a file name, without extension, for any file system."""
+    return UNSAFE.sub("-", name.split(" ", 1)[0]).strip("-.") or "case"
+
+
+def unused_stem(stem: str, taken: set[str]) -> str:
+    """Return a file name, with a number if the command has used it, and add it to `taken`."""
+    chosen, number = stem, 1
+    while chosen.casefold() in taken:  # some file systems ignore case
+        number += 1
+        chosen = f"{stem}-{number}"
+    taken.add(chosen.casefold())
+    return chosen
