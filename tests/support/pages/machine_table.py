@@ -11,6 +11,8 @@ from tests.support.pages.machine_verdicts import INVARIANTS, SCOPE_NAMES, budget
 HERE = Path(__file__).parent
 PAGE = "docs/reference/verdicts.md"
 TABLE = re.compile(r"(?m)^\| invariant .*\n(?:\|.*\n)+")
+OF_SHORT_SET = {"acknowledged_is_durable", "consumer_catches_up", "new_consumer_catches_up"}
+"""The invariants that `short-set` violates with three replicas too. The machine lacks its fault."""
 
 
 def sentence_of(invariant):
@@ -39,6 +41,8 @@ def readme():
     for name in INVARIANTS:
         cells = (cell_text(verdict_on(name, protocol, budgets())) for protocol in SCOPE_NAMES)
         rows.append([f"{sentence_of(name)} ([commands]({PAGE}#{name}))", *cells])
+        if name in OF_SHORT_SET:
+            rows[-1][-1] += " only because the machine lacks `short-set`"
     table = "".join(f"| {' | '.join(row)} |\n" for row in rows)
     before, after = TABLE.split((HERE.parents[2] / "README.md").read_text("utf-8"))
     return before + table + after
