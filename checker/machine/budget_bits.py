@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from operator import not_
 
+from malachi_model.checker.machine.lists import spontaneous_of
 from malachi_model.checker.machine.moves import FAILED, Acting
 from malachi_model.checker.machine.numbering import Numbering
 from malachi_model.checker.machine.traced_state import UnfollowedError
@@ -65,7 +66,7 @@ class Budget:
 
 def _moves_of(rule: Acting, numbering: Numbering) -> Iterator[int]:
     who = numbering.frontends.index(rule.frontend) << k.WHO_SHIFT
-    for arguments in sorted(actions.SPONTANEOUS[rule.action], key=str):
+    for arguments in sorted(spontaneous_of(rule.start)[rule.action], key=str):
         step = numbering.action_id(rule.action, arguments)
         if step is None:
             raise UnfollowedError(f"the arguments of {rule.action.__name__} are no values")

@@ -7,12 +7,14 @@ from itertools import islice
 from typing import NoReturn
 
 from malachi_model.checker.machine.labels import call_text
+from malachi_model.checker.machine.lists import code_of, spontaneous_of
 from malachi_model.checker.machine.moves import (
     SETTLING,
     Acting,
     Asking,
     Holding,
     Settling,
+    start_in,
 )
 from malachi_model.checker.machine.slips import (
     explained,
@@ -30,6 +32,7 @@ from malachi_model.checker.support.errors import ModelError, RuleError
 from malachi_model.reference.machine import actions, invariants
 from malachi_model.reference.machine import state as machine
 from malachi_model.reference.machine.state import State
+from malachi_model.reference.machine.values import Typed
 
 STATES_FOR_A_RUN = 200
 """Among so many states, `refuse_after_run` looks for a run. It traces each line, which is slow."""
@@ -70,10 +73,8 @@ def raise_slip_after(model: Model, path: Sequence[Parts]) -> None:
                 moves.pop()
     except ModelError as error:
         labels = [move.label for move in moves]
-        last = model.steps[-1].rule
-        assert isinstance(last, Settling), "it is a model of the machine"
-        if error.step == SETTLING and (steps := steps_to_error_at_rest(last.start, state)):
-            *before, error.step = map(_label_of_failing, steps)
+        if error.step == SETTLING and (steps := steps_to_error_at_rest(start_in(model), state)):
+            *before, error.step = (_label_of_failing(taken) for _, taken in steps)
             labels += SETTLING, *before
         error.run = failed_run(model, labels, error)
         raise
@@ -90,8 +91,12 @@ def _moves_through(model: Model, path: Sequence[Parts]) -> list[Move]:
         for wanted in path:
             state = _end_of(model, moves)
             found = (move for step in model.steps for move in moves_of(step, state))
-            moves.append(next(move for move in found if move.parts == wanted))
+            moves.append(next(move for move in found if _is_same(move.parts, wanted)))
     return moves
+
+
+def _is_same(first: Parts, second: Parts) -> bool:
+    return Typed(first.values()) == Typed(second[name] for name in first)
 
 
 def _holds(invariant: Law, state: Parts) -> object:
@@ -108,7 +113,7 @@ def _try_invariants(model: Model, state: Parts) -> None:
 
 
 def _try_call(function: object, call: Callable[[], object]) -> None:
-    explained(call)
+    explained(call, function)
     require_repeatable(function, call)
 
 
@@ -116,8 +121,13 @@ def _tried_moves(step: Step, state: Parts) -> list[Move]:
     """Return a step's moves. Raises ModelError, which names the call that goes wrong."""
     rule, who = step.rule, f"step {step.name}"
     if not isinstance(rule, Acting):
+        assert isinstance(rule, Settling), "it is a model of the machine"
+        if path := steps_to_error_at_rest(rule.start, state):
+            call_model_function(who, _try_step, *path[-1], on=step.name)
         call = partial(rule, *(state[name] for name in step.reads))
-        call_model_function(who, _try_call, invariants.settled, call, on=step.name)
+        call_model_function(
+            who, _try_call, code_of(rule.start, invariants.settled), call, on=step.name
+        )
     elif step.guard is None or step.guard.holds(*(state[name] for name in step.guard.reads)):
         before = state_of(rule.start, state)
         for taken in _choices_of(rule, before):
@@ -129,16 +139,16 @@ def _choices_of(rule: Acting, before: State) -> list[machine.Step]:
     """Return the ways in which an action may happen, unless it is `lose`, which cannot fail."""
     action, frontend = rule.action, rule.frontend
     choices = [it for it in before.network if (it.action, it.frontend) == (action, frontend)]
-    listed, restarts = actions.SPONTANEOUS.get(action, ()), before.restarts[frontend]
+    listed, restarts = spontaneous_of(before).get(action, ()), before.restarts[frontend]
     choices += (machine.Step(action, arguments, frontend, restarts) for arguments in listed)
     return sorted(choices, key=str)
 
 
 def _try_step(before: State, step: machine.Step) -> None:
-    take = partial(actions.take, before, step)
-    if isinstance(after := explained(take), State):
-        require_valid_state(before, after, is_thorough=True)
-    require_repeatable(step.action, take)
+    take, function = partial(actions.take, before, step), code_of(before, step.action)
+    if isinstance(after := explained(take, function), State):
+        require_valid_state(before, after)
+    require_repeatable(function, take)
 
 
 def refuse_after_run(model: Model, error: RuleError) -> NoReturn:

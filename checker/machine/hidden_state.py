@@ -9,7 +9,7 @@ import ast
 import inspect
 import sys
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from datetime import date
 from functools import cache
 from types import ModuleType
@@ -30,9 +30,14 @@ CHANGING = ("append", "extend", "insert", "pop")
 
 @cache
 def first_hidden_state() -> RuleError | None:
-    """Return an error at the first such line, or None if there is none."""
+    """Return an error at the machine's first such line, or None if there is none."""
     names = sorted(name for name in sys.modules if name.startswith(f"{machine.__name__}."))
-    return next((error for name in names for error in _errors_in(sys.modules[name])), None)
+    return hidden_state_in(sys.modules[name] for name in names)
+
+
+def hidden_state_in(modules: Iterable[ModuleType]) -> RuleError | None:
+    """Return an error at the first such line of some modules, or None if there is none."""
+    return next((error for module in modules for error in _errors_in(module)), None)
 
 
 def _errors_in(module: ModuleType) -> Iterator[RuleError]:
@@ -40,7 +45,7 @@ def _errors_in(module: ModuleType) -> Iterator[RuleError]:
         tree = ast.parse(inspect.getsource(module))
     except OSError:
         return
-    path = path_in_model(inspect.getfile(module))
+    path = path_in_model(inspect.getfile(module)) or inspect.getfile(module)
     for function in _functions_in(tree.body):
         nodes = list(ast.walk(function))
         visible = _globals_among(nodes, vars(module))

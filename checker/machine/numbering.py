@@ -4,13 +4,14 @@ from collections.abc import Callable, Hashable, Sequence
 from functools import cache
 from typing import Any, Literal, NamedTuple
 
-from malachi_model.checker.machine.variables import FIELDS
+from malachi_model.checker.machine.lists import messages_of, spontaneous_of
+from malachi_model.checker.machine.variables import fields_of
 from malachi_model.checker.search.compiled import tree_kernels as k
 from malachi_model.checker.search.compiled.tree_tables import Trees
 from malachi_model.checker.search.contract import Rechecks, why_mutable
 from malachi_model.checker.support.errors import ModelError
-from malachi_model.reference.machine import actions
 from malachi_model.reference.machine.state import Action, State, Step
+from malachi_model.reference.machine.values import Typed
 from malachi_model.spec.maps import Map
 
 OTHER = {"f1": "f2", "f2": "f1"}
@@ -29,7 +30,7 @@ class Task(NamedTuple):
 
 
 def _key_of(task: Task) -> Hashable:
-    return task, tuple(map(type, task.arguments))  # 1 and True are equal, but not the same
+    return task.kind, task.function, task.restarts, Typed(task.arguments)
 
 
 class Items(NamedTuple):
@@ -58,7 +59,7 @@ def mirror_image(value: Any) -> Any:  # noqa: ANN401 - a variable of any type
         return OTHER.get(value, value)
     if kind is Map:
         members = tuple(value.items())
-    elif kind is frozenset or kind is tuple or hasattr(kind, "_make"):
+    elif kind is frozenset or kind is tuple or kind is Typed or hasattr(kind, "_make"):
         members = tuple(value)
     else:
         return value
@@ -72,7 +73,9 @@ class Numbering:
     def __init__(self, start: State, trees: Trees) -> None:
         self.start, self._trees = start, trees
         self.frontends = start.constants.frontends
-        names = (*self.frontends, *FIELDS)
+        self.fields, self.messages = fields_of(start), messages_of(start)
+        self._spontaneous = spontaneous_of(start)
+        names = (*self.frontends, *self.fields)
         self.places = {name: place for place, name in enumerate(names, k.FIRST_VARIABLE)}
         """Where a register has each frontend and each field."""
         self.values: list[Any] = [None] * (k.DONE + 1)
@@ -105,12 +108,12 @@ class Numbering:
     def value_id(self, owner: object, value: Hashable) -> int:
         """Return the id of a value. Its `owner` is a variable's place, or a helper."""
         is_variable = isinstance(owner, int)
-        if owner == k.OWN or (isinstance(owner, int) and owner < self.places[FIELDS[0]]):
+        if owner == k.OWN or (isinstance(owner, int) and owner < self.places[self.fields[0]]):
             owner = k.OWN  # the frontends share their ids
         if number := self._by_identity.get((owner, id(value))):
             return number
         ids = self._ids.setdefault(owner, {})
-        key = type(value), value  # two kinds of named tuple may be equal, but not the same
+        key = Typed((value,))
         if not is_variable and key not in ids and not self._is_constant(value):
             raise ModelError("a helper's result is not constant")
         number = ids.setdefault(key, len(self.values))
@@ -157,14 +160,13 @@ class Numbering:
 
     def action_id(self, action: Action, arguments: tuple[Hashable, ...]) -> int | None:
         """Return the id of a spontaneous action with its arguments; None if it can have no tree."""
-        if action in actions.SPONTANEOUS or why_mutable(action) is None:
+        if action in self._spontaneous or why_mutable(action) is None:
             return self._call_id(Task("action", action, arguments))
         return None
 
-    @staticmethod
-    def kind_of(action: Action) -> int:
+    def kind_of(self, action: Action) -> int:
         """Return the part of a message that tells its kind."""
-        return actions.MESSAGES.index(action) + 1 << k.KIND_SHIFT
+        return self.messages.index(action) + 1 << k.KIND_SHIFT
 
     def message_id(self, action: Action, arguments: tuple[Any, ...], restarts: int | None) -> int:
         """Return a message without its frontend."""
@@ -180,7 +182,8 @@ class Numbering:
         """Return the message that a move stands for."""
         _, action, arguments, restarts = self.tasks[move & k.STEP_MASK]
         assert restarts is not None, "it is a message"
-        return Step(action, arguments, self.frontends[move >> k.WHO_SHIFT & k.WHO_MASK], restarts)
+        frontend = self.frontends[move >> k.WHO_SHIFT & k.WHO_MASK]
+        return Step(action, Typed(arguments), frontend, restarts)
 
     def _network(self, mail: int) -> frozenset[Step]:
         return frozenset(map(self.message, self._trees.messages_in(mail)))
@@ -188,12 +191,12 @@ class Numbering:
     def state(self, variables: Sequence[int], mail: int) -> State:
         """Return the plain state with these ids."""
         values = dict(zip(self.places, map(self.values.__getitem__, variables), strict=False))
-        state = object.__new__(State)
+        state = object.__new__(type(self.start))
         state.rules, state.is_today = self.start.rules, self.start.is_today
         state.constants = self.start.constants
         state.frontends = Map({name: values[name] for name in self.frontends})
         state.network = self.network(mail)
-        for name in FIELDS:
+        for name in self.fields:
             setattr(state, name, values[name])
         return state
 

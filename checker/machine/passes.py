@@ -16,7 +16,7 @@ from malachi_model.checker.machine.moves import FAILED
 from malachi_model.checker.machine.numbering import mirror_image
 from malachi_model.checker.machine.traced_state import UnfollowedError, calling_trees
 from malachi_model.checker.machine.tracer import Tracer
-from malachi_model.checker.machine.variables import FIELDS, values_of
+from malachi_model.checker.machine.variables import fields_of, values_of
 from malachi_model.checker.search.compiled import tree_kernels as k
 from malachi_model.checker.search.compiled.budget import NEARLY_FULL, disk_full_text, memory_budget
 from malachi_model.checker.search.compiled.tree_checkpoints import TreeKeeper
@@ -27,6 +27,7 @@ from malachi_model.checker.search.report import Limits, Progress
 from malachi_model.checker.support.errors import NoMachineCodeError
 from malachi_model.checker.support.process_memory import resident_bytes
 from malachi_model.reference.machine.state import State
+from malachi_model.reference.machine.values import Typed
 
 EXACT_STATES = 1_000_000
 INTERPRETED_STATES = 100
@@ -70,7 +71,7 @@ class Passes:
     def search(self) -> int:
         """Search, and return the status with which the last pass has ended."""
         try:
-            with calling_trees():
+            with calling_trees(self.tracer.numbering.start):
                 return self._make_passes()
         except MemoryError:
             self.stopped_by = "memory"
@@ -242,6 +243,6 @@ class Passes:
 def _is_symmetric(start: State) -> bool:
     """Whether the initial state is its own mirror image."""
     fronts = [start.frontends[name] for name in start.constants.frontends[:2]]
-    values = [*fronts, *(getattr(start, name) for name in FIELDS)]
-    is_pair = len(fronts) > 1 and fronts[0] == fronts[1] and not start.network
+    values = [*fronts, *(getattr(start, name) for name in fields_of(start))]
+    is_pair = len(fronts) > 1 and Typed(fronts[:1]) == Typed(fronts[1:]) and not start.network
     return is_pair and all(mirror_image(value) == value for value in values)

@@ -12,23 +12,26 @@ from functools import cache
 from hashlib import sha256
 from types import ModuleType
 
+from malachi_model.checker.support.rule_loader import plain_function
 from malachi_model.reference.machine import actions, invariants, state
 
 PLUMBING = {
     "Step": (state, "2637f6a9"),
-    "State": (state, "695c4487"),
+    "State": (state, "8763e431"),
     "lose": (actions, "3ca37fc4"),
     "ACTIONS": (actions, "2cb623c5"),
-    "successors": (actions, "a957b811"),
-    "outcomes": (actions, "6c7ce3c2"),
-    "take": (actions, "737e6e35"),
+    "successors": (actions, "354b0eef"),
+    "outcomes": (actions, "fd3c161c"),
+    "take": (actions, "d5111c4c"),
     "is_at_rest": (invariants, "b3d2febf"),
-    "run": (invariants, "5e71ebdc"),
+    "run": (invariants, "c35d88b6"),
     "_after_next_message": (invariants, "bc06643d"),
 }
 """Each definition with its module and hash. Renew a hash only when the search follows the edit."""
 OF_STATE = ("begin", "front", "send", "cancel")
 """The methods of `State` that count, beside special ones. Its fields and other methods do not."""
+HARMLESS = ("__repr__", "__str__", "__post_init__", "__annotate_func__")
+"""The special methods that a traced state inherits, or that only make a new state."""
 
 
 @cache
@@ -63,6 +66,22 @@ def is_replaced() -> bool:
     return {*actions.ACTIONS} != {*actions.SPONTANEOUS, *actions.MESSAGES, actions.lose}
 
 
+def replaced_in(start: state.State) -> list[str]:
+    """Return the definitions that a subclass of `State` or a user's file has replaced."""
+    subclasses = [it for it in type(start).__mro__ if it not in state.State.__mro__]
+    members = (pair for kind in subclasses for pair in vars(kind).items())
+    # A dataclass generates some special methods, and those do what the search expects.
+    names = [name for name, it in members if _counts(name) and _is_written(it)]
+    return names + ["lose"] * (actions.lose in start.constants.added.replacements)
+
+
+def _is_written(member: object) -> bool:
+    function = plain_function(member)
+    if function is None or function.__module__ == "dataclasses":
+        return False
+    return not function.__code__.co_filename.startswith("<")
+
+
 def _statements_of(module: ModuleType) -> list[ast.stmt]:
     try:
         return ast.parse(inspect.getsource(module)).body
@@ -92,7 +111,7 @@ def _code_of(statement: ast.stmt) -> str:
 
 
 def _counts(member: str) -> bool:
-    return member in OF_STATE or member.startswith("__")
+    return member in OF_STATE or (member.startswith("__") and member not in HARMLESS)
 
 
 def _is_docstring(statement: ast.stmt) -> bool:

@@ -8,9 +8,10 @@ from contextlib import suppress
 from copy import copy, deepcopy
 from functools import wraps
 from inspect import currentframe, unwrap
-from types import FrameType
+from types import FrameType, FunctionType, MethodType
 from typing import Any, NoReturn
 
+from malachi_model.checker.machine.moves import plain_bool
 from malachi_model.checker.machine.slips import slip
 from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.support.rule_errors import PACKAGE
@@ -19,24 +20,33 @@ from malachi_model.reference.machine.state import State
 _CACHE_IGNORES = ("ReadOnly",)  # no answer to a user's question is cached
 
 
-class ReadOnly(State):
+class ReadOnly(State):  # noqa: PLW1641 - a state has no hash
     """A view of a state that refuses assignments. A copy of it is an ordinary state."""
 
     def __init__(self, state: State) -> None:
         object.__setattr__(self, "_viewed", state)
 
-    def __getattr__(self, name: str) -> Any:  # noqa: ANN401 - a variable of any type
-        return getattr(self._viewed, name)
+    def __getattribute__(self, name: str) -> Any:  # noqa: ANN401 - a variable of any type
+        viewed = object.__getattribute__(self, "_viewed")
+        if name in {"_viewed", "__deepcopy__"}:
+            return object.__getattribute__(self, name)
+        # A method has to get the view, or else it could assign.
+        method = getattr(viewed.__class__, name, None)
+        return (
+            MethodType(method, self) if isinstance(method, FunctionType) else getattr(viewed, name)
+        )
+
+    def __eq__(self, other: object) -> bool:
+        return bool(self._viewed == other)
+
+    def __repr__(self) -> str:
+        return repr(self._viewed)
 
     def __setattr__(self, name: str, _value: object) -> NoReturn:
         frame, line = next(it for it in traceback.walk_stack(currentframe()) if _is_users(it[0]))
         code = frame.f_code
         said = f"{code.co_name} assigns to state.{name}: only read the state, or change a copy"
         raise RuleError(said, code.co_filename, line, code.co_name)
-
-    @property  # type: ignore[misc] # nothing assigns to it
-    def __class__(self) -> type:
-        return State  # for `==` and `dataclasses.replace`
 
     def __copy__(self) -> object:
         return copy(self._viewed)
@@ -59,7 +69,7 @@ def as_invariant(function: Callable[..., object]) -> Callable[..., Any]:
     @wraps(function)
     def invariant(*states: State) -> object:
         try:
-            result = function(*map(ReadOnly, states))
+            result = plain_bool(function(*map(ReadOnly, states)))
         except AssertionError as error:
             *_, (frame, line) = traceback.walk_tb(error.__traceback__)
             if not _is_users(frame):
@@ -68,7 +78,7 @@ def as_invariant(function: Callable[..., object]) -> Callable[..., Any]:
         if (result is None or result is True) and first.setdefault("result", result) is not result:
             advice = "return a bool on every path, or else only None and sentences"
             raise slip(function, f"mixes bools with None, which may mean false: {advice}")
-        return result
+        return None if result == "" else result
 
     return invariant
 
@@ -94,7 +104,7 @@ def as_condition(function: Callable[[State], object]) -> Callable[[State], bool]
 
     @wraps(function)
     def condition(state: State) -> bool:
-        if not isinstance(result := function(ReadOnly(state)), bool):
+        if not isinstance(result := plain_bool(function(ReadOnly(state))), bool):
             raise slip(function, f"must return True or False, not {type(result).__name__}")
         return result
 

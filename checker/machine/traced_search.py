@@ -13,11 +13,11 @@ from itertools import pairwise
 from operator import not_
 
 from malachi_model.checker.machine import plumbing
-from malachi_model.checker.machine.confirming import confirmed_trace, raise_slip_after
+from malachi_model.checker.machine.confirming import confirmed_trace
+from malachi_model.checker.machine.lists import messages_of
 from malachi_model.checker.machine.moves import Arriving, Holding
-from malachi_model.checker.machine.numbering import Numbering
 from malachi_model.checker.machine.passes import REDUCTIONS, Passes
-from malachi_model.checker.machine.traced_state import HIDDEN, UnfollowedError
+from malachi_model.checker.machine.traced_state import UnfollowedError, hidden_members
 from malachi_model.checker.machine.variables import values_of, variables_of
 from malachi_model.checker.search.compiled import tree_kernels as k
 from malachi_model.checker.search.evaluation import with_verdict
@@ -32,7 +32,6 @@ from malachi_model.checker.search.report import (
     Trace,
     Verdict,
 )
-from malachi_model.reference.machine import actions
 from malachi_model.reference.machine.state import State
 
 _ONE_AT_A_TIME = threading.RLock()
@@ -72,7 +71,9 @@ class TracedSearch:
             status = passes.search()
         fields = passes.fields
         if status == k.RAISED:
-            raise_slip_after(model, passes.path_to(fields[k.NEXT]))
+            # A livelock is a violation. Any other error is the code's own, or else that of a trace.
+            if trace := confirmed_trace(model, passes.path_to(fields[k.NEXT]), is_settled=True):
+                return _report(passes, trace)
             passes.discard_checkpoint()
             raise UnfollowedError("the search cannot follow some code of the machine")
         if not fields[k.CULPRIT] or passes.reductions:
@@ -107,12 +108,12 @@ def _require_known_plumbing() -> None:
 
 
 def _require_known_state(start: State) -> None:
-    if type(start) is not State:
-        raise UnfollowedError(f"the initial state is a `{type(start).__name__}`, not a `State`")
-    if len(start.frontends) > k.WHO_MASK + 1 or len(actions.MESSAGES) > k.MOST_KINDS:
+    if replaced := plumbing.replaced_in(start):
+        raise UnfollowedError(f"the machine's `{replaced[0]}` was replaced")
+    if len(start.frontends) > k.WHO_MASK + 1 or len(messages_of(start)) > k.MOST_KINDS:
         raise UnfollowedError("the machine has too many frontends or kinds of message")
-    if HIDDEN:
-        raise UnfollowedError(f"the search itself needs the name of `State.{HIDDEN[0]}`")
+    if hidden := hidden_members(start):
+        raise UnfollowedError(f"the search itself needs the name of `State.{hidden[0]}`")
 
 
 def _report(passes: Passes, trace: Trace | None) -> Report:
@@ -125,6 +126,7 @@ def _report(passes: Passes, trace: Trace | None) -> Report:
     broken = {
         invariant.name for step, invariant in passes.tracer.checked.items() if trace and marks[step]
     }
+    broken |= {trace.law.name} if trace else set()
     otherwise: Verdict = "holds" if is_whole else "unfinished"
     results = (
         InvariantReport(
@@ -160,7 +162,7 @@ def _report(passes: Passes, trace: Trace | None) -> Report:
 def _goal_report(passes: Passes, goal: Goal, *, is_exact: bool) -> GoalReport:
     if isinstance(goal.reached, Arriving):
         kinds = passes.fields[k.BLOCKED if goal.reached.is_blocked else k.ARRIVED]
-        kind = Numbering.kind_of(goal.reached.action) >> k.KIND_SHIFT
+        kind = passes.tracer.numbering.kind_of(goal.reached.action) >> k.KIND_SHIFT
         return GoalReport(goal.name, bool(kinds >> kind & 1))
     states = passes.budget.states_reaching(goal)
     # Dominance is used only after a pass that has reached every goal.

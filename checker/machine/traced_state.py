@@ -11,12 +11,13 @@ serves every frontend. What cannot be followed raises `UnfollowedError`.
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from copy import copy
-from functools import wraps
-from typing import Any, NoReturn, Self, SupportsIndex
+from functools import lru_cache, wraps
+from typing import Any, NoReturn, Self, SupportsIndex, TypeGuard
 
+from malachi_model.checker.machine.lists import actions_of, at_rest_of
 from malachi_model.checker.machine.numbering import Numbering, frozen, thawed
 from malachi_model.checker.machine.questions import ReadOnly
-from malachi_model.checker.machine.variables import FIELDS
+from malachi_model.checker.machine.variables import CONSTANTS, fields_of
 from malachi_model.checker.search.compiled import tree_kernels as k
 from malachi_model.checker.search.compiled.tree_tables import STEP_REGISTERS, Trees, instruction
 from malachi_model.checker.versions.patching import Patch, replaced
@@ -46,6 +47,8 @@ class Recording:
         self.touched = 0
         self.registers = 1
         self.who = trees.halves[frame + k.WHO]
+        self.has_effect = False
+        """Whether the code has assigned to a variable, or used the network."""
         self.is_lost = False
         """Whether the trace has a gap. The traced code may have caught the error that said so."""
 
@@ -67,12 +70,14 @@ class Recording:
     def write(self, register: int, place: int, number: int) -> None:
         """Put an id at a place of a register."""
         self.trees.halves[self._index(register, place)] = number
+        self.has_effect = True
         self.trace.append(instruction(k.WRITE, register, place, number))
 
     def execute(self, operation: int, register: int, who: int = k.OWN, number: int = 0) -> int:
         """Execute any other instruction, and return its result."""
         if operation in {k.SEND, k.CANCEL}:
             self.touched |= k.MAILED
+        self.has_effect |= operation in {k.SEND, k.CANCEL, k.CALL}
         if who != k.OWN:
             self.touched |= k.NAMED
         word = instruction(operation, register, who, number)
@@ -105,8 +110,6 @@ def _guarded(method: Callable[..., Any]) -> Callable[..., Any]:
 
 class TracedState(State):
     """A state whose variables are in a register. Its writes wait until something needs them."""
-
-    __slots__ = ("_known", "_register", "_restarts", "_step", "_who", "_written", "recording")
 
     def __init__(self, recording: Recording, register: int = 0) -> None:
         self.recording, self._register = recording, register
@@ -148,7 +151,7 @@ class TracedState(State):
         recording, numbering = self.recording, self.recording.numbering
         if self.rules is not numbering.start.rules or self.is_today != numbering.start.is_today:
             recording.give_up()
-        if self.constants is not numbering.start.constants:
+        if self.constants is not numbering.start.constants or not _OWN.issuperset(_dict_of(self)):
             recording.give_up()
         for place, value in self._written.items():
             number = numbering.value_id(place, value)
@@ -269,7 +272,7 @@ class TracedState(State):
 
     def cancel(self, action: Action) -> None:
         """Take the current frontend's messages of one kind out of the network."""
-        if action in actions.MESSAGES:
+        if action in self.recording.numbering.messages:
             kind = self.recording.numbering.kind_of(action)
             self.recording.execute(k.CANCEL, self._register, self._own(), kind)
 
@@ -277,12 +280,12 @@ class TracedState(State):
 
     @property  # type: ignore[misc] # nothing assigns to it
     def __class__(self) -> type:
-        return State
+        return type(self.recording.numbering.start)
 
     def __copy__(self) -> "TracedState":
-        other = TracedState(self.recording, self.recording.copy_of(self.flush()))
-        other._known.update(self._known)
-        other._step, other._who, other._restarts = self._step, self._who, self._restarts
+        other = type(self)(self.recording, self.recording.copy_of(self.flush()))
+        inherited = {name: getattr(self, name) for name in ("_step", "_who", "_restarts")}
+        _dict_of(other).update(inherited, _known=dict(self._known))
         return other
 
     def __reduce_ex__(self, _protocol: SupportsIndex) -> NoReturn:
@@ -308,10 +311,11 @@ class TracedState(State):
     def after_run(self, frontends: tuple[str, ...], step: int) -> "TracedState":
         """Return what `invariants.run` does, given the id of an action that is no message."""
         recording = self.recording
-        after = TracedState(recording, recording.copy_of(self.flush()))
+        register = recording.copy_of(self.flush())
+        after = type(self)(recording, register)
         recording.touched |= k.NETWORK | k.MAILED
         results = {
-            recording.execute(k.RUN, after._register, recording.names.index(frontend), step)
+            recording.execute(k.RUN, register, recording.names.index(frontend), step)
             for frontend in frontends
         }
         if k.ERROR in results:
@@ -327,23 +331,41 @@ def _variable(name: str) -> property:
     )
 
 
-STANDS_IN_FOR = ("front", "frontends", "step", "network", "send", "cancel")
-HIDDEN = sorted(
-    name
-    for name in {*vars(TracedState)} & {*dir(State)}
-    if name not in STANDS_IN_FOR and not name.startswith("__")
+_OWN = frozenset(
+    {"recording", "_register", "_known", "_written", "_step", "_who", "_restarts", *CONSTANTS}
 )
-"""The members that an edit has added to `State`, and whose names `TracedState` needs itself."""
+"""The attributes of a traced state. Code that assigns to any other has misspelt a variable."""
+_dict_of = vars(TracedState).get("__dict__", vars(State).get("__dict__")).__get__
+STANDS_IN_FOR = ("front", "frontends", "step", "network", "send", "cancel", *CONSTANTS)
 
-TracedState.__slots__ = State.__slots__  # type: ignore[assignment] # code may loop over them
-for _name in FIELDS:
-    setattr(TracedState, _name, _variable(_name))
+
+def hidden_members(start: State) -> list[str]:
+    """Return the members that a user has added to `State`, and that a traced state needs itself."""
+    shared = {*vars(TracedState), *_OWN} & {*dir(start)}
+    return sorted(it for it in shared if it not in STANDS_IN_FOR and not it.startswith("__"))
+
+
+def traced_class(start: State) -> type[TracedState]:
+    """Return the class of traced states that has the variables and methods of this state."""
+    return _traced_class(type(start), fields_of(start))
+
+
+@lru_cache
+def _traced_class(kind: type[State], names: tuple[str, ...]) -> type[TracedState]:
+    members: dict[str, object] = {name: _variable(name) for name in names}
+    members["__dict__"] = property(lambda state: state.recording.give_up())
+    return type("TracedState", (TracedState, kind), members)
+
+
+def is_traced(state: object) -> TypeGuard[TracedState]:
+    """Return whether a state is a traced one, and not just a view of one."""
+    return issubclass(type(state), TracedState)
 
 
 @contextmanager
-def calling_trees() -> Iterator[None]:
+def calling_trees(start: State) -> Iterator[None]:
     """Within the block, `HELPERS` and `invariants.run` use trees if they get a traced state."""
-    listed = {*actions.ACTIONS, *invariants.ALWAYS, *invariants.AT_REST}
+    listed = {*actions_of(start), *at_rest_of(start)}
     patches = [Patch(invariants, "run", _by_runs(invariants.run))]
     for module, names in HELPERS.items():
         for name in names:
@@ -357,7 +379,7 @@ def calling_trees() -> Iterator[None]:
 def _by_tree(helper: Callable[..., object]) -> Callable[..., object]:
     @wraps(helper)
     def call(*arguments: Any, **named: object) -> object:  # noqa: ANN401 - those of the helper
-        if arguments and type(arguments[0]) is TracedState and not named:
+        if arguments and is_traced(arguments[0]) and not named:
             return arguments[0].call(helper, arguments[1:])
         return helper(*arguments, **named)
 
@@ -369,7 +391,7 @@ def _by_runs(plain: Callable[..., State]) -> Callable[..., State]:
     def run(state: State, frontends: tuple[str, ...], action: Action, *arguments: Any) -> State:  # noqa: ANN401 - those of the action
         if type(state) is ReadOnly:
             state = copy(state)
-        if type(state) is TracedState and action not in actions.MESSAGES:
+        if is_traced(state) and action not in state.recording.numbering.messages:
             step = state.recording.numbering.action_id(action, arguments)
             if step is not None:
                 after: State = state.after_run(frontends, step)

@@ -15,17 +15,30 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from malachi_model.checker.machine.moves import Asking, Holding, harm_in
+from malachi_model.checker.machine.lists import always_of, settled
+from malachi_model.checker.machine.moves import (
+    Asking,
+    Holding,
+    harm_in,
+    note_effect,
+    recovery_comes_to_an_end,
+)
 from malachi_model.checker.machine.numbering import Numbering, Task, frozen, thawed
-from malachi_model.checker.machine.traced_state import Recording, TracedState
-from malachi_model.checker.machine.variables import CONSTANTS, FIELDS, values_of
+from malachi_model.checker.machine.traced_state import (
+    Recording,
+    TracedState,
+    is_traced,
+    traced_class,
+)
+from malachi_model.checker.machine.variables import CONSTANTS, fields_of, key_of, values_of
 from malachi_model.checker.search.compiled import tree_kernels as k
 from malachi_model.checker.search.compiled.tree_tables import Trees, instruction
 from malachi_model.checker.search.model import Law
 from malachi_model.checker.search.tables import require_bool
 from malachi_model.reference import calling
-from malachi_model.reference.machine import actions, invariants
+from malachi_model.reference.machine import actions
 from malachi_model.reference.machine.state import State, Step
+from malachi_model.reference.machine.values import Typed
 from malachi_model.spec.maps import Map
 
 SAMPLED = frozenset(4**power for power in range(16))
@@ -46,16 +59,19 @@ class Tracer:
     def __init__(
         self, start: State, checked: Sequence[Law], folder: Path | None, *, watches_random: bool
     ) -> None:
-        self.trees = Trees(len(start.frontends) + len(FIELDS), self._learn, folder)
+        self.trees = Trees(len(start.frontends) + len(fields_of(start)), self._learn, folder)
         self.numbering = numbering = Numbering(start, self.trees)
         self.calls = 0
+        self._traced = traced_class(start)
         self._runs = Counter[object]()
         self._seed = random.getstate() if watches_random else None
         numbering.add_task(Task("question", self._first_message))
-        numbering.add_task(Task("change", invariants.settled))
+        numbering.add_task(Task("change", settled))
         numbering.add_task(Task("change", self._revived))
         self.checked: dict[int, Law] = {}
         """The invariant behind each step that is one. Those of `ALWAYS` have two steps."""
+        # The loops notice a livelock themselves, as an error.
+        checked = [it for it in checked if it.name != recovery_comes_to_an_end.__name__]
         own = [invariant for invariant in checked if isinstance(invariant.holds, Holding)]
         self._add_invariants(
             [it for it in checked if it not in own or _is_always(it)], k.REST_INVARIANTS
@@ -76,7 +92,7 @@ class Tracer:
         self.trees.halves[frame + k.MAIL] = self.trees.halves[frame + k.IDLE] = 0
         for name, place in self.numbering.places.items():
             self.trees.halves[frame + place] = self.numbering.value_id(place, values[name])
-        state = TracedState(Recording(self.trees, self.numbering, frame))
+        state = self._traced(Recording(self.trees, self.numbering, frame))
         state.network = self.numbering.start.network
 
     def _first_message(self, state: TracedState) -> int:
@@ -97,7 +113,7 @@ class Tracer:
             trees.halves[at] = number
         recording = Recording(trees, self.numbering, frame)
         try:
-            result, register = self._run(task, TracedState(recording))
+            result, register = self._run(task, self._traced(recording))
             self._runs[task.function] += 1
             if self._runs[task.function] in SAMPLED and step >= k.SETTLE and task.kind != "helper":
                 after = trees.register(frame + register * trees.register_halves)
@@ -117,17 +133,20 @@ class Tracer:
         """Return a task's result, and the register with the state after it."""
         match task.kind:
             case "action":
-                is_enabled = self._act(task, state)
-                return (k.DONE, state.flush()) if is_enabled else (k.DISABLED, 0)
+                if not self._act(task, state):
+                    return k.DISABLED, 0
+                register = state.flush()
+                note_effect(task.function, has_effect=state.recording.has_effect)
+                return k.DONE, register
             case "helper":
                 return self._help(task, state), state.flush()
             case "question":
                 return task.function(state), 0
             case "change":
                 after = task.function(state)
-                if type(after) is TracedState:
+                if is_traced(after):
                     return k.DONE, after.flush()
-                for name in (*CONSTANTS, "frontends", "network", *FIELDS):
+                for name in (*CONSTANTS, "frontends", "network", *self.numbering.fields):
                     setattr(state, name, getattr(after, name))
                 return k.DONE, state.flush()
 
@@ -165,16 +184,17 @@ class Tracer:
             found = actions.take(state, _step_of(task, state.restarts, frontend))
         if found is None or result == k.DISABLED:
             return found is None and result == k.DISABLED
-        return values_of(found) == values_of(self.numbering.state_in(after))
+        return key_of(found) == key_of(self.numbering.state_in(after))
 
 
 def _step_of(task: Task, restarts: Map[str, int], frontend: str) -> Step:
     began = restarts[frontend] if task.restarts is None else task.restarts
-    return Step(task.function, task.arguments, frontend, began)
+    return Step(task.function, Typed(task.arguments), frontend, began)
 
 
 def _is_always(invariant: Law) -> bool:
-    return isinstance(invariant.holds, Holding) and invariant.holds.invariant in invariants.ALWAYS
+    holds = invariant.holds
+    return isinstance(holds, Holding) and holds.invariant in always_of(holds.start)
 
 
 def _verdict(invariant: Law, state: State) -> int:
@@ -189,6 +209,6 @@ def _verdict(invariant: Law, state: State) -> int:
 
 
 def _variable(state: State, name: str) -> object:
-    if name in FIELDS:
+    if name in fields_of(state):
         return getattr(state, name)
     return state.frontends[name] if name in state.constants.frontends else values_of(state)[name]

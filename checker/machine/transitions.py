@@ -6,6 +6,7 @@ from copy import copy
 from typing import ClassVar, NamedTuple, Self, cast
 
 from malachi_model.checker.machine.labels import call_text
+from malachi_model.checker.machine.lists import always_of, at_rest_of, settled
 from malachi_model.checker.machine.moves import (
     FAILED,
     SETTLING,
@@ -13,10 +14,12 @@ from malachi_model.checker.machine.moves import (
     Asking,
     Settling,
     Stepping,
-    all_invariants,
     harm_in,
+    recovery_comes_to_an_end,
+    start_in,
 )
-from malachi_model.checker.machine.variables import state_of, values_of
+from malachi_model.checker.machine.slips import require_valid_state
+from malachi_model.checker.machine.variables import key_of, state_of, values_of
 from malachi_model.checker.search import model as search
 from malachi_model.checker.search.report import Trace
 from malachi_model.reference.machine import actions, invariants
@@ -26,6 +29,9 @@ from malachi_model.spec.commands import Command
 from malachi_model.spec.replies import CommandReply
 
 INVARIANTS = {it.__name__: it for it in (*invariants.ALWAYS, *invariants.AT_REST)}
+"""The machine's own invariants, by name."""
+SHOWN_OF_LIVELOCK = 12
+"""A report shows so many of the messages that go on for ever."""
 
 
 class Transition(NamedTuple):
@@ -38,32 +44,32 @@ class Transition(NamedTuple):
 class Watched(State):
     """A state that remembers how it came about."""
 
-    path: tuple[Transition, ...] = ()
-    commands: tuple[tuple[Command, CommandReply], ...] = ()
+    watched_path: tuple[Transition, ...] = ()
+    watched_commands: tuple[tuple[Command, CommandReply], ...] = ()
     """What its last step has told the control plane."""
-    begun: ClassVar[list["Watched"]]
+    watched_states: ClassVar[list["Watched"]]
     """All states that were made from the same first one, in order."""
 
     def begin(self, step: Step) -> Self:
         """Begin a step, and note it."""
         after = super().begin(step)
-        after.path = (*self.path, Transition(self, after))
-        after.commands = ()
-        self.begun.append(after)
+        after.watched_path = (*self.watched_path, Transition(self, after))
+        after.watched_commands = ()
+        self.watched_states.append(after)
         return after
 
     def tell(self, view: View, command: Command) -> tuple[View, CommandReply]:
         """Send a command, and note it."""
         view, reply = super().tell(view, command)
-        self.commands += ((command, reply),)
+        self.watched_commands += ((command, reply),)
         return view, reply
 
 
 def _watched(start: State, values: search.Parts) -> Watched:
     # The list is in a class, so that a state from `dataclasses.replace` has it too.
-    kind = type("State", (Watched, type(start)), {"begun": []})
-    first = kind(start.rules, start.is_today, start.control, start.frontends, start.restarts)
-    first.constants = start.constants
+    kind = type("State", (Watched, type(start)), {"watched_states": []})
+    first = object.__new__(kind)
+    first.rules, first.is_today, first.constants = start.rules, start.is_today, start.constants
     state = state_of(first, values)
     assert isinstance(state, Watched)
     return state
@@ -81,32 +87,37 @@ def transitions_in(
     assert isinstance(rule, Acting | Settling), "it is a step of the machine"
     state = _watched(rule.start, before)
     if isinstance(rule, Acting):
-        found = (it for it in rule.states_after(state) if values_of(it).items() <= after.items())
-        return cast("Watched", next(found)).path
+        wanted = key_of(state_of(rule.start, after))
+        found = (it for it in rule.states_after(state) if key_of(it) == wanted)
+        return cast("Watched", next(found)).watched_path
     failed = after[FAILED]
     assert isinstance(failed, tuple)
     name = invariant if invariant in failed else failed[0]
-    harm_in(invariants.settled(state), INVARIANTS[name])
-    if not state.begun:
+    _harm_at_rest(state, name)
+    if not state.watched_states:
         return ()
-    path = state.begun[-1].path
+    path = state.watched_states[-1].watched_path
+    if name == recovery_comes_to_an_end.__name__:
+        return path[: len(path) - invariants.MOST_ARRIVALS + SHOWN_OF_LIVELOCK]
     is_disabled = actions.take(path[-1].before, path[-1].after.step) is None
     return path[:-1] if is_disabled else path
 
 
-def steps_to_error_at_rest(start: State, values: search.Parts) -> list[Step]:
-    """Return the steps from a state at rest up to one that raises; none unless one does."""
+def steps_to_error_at_rest(start: State, values: search.Parts) -> list[tuple[State, Step]]:
+    """Return the steps from a state at rest up to a faulty one, each with the state before it."""
     state = _watched(start, values)
     with suppress(Exception):
-        settled = invariants.settled(state)
-        for invariant in all_invariants():
-            invariant(copy(settled))
-    for after in state.begun:
+        if invariants.is_at_rest(state_of(start, values)):
+            recovery_comes_to_an_end(state)
+    for after in state.watched_states:
+        # A watched state takes any new attribute, so only a plain one shows each error.
+        before = state_of(start, values_of(after.watched_path[-1].before))
         try:
-            # A watched state takes any new attribute, so only a plain one shows each error.
-            actions.take(state_of(start, values_of(after.path[-1].before)), after.step)
-        except Exception:  # noqa: BLE001 - the caller has the error already
-            return [transition.after.step for transition in after.path]
+            if (plain := actions.take(before, after.step)) is not None:
+                require_valid_state(before, plain)
+        except Exception:  # noqa: BLE001 - the caller takes that step again
+            earlier = [(it.before, it.after.step) for it in after.watched_path[:-1]]
+            return [*earlier, (before, after.step)]
     return []
 
 
@@ -125,16 +136,17 @@ def states_in(start: State, trace: Trace) -> tuple[State, ...]:
     states = [state_of(start, trace.initial)]
     for move in trace.moves:
         state = state_of(start, move.parts)
-        states.append(invariants.settled(state) if move.step == SETTLING else state)
+        if move.step == SETTLING:
+            with suppress(invariants.LivelockError):
+                state = settled(state)
+        states.append(state)
     return tuple(states)
 
 
 def harm_at_end(model: search.Model, trace: Trace) -> str | None:
     """Return what the violated invariant says of a trace's end, if it is one of the machine."""
-    rule = model.steps[-1].rule
-    assert isinstance(rule, Settling), "it is a model of the machine"
     path = [trace.initial, *(move.parts for move in trace.moves)]
-    state = state_of(rule.start, path[-1])
+    state = state_of(start_in(model), path[-1])
     if any(goal.name == trace.law.name for goal in model.progress):
         return f"the outcome that {trace.law.name} waits for never comes"
     for of_steps in model.step_laws:
@@ -143,7 +155,7 @@ def harm_at_end(model: search.Model, trace: Trace) -> str | None:
     for invariant in model.laws:
         if invariant.name == trace.law.name and isinstance(invariant.holds, Asking):
             return harm_in(state, invariant.holds.invariant)
-    return _harm_by_name(state, trace.law.name) if trace.law.name in INVARIANTS else None
+    return harm_by_name(state, trace.law.name)
 
 
 def is_kept_after(state: State, steps: Iterable[Step], invariant: str) -> bool:
@@ -152,13 +164,21 @@ def is_kept_after(state: State, steps: Iterable[Step], invariant: str) -> bool:
         found = list(actions.outcomes(state, step.action, step.frontend))
         same = [after for after in found if call_text(after.step) == call_text(step)]
         state = min(same or found, key=lambda after: str(after.step), default=state)
-    return invariant in INVARIANTS and _harm_by_name(state, invariant) is None
+    return invariant in INVARIANTS and harm_by_name(state, invariant) is None
 
 
-def _harm_by_name(state: State, name: str) -> str | None:
-    invariant = INVARIANTS[name]
-    if invariant in invariants.ALWAYS:
-        harm = harm_in(copy(state), invariant)
-        if harm is not None or not invariants.is_at_rest(state):
-            return harm
-    return harm_in(invariants.settled(state), invariant)
+def harm_by_name(state: State, name: str) -> str | None:
+    """Return how a state, or the state once it has settled, violates the invariant of this name."""
+    for invariant in always_of(state):
+        if invariant.__name__ == name:
+            harm = harm_in(copy(state), invariant)
+            if harm is not None or not invariants.is_at_rest(state):
+                return harm
+    return _harm_at_rest(state, name)
+
+
+def _harm_at_rest(state: State, name: str) -> str | None:
+    if name == recovery_comes_to_an_end.__name__:
+        return recovery_comes_to_an_end(state)
+    named = (harm_in(settled(state), it) for it in at_rest_of(state) if it.__name__ == name)
+    return next(named, None)

@@ -6,16 +6,26 @@ Each field is a variable, except for two. Each frontend is one, such as `f1`. Th
 
 from collections.abc import Hashable, Mapping
 from dataclasses import fields
-from functools import cache
+from functools import lru_cache
 from typing import Any
 
-from malachi_model.reference.machine.actions import MESSAGES
+from malachi_model.checker.machine.lists import messages_of
 from malachi_model.reference.machine.state import Action, State, Step
+from malachi_model.reference.machine.values import Typed
 from malachi_model.spec.maps import Map
 
 CONSTANTS = ("rules", "is_today", "constants")
 NO_VARIABLES = (*CONSTANTS, "step", "frontends", "network")
-FIELDS = tuple(field.name for field in fields(State) if field.name not in NO_VARIABLES)
+
+
+def fields_of(state: State) -> tuple[str, ...]:
+    """Return the names of the fields that are variables as they are."""
+    return _fields_in(state.__class__)
+
+
+@lru_cache
+def _fields_in(kind: type[State]) -> tuple[str, ...]:
+    return tuple(field.name for field in fields(kind) if field.name not in NO_VARIABLES)
 
 
 def inbox_of(frontend: str, action: Action) -> str:
@@ -23,22 +33,35 @@ def inbox_of(frontend: str, action: Action) -> str:
     return f"{frontend} {action.__name__}"
 
 
-@cache
-def inboxes_of(frontends: tuple[str, ...]) -> tuple[str, ...]:
+def inboxes_of(state: State) -> tuple[str, ...]:
     """Return the names of all variables with messages."""
-    names = (inbox_of(frontend, action) for frontend in frontends for action in MESSAGES)
-    return tuple(dict.fromkeys(names))
+    return _inboxes(state.constants.frontends, messages_of(state))
+
+
+@lru_cache
+def _inboxes(frontends: tuple[str, ...], messages: tuple[Action, ...]) -> tuple[str, ...]:
+    return tuple(inbox_of(frontend, action) for frontend in frontends for action in messages)
 
 
 def variables_of(state: State) -> tuple[str, ...]:
     """Return the names of a state's variables."""
-    frontends = state.constants.frontends
-    return (*frontends, *FIELDS, *inboxes_of(frontends))
+    return (*state.constants.frontends, *fields_of(state), *inboxes_of(state))
 
 
 def frontends_in(values: Mapping[str, Any]) -> tuple[str, ...]:
     """Return the names of the frontends in a state of a search."""
     return tuple(sorted(values["restarts"]))
+
+
+def fields_in(values: Mapping[str, Any]) -> list[str]:
+    """Return the names of the fields in a state of a search."""
+    return [name for name in values if name.isidentifier() and name not in values["restarts"]]
+
+
+def inboxes_in(values: Mapping[str, Any]) -> list[str]:
+    """Return the names of the inboxes in a state of a search."""
+    prefixes = tuple(f"{frontend} " for frontend in values["restarts"])
+    return [name for name in values if name.startswith(prefixes)]
 
 
 def state_of(start: State, values: Mapping[str, Any]) -> State:
@@ -48,18 +71,21 @@ def state_of(start: State, values: Mapping[str, Any]) -> State:
     state.is_today = start.is_today
     state.constants = start.constants
     state.frontends = Map({name: values[name] for name in state.constants.frontends})
-    state.network = frozenset().union(
-        *(values[name] for name in inboxes_of(state.constants.frontends))
-    )
-    for name in FIELDS:
+    state.network = frozenset().union(*(values[name] for name in inboxes_of(start)))
+    for name in fields_of(start):
         setattr(state, name, values[name])
     return state
 
 
 def values_of(state: State) -> dict[str, Hashable]:
     """Return the variables of a state."""
-    inboxes = dict.fromkeys(inboxes_of(state.constants.frontends), frozenset[Step]())
+    inboxes = dict.fromkeys(inboxes_of(state), frozenset[Step]())
     for message in state.network:
         inboxes[inbox_of(message.frontend, message.action)] |= {message}
     frontends = {name: state.frontends[name] for name in state.constants.frontends}
-    return {**frontends, **{name: getattr(state, name) for name in FIELDS}, **inboxes}
+    return {**frontends, **{name: getattr(state, name) for name in fields_of(state)}, **inboxes}
+
+
+def key_of(state: State) -> Typed:
+    """Return what is equal for two states if and only if no code can tell them apart."""
+    return Typed((state.frontends, state.network, *(getattr(state, it) for it in fields_of(state))))

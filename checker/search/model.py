@@ -308,3 +308,5 @@ class Model:
     It takes the model, the limits and the options. It returns the report that the plain search
     would give, or None if it cannot.
     """
+    key_of_value: Callable[[Hashable], Hashable] | None = field(default=None, compare=False)
+    """Gives different keys to values that are equal, but must not count as one."""

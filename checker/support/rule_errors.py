@@ -30,6 +30,11 @@ def _module_of(frame: FrameType) -> str:
     return module if package.startswith("malachi_") and not is_generated else ""
 
 
+def is_own(frame: FrameType) -> bool:
+    """Return whether a frame runs a user's file."""
+    return str(frame.f_globals.get("__name__")).startswith(OWN_RULES) and bool(_module_of(frame))
+
+
 def rule_frames(stack: Iterable[FrameType]) -> list[FrameType]:
     """Return the frames of the rules that are running in a stack, both innermost first.
 
@@ -104,6 +109,14 @@ def _raised_by_rule(error: BaseException) -> RuleError | None:
         return RuleError(f"no valid Python: {error.msg}", path, error.lineno)
     places = _places(error)
     frames = rule_frames(frame for frame, _ in places)
+    if own := [place for place in places if is_own(place[0])]:
+        # Our code is likelier to be called wrongly than to be wrong.
+        frame, line = own[0]
+        name = _function_name(frame)
+        inside = f" (in {_function_name(frames[0])})" if frames and frames[0] is not frame else ""
+        if inside:
+            said = f"{name} {_misbehaviour(error)}{inside}"
+            return RuleError(said, frame.f_code.co_filename, line, name)
     if not frames:
         return None
     name, *callers = dict.fromkeys(map(_function_name, frames))
@@ -112,8 +125,7 @@ def _raised_by_rule(error: BaseException) -> RuleError | None:
     said = f"{name}{through if is_called else ''} {_misbehaviour(error)}"
     line = next(line for frame, line in places if frame is frames[0])
     file = frames[0].f_code.co_filename
-    is_own = frames[0].f_globals["__name__"].startswith(OWN_RULES)
-    return RuleError(said, file if is_own else path_in_model(file), line, name)
+    return RuleError(said, file if is_own(frames[0]) else path_in_model(file), line, name)
 
 
 def _function_name(frame: FrameType) -> str:

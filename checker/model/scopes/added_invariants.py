@@ -4,12 +4,13 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial, wraps
 
+from malachi_model.checker.machine.lists import messages_of
 from malachi_model.checker.machine.model import is_machine
 from malachi_model.checker.machine.moves import (
     SETTLING_RULE,
     Asking,
-    Settling,
     Stepping,
+    start_in,
 )
 from malachi_model.checker.machine.questions import as_condition
 from malachi_model.checker.machine.variables import variables_of
@@ -28,7 +29,6 @@ from malachi_model.checker.search.model import Goal, Law, Model, Parts, Progress
 from malachi_model.checker.search.report import Trace
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend
-from malachi_model.reference.machine.actions import MESSAGES
 from malachi_model.reference.machine.state import State
 from malachi_model.reference.vnodes import View
 
@@ -120,16 +120,9 @@ def with_leads_to(model: Model, pairs: Sequence[Sequence[Condition]]) -> Model:
             model,
             progress=(*model.progress, goal),
             goals=(*model.goals, Goal(f"the first condition of {name}", reads, owed)),
-            fair=frozenset(message.__name__ for message in MESSAGES),
+            fair=frozenset(message.__name__ for message in messages_of(start)),
         )
     return model
-
-
-def start_in(model: Model) -> State:
-    """Return the initial state of a model of the machine."""
-    rule = model.steps[-1].rule
-    assert isinstance(rule, Settling), "it is a model of the machine"
-    return rule.start
 
 
 def _guarded(invariant: Harm, *, is_scripted: bool) -> Harm:

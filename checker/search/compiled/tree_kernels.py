@@ -85,7 +85,7 @@ AT_VECTOR, AT_MAIL, AT_IDLE, AT_PARENT, BUDGET = 0, 1, 2, 3, 2
 
 LOW = 0xFFFF_FFFF
 GOLDEN = 0x1E37_79B9_7F4A_7C15
-MOST_ARRIVALS = 10_000
+MOST_ARRIVALS = 200
 """After so many messages in a row, Python has to find out whether they ever end."""
 
 

@@ -51,6 +51,7 @@ def sampled_phrase(searched: "Searched") -> str:
 def invariant_lines(scope: Scope, report: Report) -> Iterator[str]:
     """Yield the result of each invariant and goal, then the bugs and unexpected rule results."""
     applied = applied_invariants(report)
+    model = scope.build() if scope.machine else None
     for invariant in report.laws:
         # An invariant that never applied cannot fail, and `holds` would read as evidence for it.
         is_vacuous = _is_unviolated(invariant) and invariant.name not in applied
@@ -59,7 +60,7 @@ def invariant_lines(scope: Scope, report: Report) -> Iterator[str]:
             if is_vacuous
             else with_counterexamples(invariant.verdict, invariant.but_for)
         )
-        is_at_rest = scope.machine and is_only_at_rest(invariant.name)
+        is_at_rest = model and is_only_at_rest(model, invariant.name)
         cases = ": only in the states at rest" if is_at_rest else cases_note(invariant)
         yield (
             f"{word:<10} [{invariant.clause}] {invariant.name}{cases}"

@@ -40,7 +40,7 @@ def shown_move(label: str, transitions: Sequence[Transition]) -> ShownStep:
 def _messages_in(transition: Transition) -> tuple[Message, ...]:
     frontend = transition.after.step.frontend
     messages = []
-    for command, reply in transition.after.commands:
+    for command, reply in transition.after.watched_commands:
         messages.append(Message("says", frontend, PLANE, command_text(command)))
         messages.append(Message("answers", PLANE, frontend, brief(reply)))
     return tuple(messages)

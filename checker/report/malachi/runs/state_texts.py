@@ -4,11 +4,12 @@ Saved cases and JSON have the texts of `Scope.show` instead, which must not chan
 """
 
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import fields
 from typing import Any
 
 from malachi_model.checker.machine.model import is_machine
-from malachi_model.checker.machine.variables import FIELDS, frontends_in
+from malachi_model.checker.machine.variables import fields_in, frontends_in
 from malachi_model.checker.model.malachi.cluster.reporting import error_of
 from malachi_model.checker.model.malachi.cluster.state import Disks, Surroundings
 from malachi_model.checker.model.malachi.mechanisms import fencecore
@@ -33,6 +34,16 @@ Show = Callable[[Parts], Parts]
 Entries = Iterator[tuple[str, Hashable]]
 UNTOLD = ("control", "restarts", "holders", "produced", "ordered", "expired", "withheld", "retried")
 """The variables of the machine that a story does not show under their own names."""
+OF_MACHINE: Mapping[str, Callable[[Any], str]] = {
+    "acknowledged": lambda acks: _joined(
+        f"{it.value.decode()} at {it.offset}" for it in sorted(acks)
+    ),
+    "delivered": lambda values: _joined(value.decode() for value in values),
+    "held": lambda held: _joined(sorted(it.records[0].value.decode() for _, it in held)),
+    "cursors": lambda cursors: brief(cursors) or "none",
+    "live": lambda live: brief(live),  # noqa: PLW0108 - it is defined below
+}
+"""How a story words the machine's other variables."""
 
 
 def is_cluster(state: Parts) -> bool:
@@ -70,19 +81,19 @@ def state_text(state: Parts, show: Show = dict) -> Parts:
 
 def machine_text(state: Mapping[str, Any]) -> Parts:
     """Return a state of the machine in words, without what its steps already tell."""
-    words = dict(
-        entry
-        for name in (*frontends_in(state), "control", "disks")
-        for entry in _entries(name, state[name])
-    )
-    acks = sorted(state["acknowledged"])
-    words["acknowledged"] = _joined(f"{it.value.decode()} at {it.offset}" for it in acks)
-    words["delivered"] = _joined(value.decode() for value in state["delivered"])
-    words["held"] = _joined(sorted(it.records[0].value.decode() for _, it in state["held"]))
-    words["cursors"] = brief(state["cursors"]) or "none"
-    words["live"] = brief(state["live"])
+    words: dict[str, Hashable] = {}
+    for name in (*frontends_in(state), "control", "disks", *OF_MACHINE):
+        # After an edit, a variable may be gone, or have a type that these words do not fit.
+        with suppress(Exception):
+            value = state[name]
+            words |= (
+                {name: OF_MACHINE[name](value)}
+                if name in OF_MACHINE
+                else dict(_entries(name, value))
+            )
     # What remains are the variables that a user has added.
-    return words | {name: state[name] for name in FIELDS if name not in {*words, *UNTOLD}}
+    others = (name for name in fields_in(state) if name not in {*words, *UNTOLD, "disks"})
+    return words | {name: state[name] for name in others}
 
 
 def whole_machine_text(state: Parts) -> Parts:

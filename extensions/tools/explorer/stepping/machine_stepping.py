@@ -12,6 +12,7 @@ from typing import Any
 
 from malachi_model.checker.machine import transitions
 from malachi_model.checker.machine.labels import call_text, format_state
+from malachi_model.checker.machine.lists import code_of, messages_of
 from malachi_model.checker.machine.moves import SETTLING, Acting, Settling
 from malachi_model.checker.machine.variables import state_of
 from malachi_model.checker.model.cases.scope_cases import NO_INVARIANT
@@ -36,7 +37,6 @@ from malachi_model.extensions.tools.explorer.views.snapshots import (
     DrawnCluster,
     HarmedRecord,
 )
-from malachi_model.reference.machine import actions
 from malachi_model.reference.machine.state import Ack, State
 
 ARRIVALS = "A message arrives"
@@ -80,7 +80,7 @@ class MachineStepper(ModelStepper):
         rule = step.rule
         if not isinstance(rule, Acting):
             return RECOVERY
-        if rule.action in actions.MESSAGES:
+        if rule.action in messages_of(self._start):
             return ARRIVALS
         if rule.action.__name__ in FAULTY_ACTIONS:
             return FAULTS
@@ -119,7 +119,9 @@ class MachineStepper(ModelStepper):
         rule = self._steps[visit.step].rule
         if not isinstance(rule, Acting):
             return AT_REST
-        summary = " ".join((getdoc(rule.action) or "").partition("\n\n")[0].split())
+        summary = " ".join(
+            (getdoc(code_of(self._start, rule.action)) or "").partition("\n\n")[0].split()
+        )
         # A user's rule or a seeded defect may do just what the docstring denies.
         is_changed = self._settings is None or self._settings.defects
         return f"With unchanged rules: {summary}" if summary and is_changed else summary
@@ -127,7 +129,9 @@ class MachineStepper(ModelStepper):
     def sent_lines(self, path: Path) -> list[str]:
         """Return a line for each message that a run's last step has put into the network."""
         networks = [state_of(self._start, visit.variables).network for visit in path[-2:]]
-        return sorted(f"sends {call_text(message)}" for message in networks[-1] - networks[0])
+        return sorted(
+            f"sends {call_text(message, self._start)}" for message in networks[-1] - networks[0]
+        )
 
     def harm_at_end(self, path: Path, invariant: str) -> str:
         """Return what an invariant says of a run's last state; "" if it holds."""

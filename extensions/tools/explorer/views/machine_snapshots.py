@@ -5,7 +5,8 @@ its own name. So a user's new message or variable needs no code here.
 """
 
 from malachi_model.checker.machine.labels import call_text
-from malachi_model.checker.machine.variables import FIELDS
+from malachi_model.checker.machine.lists import is_to_broker
+from malachi_model.checker.machine.variables import fields_of
 from malachi_model.checker.report.malachi.runs.notation import range_text
 from malachi_model.checker.report.malachi.runs.state_texts import UNTOLD
 from malachi_model.checker.support.differences import shown
@@ -35,7 +36,7 @@ def cluster_of_machine(state: State, start: State) -> DrawnCluster:
             cluster.copies[segment_id].update(copies.items())
     _add_messages(cluster, state)
     _add_clients(cluster, state)
-    for name in FIELDS:
+    for name in fields_of(state):
         if name not in {*DRAWN, *UNTOLD}:
             cluster.facts[OTHERS][name] = shown(getattr(state, name))
     return cluster
@@ -49,9 +50,9 @@ def _add_messages(cluster: DrawnCluster, state: State) -> None:
             cluster.reads += [(frontend, it) for it in message.arguments if isinstance(it, View)]
             continue
         remark = "from before a restart" if is_late else ""
-        is_answer = message.action not in actions.TO_BROKERS
+        is_answer = not is_to_broker(state, message.action)
         cluster.messages.append(
-            MessageInFlight(frontend, call_text(message), None, remark, is_answer)
+            MessageInFlight(frontend, call_text(message, state), None, remark, is_answer)
         )
 
 
