@@ -17,7 +17,7 @@ from malachi_model.reference.machine import actions, invariants, state
 
 PLUMBING = {
     "Step": (state, "2637f6a9"),
-    "State": (state, "8763e431"),
+    "State": (state, "21114b8d"),
     "lose": (actions, "3ca37fc4"),
     "ACTIONS": (actions, "2cb623c5"),
     "successors": (actions, "354b0eef"),

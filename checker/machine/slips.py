@@ -30,7 +30,7 @@ _CACHE_IGNORES = (
     *("inspect", "random", "path_in_model", "tracing_lines", "why_mutable", "hash"),
     *("traceback", "_why_unfit", "_slip_in_list", "_at_line_of_step", "explained", "runs_line_of"),
     *("as_rule_error", "unknown", "re", "_is_users", "_at_users_line", "_move_to_return"),
-    *("written_function", "require_fitting_actions", "_why_changing", "linecache"),
+    *("written_function", "require_fitting_actions", "_why_changing", "linecache", "is_own"),
 )
 
 Result = TypeVar("Result")
@@ -46,7 +46,7 @@ REPEATS = 30
 def slip(function: object, said: str) -> RuleError:
     """Return an error at the first line of an action or invariant. `said` follows its name."""
     written = written_function(function)
-    name = getattr(function, "__name__", None) or getattr(written, "__name__", repr(function))
+    name = str(getattr(function, "__name__", "") or getattr(written, "__name__", function))
     if written is None:
         return RuleError(f"{name} {said}", function=name)
     code = written.__code__

@@ -8,11 +8,11 @@ Code that uses only `front`, `send` and `cancel` never learns its frontend's nam
 serves every frontend. What cannot be followed raises `UnfollowedError`.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Hashable, Iterator
 from contextlib import contextmanager
 from copy import copy
 from functools import lru_cache, wraps
-from typing import Any, NoReturn, Self, SupportsIndex, TypeGuard
+from typing import Any, NoReturn, Self, SupportsIndex, TypeGuard, cast
 
 from malachi_model.checker.machine.lists import actions_of, at_rest_of
 from malachi_model.checker.machine.numbering import Numbering, frozen, thawed
@@ -347,7 +347,7 @@ def hidden_members(start: State) -> list[str]:
 
 def traced_class(start: State) -> type[TracedState]:
     """Return the class of traced states that has the variables and methods of this state."""
-    return _traced_class(type(start), fields_of(start))
+    return _traced_class(cast("Hashable", type(start)), fields_of(start))
 
 
 @lru_cache

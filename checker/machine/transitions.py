@@ -1,11 +1,9 @@
 """Takes the steps of a counterexample again, to learn what the search has not kept of them."""
 
-from collections.abc import Iterable
 from contextlib import suppress
 from copy import copy
 from typing import ClassVar, NamedTuple, Self, cast
 
-from malachi_model.checker.machine.labels import call_text
 from malachi_model.checker.machine.lists import always_of, at_rest_of, settled
 from malachi_model.checker.machine.moves import (
     FAILED,
@@ -68,7 +66,7 @@ class Watched(State):
 def _watched(start: State, values: search.Parts) -> Watched:
     # The list is in a class, so that a state from `dataclasses.replace` has it too.
     kind = type("State", (Watched, type(start)), {"watched_states": []})
-    first = object.__new__(kind)
+    first: State = object.__new__(kind)
     first.rules, first.is_today, first.constants = start.rules, start.is_today, start.constants
     state = state_of(first, values)
     assert isinstance(state, Watched)
@@ -156,15 +154,6 @@ def harm_at_end(model: search.Model, trace: Trace) -> str | None:
         if invariant.name == trace.law.name and isinstance(invariant.holds, Asking):
             return harm_in(state, invariant.holds.invariant)
     return harm_by_name(state, trace.law.name)
-
-
-def is_kept_after(state: State, steps: Iterable[Step], invariant: str) -> bool:
-    """Take the steps of a run of other rules, as far as possible, and evaluate an invariant."""
-    for step in steps:
-        found = list(actions.outcomes(state, step.action, step.frontend))
-        same = [after for after in found if call_text(after.step) == call_text(step)]
-        state = min(same or found, key=lambda after: str(after.step), default=state)
-    return invariant in INVARIANTS and harm_by_name(state, invariant) is None
 
 
 def harm_by_name(state: State, name: str) -> str | None:

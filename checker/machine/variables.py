@@ -7,7 +7,7 @@ Each field is a variable, except for two. Each frontend is one, such as `f1`. Th
 from collections.abc import Hashable, Mapping
 from dataclasses import fields
 from functools import lru_cache
-from typing import Any
+from typing import Any, cast
 
 from malachi_model.checker.machine.lists import messages_of
 from malachi_model.reference.machine.state import Action, State, Step
@@ -20,7 +20,7 @@ NO_VARIABLES = (*CONSTANTS, "step", "frontends", "network")
 
 def fields_of(state: State) -> tuple[str, ...]:
     """Return the names of the fields that are variables as they are."""
-    return _fields_in(state.__class__)
+    return _fields_in(cast("Hashable", state.__class__))
 
 
 @lru_cache

@@ -109,23 +109,21 @@ def _raised_by_rule(error: BaseException) -> RuleError | None:
         return RuleError(f"no valid Python: {error.msg}", path, error.lineno)
     places = _places(error)
     frames = rule_frames(frame for frame, _ in places)
-    if own := [place for place in places if is_own(place[0])]:
-        # Our code is likelier to be called wrongly than to be wrong.
-        frame, line = own[0]
-        name = _function_name(frame)
-        inside = f" (in {_function_name(frames[0])})" if frames and frames[0] is not frame else ""
-        if inside:
-            said = f"{name} {_misbehaviour(error)}{inside}"
-            return RuleError(said, frame.f_code.co_filename, line, name)
     if not frames:
         return None
+    # Our code is likelier to be called wrongly than to be wrong.
+    for frame, line in (place for place in places if is_own(place[0])):
+        name = _function_name(frame)
+        inside = "" if frames[0] is frame else f" (in {_function_name(frames[0])})"
+        return RuleError(
+            f"{name} {_misbehaviour(error)}{inside}", frame.f_code.co_filename, line, name
+        )
     name, *callers = dict.fromkeys(map(_function_name, frames))
     through = f" (called by {', '.join(callers[:MOST_CALLERS])})"
     is_called = callers and frames[-1].f_code.co_name != "<module>"
     said = f"{name}{through if is_called else ''} {_misbehaviour(error)}"
     line = next(line for frame, line in places if frame is frames[0])
-    file = frames[0].f_code.co_filename
-    return RuleError(said, file if is_own(frames[0]) else path_in_model(file), line, name)
+    return RuleError(said, path_in_model(frames[0].f_code.co_filename), line, name)
 
 
 def _function_name(frame: FrameType) -> str:

@@ -71,6 +71,8 @@ class Failures:
         """The callbacks analyse a function whose result is returned, and one that is only read."""
         self.found: list[Way] = []
         """The way to each failure. It has no conditions if the failure is unconditional."""
+        self.raised: list[Way] = []
+        """Those of them that raise, and so also fail a caller that ignores the result."""
         self.flow = DataFlow(self._flow_of)
         self._of_helper = of_helper
         self._flow_of_helper = flow_of_helper
@@ -113,12 +115,21 @@ class Failures:
                 last = after
         return last
 
-    def _statement(self, statement: ast.stmt, last: Conditions) -> Conditions:
+    def _call_for_effect(self, callee: ast.expr, last: Conditions) -> None:
+        helper = self._inner.get(ast.unparse(callee)) or self._of_helper(callee)
+        for way in helper.raised if helper else ():
+            self.raised.append(way if way.conditions else self.flow.way_past(last))
+            self.found.append(self.raised[-1])
+
+    def _statement(self, statement: ast.stmt, last: Conditions) -> Conditions:  # noqa: C901 - a case for each kind
         match statement:
             case ast.Return(ast.expr() as value):
                 self._result(value, last)
             case ast.Raise():
                 self._fail(last)
+                self.raised.append(self.found[-1])
+            case ast.Expr(ast.Call(callee)):
+                self._call_for_effect(callee, last)
             case ast.FunctionDef(name):
                 self._inner[name] = Failures(statement, self._of_helper, self._flow_of_helper)
             case ast.Assign([ast.Name(name)], value) | ast.AnnAssign(

@@ -112,6 +112,13 @@ def _can_feed(given: object, file: str) -> bool:
     return helper.__code__.co_filename == file or not path_in_model(helper.__code__.co_filename)
 
 
+def _calls_in(function: Function) -> Iterator[ast.expr]:
+    """Yield the calls that a function makes for their effect, or for a result that it drops."""
+    for node in ast.walk(function):
+        if isinstance(node, ast.Expr | ast.Assign) and isinstance(node.value, ast.Call):
+            yield node.value
+
+
 class _Source:
     """A file with invariants or their helpers, and the probes that it is to get."""
 
@@ -233,6 +240,9 @@ class ProbedInvariants:
         looks = [node for node in variables if node.id == "built_in"]
         if failures.found and looks:
             failures.found.append(Way(looks))
+        if not (failures.found or callers):
+            # Its source shows no failure, but whatever it calls may raise. So observe the calls.
+            failures.found += (Way([call]) for call in _calls_in(definition))
         return failures
 
     def _probe(self, way: Way) -> Failure:

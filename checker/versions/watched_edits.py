@@ -86,6 +86,11 @@ class WatchedEdits:
             [it for it in branches if not (it.is_failure or it.kind in OUTCOMES)], call
         )
 
+    @property
+    def functions_of_machine(self) -> list[str]:
+        """The names of the edited definitions in the machine's own files."""
+        return [edit.name for edit in self._edits if edit.path.startswith(MACHINE)]
+
     def probing(self) -> AbstractContextManager[None]:
         """Let the edited lines note that they run, within a block."""
         return patched(code_patches(self._codes)) if self._codes else nullcontext()

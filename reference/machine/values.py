@@ -14,6 +14,8 @@ class Typed(tuple[Any, ...]):
 
     __slots__ = ()
     __hash__ = tuple.__hash__
+    stands_for = tuple
+    """The type that it counts as, inside another."""
 
     def __eq__(self, other: object) -> bool:
         return tuple.__eq__(self, other) is True and _are_alike(self, other)
@@ -31,16 +33,18 @@ def _are_alike(firsts: Iterable[Any], seconds: Iterable[Any]) -> bool:
 
 
 def _is_alike(first: Any, second: Any) -> bool:  # noqa: ANN401 - any values
-    kind = type(first)
-    if kind is not type(second) and {kind, type(second)} != {tuple, Typed}:
+    kind, other = type(first), type(second)
+    if kind is not other and getattr(kind, "stands_for", kind) is not getattr(
+        other, "stands_for", other
+    ):
         return False
     if isinstance(first, tuple):
         return _are_alike(first, second)
-    if kind is Map or kind is frozenset:
+    if kind is Map or isinstance(first, frozenset):
         twins = {key: key for key in second}
         if not _are_alike(first, map(twins.get, first)):
             return False
-        return kind is frozenset or _are_alike(first.values(), map(second.get, first))
+        return kind is not Map or _are_alike(first.values(), map(second.get, first))
     members = _fields_of(kind)
     return members is None or _are_alike(members(first), members(second))
 

@@ -4,13 +4,19 @@ import random
 
 import pytest
 
-from malachi_model.checker.model.malachi.bugs.machine_replay import REPLAYED, DriftError, Replay
+from malachi_model.checker.machine.transitions import run_of
 from malachi_model.checker.model.malachi.calls.rules import RAFT
 from malachi_model.checker.model.malachi.calls.todays_rules import rules_for_callers
+from malachi_model.checker.model.scopes.machine_bugs import known_bugs_in
+from malachi_model.checker.model.scopes.machine_scopes import rules_of
+from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.report.malachi.bugs.expectations import broken_budgets
+from malachi_model.checker.search.explore import search
 from malachi_model.reference.machine import actions
 from malachi_model.reference.machine.state import initial
 from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.spec.values import replace
+from tests.support.machine.cluster_replay import REPLAYED, DriftError, Replay, triggered_bugs
 
 RULES = {
     "documented": RAFT,
@@ -107,3 +113,14 @@ def test_a_failover_of_two_segments_replays():
 def test_the_replay_notices_a_machine_that_decides_differently(rule, function, complaint):
     with pytest.raises(DriftError, match=complaint):
         replayed_actions(initial(replace(RAFT, **{rule: function})), RAFT, range(100))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("record", [*broken_budgets()], ids=lambda record: record.name)
+def test_the_bug_that_a_fix_names_is_one_that_the_cluster_model_detects(record):
+    settings, model = scope_named(record.name).machine, record.build()
+    trace = search(model).trace
+
+    (named,) = known_bugs_in(settings, model, trace)
+
+    assert named in triggered_bugs(run_of(model, trace), rules_of(settings))

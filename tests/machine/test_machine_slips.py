@@ -63,6 +63,7 @@ def new_field(line):
     return Edit("state", "    produced: int", f"    {line}\n", "", [])
 
 
+CACHED = "from functools import cache\n@cache  # here\ndef mine(state):\n    return True"
 RARELY = "if random.random() < 1e-9:  # here"
 STORIES = {
     "returned state": (action("return state  # here"), "wipe returns a value: assign"),
@@ -81,6 +82,26 @@ STORIES = {
     "mutable argument": (
         action("state.send(refuse, [1], 0)  # here"),
         "wipe sends a message with an argument that is not constant",
+    ),
+    "plain class": (
+        action("state.expired |= {Lease()}  # here", preamble="class Lease: pass"),
+        "wipe stores a value in expired that is not constant, since a Lease is equal only",
+    ),
+    "lambda in a message": (
+        action("state.send(install, lambda: 1, 0)  # here"),
+        "wipe sends install with an argument that is not constant, since a function is equal",
+    ),
+    "network of copies": (
+        action("state.network = (*state.network,)  # here"),
+        "wipe makes the network a tuple, not a frozenset",
+    ),
+    "action named like a setting": (
+        listed("wait: [()],", "def wait(state):  # here\n    state.live = BROKERS"),
+        "wait has the name of a setting",
+    ),
+    "cached invariant": (
+        Edit("invariants", "ALWAYS = (", f"{CACHED}\n", "mine, ", ["the invariants are checked"]),
+        "mine needs the hash of a state, which has none",
     ),
     "invariant raises": (invariant("return 1 / 0  # here"), "mine raises ZeroDivisionError"),
     "invariant counts": (invariant("return 3  # here"), "mine must return None, a str or a bool"),
@@ -214,3 +235,22 @@ def test_a_step_shows_an_argument_that_is_a_tuple(copy):
 
     assert done.returncode == Exit.BROKEN
     assert steps_in(done.stdout) == ["cut_off(side=(b1, b2))"]
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "code"),
+    [
+        (r"\bholders\b", "copies_so_far", Exit.BROKEN),
+        (r"\backnowledged\b", "acks", Exit.BROKEN),
+        (r"\brestarts\b", "incarnations", Exit.USAGE),
+        (r"@dataclass\(slots=True\)", "@dataclass", Exit.BROKEN),
+    ],
+)
+def test_a_renamed_variable_or_a_state_without_slots_is_no_internal_error(copy, old, new, code):
+    with ExitStack() as stack:
+        for path in (copy.root / "reference/machine").glob("*.py"):
+            text = re.sub(old, new, path.read_text("utf-8"))
+            stack.enter_context(copy.edited(f"reference/machine/{path.name}", text))
+        done = copy.run("check", "machine:produce=2,roll=1", "--no-cache", "--format", "json")
+
+    assert done.returncode == code, done.stderr

@@ -128,7 +128,7 @@ def test_the_methods_of_a_subclass_of_the_state_run(sources, check):
     sources.append("state", subclass)
     sources.replace("state", "return State(rules,", "return Forgetful(rules,")
 
-    assert DURABLE in check(PRODUCE, is_followed=False).broken
+    assert DURABLE in check(PRODUCE).broken
 
 
 def test_a_function_that_is_assigned_to_a_method_of_the_plumbing_runs(sources, check):

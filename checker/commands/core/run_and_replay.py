@@ -35,6 +35,7 @@ from malachi_model.checker.model.common.terms import MalformedError
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import protocol_bug_of
 from malachi_model.checker.model.malachi.counterexamples.catalogue import counterexample_named
 from malachi_model.checker.model.malachi.defects.defects import defect_named
+from malachi_model.checker.model.scopes.machine_scopes import is_of_machine
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report.malachi.bugs.expectations import expectation_of
 from malachi_model.checker.report.malachi.runs.counterexamples import save_exported, unused_stem
@@ -88,13 +89,24 @@ def run_command(paths: tuple[str, ...], is_told: bool, folder: Path | None, form
 
 
 def run_cases(
-    paths: Sequence[str], copies: Mapping[str, Path], *, is_told: bool, folder: Path | None
+    paths: Sequence[str],
+    copies: Mapping[str, Path],
+    *,
+    is_told: bool,
+    folder: Path | None,
+    files: Sequence[Path] = (),
 ) -> JudgeOutcome:
     """Run the case files and return the outcome. `copies` maps each pipe to its saved content."""
     run, edits = CaseRunner(folder), WatchedEdits()
+    if files:
+        from malachi_model.checker.library.experimenting import TriedChange  # noqa: PLC0415 - slow to import
+
+        click.get_current_context().with_resource(TriedChange(files).naming_scopes())
     with edits.probing(), gathering() as evidence:
         for path in find_case_files(paths, run):
             run.run_case(path, copies.get(str(path), path))
+    if files and not all(_is_of_machine(result) for _, result in run.results):
+        raise CommandError("--with is only for cases of the machine: leave out the others")
     checklist = cases_checklist(run.results, run.unplayed, is_told=is_told)
     ran_target = any(isinstance(result.case, TargetCase) for _, result in run.results)
     checklist = with_own_code(checklist, evidence, edits, ran_target=ran_target)
@@ -107,6 +119,10 @@ def run_cases(
     lines = (line for each in run.results for line in case_lines(*each, is_told=is_told))
     shown = (printable(cut_middle(line)) for line in lines)
     return JudgeOutcome(checklist, "run", json_report, chain(shown, [run.summary]))
+
+
+def _is_of_machine(result: CaseResult) -> bool:
+    return isinstance(result.case, ScopeCase) and is_of_machine(result.case.setup.scope)
 
 
 class CaseRunner:

@@ -1,15 +1,15 @@
 """Finds the invariants in `spec/own_invariants.py`, and refuses any that would go unchecked."""
 
 import ast
-import linecache
 import sys
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from functools import wraps
 from inspect import isfunction, signature
 from types import ModuleType
 from typing import Any
 
-from malachi_model.checker.support.checkouts import PROGRAM_FOLDERS, path_in_model
+from malachi_model.checker.machine.user_sources import OURS, refuse_namesakes, syntax_of
+from malachi_model.checker.support.checkouts import path_in_model
 from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.versions.probed_invariants import (
     ProbedInvariants,
@@ -23,7 +23,6 @@ SUBJECTS = ("segment", "change", "call", "rest", "operation")
 OF_DOCUMENTED = (("metadata",), ("frontend",), ("metadata", "frontend"))
 """The parameters of an invariant of Malachi's protocols."""
 _FORMS = (*OF_DOCUMENTED, *(("truth", subject) for subject in SUBJECTS))
-_OURS = tuple(f"malachi_model.{it}." for it in (*PROGRAM_FOLDERS, "reference", "spec.laws"))
 # They read source files, but only during the import or to word an error.
 _CACHE_IGNORES = ("ProbedInvariants", "error_in", "invariants_in")
 
@@ -94,7 +93,7 @@ def invariants_in(module: ModuleType) -> tuple[dict[str, Callable[..., Any]], li
 
     Raises RuleError if an invariant is hidden by another, or inside some other value.
     """
-    calls = [node for node in ast.walk(_syntax_of(module)) if isinstance(node, ast.Call)]
+    calls = [node for node in ast.walk(syntax_of(module)) if isinstance(node, ast.Call)]
     used = {ast.unparse(it).partition(".")[0] for call in calls for it in (call.func, *call.args)}
     found, helpers = {}, []
     for name, value in vars(module).items():
@@ -123,13 +122,9 @@ def invariants_in(module: ModuleType) -> tuple[dict[str, Callable[..., Any]], li
     return found, helpers
 
 
-def _syntax_of(module: ModuleType) -> ast.Module:
-    return ast.parse("".join(linecache.getlines(getattr(module, "__file__", ""))))
-
-
 def _is_like_an_invariant(value: Any) -> bool:  # noqa: ANN401 - any global
     written = None if isinstance(value, type) else written_function(value)
-    if written is None or str(written.__module__).startswith(_OURS):
+    if written is None or str(written.__module__).startswith(OURS):
         return False
     if str(written.__module__).partition(".")[0] in sys.stdlib_module_names:
         return False
@@ -159,34 +154,3 @@ def _refuse_members(name: str, value: object, named: Iterable[object]) -> None:
         if callable(member) and member not in named and _is_like_an_invariant(member):
             advice = "give each its own name in this file, or begin a helper's name with _"
             raise RuleError(f"the invariants inside {name} would not be checked: {advice}", PATH)
-
-
-def refuse_namesakes(module: ModuleType, name: str) -> None:
-    """Raise RuleError if a module binds a name twice, so that Python has kept only the second."""
-    lines = {
-        ast.dump(statement): statement.lineno
-        for statement in _syntax_of(module).body
-        if name in _names_bound_by(statement)
-    }
-    if len(lines) > 1:
-        first, second, *_ = lines.values()
-        said = f"{name} hides the invariant of that name in line {first}: rename one"
-        raise RuleError(said, path_in_model(str(module.__file__)) or module.__file__, second)
-
-
-def _names_bound_by(statement: ast.stmt) -> Iterator[str]:
-    match statement:
-        case ast.FunctionDef(name):
-            yield name
-        case ast.ImportFrom(str(source)) if f"{source}.".startswith(_OURS):
-            return  # A replacement may hide its original.
-        case ast.ImportFrom(str(source), [ast.alias("*")]) if source in sys.modules:
-            yield from vars(sys.modules[source])
-        case ast.ImportFrom(names=aliases):
-            yield from (alias.asname or alias.name for alias in aliases)
-        case ast.Assign([ast.Name(name)], value):
-            # In `mine = cache(mine)`, the first one lives on.
-            if not any(isinstance(it, ast.Name) and it.id == name for it in ast.walk(value)):
-                yield name
-        case _:
-            return

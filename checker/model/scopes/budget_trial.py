@@ -2,8 +2,7 @@
 
 The fast search ends at its first violation, so an open bug would hide all deeper ones. If it finds
 any, a plain walk visits the budget again, and judges a shortest run to each violating state. An
-open bug *explains* a violation if the run triggers it, and the same actions keep the invariant once
-that bug is fixed too.
+open bug *explains* a violation if the same actions keep the invariant once that bug is fixed too.
 """
 
 from collections import deque
@@ -11,9 +10,7 @@ from collections.abc import Iterator
 from functools import cache
 from operator import not_
 
-from malachi_model.checker.machine.moves import SETTLING
-from malachi_model.checker.machine.transitions import is_kept_after, run_of
-from malachi_model.checker.model.malachi.bugs.machine_replay import triggered_bugs
+from malachi_model.checker.machine.causes import Fix, HarmfulRun
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import bugs_left_in, fixes_of
 from malachi_model.checker.model.malachi.bugs.today import ABSENT_BUGS
 from malachi_model.checker.model.malachi.calls.rules import Rules
@@ -82,15 +79,10 @@ class BudgetTrial:
     def _objection_to(self, trace: Trace) -> str | None:
         """Return why a violation counts against the fixes; None if an open bug explains it."""
         trial = self._trial
-        run = run_of(self.model, trace)
-        steps = [
-            transitions[0].after.step
-            for transitions, move in zip(run, trace.moves, strict=True)
-            if move.label != SETTLING
-        ]
+        run = HarmfulRun(self.model, trace)
 
         def is_kept_by(rules: Rules, invariant: str = trace.law.name) -> bool:
-            return is_kept_after(start_of(self._settings, rules), steps, invariant)
+            return run.is_harmless_from(start_of(self._settings, rules), invariant)
 
         if trial.fixed.own and is_kept_by(trial.before):
             return "which does not happen with our fix in the place of yours"
@@ -98,14 +90,15 @@ class BudgetTrial:
         if is_kept_by(TODAY) and all(is_kept_by(TODAY, it.name) for it in self.model.laws):
             return ADDED
         known = ({*bugs_left_in(trial.after)} - ABSENT_BUGS).union(trial.fixed.bugs)
-        triggered = [bug for bug in triggered_bugs(run, trial.after) if bug in known]
-        # A large fix includes those that it builds on, so the smallest one names the cause.
-        triggered.sort(key=lambda bug: len(fixes_of(bug)))
-        still_open = [bug for bug in triggered if bug not in trial.fixed.bugs]
-        for bugs in (*([bug] for bug in triggered), still_open):
-            if bugs and is_kept_by(self._rules_with(frozenset().union(*map(fixes_of, bugs)))):
-                if bugs[0] not in still_open:
-                    return f"so {bugs[0]} is not fixed"
-                self.bugs.update(bugs)
-                return None
+        fixed = [bug for bug in sorted(known) if bug in trial.fixed.bugs]
+        still_open = sorted(known.difference(fixed))
+        if causes := run.curing(self._fix_of(bug) for bug in (*fixed, *still_open)):
+            if causes[0].bug in fixed:
+                return f"so {causes[0].bug} is not fixed"
+            self.bugs.add(causes[0].bug)
+            return None
         return UNEXPLAINED
+
+    def _fix_of(self, bug: str) -> Fix:
+        changes = fixes_of(bug)
+        return Fix(bug, len(changes), lambda: start_of(self._settings, self._rules_with(changes)))

@@ -25,6 +25,7 @@ from malachi_model.checker.commands.options import (
     format_option,
     output_option,
     repair_options,
+    with_option,
 )
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.inputs import files_below
@@ -55,7 +56,7 @@ OPTIONS: Mapping[str, tuple[Kind, ...]] = {
     **dict.fromkeys(("mapping", "clients", "is_all", "require", "allow_harm"), ("events",)),
     "repairs": ("events", "recording"),
     "is_complete": ("kafka", "jepsen"),
-    **dict.fromkeys(("is_told", "folder"), ("case",)),
+    **dict.fromkeys(("is_told", "folder", "files"), ("case",)),
 }
 """Maps each option's parameter name to the kinds of files to which the option applies."""
 ALONE: tuple[Kind, ...] = ("history", "jepsen")
@@ -114,6 +115,7 @@ class FileGroup:
     help="For cases, save each run in this folder as a recording (.jsonl) and as states in the"
     " Informal Trace Format (.itf.json).",
 )
+@with_option("For cases of the machine, play them with the change of the design in this file.")
 @complete_option
 @click.option(
     "--mapping",

@@ -5,7 +5,7 @@ import re
 import sys
 import webbrowser
 from collections.abc import Iterable, Iterator
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import replace
 from itertools import islice
 from pathlib import Path
@@ -14,7 +14,8 @@ from typing import TypeVar
 
 import click
 
-from malachi_model.checker.commands.options import int_option, protocol_options
+from malachi_model.checker.commands.options import int_option, protocol_options, with_option
+from malachi_model.checker.library.experimenting import TriedChange
 from malachi_model.checker.model.cases.case_files import CaseError, case_to_toml, load_case
 from malachi_model.checker.model.cases.recordings import case_of_recording
 from malachi_model.checker.model.common.scopes_file import read_entries_of
@@ -22,7 +23,7 @@ from malachi_model.checker.model.common.terms import MalformedError
 from malachi_model.checker.model.malachi.counterexamples.catalogue import counterexample_named
 from malachi_model.checker.model.malachi.scopes.naming import is_scripted
 from malachi_model.checker.model.scopes.lookup import IN_FILE
-from malachi_model.checker.model.scopes.machine_scopes import is_of_machine
+from malachi_model.checker.model.scopes.machine_scopes import MACHINE, is_of_machine
 from malachi_model.checker.model.scopes.own_scopes import definitions_in
 from malachi_model.checker.model.scopes.scopes import repaired_scope
 from malachi_model.checker.support.errors import RuleError
@@ -36,6 +37,10 @@ from malachi_model.extensions.tools.explorer.screens import OF_A_LOG, handle_req
 from malachi_model.extensions.tools.explorer.server import ExplorerServer
 from malachi_model.extensions.tools.explorer.stepping import subjects
 from malachi_model.extensions.tools.explorer.stepping.lessons import lessons
+from malachi_model.extensions.tools.explorer.stepping.programs import (
+    link_to_change,
+    link_to_program,
+)
 from malachi_model.extensions.tools.explorer.stepping.screen_types import ScreenRequest
 from malachi_model.extensions.tools.explorer.stepping.subjects import catalog
 from malachi_model.extensions.tools.explorer.terminal import Terminal, menu_lines
@@ -62,6 +67,7 @@ PORT = 8737
     help="Show a second copy of the run beside the first, with a seeded defect (D09) or an"
     " experimental fix (F1-remedy) applied.",
 )
+@with_option("Open the machine, a budget or a case with the change of the design in this file.")
 @click.option(
     "--mapping",
     metavar="FILE",
@@ -95,6 +101,7 @@ def explore(
     no_open: bool,
     is_listed: bool,
     is_target: bool,
+    files: tuple[Path, ...] = (),
 ) -> Exit:
     """Step through a protocol in your browser.
 
@@ -118,16 +125,21 @@ def explore(
     if is_listed:
         say("\n".join(menu_lines(catalog())))
         return Exit.OK
-    if not (what or terminal or beside or mapping or repairs or is_target):
+    if not (what or terminal or beside or mapping or repairs or is_target or files):
         return serve_explorer("", port, is_opened=not no_open)
     try:
-        if mapping or len(what) > 1:
-            link = link_to_log([Path(each) for each in what], mapping)
-        else:
-            first = subjects.SANDBOX if is_target else OPEN if repairs else next(iter(lessons()))
-            link = link_to("".join(what) or first)
-        refuse_other_protocol(link, is_target=is_target, has_repairs=bool(repairs))
-        link = with_repairs(link, repairs) if repairs else link
+        change = TriedChange(files)
+        with change.naming_scopes() if files else nullcontext():
+            if mapping or len(what) > 1:
+                link = link_to_log([Path(each) for each in what], mapping)
+            else:
+                first = (
+                    subjects.SANDBOX if is_target else OPEN if repairs else next(iter(lessons()))
+                )
+                link = link_to("".join(what) or (MACHINE if files else first))
+            refuse_other_protocol(link, is_target=is_target, has_repairs=bool(repairs))
+            link = with_repairs(link, repairs) if repairs else link
+            link = link_to_change(link, change) if files else link
         text = str(replace(link, beside=beside or link.beside))
         screen = handle_request(ScreenRequest(text))
     except (links.ExplorerError, CaseError) as error:
@@ -157,8 +169,6 @@ def link_to(what: str) -> links.Link:
     path = Path(what)
     is_file = os.path.isfile(what)  # noqa: PTH113 - a link is too long a name for Path
     if path.suffix == ".py" and (is_file or not re.search("[#=]", what)):
-        from malachi_model.extensions.tools.explorer.stepping.programs import link_to_program  # noqa: PLC0415 - slow to import
-
         return link_to_program(path)
     if (in_file := IN_FILE.fullmatch(what)) and has_budget(in_file[1]):
         return link_to_budget(in_file[1], in_file[2])

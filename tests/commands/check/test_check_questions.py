@@ -1,7 +1,6 @@
 """`check` takes a user's questions, saved budgets and declared fixes to the machine."""
 
 import json
-import shlex
 from pathlib import Path
 
 import pytest
@@ -9,6 +8,7 @@ import pytest
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.scopes import budget_trial
 from malachi_model.checker.support.exits import Exit
+from tests.support.harness.checking_files import check_files  # noqa: F401 - a fixture
 from tests.support.harness.installs import PLAIN, environment, run_there
 from tests.support.outputs.schemas import validator
 
@@ -16,20 +16,6 @@ pytestmark = pytest.mark.slow
 
 ONE = "machine:produce=1"
 FEW = "def few(state):\n    return state.produced < 2\n"
-
-
-@pytest.fixture
-def check(tmp_path, monkeypatch, capsys):
-    """Return a function that writes some files and runs `check`. The key `a_py` is for a.py."""
-    monkeypatch.chdir(tmp_path)
-
-    def checked(line, **files):
-        for name, text in files.items():
-            Path(name.replace("_", ".")).write_text(text, "utf-8")
-        capsys.readouterr()
-        return run(["check", *shlex.split(line), "--jobs", "1"]), *capsys.readouterr()
-
-    return checked
 
 
 def test_no_cached_verdict_outlives_an_invariant_or_what_it_reads(check):
@@ -229,8 +215,8 @@ def test_harm_that_a_fix_adds_fails_the_check(check):
     assert "consumer_catches_up, which does not happen without the fixes" in printed
 
 
-def test_a_violation_that_triggers_no_open_bug_fails_the_check(check, monkeypatch):
-    monkeypatch.setattr(budget_trial, "triggered_bugs", lambda *_: {})
+def test_a_violation_that_the_fix_of_no_open_bug_cures_fails_the_check(check, monkeypatch):
+    monkeypatch.setattr(budget_trial, "fixes_of", lambda _: frozenset())
 
     assert check(HORIZON, f_toml="fixed = []")[0] == Exit.BROKEN
 

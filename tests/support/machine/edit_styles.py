@@ -11,6 +11,7 @@ from operator import attrgetter
 import malachi_model.reference.machine.actions as actions
 import malachi_model.reference.machine.extras as extras
 from malachi_model.reference.machine.state import BROKERS, FRONTENDS, Lease, State, Step, require
+from malachi_model.reference.machine.state import Leading, Preparing, Rank, Role
 from malachi_model.spec.maps import Map
 """
 EXTRAS = """
@@ -31,12 +32,27 @@ LEASE = """
 @dataclass(frozen=True)
 class Lease:
     holder: str
+
+class Preparing(NamedTuple):
+    epoch: int
+
+class Leading(NamedTuple):
+    epoch: int
+
+from enum import IntEnum
+
+class Rank(IntEnum):
+    FIRST = 1
+
+class Role(IntEnum):
+    LEADER = 1
 """
 VARIABLES = """
 marks: int = 0
 owner: str | None = None
 lease: object = None
 visitors: frozenset[str] = frozenset()
+phase: object = Map({0: (Preparing(1), Rank.FIRST, 1)})
 
 def mark(self):
     self.marks = min(self.marks + 1, 2)
@@ -44,9 +60,9 @@ def mark(self):
 
 
 def extend(sources):
-    """Add four variables, a method and a module of helpers, none of which is used yet."""
+    """Add five variables, a method and a module of helpers, none of which is used yet."""
     sources.append("extras", EXTRAS)
-    sources.append("state", LEASE)
+    sources.replace("state", "class Ack(", f"{LEASE}\nclass Ack(")
     sources.add_member(VARIABLES)
     for module in ("actions", "variants", "invariants"):
         sources.append(module, IMPORTS)
@@ -86,6 +102,9 @@ FACTS = (
     ("owner", "value == 'f2'"),
     ("lease", "value == Lease('f1')"),
     ("visitors", "len(value) == 2"),
+    ("phase", "isinstance(value[0][0], Leading)"),
+    ("phase", "value[0][1] is Role.LEADER"),
+    ("phase", "value[0][2] is True"),
 )
 """A variable, and something that may be true of its `value`."""
 
@@ -142,6 +161,9 @@ ASSIGNMENTS = (
     ("owner", "'f2'"),
     ("lease", "Lease(state.step.frontend)"),
     ("visitors", "state.visitors | {state.step.frontend}"),
+    ("phase", "Map({0: (Leading(1), Rank.FIRST, 1)})"),
+    ("phase", "Map({0: (Preparing(1), Role.LEADER, 1)})"),
+    ("phase", "Map({0: (Preparing(1), Rank.FIRST, True)})"),
     ("disks", "Map()"),
     ("holders", "Map()"),
     ("live", "BROKERS"),
@@ -191,3 +213,12 @@ PLUMBING = (
     ("invariants._after_next_message", "if state.acknowledged:\n    return None"),
 )
 """Functions that the traced search stands in for, each with new first lines."""
+
+PAYLOADS = (
+    ["0"],
+    ["state.step.frontend"],
+    ["'f1'"],
+    ["state.produced"],
+    ["Preparing(1)", "Leading(1)"],
+)
+"""The arguments of the messages that one step sends."""

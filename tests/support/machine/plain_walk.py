@@ -19,8 +19,9 @@ class Walk:
 
 
 def key_of(state):
-    """Return the values of a state's variables."""
-    return tuple(getattr(state, it.name) for it in fields(state) if it.name not in NO_VARIABLES)
+    """Return the values of a state's variables. Only its text shows the types inside `phase`."""
+    values = (getattr(state, it.name) for it in fields(state) if it.name not in NO_VARIABLES)
+    return *values, repr(getattr(state, "phase", None))
 
 
 NO_VARIABLES = ("rules", "is_today", "constants", "step")

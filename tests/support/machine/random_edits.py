@@ -120,9 +120,9 @@ class RandomEdit:
         listed = self._dice.choice(("TO_BROKERS", "TO_FRONTENDS"))
         body = self._noted(f"ping, in {listed}", self._sometimes(self._effect()))
         self.sources.add_message("ping", body, listed, "state, payload")
-        payload = self._dice.choice(("0", "state.step.frontend", "'f1'", "state.produced"))
+        payloads = self._dice.choice(styles.PAYLOADS)
         sender = self._dice.choice(("actions.produce", "actions.acknowledge"))
-        self._begin(sender, f"state.send(ping, {payload})")
+        self._begin(sender, "\n".join(f"state.send(ping, {it})" for it in payloads))
         self._allow(self._dice.choice(("restart", "lose", "stop")))
 
     def _block_message(self):

@@ -167,6 +167,10 @@ def _invariant_test(
         skipped = f"the scope shows nothing: {reason}"
     elif invariant.name not in search_verdicts.applied_invariants(report):
         skipped = "not tested: it never applies in this scope"
+    elif run.own_code is not None and (
+        reason := run.own_code.why_idle(invariant.name, report.evidence)
+    ):
+        skipped = f"not tested: {reason}"
     return Case(f"{invariant.name} [{invariant.clause}]", scope.name, failures, skipped)
 
 
@@ -183,6 +187,8 @@ def _details(run: CheckState, edited: str) -> Iterator[str]:
     caveat = check_report.sampled_phrase(searched)
     yield f"{counted(len(searched), 'scope')} searched with {counted(states, 'state')}{caveat}."
     yield f"{counted(run.invariants, 'invariant')} applied."
+    if run.experiment is not None:
+        yield from ("", escape(run.experiment.summary()))
     if edited:
         yield from ("", escape(edited))
     if (check := run.edit_check) is not None and check.outcome not in VIOLATED:

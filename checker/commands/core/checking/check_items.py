@@ -9,7 +9,8 @@ from collections.abc import Iterator, Sequence
 from malachi_model.checker.commands.core.checking.check_state import CheckState
 from malachi_model.checker.commands.core.shared import blame, search_verdicts
 from malachi_model.checker.commands.core.shared.protocols import all_protocols, protocol_of
-from malachi_model.checker.model.common.own_design import items_of_invariants, own_items
+from malachi_model.checker.machine.moves import actions_without_effect
+from malachi_model.checker.model.common.own_design import own_items
 from malachi_model.checker.model.malachi.scopes.name_parts import RUN, parse_name
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.report import Report
@@ -53,10 +54,12 @@ def items_of(run: CheckState) -> Iterator[Item]:
     if run.error is None and not run.is_broken:
         own = _items_of_own_code(run)
         yield from map(_uncounted, own) if all(scope.machine for scope in run.scopes) else own
-    elif run.probed is not None:
+    elif run.own_code is not None:
         broken = {it.invariant.name for it in blame.broken_invariants(run.reports)}
         yield from (
-            unfinished(it, _why_left(run)) for it in run.probed.failures if it not in broken
+            unfinished(it, _why_left(run))
+            for it in run.own_code.probed.failures
+            if it not in broken
         )
     yield from _liveness_items(run)
     for protocol in all_protocols():
@@ -84,11 +87,11 @@ def _items_of_own_code(run: CheckState) -> Iterator[Item]:
     ):
         if item.name not in left_out:
             yield item
-    if run.probed is not None:
-        asked = {name: ways for name, ways in run.probed.failures.items() if name not in left_out}
-        yield from items_of_invariants(asked, evidence, is_optional=False)
+    if run.own_code is not None:
+        yield from run.own_code.items(evidence, left_out)
     if run.watched_edits is not None:
         yield from run.watched_edits.untested(evidence)
+        yield from actions_without_effect(run.watched_edits.functions_of_machine, evidence)
 
 
 def _uncounted(item: Item) -> Item:

@@ -5,7 +5,7 @@ from functools import partial
 from itertools import product
 from pathlib import Path
 
-from malachi_model.checker.commands.core.checking.check_questions import functions_for
+from malachi_model.checker.commands.core.checking.check_questions import Questions
 from malachi_model.checker.commands.core.checking.check_searches import (
     search_options_for,
     show_progress,
@@ -30,12 +30,10 @@ from malachi_model.checker.support.verdicts import (
     protocol_title,
 )
 from malachi_model.checker.support.wording import listed, printable
-from malachi_model.checker.versions.probed_invariants import (
-    noting_calls,
-)
 
 
 def answer(
+    questions: Questions,
     values: Sequence[str],
     scopes: Sequence[Scope],
     run: CheckState,
@@ -43,19 +41,20 @@ def answer(
     markdown: Path | None,
 ) -> Exit:
     """Search each scope for each condition of `--reach`, and write and print the reports."""
-    functions = functions_for("--reach", values, scopes)
-    items: list[Item] = []
+    functions = questions.conditions_in(values)
+    items: list[Item] = [*questions.left_out()]
     answers = []
     texts = []
     for scope, name in product(scopes, functions):
-        model = negated(scope.build(), noting_calls(name, functions[name]))
-        report = search(
-            model,
-            max_states=run.max_states,
-            max_seconds=run.max_seconds,
-            progress=partial(show_progress, scope),
-            options=search_options_for(model, None, run.given),
-        )
+        model = negated(scope.build(), functions[name])
+        with questions.change.blaming():
+            report = search(
+                model,
+                max_states=run.max_states,
+                max_seconds=run.max_seconds,
+                progress=partial(show_progress, scope),
+                options=search_options_for(model, None, run.given),
+            )
         result = result_of(scope, model, report)
         items.append(_item_of(f"{name} in {scope.name}", result, report.stopped_by))
         found = {"verdict": result.verdict, "states": result.states, "steps": [*result.steps]}

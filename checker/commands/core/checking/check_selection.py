@@ -12,7 +12,7 @@ from malachi_model.checker.commands.core.shared.protocols import (
     protocol_of,
 )
 from malachi_model.checker.model.common.scope_levels import Level
-from malachi_model.checker.model.common.scopes_file import read_entries_of
+from malachi_model.checker.model.common.scopes_file import listed_entries, read_entries_of
 from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 from malachi_model.checker.model.scopes.lookup import (
     IN_FILE,
@@ -186,10 +186,28 @@ def _has_no_other_repairs(repairs: Collection[str], scope: Scope) -> bool:
     return parse_name(scope.name).repairs <= {*repairs}
 
 
-def with_chosen_invariants(scopes: Sequence[Scope], without: tuple[str, ...]) -> tuple[Scope, ...]:
-    """Return the scopes with the invariants of `spec/own_invariants.py`, but not `without`."""
+def with_chosen_invariants(
+    scopes: Sequence[Scope],
+    without: tuple[str, ...],
+    asking: Callable[[Scope], Scope] | None = None,
+) -> tuple[Scope, ...]:
+    """Return the scopes with a user's change, invariants and questions, but not `without`."""
     extended = tuple(map(with_users_invariants, scopes))
+    extended = tuple(map(asking, extended)) if asking else extended
     return without_invariants(without, extended) if without else extended
+
+
+def budgets_with_bugs(
+    protocol: Protocol | None, without: tuple[str, ...], asking: Callable[[Scope], Scope]
+) -> list[tuple[Scope, str]]:
+    """Return each listed budget that a known bug breaks, with the name of that bug."""
+    found = []
+    for scope in listed_machine_scopes():
+        shown = listed_entries()[scope.name].get("shows")
+        if shown and protocol in {None, protocol_of(scope)}:
+            (changed,) = with_chosen_invariants([scope], without, asking)
+            found.append((changed, shown["bug"]))
+    return found
 
 
 def without_invariants(invariants: tuple[str, ...], scopes: Sequence[Scope]) -> tuple[Scope, ...]:

@@ -31,12 +31,13 @@ from malachi_model.checker.versions.watched_edits import WatchedEdits
 
 if TYPE_CHECKING:
     from malachi_model.checker.commands.core.checking.check_edit import EditCheck, EditRuns
+    from malachi_model.checker.machine.experiments import Experiment
+    from malachi_model.checker.machine.own_code import OwnCode
     from malachi_model.checker.report.malachi.bugs.expectations import (
         ExpectedSearch,
         RecordResult,
         ResultsByKind,
     )
-    from malachi_model.checker.versions.probed_invariants import ProbedInvariants
     from malachi_model.checker.versions.rule_edits import RuleEdit
 
 
@@ -107,8 +108,12 @@ class CheckState:
     """The check of the edit, if the rules differ from the recorded ones."""
     liveness: tuple[str, ...] = field(default=(), kw_only=True)
     """The names of the properties of `--leads-to`."""
-    probed: "ProbedInvariants | None" = field(default=None, kw_only=True)
-    """The invariants of `--invariant`."""
+    own_code: "OwnCode | None" = field(default=None, kw_only=True)
+    """What `--with` and `--invariant` have brought."""
+    known_to_fail: Sequence[tuple[Scope, str]] = field(default=(), kw_only=True)
+    """With `--with`, the budgets that a known bug breaks without it, each with that bug."""
+    no_longer_shown: dict[str, str] = field(default_factory=dict, kw_only=True)
+    """For those of them that now hold, their bugs."""
     watched_edits: WatchedEdits | None = None
     """The edits that `edit_check` does not try, if the rules are edited."""
     can_probe: bool = True
@@ -146,6 +151,13 @@ class CheckState:
     """The result of `suspected_edits`, once it is known."""
     failure: list[str] | None = None
     """The result of `failure_lines`, once it is known."""
+
+    @property
+    def experiment(self) -> "Experiment | None":
+        """The change that `--with` has put into the machine."""
+        return (
+            self.own_code.experiment if self.own_code and self.own_code.experiment.files else None
+        )
 
     @property
     def skipped(self) -> list[Scope]:

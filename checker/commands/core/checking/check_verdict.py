@@ -11,7 +11,7 @@ from malachi_model.checker.commands.core.shared.protocols import (
     all_protocols,
     protocol_of,
 )
-from malachi_model.checker.machine.model import ARRIVES, ONLY_RECOVERY
+from malachi_model.checker.machine.model import ARRIVES, ONLY_RECOVERY, ONLY_THE_MACHINE
 from malachi_model.checker.model.common.own_design import with_overruled
 from malachi_model.checker.model.scopes.counts import count_problem
 from malachi_model.checker.support.exits import Exit
@@ -42,6 +42,9 @@ def conclusion_of(run: CheckState) -> Conclusion:
         if run.is_named and any(scope.machine for scope in run.scopes):
             limits.append(ONLY_RECOVERY)
         next_step = _further_reading(run, has_known_bugs=has_known_bugs)
+        if run.experiment is not None:
+            limits.insert(0, ONLY_THE_MACHINE)
+            next_step = run.experiment.stronger_check()
     else:
         limits, next_step = limits_of_shrinking(), _remedy(run, items)
     if left_out := sorted({part for _, report in run.reports for part in report.left_out}):

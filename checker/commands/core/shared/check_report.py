@@ -21,8 +21,8 @@ from malachi_model.checker.commands.core.shared.search_verdicts import (
     why_idle,
     why_undetermined,
 )
+from malachi_model.checker.machine.budgets import BUDGETED
 from malachi_model.checker.machine.model import is_only_at_rest
-from malachi_model.checker.model.scopes.machine_scopes import BUDGETED
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.common.failures import MOST, wrap_sentence
 from malachi_model.checker.report.common.narrators import narrator_of

@@ -14,7 +14,8 @@ from dataclasses import dataclass, field, fields
 from functools import partial
 from pathlib import Path
 
-from malachi_model.checker.machine.user_files import load_file
+from malachi_model.checker.machine.user_files import UserFiles
+from malachi_model.checker.machine.user_sources import UserSource
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS, Bug
 from malachi_model.checker.model.malachi.bugs.plan import (
     FIX_ORDER,
@@ -214,6 +215,7 @@ NO_FIXES = DeclaredFixes()
 def read_fixes(entries: Sequence[str], folder: Path) -> DeclaredFixes:
     """Parse the setting, and load its files from `folder`. Raises CommandError."""
     fixes: dict[str, DeclaredFix] = {}
+    files = UserFiles()
     for entry in entries:
         name, colon, choice = (part.strip() for part in entry.partition(":"))
         if name.endswith(".py"):
@@ -227,7 +229,7 @@ def read_fixes(entries: Sequence[str], folder: Path) -> DeclaredFixes:
         bug = BUGS[name]
         if choice.endswith(".py"):
             file = folder / choice
-            fixes[name] = DeclaredFix(entry, bug, file=file, functions=_rules_in(file, bug))
+            fixes[name] = DeclaredFix(entry, bug, file=file, functions=_rules_in(file, bug, files))
         else:
             fixes[name] = DeclaredFix(entry, bug, _our_changes(bug, choice if colon else None))
     return DeclaredFixes(tuple(fixes.values()))
@@ -268,20 +270,21 @@ def _where_to_begin(bug: Bug) -> str:
     return f"`python -m inspect {Rules.__module__}:Rules` lists the rules"
 
 
-def _rules_in(file: Path, bug: Bug) -> dict[str, Function]:
+def _rules_in(file: Path, bug: Bug, files: UserFiles) -> dict[str, Function]:
     """Return the rules that a file defines. Raises CommandError."""
-    module = load_file(file)
+    source = UserSource(files.load(file))
+    if checks := [name for name, _ in source.collections()]:
+        raise CommandError(f"{file}: {checks[0]} would not be checked: give it to --invariant")
     functions: dict[str, Function] = {}
-    for name, value in vars(module).items():
-        if name.startswith("_") or inspect.isclass(value) or not callable(value):
+    for name, value in source.functions.items():
+        if not source.is_exported(name) and name not in RULE_NAMES:
             continue
-        origin = getattr(getattr(value, "func", value), "__module__", None)
-        if origin != module.__name__:
-            if name in RULE_NAMES and file.with_name(f"{origin}.py").exists():
+        if not source.is_written_here(value):
+            if name in RULE_NAMES and name not in source.used:
                 raise CommandError(
-                    f"{file} only imports {name}: define that rule there, and call {origin}.{name}"
+                    f"{file} only imports {name}: define that rule there, and call it"
                 )
-            continue  # the file has only imported it
+            continue
         if name not in RULE_NAMES:
             # A mistyped rule must not pass for a helper.
             reason = unknown("rule", name, sorted(RULE_NAMES))

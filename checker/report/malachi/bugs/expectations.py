@@ -8,6 +8,7 @@ from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
+from malachi_model.checker.machine.budgets import MachineSettings
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import protocol_bug_of
 from malachi_model.checker.model.malachi.counterexamples.assumptions import Assumption
 from malachi_model.checker.model.malachi.counterexamples.catalogue import (
@@ -19,8 +20,9 @@ from malachi_model.checker.model.malachi.defects.seeding import Defect, judged_b
 from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
 from malachi_model.checker.model.malachi.scopes.naming import scope_entries
 from malachi_model.checker.model.parallel.parallel_searches import Job, Searches
+from malachi_model.checker.model.scopes.machine_bugs import known_bugs_in
 from malachi_model.checker.model.scopes.machine_scopes import model_of
-from malachi_model.checker.model.scopes.scope_types import MachineSettings, Scope
+from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import MACHINE_SCOPES, scope_named
 from malachi_model.checker.report.common.endings import DOCUMENTED, interrupted_items, recorded_item
 from malachi_model.checker.report.common.played_defects import Titled
@@ -29,7 +31,6 @@ from malachi_model.checker.report.malachi.bugs.explanations import (
     step_justifications,
 )
 from malachi_model.checker.report.malachi.runs import counterexamples
-from malachi_model.checker.report.malachi.runs.machine_steps import known_bugs_in
 from malachi_model.checker.report.malachi.runs.malachi_stories import RunStory, story_of
 from malachi_model.checker.report.malachi.runs.marked_steps import defect_in
 from malachi_model.checker.report.malachi.runs.state_texts import is_cluster
@@ -76,7 +77,7 @@ class ExpectedSearch:
     seen_as: str = ""
     """What users see of a counterexample."""
     bug: str = ""
-    """For a budget, the bug that its counterexample has to trigger in the cluster model."""
+    """For a budget, the bug that its counterexample has to show."""
     protocol: str = "documented"
 
     @property
@@ -173,7 +174,9 @@ class RecordResult:
         if (self.caught_by, self.steps) == (record.invariant, record.steps):
             settings = scope_of(record).machine if record.bug else None
             if settings and record.bug not in known_bugs_in(settings, record.build(), self.trace):
-                return f"in the cluster model, the run of {record.name} does not show {record.bug}"
+                return (
+                    f"the fix of {record.bug} is not what makes the run of {record.name} harmless"
+                )
             return None
         return (
             f"{record.name} is pinned to {record.invariant} after {record.steps} steps,"

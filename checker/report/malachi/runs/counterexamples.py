@@ -5,6 +5,7 @@ would get.
 """
 
 import re
+import shlex
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import pairwise
@@ -119,6 +120,8 @@ def save_trace(
     from malachi_model.checker.model.cases.scope_cases import case_of, with_built_in_violation  # noqa: PLC0415 - slow to import
 
     stem = safe_file_stem(name)
+    if scope.machine and scope.machine.experiment and scope.machine.experiment.files:
+        about += f". Play it with: {shlex.join(scope.machine.experiment.options)}"
     case = case_of(trace, setup, scope.show, name, about)
     if scope.options:
         if not trace.moves:

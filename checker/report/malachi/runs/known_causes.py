@@ -51,7 +51,7 @@ def may_be_known(scope: Scope) -> bool:
     """Return whether a violation in a scope may be a known counterexample.
 
     It is new if the scope is recorded to hold, or if each bug is repaired or tolerated in it.
-    A run of the machine needs no such guess, because its replay names its bugs.
+    A run of the machine needs no such guess, because the fixes name its bugs.
     """
     if scope.size or scope.extension or scope.machine:
         return False

@@ -13,6 +13,7 @@ from malachi_model.checker.machine.transitions import harm_at_end
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import ProtocolBug
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
+from malachi_model.checker.model.scopes.machine_bugs import known_bugs_in
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.common.edited_code import edited_code_lines
 from malachi_model.checker.report.common.severity import STAKES, severity_of
@@ -23,7 +24,6 @@ from malachi_model.checker.report.common.story_parts import (
 )
 from malachi_model.checker.report.malachi.runs.answer_harm import worst_harms
 from malachi_model.checker.report.malachi.runs.known_causes import explaining_bug
-from malachi_model.checker.report.malachi.runs.machine_steps import known_bugs_in
 from malachi_model.checker.report.malachi.runs.marked_steps import (
     Change,
     MarkedRun,
@@ -108,9 +108,11 @@ class RunStory:
             yield from (f"Step {number} triggers the known bug {bug.name}." for bug in step.bugs)
         # Where an edit has mattered, or in a scope that used to hold, no known bug is the news.
         if self.scope.machine and not (self.run.numbers or self.scope.level):
-            for name, number in known_bugs_in(self.scope.machine, self.model, self.trace).items():
+            bugs = known_bugs_in(self.scope.machine, self.model, self.trace)
+            for number in {*bugs.values()}:
                 subject = "An action within step" if self.run.steps[number - 1].acts else "Step"
-                yield f"{subject} {number} triggers the known bug {name}."
+                yield f"{subject} {number} triggers the known bug {' or '.join(bugs)}."
+                yield "With its fix, the same actions keep the invariant."
 
     def legend(self, lines: Sequence[str], *, has_notation: bool = False) -> str:
         """Return the sentences on the cluster, and on the notation of some lines or where it is."""

@@ -125,7 +125,7 @@ def test_the_library_lists_an_invariant_that_never_applied(tiny):
 
     result = check(tiny, invariants=[partial(pages_are_short, limit=3)])
 
-    assert (result.verdict, result.not_tested) == ("holds", ("pages_are_short",))
+    assert (result.verdict, result.not_tested) == ("undecided", ("pages_are_short",))
 
 
 def test_the_library_counts_what_a_replacement_overrules_and_then_forgets_it(tiny):

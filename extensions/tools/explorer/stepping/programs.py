@@ -1,4 +1,4 @@
-"""Opens what a user's Python program has given to `check`: its scope, rules and counterexample.
+"""Opens the machine with a user's code: the files of `--with`, or what a program gives to `check`.
 
 A case file cannot hold a function, so the program runs in the explorer's own process. Only the
 command line does that. A link names a program that has run, and never runs one.
@@ -6,15 +6,29 @@ command line does that. A link names a program that has run, and never runs one.
 
 import runpy
 import sys
+from collections.abc import Collection
 from contextlib import redirect_stdout, suppress
 from io import StringIO
 from pathlib import Path
 from traceback import extract_tb
 
 from malachi_model.checker.library.checking import FINISHED, FinishedCheck
+from malachi_model.checker.library.experimenting import TriedChange
+from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
+from malachi_model.checker.model.scopes.machine_scopes import MACHINE, is_of_machine
+from malachi_model.checker.search.explore import search
+from malachi_model.checker.support.wording import counted
 from malachi_model.extensions.tools.explorer.stepping.machine_stepping import MachineStepper
-from malachi_model.extensions.tools.explorer.stepping.subjects import PROGRAMS, ExplorerSubject
+from malachi_model.extensions.tools.explorer.stepping.subjects import (
+    PROGRAMS,
+    ExplorerSubject,
+    require_scope,
+    subject_of,
+)
 from malachi_model.extensions.tools.explorer.views.links import ExplorerError, Link
+
+MOST_STATES = 2_000_000
+"""The search for a counterexample ends here, since somebody is waiting for the page."""
 
 
 def link_to_program(path: Path) -> Link:
@@ -39,6 +53,38 @@ def link_to_program(path: Path) -> Link:
         stages={path.name: stage},
     )
     return Link(path.name)
+
+
+def link_to_change(link: Link, change: TriedChange) -> Link:
+    """Open a budget or a case with a change. A budget shows its counterexample, if it has one."""
+    subject = None if link.log else subject_of(link)
+    if subject is None or not is_of_machine(subject.scope):
+        raise ExplorerError("--with needs the machine: open a budget such as machine:produce=1")
+    scope = change.applied_to(require_scope(subject.scope))
+    stage, recorded, found = MachineStepper(scope.build(), None), subject.recorded, ""
+    if not recorded and link.open != MACHINE:
+        with change.blaming():
+            report = search(stage.model, max_states=MOST_STATES)
+        visits = stage.replay(stage.first, report.trace.moves if report.trace else ())
+        recorded = tuple(visit.token for visit in visits[1:])
+        found = f"No counterexample was found in {counted(report.states, 'state')}."
+        found = "This is its shortest counterexample." if report.trace else found
+    name = Path(change.experiment.files[-1]).name
+    about = f"{change.experiment.summary()} {found}".rstrip()
+    unchanged = _without_actions(subject.scope, change.new_actions)
+    PROGRAMS[name] = ExplorerSubject(
+        name, about, unchanged, rule=name, recorded=recorded, stages={name: stage}
+    )
+    return Link(name)
+
+
+def _without_actions(scope: str, actions: Collection[str]) -> str:
+    """Return the name of a budget that other rules, which lack some actions, can run beside it."""
+    base, _, given = scope.partition(":")
+    kept = [it for it in filter(None, given.split(",")) if it.partition("=")[0] not in actions]
+    if parse_name(scope).base == MACHINE and not any(it.startswith("produce=") for it in kept):
+        kept.append("produce=1")
+    return f"{base}:{','.join(kept)}".removesuffix(":")
 
 
 def _checks_in(path: Path) -> list[FinishedCheck]:

@@ -11,6 +11,7 @@ from functools import lru_cache
 from importlib.resources import files
 from typing import NamedTuple
 
+from malachi_model.checker.machine.budgets import BUDGETED, SETTINGS
 from malachi_model.checker.model.cases import scope_cases
 from malachi_model.checker.model.cases.case_files import case_to_toml, parse
 from malachi_model.checker.model.cases.case_types import (
@@ -36,7 +37,7 @@ from malachi_model.checker.model.malachi.defects.seeding import Defect
 from malachi_model.checker.model.malachi.scopes.name_parts import RUN, parse_name
 from malachi_model.checker.model.malachi.scopes.naming import is_scripted, rules_of
 from malachi_model.checker.model.scopes import scopes
-from malachi_model.checker.model.scopes.machine_scopes import BUDGETED, MACHINE, is_of_machine
+from malachi_model.checker.model.scopes.machine_scopes import MACHINE, is_of_machine
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import (
     MACHINE_SCOPES,
@@ -379,7 +380,7 @@ def machine_subject(name: str) -> ExplorerSubject:
         return with_steps(subject, EXAMPLE_STEPS, name)
     base, _, given = name.partition(":")
     settings = list(filter(None, given.split(",")))
-    has_budget = any(setting.partition("=")[0] in BUDGETED for setting in settings)
+    has_budget = any(setting.partition("=")[0] not in SETTINGS for setting in settings)
     if has_budget or parse_name(name).base != MACHINE:
         return ExplorerSubject(f"Scope {name}", ANY_ACTION, require_scope(name).name)
     settings += (f"{action}={OFTEN.get(action, 1)}" for action in dict.fromkeys(BUDGETED))

@@ -1,8 +1,7 @@
 """Replays a run of the machine in the cluster model, which has to reach the same states.
 
-This keeps the two models from drifting apart. It also names the bug behind a counterexample, since
-only the cluster model has detectors of the known bugs. An action that the tables below lack is
-searched like any other, but a run with it is not replayed.
+This keeps the two models from drifting apart. The cluster model also has detectors of the known
+bugs, which give a second opinion on the bug that a fix names.
 """
 
 from collections.abc import Sequence

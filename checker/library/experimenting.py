@@ -1,0 +1,131 @@
+"""Puts the change that a user's files describe into the scopes of the machine."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from copy import copy
+from dataclasses import replace
+from functools import partial, wraps
+from pathlib import Path
+
+from malachi_model.checker.library import replacing
+from malachi_model.checker.library.result_types import fits, wrong_result
+from malachi_model.checker.machine.budgets import MachineSettings
+from malachi_model.checker.machine.confirming import refuse_after_run
+from malachi_model.checker.machine.experiment_files import load_experiment
+from malachi_model.checker.machine.experiments import Experiment
+from malachi_model.checker.machine.own_code import OwnCode
+from malachi_model.checker.machine.slips import slip
+from malachi_model.checker.machine.user_files import UserFiles
+from malachi_model.checker.model.malachi.calls.rules import Function, Rules
+from malachi_model.checker.model.scopes import machine_scopes
+from malachi_model.checker.model.scopes.added_invariants import with_own_invariants
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.search.model import Model
+from malachi_model.checker.support.errors import ModelError, RuleError
+from malachi_model.checker.support.rule_errors import as_rule_error
+from malachi_model.checker.versions.evidence import note
+
+
+class TriedChange:
+    """The experiment of one command, or of one call of the library."""
+
+    def __init__(self, paths: Sequence[Path], files: UserFiles | None = None) -> None:
+        """Load the files. Raises CommandError or RuleError."""
+        self.files = files or UserFiles()
+        self.experiment = Experiment()
+        if paths:
+            self.experiment = load_experiment(paths, replacing.ALL_RULES, self.files)
+        for name, function in self.experiment.rules.items():
+            _require_parameters(name, function)
+
+    @property
+    def new_actions(self) -> list[str]:
+        """The further actions that a budget may name."""
+        return self.experiment.new_actions
+
+    @contextmanager
+    def naming_scopes(self) -> Iterator[None]:
+        """Within the block, the name of a scope of the machine means that with the change."""
+        token = machine_scopes.TRIED.set(self)
+        try:
+            yield
+        finally:
+            machine_scopes.TRIED.reset(token)
+
+    def applied_to(self, scope: Scope) -> Scope:
+        """Return a scope with the change. A new action that its budget lacks may happen once."""
+        settings = scope.machine
+        if settings is None or not (self.experiment.files or self.experiment.at_rest):
+            return scope
+        new = (action for action in self.new_actions if action not in settings.budget)
+        settings = replace(settings, experiment=self.experiment, added=(*settings.added, *new))
+        return replace(
+            scope,
+            build=partial(model_of, scope.name, settings),
+            machine=settings,
+            size=None,  # what is recorded of a scope applies only to the unchanged machine
+            level=None,
+            options=(*self.experiment.options, *scope.options),
+        )
+
+    @contextmanager
+    def blaming(self) -> Iterator[None]:
+        """Let an error of the block point to the files, unless it names one of their lines."""
+        try:
+            yield
+        except ModelError as error:
+            rule = as_rule_error(error) or RuleError(str(error))
+            own = {str(module.__file__) for module in self.files.modules}
+            if rule.path in own or not self.experiment.files:
+                raise
+            blamed = RuleError(
+                f"with this change, our code fails: {rule}", self.experiment.files[-1]
+            )
+            blamed.run = rule.run or error.run
+            raise blamed from None
+
+    def watch(self, invariants: Mapping[str, Function]) -> OwnCode:
+        """Return the block in which its code, and some further invariants, leave evidence."""
+        modules = self.files.modules if self.experiment.files else []
+        return OwnCode(invariants, self.experiment, modules)
+
+
+def rules_of(settings: MachineSettings) -> Rules:
+    """Return the rules of a scope's protocol, with those of the user's files."""
+    rules = machine_scopes.rules_of(settings)
+    if settings.experiment is None or not settings.experiment.rules:
+        return rules
+    own = {name: _checked(name, rule) for name, rule in settings.experiment.rules.items()}
+    return replacing.with_own_rules(rules, own)
+
+
+def model_of(name: str, settings: MachineSettings, rules: Rules | None = None) -> Model:
+    """Return a scope's model with the user's files. It runs `rules` if they are given."""
+    model = machine_scopes.model_of(name, settings, rules or rules_of(settings))
+    if (experiment := settings.experiment) is None:
+        return model
+    if experiment.hidden_state is not None:
+        refuse_after_run(model, copy(experiment.hidden_state))
+    return with_own_invariants(model, experiment.action_properties, is_scripted=False)
+
+
+def _require_parameters(name: str, function: Function) -> None:
+    try:
+        replacing.validate({name: function}, replacing.ALL_RULES)
+    except TypeError as error:
+        raise slip(function, f"does not fit: {error}. An action takes `state`") from None
+
+
+def _checked(name: str, function: Function) -> Function:
+    """Return a rule that leaves evidence of its calls. A wrong result would fail far from it."""
+    result_type = replacing.result_type_of(name)
+
+    @wraps(function)
+    def checked(*arguments: object, **named: object) -> object:
+        note(f"rule {name}")
+        result = function(*arguments, **named)
+        if not fits(result, result_type):
+            raise slip(function, wrong_result(result, result_type))
+        return result
+
+    return checked

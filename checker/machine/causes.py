@@ -1,0 +1,87 @@
+"""Names the known bug behind a counterexample: that whose fix makes the same run harmless.
+
+A run is replayed by its actions, as far as the other rules allow them. For example, with the fix
+of `refused-command`, f2 no longer sends its record to the wrong segment, and nothing is lost.
+"""
+
+from collections.abc import Callable, Iterable, Sequence
+from copy import copy
+from functools import cached_property
+from typing import NamedTuple
+
+from malachi_model.checker.machine.labels import call_text
+from malachi_model.checker.machine.lists import actions_of, at_rest_of
+from malachi_model.checker.machine.moves import SETTLING, recovery_comes_to_an_end
+from malachi_model.checker.machine.transitions import harm_by_name, run_of
+from malachi_model.checker.search.model import Model
+from malachi_model.checker.search.report import Trace
+from malachi_model.reference.machine import actions
+from malachi_model.reference.machine.state import State, Step
+
+
+class Fix(NamedTuple):
+    """One way to close a known bug."""
+
+    bug: str
+    size: int
+    """A large fix closes other bugs too, so the smallest one that helps names the cause."""
+    start: Callable[[], State]
+    """Returns the initial state with this fix."""
+    basis: Callable[[], State] | None = None
+    """The same with only the fixes that it builds on. If those suffice, it names no cause."""
+
+
+class HarmfulRun:
+    """The actions of a counterexample, which can be tried with other rules."""
+
+    def __init__(self, model: Model, trace: Trace) -> None:
+        self._model, self._trace = model, trace
+        self.invariant = trace.law.name
+
+    @cached_property
+    def steps(self) -> list[Step]:
+        """Its steps, without those of the test of recovery."""
+        moves = zip(run_of(self._model, self._trace), self._trace.moves, strict=True)
+        return [taken[0].after.step for taken, move in moves if move.step != SETTLING]
+
+    def is_harmless_from(self, start: State, invariant: str = "") -> bool:
+        """Return whether its actions keep an invariant, by default the violated one."""
+        return _keeps(_replayed(start, self.steps), invariant or self.invariant)
+
+    def is_harmful_from(self, start: State) -> bool:
+        """Return whether its actions violate the same invariant, if the machine has that one."""
+        return _has(start, self.invariant) and not self.is_harmless_from(start)
+
+    def curing(self, fixes: Iterable[Fix]) -> list[Fix]:
+        """Return the fixes with which it is harmless, the likeliest cause first."""
+        cures = [fix for fix in fixes if self.is_harmless_from(fix.start())]
+        return sorted(cures, key=lambda fix: (self._is_needless(fix), fix.size))
+
+    def _is_needless(self, fix: Fix) -> bool:
+        return fix.basis is not None and self.is_harmless_from(fix.basis())
+
+    def trigger(self, start: State, fixed: State) -> int:
+        """Return the number of the last step from which on a fix still prevents the harm."""
+        for taken in reversed(range(len(self._trace.moves))):
+            state = copy(_replayed(start, self.steps[:taken]))
+            state.rules = fixed.rules
+            if _keeps(_replayed(state, self.steps[taken:]), self.invariant):
+                return taken + 1
+        return 1
+
+
+def _replayed(state: State, steps: Sequence[Step]) -> State:
+    for step in steps:
+        is_known = step.action in actions_of(state)
+        found = list(actions.outcomes(state, step.action, step.frontend)) if is_known else []
+        same = [after for after in found if call_text(after.step) == call_text(step)]
+        state = min(same or found, key=lambda after: str(after.step), default=state)
+    return state
+
+
+def _has(state: State, invariant: str) -> bool:
+    return any(it.__name__ == invariant for it in (*at_rest_of(state), recovery_comes_to_an_end))
+
+
+def _keeps(state: State, invariant: str) -> bool:
+    return _has(state, invariant) and harm_by_name(state, invariant) is None

@@ -1,0 +1,170 @@
+"""The change of the design that some files describe: an *experiment*."""
+
+import shlex
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, fields, replace
+from functools import cached_property
+from inspect import get_annotations
+
+from malachi_model.checker.machine.questions import as_invariant
+from malachi_model.checker.machine.slips import slip
+from malachi_model.checker.machine.user_sources import (
+    CHECKS,
+    OF_STATE,
+    OF_STEP,
+    Function,
+    parameters_of,
+    plain_check,
+)
+from malachi_model.checker.support.errors import RuleError
+from malachi_model.checker.support.wording import listed
+from malachi_model.checker.versions.probed_invariants import noting_calls
+from malachi_model.reference.machine import actions, invariants
+from malachi_model.reference.machine.additions import Additions
+from malachi_model.reference.machine.state import Action, State
+
+
+@dataclass(eq=False)
+class Experiment:
+    """What some files add and replace. `experiment_files` fills it in."""
+
+    files: list[str] = field(default_factory=list)
+    rules: dict[str, Function] = field(default_factory=dict)
+    """Each takes `original` first."""
+    kinds: list[type[State]] = field(default_factory=list)
+    spontaneous: dict[Action, list[tuple[object, ...]]] = field(default_factory=dict)
+    to_brokers: list[Action] = field(default_factory=list)
+    to_frontends: list[Action] = field(default_factory=list)
+    replacements: dict[Function, Function] = field(default_factory=dict)
+    always: dict[str, Function] = field(default_factory=dict)
+    """The invariants and action properties, by name."""
+    at_rest: dict[str, Function] = field(default_factory=dict)
+    unlisted: list[str] = field(default_factory=list)
+    """The public functions and lists that nothing refers to."""
+    hidden_state: RuleError | None = None
+    """The first line that reads the clock, or changes a global variable."""
+
+    @property
+    def options(self) -> tuple[str, ...]:
+        """The words of a command line that give its files."""
+        return tuple(word for file in self.files for word in ("--with", file))
+
+    @property
+    def new_actions(self) -> list[str]:
+        """The names of the spontaneous actions that the machine lacks."""
+        return [it.__name__ for it in self.spontaneous if it not in actions.SPONTANEOUS]
+
+    @property
+    def new_messages(self) -> list[str]:
+        """The names of the further kinds of message."""
+        return [it.__name__ for it in (*self.to_brokers, *self.to_frontends)]
+
+    @property
+    def changes(self) -> dict[str, dict[str, list[str]]]:
+        """The names of what it replaces and adds, by their kinds."""
+        changed = (it.__name__ for it in self.spontaneous if it in actions.SPONTANEOUS)
+        replaced = dict.fromkeys((*(it.__name__ for it in self.replacements), *changed))
+        return {
+            "replaces": {"rule": [*self.rules], "action": [*replaced]},
+            "adds": {
+                "variable": [name for kind in self.kinds for name in variables_added_by(kind)],
+                "action": self.new_actions,
+                "message": self.new_messages,
+                "invariant": [*self.always, *self.at_rest],
+            },
+        }
+
+    @property
+    def changes_machine(self) -> bool:
+        """Whether it does more than to replace rules, which the other models have too."""
+        added = self.kinds, *self.changes["adds"].values()
+        return bool(self.changes["replaces"]["action"]) or any(added)
+
+    def summary(self) -> str:
+        """Say what it changes."""
+        sentences = []
+        for verb, kinds in self.changes.items():
+            parts = [
+                f"the {kind}{'s' * (len(names) > 1)} {listed(names)}"
+                for kind, names in kinds.items()
+                if names
+            ]
+            if parts:
+                subject = "It" if sentences else f"The change in {listed(self.files)}"
+                sentences.append(f"{subject} {verb} {', and '.join(parts)}.")
+        return " ".join(sentences) or f"The change in {listed(self.files)} has only methods."
+
+    def stronger_check(self) -> str:
+        """Return how to go on after a pass of the machine."""
+        command = shlex.join(["malachi-model", "check", *self.options])
+        if not self.changes_machine:
+            return f"To check it with all models, run: {command}"
+        advice = "Only the machine can run this change, so try larger budgets."
+        other = " A file with only its rules gets all models: malachi-model check --with FILE.py"
+        return advice + other * bool(self.rules)
+
+    @property
+    def action_properties(self) -> list[Function]:
+        """Those of `always` that take the states around a step, ready for a search."""
+        return _checks(self.always, OF_STEP)
+
+    @cached_property
+    def _added(self) -> Additions:
+        return Additions(
+            self.spontaneous,
+            tuple(self.to_brokers),
+            tuple(self.to_frontends),
+            tuple(_checks(self.always, OF_STATE)),
+            tuple(_checks(self.at_rest, OF_STATE)),
+            self.replacements,
+        )
+
+    @cached_property
+    def _kind(self) -> type[State]:
+        """The class of its states. The methods of a later file come first."""
+        bases = [
+            it for it in self.kinds if not any(it in other.__mro__[1:] for other in self.kinds)
+        ]
+        if not bases:
+            return State
+        try:
+            return dataclass(
+                type("State", tuple(reversed(bases)), {"__module__": State.__module__})
+            )
+        except TypeError as error:
+            said = f"its states cannot be combined ({error}): leave out slots=True"
+            raise RuleError(said, self.files[-1]) from None
+
+    def extended(self, start: State) -> State:
+        """Return an initial state of the machine with these additions."""
+        values = {it.name: getattr(start, it.name) for it in fields(start) if it.init}
+        values["constants"] = replace(start.constants, added=self._added)
+        return self._kind(**values)
+
+    def add_invariant(self, name: str, function: Function, *, is_at_rest: bool) -> None:
+        """Add an invariant, unless the machine checks it already. Raises RuleError."""
+        if function in invariants.ALWAYS or (is_at_rest and function in invariants.AT_REST):
+            return
+        if parameters_of(function) not in ([OF_STATE] if is_at_rest else CHECKS):
+            forms = "the one parameter `state`" + ", or `before` and `after`" * (not is_at_rest)
+            raise slip(function, f"is listed as an invariant, and so must have {forms}")
+        known = {it.__name__: it for it in (*invariants.ALWAYS, *invariants.AT_REST)}
+        known |= self.always | self.at_rest
+        if known.get(name, function) is not function or function in invariants.AT_REST:
+            raise slip(function, "has the name of another invariant: rename it")
+        if name not in self.always:
+            self.at_rest.pop(name, None)
+            (self.at_rest if is_at_rest else self.always)[name] = function
+
+
+def _checks(functions: Mapping[str, Function], form: Sequence[str]) -> list[Function]:
+    chosen = (pair for pair in functions.items() if parameters_of(pair[1]) == form)
+    return [as_invariant(noting_calls(name, plain_check(name, it))) for name, it in chosen]
+
+
+def variables_added_by(kind: type[State]) -> list[str]:
+    """Return the fields that a subclass of `State` declares itself."""
+    return [it.name for it in fields(kind) if it.name in get_annotations(kind)]
+
+
+NO_EXPERIMENT = Experiment()
