@@ -82,7 +82,7 @@ class Experiment:
 
     def summary(self) -> str:
         """Say what it changes."""
-        sentences = []
+        sentences: list[str] = []
         for verb, kinds in self.changes.items():
             parts = [
                 f"the {kind}{'s' * (len(names) > 1)} {listed(names)}"

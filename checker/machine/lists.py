@@ -11,7 +11,8 @@ Invariant = Callable[[State], object]
 
 def spontaneous_of(state: State) -> Mapping[Action, list[tuple[object, ...]]]:
     """Return the spontaneous actions, each with the arguments to try."""
-    return {**actions.SPONTANEOUS, **state.constants.added.spontaneous}
+    listed = (*actions.SPONTANEOUS, *state.constants.added.spontaneous)
+    return {action: actions.choices_of(state, action) for action in listed}
 
 
 def messages_of(state: State) -> tuple[Action, ...]:

@@ -21,7 +21,7 @@ PLUMBING = {
     "lose": (actions, "3ca37fc4"),
     "ACTIONS": (actions, "2cb623c5"),
     "successors": (actions, "354b0eef"),
-    "outcomes": (actions, "fd3c161c"),
+    "outcomes": (actions, "8c8bd288"),
     "take": (actions, "d5111c4c"),
     "is_at_rest": (invariants, "b3d2febf"),
     "run": (invariants, "c35d88b6"),

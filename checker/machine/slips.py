@@ -13,7 +13,7 @@ from types import FrameType
 from typing import TypeVar
 
 from malachi_model.checker.machine.budgets import SETTINGS
-from malachi_model.checker.machine.lists import actions_of, code_of, messages_of, spontaneous_of
+from malachi_model.checker.machine.lists import actions_of, code_of, messages_of
 from malachi_model.checker.machine.variables import NO_VARIABLES, fields_of
 from malachi_model.checker.search.contract import why_mutable
 from malachi_model.checker.support.checkouts import path_in_model
@@ -104,7 +104,7 @@ def require_constant_start(start: State) -> None:
 def require_fitting_actions(start: State) -> None:
     """Raise RuleError unless a budget can name each action, and each can take its arguments."""
     require_names(actions_of(start))
-    for action, choices in spontaneous_of(start).items():
+    for action, choices in {**actions.SPONTANEOUS, **start.constants.added.spontaneous}.items():
         if action.__name__ in SETTINGS:
             raise slip(action, "has the name of a setting, so no budget can name it: rename it")
         if action in messages_of(start):

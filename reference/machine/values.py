@@ -1,6 +1,6 @@
 """Tells apart values that Python calls equal, such as two named tuples with the same members."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Hashable, Iterable
 from dataclasses import fields, is_dataclass
 from functools import cache
 from operator import attrgetter
@@ -18,7 +18,7 @@ class Typed(tuple[Any, ...]):
     """The type that it counts as, inside another."""
 
     def __eq__(self, other: object) -> bool:
-        return tuple.__eq__(self, other) is True and _are_alike(self, other)
+        return isinstance(other, tuple) and tuple.__eq__(self, other) and _are_alike(self, other)
 
     def __ne__(self, other: object) -> bool:
         return not self == other
@@ -50,7 +50,7 @@ def _is_alike(first: Any, second: Any) -> bool:  # noqa: ANN401 - any values
 
 
 @cache
-def _fields_of(kind: type) -> Callable[[Any], tuple[Any, ...]] | None:
+def _fields_of(kind: Hashable) -> Callable[[Any], tuple[Any, ...]] | None:
     """Return the function that lists the fields of a dataclass's value, if it has any."""
     names = [field.name for field in fields(kind)] if is_dataclass(kind) else []
     return attrgetter(*names, "__class__") if names else None  # one name would give no tuple
