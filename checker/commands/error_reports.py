@@ -12,6 +12,7 @@ from malachi_model.checker.support.job_logs import is_on_github
 from malachi_model.checker.support.output import complain
 from malachi_model.checker.support.rule_errors import as_rule_error
 from malachi_model.checker.versions import edits
+from malachi_model.checker.versions.own_rules import OWN
 
 WRONG_TYPE = (
     "The checker's own code raised this. To rule out that an edited function returns a wrong type,"
@@ -54,6 +55,11 @@ def error_report(error: BaseException) -> ErrorReport:
         return ErrorReport(line, code)
     edited = edits.edited_definitions()
     rule = rule or _unusable_result(error, edited)
+    if rule is None and OWN.edits:
+        # A result of the right type may have a wrong field, which fails where it is used.
+        said = f"check that your rules are pure, and what they take and return: {line}"
+        rule = RuleError(said.replace("internal error: ", ""))
+        rule.run = error.run if isinstance(error, ModelError) else None
     if rule is None:
         run = error.run if isinstance(error, ModelError) else None
         hints = [WRONG_TYPE] if any(edit.is_rule for edit in edited) else []

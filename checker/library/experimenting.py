@@ -95,7 +95,7 @@ def rules_of(settings: MachineSettings) -> Rules:
     rules = machine_scopes.rules_of(settings)
     if settings.experiment is None or not settings.experiment.rules:
         return rules
-    own = {name: _checked(name, rule) for name, rule in settings.experiment.rules.items()}
+    own = {name: checked_rule(name, rule) for name, rule in settings.experiment.rules.items()}
     return replacing.with_own_rules(rules, own)
 
 
@@ -116,7 +116,7 @@ def _require_parameters(name: str, function: Function) -> None:
         raise slip(function, f"does not fit: {error}. An action takes `state`") from None
 
 
-def _checked(name: str, function: Function) -> Function:
+def checked_rule(name: str, function: Function) -> Function:
     """Return a rule that leaves evidence of its calls. A wrong result would fail far from it."""
     result_type = replacing.result_type_of(name)
 

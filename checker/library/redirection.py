@@ -24,7 +24,10 @@ LIBRARIES = tuple(sysconfig.get_path(name) for name in ("stdlib", "purelib", "pl
 class Redirection:
     """The copies for one search."""
 
-    def __init__(self, originals: Mapping[str, FunctionType]) -> None:
+    def __init__(
+        self, originals: Mapping[str, FunctionType], twins: Mapping[str, FunctionType] | None = None
+    ) -> None:
+        """`twins` are the same rules in a second copy of the reference, if that is called too."""
         self.own: dict[str, Function] = {}
         """The user's function for each rule, which takes `original` first. Set it before a call."""
         self.bypassed: set[str] = set()
@@ -32,10 +35,11 @@ class Redirection:
         self.originals = originals
         self._names = {id(each.__code__): name for name, each in originals.items()}
         self._running: set[str] = set()
+        self._rules = {each: name for name, each in (*originals.items(), *(twins or {}).items())}
         self._copies: dict[int, Any] = {
-            id(each): self._switch(name, each) for name, each in originals.items()
+            id(each): self._switch(name, each) for each, name in self._rules.items()
         }
-        self._inner = {name: self._function(each) for name, each in originals.items()}
+        self._inner = {each: self._function(each) for each in self._rules}
 
     def copy(self, value: Any) -> Any:  # noqa: ANN401 - whatever a function can name
         """Return a value whose functions call the user's rules; itself if it has none."""
@@ -43,7 +47,7 @@ class Redirection:
             return value
         if id(value) in self._copies:
             return self._copies[id(value)]
-        if isinstance(value, ModuleType) and _may_call_rules(vars(value)):
+        if isinstance(value, ModuleType) and may_call_rules(vars(value)):
             return self._module(value)
         if isinstance(value, FunctionType) and _can_be_copied(value):
             return self._function(value)
@@ -60,18 +64,22 @@ class Redirection:
 
     def entry(self, name: str, rule: Function) -> Function:
         """Return the user's function for a rule, with this version of it as its `original`."""
-        original = self.reaching(rule)
+        # The plain function inside `original` must not lead to the user's a second time.
+        original = wraps(rule)(partial(self._inside, name, self.reaching(rule)))
 
         @wraps(rule)
         def enter(*values: object, **named: object) -> object:
-            # The plain function inside `original` must not lead to the user's a second time.
-            outer, self._running = self._running, self._running | {name}
-            try:
-                return self.own[name](original, *values, **named)
-            finally:
-                self._running = outer
+            return self._inside(name, self.own[name], original, *values, **named)
 
         return enter
+
+    def _inside(self, name: str, function: Function, /, *values: object, **named: object) -> object:
+        """Call a function in which a call of this rule means the plain one."""
+        outer, self._running = self._running, self._running | {name}
+        try:
+            return function(*values, **named)
+        finally:
+            self._running = outer
 
     def rules_below(self, function: object) -> set[str]:
         """Return the replaced rules that a function names, or one that it names, and so on."""
@@ -81,7 +89,7 @@ class Redirection:
             if id(value) not in seen:
                 seen.add(id(value))
                 left += named_by(value)
-        return {name for name, each in self.originals.items() if id(each) in seen}
+        return {name for each, name in self._rules.items() if id(each) in seen}
 
     def observed(self, function: Function) -> Function:
         """Return a function that does the same, and notes in `bypassed` what it calls."""
@@ -99,21 +107,21 @@ class Redirection:
             if not is_copy and name not in self._running:
                 self.bypassed.add(name)
 
-    def _switch(self, name: str, original: Function) -> Function:
+    def _switch(self, name: str, original: FunctionType) -> Function:
         """Return the function that stands for a rule: the user's, and inside that the original."""
 
         @wraps(original)
         def switch(*values: object, **named: object) -> object:
-            is_inside = name in self._running
-            # This toggles, so that an original which calls itself gets the user's function again.
+            if name not in self._running:
+                return self._inside(name, self.own[name], bound, *values, **named)
+            # An original that calls itself gets the user's function again.
             self._running ^= {name}
             try:
-                if is_inside:
-                    return self._inner[name](*values, **named)
-                return self.own[name](switch, *values, **named)
+                return self._inner[original](*values, **named)
             finally:
                 self._running ^= {name}
 
+        bound = wraps(original)(partial(self._inside, name, switch))
         return switch
 
     def _module(self, module: ModuleType) -> ModuleType:
@@ -150,7 +158,7 @@ def named_by(value: object) -> Iterator[object]:
         yield from (value.func, *value.args, *value.keywords.values())
     elif isinstance(value, property):
         yield value.fget
-    elif isinstance(value, FunctionType) and _may_call_rules(value.__globals__):
+    elif isinstance(value, FunctionType) and may_call_rules(value.__globals__):
         yield from (each.cell_contents for each in value.__closure__ or () if _holds_code(each))
         yield from (*(value.__defaults__ or ()), *(value.__kwdefaults__ or {}).values())
         names = {name for code in codes_in(value.__code__) for name in code.co_names}
@@ -158,7 +166,7 @@ def named_by(value: object) -> Iterator[object]:
             yield from map(vars(found).get, names) if isinstance(found, ModuleType) else [found]
 
 
-def _may_call_rules(names: Mapping[str, Any]) -> bool:
+def may_call_rules(names: Mapping[str, Any]) -> bool:
     """Whether the module with these globals is the project's or the user's, and no library."""
     package = str(names.get("__name__")).partition(".")[0]
     if package == "malachi_model":
@@ -169,7 +177,7 @@ def _may_call_rules(names: Mapping[str, Any]) -> bool:
 
 def _can_be_copied(function: FunctionType) -> bool:
     """Whether a copy is of use, and does the same. It would assign to globals of its own."""
-    return _may_call_rules(function.__globals__) and not any(
+    return may_call_rules(function.__globals__) and not any(
         instruction.opname == "STORE_GLOBAL"
         for code in codes_in(function.__code__)
         for instruction in dis.get_instructions(code)

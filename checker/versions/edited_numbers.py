@@ -5,28 +5,22 @@ For example, an edit adds `MAX_BYTES = 8 * 1024` and the condition `tries > 3`. 
 """
 
 import ast
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
-
-from malachi_model.checker.versions.definitions import Definition
-from malachi_model.checker.versions.rule_copies import RuleCopy
 
 SMALLEST = 2
 """The smallest number that is worth trying. Every run has sizes and counts of 0 and 1 anyway."""
 
 
-def numbers_in(definition: Definition | None, module: str, rules: RuleCopy) -> set[int]:
-    """Return the values of the literals and the named constants in a definition.
+def numbers_in(code: ast.AST, evaluate: Callable[[str], object]) -> set[int]:
+    """Return the values of the literals and the named constants in some code.
 
-    `definition` is in the module named `module` of the loaded version `rules`, which evaluates the
-    names. It is None if that version lacks the definition. Values below `SMALLEST` are left out.
+    `evaluate` gives the value of an expression there. Values below `SMALLEST` are left out.
     """
-    if definition is None:
-        return set()
     found = set()
-    for expression in _constant_expressions(definition.node):
+    for expression in _constant_expressions(code):
         with suppress(Exception):  # the name may be a local one, or the module may not load
-            value = rules.evaluate(module, ast.unparse(expression))
+            value = evaluate(ast.unparse(expression))
             if isinstance(value, int | float) and value >= SMALLEST:
                 found.add(int(value))
     return found

@@ -27,6 +27,7 @@ from malachi_model.checker.versions.definitions import (
     form_of,
     stripped_definitions,
 )
+from malachi_model.checker.versions.own_rules import OWN
 from malachi_model.checker.versions.patching import Patch, patched, register_cache
 from malachi_model.checker.versions.recorded_rules import differing_texts, recorded_text
 
@@ -53,7 +54,13 @@ class OldVersion(NamedTuple):
     """Returns the text that a file has in it, or "" if it lacks the file."""
 
 
+def _no_text(_path: str) -> str:
+    return ""
+
+
 RECORDED = OldVersion("the recorded rules", "the rules were recorded", recorded_text)
+REPLACED = OldVersion("the protocol's own rule", "--with", _no_text)
+"""What a function in a user's file of rules is compared with."""
 
 
 class Edit(NamedTuple):
@@ -67,8 +74,8 @@ class Edit(NamedTuple):
 
     @property
     def is_rule(self) -> bool:
-        """Whether it is in the reference."""
-        return self.path.startswith("reference/")
+        """Whether it is in the reference, or replaces one of its rules."""
+        return self.base == REPLACED or self.path.startswith("reference/")
 
     def as_json(self) -> dict[str, object]:
         """Return its entry in a JSON report."""
@@ -77,7 +84,7 @@ class Edit(NamedTuple):
 
 def edited_definitions() -> list[Edit]:
     """Return the edits of this program's sources: those of the rules first, and then the others."""
-    return [*edits_of_rules(), *_edits_of_the_model()]
+    return [*OWN.edits, *edits_of_rules(), *_edits_of_the_model()]
 
 
 def edits_of_rules() -> Iterator[Edit]:
@@ -134,7 +141,8 @@ def edits_sentence(edits: Sequence[Edit], first: Collection[str] = ()) -> str:
     shown, groups = ranked(edits, first)[:MOST], []
     for since in dict.fromkeys(each.base.since for each in shown):
         places = [f"{it.name} ({it.path}:{it.line})" for it in shown if it.base.since == since]
-        groups.append(f"since {since}: {', '.join(places)}")
+        when = "through" if since == REPLACED.since else "since"
+        groups.append(f"{when} {since}: {', '.join(places)}")
     rest = f" and {len(edits) - MOST} more" if len(edits) > MOST else ""
     return f"Edited {'; '.join(groups)}{rest}"
 
@@ -184,6 +192,9 @@ def old_functions(edits: Collection[Edit]) -> Iterator[dict[CodeType, str]]:
     names: dict[CodeType, str] = {}
 
     def patches() -> Iterator[Patch]:
+        undone = {it.name: _calling_original(it.name) for it in edits if it.base == REPLACED}
+        names.update((function.__code__, name) for name, function in undone.items())
+        yield Patch(OWN, "undone", undone)
         base_of_path = {each.path: each.base for each in edits}
         for path, base in base_of_path.items():
             if not (source := base.text_of(path)):
@@ -204,6 +215,15 @@ def old_functions(edits: Collection[Edit]) -> Iterator[dict[CodeType, str]]:
 
     with patched(patches()):
         yield names
+
+
+def _calling_original(name: str) -> FunctionType:
+    """Return the old code of a user's rule. It has the rule's name, by which a tracer tells it."""
+
+    def old(original: Callable[..., object], *given: object) -> object:
+        return original(*given)
+
+    return FunctionType(old.__code__.replace(co_name=name), {})
 
 
 def _run_definition(node: ast.stmt, module: ModuleType) -> dict[str, Any]:

@@ -13,14 +13,16 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Hashable, Iterator, MappingView, Sequence
 from copy import copy
 from functools import partial, wraps
-from inspect import BoundArguments, Signature, signature
+from inspect import BoundArguments, Parameter, Signature, signature
 from itertools import cycle
 from math import inf
+from operator import call
 from random import Random
 from typing import Any, NamedTuple
 
 from malachi_model.checker.versions.definitions import definitions_by_name
 from malachi_model.checker.versions.mutated_values import Value
+from malachi_model.checker.versions.own_edits import OwnEdit, OwnRule
 from malachi_model.checker.versions.rule_copies import PACKAGE, RuleCopy, module_of
 from malachi_model.checker.versions.rule_edits import RuleEdit
 from malachi_model.checker.versions.step_counts import StepCounter, TooLargeError, TooManyStepsError
@@ -30,6 +32,8 @@ Outcome = dict[str, Value]
 """A call's `result` and its effects on its arguments, or else its `failure`."""
 
 WATCH = "__watch__"
+ORIGINAL = "original_rule"
+"""What a report calls the first argument of a user's rule. No rule has such a parameter."""
 DESCRIPTORS = ("property", "cached_property", "classmethod", "staticmethod")
 KEPT = 40
 """How many calls of a function are kept for one path through the edit, and one size."""
@@ -67,6 +71,10 @@ class RealCalls:
         self._modules: dict[str, str] = {}
         self._decorate(edit.recorded, self._note_recorded)
         self._decorate(edit.current, self._note_current)
+        if isinstance(edit, OwnEdit):
+            for name, rule in edit.own_rules.items():
+                edit.own_rules[name] = rule._replace(function=partial(self._call_own, name, rule))
+            edit.code.reports.listener = self._note_own_probe
 
     def _decorate(self, rules: RuleCopy, note: Callable[[str, Function], Function]) -> None:
         rules.define(WATCH, lambda name: partial(note, name))
@@ -95,6 +103,24 @@ class RealCalls:
 
         return watched
 
+    def _call_own(self, name: str, rule: OwnRule, *given: Value) -> Value:
+        """Call a user's rule. Its recorded version just calls its first argument, `original`."""
+        if name not in self._current:
+            # The user's function may take `*given`, so the first call shows how many there are.
+            names = [ORIGINAL, *rule.parameters][: len(given)]
+            form = Signature([Parameter(it, Parameter.POSITIONAL_OR_KEYWORD) for it in names])
+            self._recorded[name] = Version(call, form)
+            self._current[name] = Version(rule.function, form)
+        form = self._current[name].signature
+        if self.is_listening and len(given) == len(form.parameters):
+            return self._call_and_keep(name, form.bind(*given))
+        return rule.function(*given)
+
+    def _note_own_probe(self, label: str) -> None:
+        """Count a probe as a step, since a user's file is not rewritten to count its loops."""
+        self.edit.taken.add(label)
+        self.counter.step()
+
     def _call_and_keep(self, name: str, bound: BoundArguments) -> Value:
         bound.apply_defaults()
         kept: list[Value] = []
@@ -104,7 +130,7 @@ class RealCalls:
                 if isinstance(value, Iterator):
                     bound.arguments[parameter] = iter(kept[-1])
                 continue
-            if _is_callback(value):
+            if parameter != ORIGINAL and _is_callback(value):
                 bound.arguments[parameter] = _Callback(value)
             kept.append(_own(bound.arguments[parameter]))
         taken, begun = self.edit.taken, self.counter.steps
@@ -143,7 +169,8 @@ class RealCalls:
         """Return a function's parameters, or None unless both versions take the same arguments."""
         if name not in self._current:
             return None
-        self.edit.recorded.module(self._modules[name])  # loading it fills `_recorded`
+        if name in self._modules:
+            self.edit.recorded.module(self._modules[name])  # loading it fills `_recorded`
         if name not in self._recorded:
             return None
         old = list(self._recorded[name].signature.parameters)

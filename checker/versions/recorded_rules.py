@@ -29,6 +29,7 @@ from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.output import write_file
 from malachi_model.checker.versions.definitions import form_of, parse_stripped
 from malachi_model.checker.versions.loading import Importer, Source
+from malachi_model.checker.versions.own_rules import OWN
 from malachi_model.checker.versions.record_format import (
     RulesRecord,
     decode_record,
@@ -117,12 +118,14 @@ def recorded_text(path: str) -> str:
     return _decoded(recorded_sources().get(path.removeprefix("reference/"), b""))
 
 
-@cache
 def are_rules_edited() -> bool:
-    """Return whether a module of the documented or the repaired protocol is edited.
+    """Return whether Malachi's rules are edited, or a user's file replaces some."""
+    return bool(OWN.files) or is_reference_edited()
 
-    These are all modules of `reference` outside the folder of the target protocol.
-    """
+
+@cache
+def is_reference_edited() -> bool:
+    """Return whether a module of `reference` outside the target's folder is edited."""
     if _IMPORTED:
         return False  # this process runs the recorded rules
     return any(not name.startswith(TARGET) for name in edited_files())
@@ -154,7 +157,7 @@ def record_rules(sources: Mapping[str, bytes], unproved: str = "") -> None:
                 f"{ZIP_PATH} hides the new record, and cannot be removed ({error.strerror}):"
                 " delete it"
             ) from None
-    are_rules_edited.cache_clear()
+    is_reference_edited.cache_clear()
 
 
 def _replaced_by(sources: Mapping[str, bytes]) -> dict[str, bytes]:

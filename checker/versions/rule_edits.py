@@ -14,8 +14,8 @@ special methods, and `is_shared` is true of those.
 import ast
 import re
 from collections.abc import Callable, Iterator, Mapping
-from functools import cached_property
-from typing import NamedTuple
+from functools import cached_property, partial
+from typing import Any, NamedTuple
 
 from malachi_model.checker.support.checkouts import MACHINE, module_name
 from malachi_model.checker.versions.branches import edited_branches
@@ -142,6 +142,10 @@ class RuleEdit:
         self.current = self._probed_copy(self._new, self._old)
         self.recorded = self._probed_copy(self._old, self._new)
 
+    def with_own_functions(self, rules: Any) -> Any:  # noqa: ANN401 - the models define `Rules`
+        """Return a protocol's rules from the copy `current`. `OwnEdit` adds a user's functions."""
+        return rules
+
     def affects(self, function: Callable[..., object]) -> bool:
         """Whether a function of the reference is edited, or may use something that is."""
         return f"{function.__module__}.{function.__qualname__}" in self.affected
@@ -227,8 +231,12 @@ class RuleEdit:
         found: set[int] = set()
         for name, edit in self._edited.items():
             module = module_name(edit.path)
-            before = numbers_in(self._old.definitions.get(name), module, self.recorded)
-            after = numbers_in(self._new.definitions.get(name), module, self.current)
+            before, after = (
+                numbers_in(version.definitions[name].node, partial(copy.evaluate, module))
+                if name in version.definitions
+                else set()
+                for version, copy in ((self._old, self.recorded), (self._new, self.current))
+            )
             found |= before ^ after
         return sorted(found)
 

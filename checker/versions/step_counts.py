@@ -33,12 +33,13 @@ class StepCounter:
 
     def attach(self, rules: RuleCopy) -> None:
         """Count the steps of a copy, none of whose modules is loaded yet."""
-        rules.define(STEP, self._step)
+        rules.define(STEP, self.step)
         rules.define(SMALL, self._small)
         for tree in rules.trees.values():
             _Counting().visit(tree)
 
-    def _step(self) -> bool:
+    def step(self) -> bool:
+        """Count a step, and end the running call if it is past the limit."""
         self.steps += 1
         if self.steps > self.limit:
             raise TooManyStepsError

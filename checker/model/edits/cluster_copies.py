@@ -9,7 +9,7 @@ import the copy of the rules. The types of states and messages are shared, so th
 compared.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
 from malachi_model.checker.model.malachi.calls import repairs, rules, todays_rules
@@ -51,13 +51,19 @@ class ClusterCopy:
     """The cluster model, loaded so that it calls one copy of the rules."""
 
     def __init__(
-        self, copy: RuleCopy, repair_names: frozenset[str], callers: str = "documented"
+        self,
+        copy: RuleCopy,
+        repair_names: frozenset[str],
+        callers: str = "documented",
+        change: Callable[[Any], Any] | None = None,
     ) -> None:
+        """`change` takes the copy's `Rules` of that protocol, and returns those to run."""
         self._copy = copy
         self._error = ""
         try:
             modules = copy.load_callers(COPIED)
-            self._rules = modules[todays_rules.__name__].rules_for_callers(callers, repair_names)
+            own = modules[todays_rules.__name__].protocol_rules(callers, repair_names)
+            self._rules = change(own) if change else own
             base = modules[cluster.__name__].Cluster
         except Exception as error:  # noqa: BLE001 - such as an act that needs a rule which is newer
             self._error = _text_of(error)

@@ -16,6 +16,7 @@ from malachi_model.checker.model.malachi.bugs.today import ABSENT_BUGS
 from malachi_model.checker.model.scopes.machine_scopes import rules_of, start_of
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
+from malachi_model.checker.versions.own_rules import without_own_rules
 from malachi_model.reference.local_fixes import LOCAL_FIXES
 from malachi_model.reference.machine.state import State
 from malachi_model.reference.today_table import CODE_BUGS
@@ -29,14 +30,15 @@ def known_bugs_in(settings: MachineSettings, model: Model, trace: Trace) -> dict
     one fix cannot be told apart, and are both returned.
     """
     plain = replace(settings, defects={}, experiment=None)
-    run, start = HarmfulRun(model, trace), start_of(plain)
-    if not run.is_harmful_from(start):
-        return {}
-    for best in run.curing(_fixes_in(plain)):
-        twins = [best.bug]
-        if changes := LOCAL_FIXES.get(best.bug) if best.basis is None else None:
-            twins += (bug for bug, other in LOCAL_FIXES.items() if other == changes)
-        return dict.fromkeys(twins, run.trigger(start, best.start()))
+    with without_own_rules():
+        run, start = HarmfulRun(model, trace), start_of(plain)
+        if not run.is_harmful_from(start):
+            return {}
+        for best in run.curing(_fixes_in(plain)):
+            twins = [best.bug]
+            if changes := LOCAL_FIXES.get(best.bug) if best.basis is None else None:
+                twins += (bug for bug, other in LOCAL_FIXES.items() if other == changes)
+            return dict.fromkeys(twins, run.trigger(start, best.start()))
     return {}
 
 

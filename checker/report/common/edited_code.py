@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from malachi_model.checker.support.checkouts import INSTALLED
 from malachi_model.checker.versions.definitions import definitions, is_docstring
-from malachi_model.checker.versions.edits import Edit
+from malachi_model.checker.versions.edits import REPLACED, Edit
 from malachi_model.checker.versions.tracing import tracing_lines
 
 CONTEXT = 2
@@ -51,7 +51,7 @@ def edited_code_lines(edits: Sequence[Edit], ran: Ran | None = None) -> list[str
     lines: list[str] = []
     for edit in edits:
         with suppress(OSError, SyntaxError):  # the file may have been saved again meanwhile
-            path = INSTALLED / edit.path
+            path = Path(edit.path) if edit.base == REPLACED else INSTALLED / edit.path
             old, new = edit.base.text_of(edit.path), path.read_text("utf-8-sig")
             was = _source_of(edit.name, old, ran and _numbers_in(path, ran.old))
             now = _source_of(edit.name, new, ran and _numbers_in(path, ran.new))

@@ -138,6 +138,8 @@ def _edit_test(check: EditCheck) -> Case:
         skipped = check.sentence
     elif check.outcome == "not equivalent" and not check.is_recorded:
         skipped = f"{check.sentence} {check.next_step}"
+    elif check.outcome == "changed" and not check.fails_if_changed:
+        skipped = check.sentence
     elif check.outcome != "same" and not check.is_recorded:
         failures = [Failure(check.sentence, check.outcome, text)]
     return Case("the rules behave as recorded", "edit", failures, skipped, output=text)

@@ -13,6 +13,7 @@ from malachi_model.checker.model.malachi.scopes.naming import name_of_run
 from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.shrinking import ALLOWANCE
 from malachi_model.checker.support.wording import counted
+from malachi_model.checker.versions.own_rules import OWN
 
 
 class Example(NamedTuple):
@@ -36,7 +37,8 @@ class Example(NamedTuple):
             yield "  then the faults end, and the final check reads and writes"
         yield f"    before: {before}"
         yield f"    after:  {after}"
-        yield f"Replay it: malachi-model explore {shlex.quote(self.scope)}"
+        if not OWN.files:  # the explorer would play the run without them
+            yield f"Replay it: malachi-model explore {shlex.quote(self.scope)}"
 
     def as_json(self) -> dict[str, object]:
         """Return its entry in a JSON report."""

@@ -8,10 +8,14 @@ overlapping ranges, even a correct rule may depend on the order in which it walk
 """
 
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import nullcontext
 from functools import partial
+from pathlib import Path
 from typing import NamedTuple
 
 from malachi_model.checker.commands.core.shared.protocols import Protocol
+from malachi_model.checker.library.experimenting import TriedChange
+from malachi_model.checker.library.rule_files import RuleFiles
 from malachi_model.checker.model.edits.cluster_watcher import NAMES
 from malachi_model.checker.model.edits.near_edit import Trial
 from malachi_model.checker.search.report import collector_paused
@@ -45,11 +49,14 @@ class Task(NamedTuple):
     """The runs in which edited code ran."""
     work: int
     seed: int
+    files: Sequence[str] = ()
+    """The user's files of rules."""
 
     def compare(self) -> Comparison:
         """Do the comparison in this process."""
-        with collector_paused():
-            calls = RealCalls(RuleEdit(*self.sources))
+        own = RuleFiles(TriedChange([*map(Path, self.files)]).experiment) if self.files else None
+        with collector_paused(), own.in_force() if own else nullcontext():
+            calls = RealCalls(own.as_edit(*self.sources) if own else RuleEdit(*self.sources))
             for protocol, trials in self.trials.items():
                 watcher = protocol.watcher(calls.edit)
                 for trial in trials:

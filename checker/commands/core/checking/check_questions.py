@@ -4,6 +4,7 @@ Such a file may read anything, so neither the cache nor a checkpoint keeps an an
 """
 
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -58,7 +59,9 @@ class Questions:
 
     def __init__(self, files: Sequence[Path]) -> None:
         self.change = TriedChange(files)
-        click.get_current_context().with_resource(self.change.naming_scopes())
+        self.naming = click.get_current_context().with_resource(ExitStack())
+        """Once it is closed, a scope of the machine is no longer given the change."""
+        self.naming.enter_context(self.change.naming_scopes())
         self.invariants: Functions = {}
         self.liveness: tuple[str, ...] = ()
         """The names of the properties of `--leads-to`."""

@@ -11,6 +11,7 @@ from malachi_model.checker.model.scopes.vacuity import coverage_problems, why_ne
 from malachi_model.checker.report.malachi.runs.known_causes import with_counterexamples
 from malachi_model.checker.search.report import InvariantReport, Report
 from malachi_model.checker.support.verdicts import Untested
+from malachi_model.checker.versions.own_rules import OWN
 
 Searched = Sequence[tuple[Scope, Report]]
 
@@ -34,6 +35,11 @@ def size_mismatch(scope: Scope, report: Report) -> str | None:
 
 
 def recorded_mismatch(scope: Scope, report: Report) -> str | None:
+    """Return `difference_from_record`, unless a user's files are there to make a difference."""
+    return None if OWN.files else difference_from_record(scope, report)
+
+
+def difference_from_record(scope: Scope, report: Report) -> str | None:
     """Describe how a scope's search differs from the results recorded for it, or return None.
 
     It may differ in its size, in how often invariants were checked, or in which invariants never
@@ -90,10 +96,10 @@ def with_milder_verdict(scope: Scope, report: Report) -> Report:
 
     Such an ad hoc scope may be too small to reach each goal state and to fire
     each rule. Those misses are still shown, but only a broken invariant fails the search.
-    A missed goal that the scope needs leaves it undecided.
+    A missed goal that the scope needs leaves it undecided. No record is of a user's files.
     """
     fails = any(invariant.verdict == "broken" for invariant in report.laws)
-    if scope.size is not None or fails or report.verdict != "broken":
+    if (scope.size is not None and not OWN.files) or fails or report.verdict != "broken":
         return report
     missed = (goal.name for goal in report.goals if scope.needs_its_goals and not goal.reached)
     return replace(report, verdict="holds", missed_goals=tuple(missed))

@@ -10,11 +10,11 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass, field, replace
 from typing import Any, TypeVar
 
-from malachi_model.checker.model.malachi.calls.rules import Function, in_raft_mode, with_changes
+from malachi_model.checker.model.malachi.calls.rules import Function, with_changes
 from malachi_model.checker.model.malachi.cluster.search.checked_model import go_on_after
 from malachi_model.checker.model.malachi.scopes.building import build_model
 from malachi_model.checker.model.malachi.scopes.naming import (
-    rules_of,
+    rules_for,
     settings_named,
     tolerated_counterexamples,
 )
@@ -44,7 +44,7 @@ def model_with(
     scope_settings = settings_named(scope)
     assert scope_settings is not None, f"{scope} names a scope"
     chosen = replace(scope_settings, **settings)
-    rules = with_changes(in_raft_mode(rules_of(scope)) if is_raft else rules_of(scope), changes)
+    rules = with_changes(rules_for(scope, scope_settings, is_raft=is_raft), changes)
     return build_model(scope, chosen, rules, counterexamples, [tempting])
 
 

@@ -214,6 +214,10 @@ class RecordResults:
         """The names of the searches that found no violation."""
         return [each.record.name for each in self.caught if each.trace is None]
 
+    def as_recorded(self) -> "RecordResults":
+        """Return these results without those that differ from their records."""
+        return replace(self, caught=tuple(each for each in self.caught if not each.problem))
+
     def checklist_items(self) -> list[Item]:
         """Return for each search whether it has given the recorded result."""
         items = [

@@ -30,6 +30,7 @@ from malachi_model.checker.search.contract import call_model_function
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.errors import ModelError
+from malachi_model.checker.versions.own_rules import OWN
 from malachi_model.reference.repair_table import REPAIRS
 
 MOST_STATES = 20_000
@@ -51,7 +52,8 @@ def describe_rule_harm(scope: Scope, trace: Trace, *, is_edited: bool) -> str:
             harm = _harm_elsewhere_in_the_scope(scope) if scope.script else ""
         if harm:
             return harm
-        if is_edited and (harm := _harm_in_a_random_run(scope)):
+        # `simulate` could not show such a run with a user's files of rules.
+        if is_edited and not OWN.files and (harm := _harm_in_a_random_run(scope)):
             return harm
     stake = STAKES.get(severity_of(trace.law.clause))
     guard = f" The rule guards against {stake}." if stake else ""

@@ -1,0 +1,39 @@
+"""The rules of a user's files, which `check --with` puts in force for the time of one command.
+
+Such a file is checked like an edit of `reference`, and an edit holds for the whole process: every
+model, experiment and report runs it. So whoever builds a protocol's rules passes them through
+`OWN.apply`. A new process has no such rules, which suits the one that plays the recorded rules.
+"""
+
+from collections.abc import Callable, Mapping
+from contextlib import AbstractContextManager
+from typing import Any
+
+from malachi_model.checker.versions.patching import Patch, replaced
+
+
+class OwnRules:
+    """What is in force. `library/rule_files.py` patches the attributes."""
+
+    files: tuple[str, ...] = ()
+    edits: tuple[Any, ...] = ()
+    """An `Edit` with the place of each function that replaces a rule."""
+    undone: Mapping[str, Callable[..., Any]] = {}
+    """What runs in the place of those functions while a report looks at the old code."""
+
+    def apply(self, rules: Any) -> Any:  # noqa: ANN401 - the models define `Rules`
+        """Return a protocol's rules with the user's functions."""
+        return rules
+
+    @property
+    def options(self) -> list[str]:
+        """The words that a command needs in order to repeat a result."""
+        return [word for file in self.files for word in ("--with", file)]
+
+
+OWN = OwnRules()
+
+
+def without_own_rules() -> AbstractContextManager[None]:
+    """Return a block in which rules are built without the user's functions."""
+    return replaced([Patch(OWN, "apply", OwnRules().apply)])
