@@ -1,6 +1,6 @@
 """Tells apart values that Python calls equal, such as two named tuples with the same members."""
 
-from collections.abc import Callable, Hashable, Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import fields, is_dataclass
 from functools import cache
 from operator import attrgetter
@@ -33,10 +33,8 @@ def _are_alike(firsts: Iterable[Any], seconds: Iterable[Any]) -> bool:
 
 
 def _is_alike(first: Any, second: Any) -> bool:  # noqa: ANN401 - any values
-    kind, other = type(first), type(second)
-    if kind is not other and getattr(kind, "stands_for", kind) is not getattr(
-        other, "stands_for", other
-    ):
+    kind: Any = type(first)
+    if kind is not type(second) and _counted_type(first) is not _counted_type(second):
         return False
     if isinstance(first, tuple):
         return _are_alike(first, second)
@@ -49,8 +47,12 @@ def _is_alike(first: Any, second: Any) -> bool:  # noqa: ANN401 - any values
     return members is None or _are_alike(members(first), members(second))
 
 
+def _counted_type(value: object) -> object:
+    return getattr(type(value), "stands_for", type(value))
+
+
 @cache
-def _fields_of(kind: Hashable) -> Callable[[Any], tuple[Any, ...]] | None:
+def _fields_of(kind: type) -> Callable[[Any], tuple[Any, ...]] | None:
     """Return the function that lists the fields of a dataclass's value, if it has any."""
     names = [field.name for field in fields(kind)] if is_dataclass(kind) else []
     return attrgetter(*names, "__class__") if names else None  # one name would give no tuple
