@@ -13,6 +13,7 @@ from malachi_model.checker.machine.budgets import MachineSettings
 from malachi_model.checker.machine.confirming import refuse_after_run
 from malachi_model.checker.machine.experiment_files import load_experiment
 from malachi_model.checker.machine.experiments import Experiment
+from malachi_model.checker.machine.optional_modules import optional_actions
 from malachi_model.checker.machine.own_code import OwnCode
 from malachi_model.checker.machine.slips import slip
 from malachi_model.checker.machine.user_files import UserFiles
@@ -34,7 +35,9 @@ class TriedChange:
         self.files = files or UserFiles()
         self.experiment = Experiment()
         if paths:
-            self.experiment = load_experiment(paths, replacing.ALL_RULES, self.files)
+            self.experiment = load_experiment(
+                paths, replacing.ALL_RULES, self.files, optional_actions()
+            )
         for name, function in self.experiment.rules.items():
             _require_parameters(name, function)
 

@@ -4,7 +4,7 @@ A run is replayed by its actions, as far as the other rules allow them. For exam
 of `refused-command`, f2 no longer sends its record to the wrong segment, and nothing is lost.
 """
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from copy import copy
 from functools import cached_property
 from typing import NamedTuple
@@ -70,13 +70,19 @@ class HarmfulRun:
         return 1
 
 
-def _replayed(state: State, steps: Sequence[Step]) -> State:
+def states_along(state: State, steps: Sequence[Step]) -> Iterator[State]:
+    """Yield the state after each of some steps that can be taken, or after one like it."""
     for step in steps:
         is_known = step.action in actions_of(state)
         found = list(actions.outcomes(state, step.action, step.frontend)) if is_known else []
         same = [after for after in found if call_text(after.step) == call_text(step)]
-        state = min(same or found, key=lambda after: str(after.step), default=state)
-    return state
+        if found:
+            state = min(same or found, key=lambda after: str(after.step))
+            yield state
+
+
+def _replayed(state: State, steps: Sequence[Step]) -> State:
+    return [state, *states_along(state, steps)][-1]
 
 
 def _has(state: State, invariant: str) -> bool:

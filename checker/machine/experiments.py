@@ -2,10 +2,10 @@
 
 import shlex
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, fields, replace
+from dataclasses import dataclass, field
 from functools import cached_property
-from inspect import get_annotations
 
+from malachi_model.checker.machine.layers import Layer, Version, class_of, variables_added_by
 from malachi_model.checker.machine.questions import as_invariant
 from malachi_model.checker.machine.slips import slip
 from malachi_model.checker.machine.user_sources import (
@@ -19,7 +19,7 @@ from malachi_model.checker.machine.user_sources import (
 from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.support.wording import listed
 from malachi_model.checker.versions.probed_invariants import noting_calls
-from malachi_model.reference.machine import actions, invariants
+from malachi_model.reference.machine import actions, invariants, optional
 from malachi_model.reference.machine.additions import Additions
 from malachi_model.reference.machine.state import Action, State
 
@@ -35,7 +35,7 @@ class Experiment:
     spontaneous: dict[Action, list[tuple[object, ...]]] = field(default_factory=dict)
     to_brokers: list[Action] = field(default_factory=list)
     to_frontends: list[Action] = field(default_factory=list)
-    replacements: dict[Function, Function] = field(default_factory=dict)
+    versions: list[Version] = field(default_factory=list)
     always: dict[str, Function] = field(default_factory=dict)
     """The invariants and action properties, by name."""
     at_rest: dict[str, Function] = field(default_factory=dict)
@@ -63,7 +63,7 @@ class Experiment:
     def changes(self) -> dict[str, dict[str, list[str]]]:
         """The names of what it replaces and adds, by their kinds."""
         changed = (it.__name__ for it in self.spontaneous if it in actions.SPONTANEOUS)
-        replaced = dict.fromkeys((*(it.__name__ for it in self.replacements), *changed))
+        replaced = dict.fromkeys((*(it.action.__name__ for it in self.versions), *changed))
         return {
             "replaces": {"rule": [*self.rules], "action": [*replaced]},
             "adds": {
@@ -109,37 +109,17 @@ class Experiment:
         return _checks(self.always, OF_STEP)
 
     @cached_property
-    def _added(self) -> Additions:
-        return Additions(
-            self.spontaneous,
-            tuple(self.to_brokers),
-            tuple(self.to_frontends),
-            tuple(_checks(self.always, OF_STATE)),
-            tuple(_checks(self.at_rest, OF_STATE)),
-            self.replacements,
-        )
-
-    @cached_property
-    def _kind(self) -> type[State]:
-        """The class of its states. The methods of a later file come first."""
-        bases = [
-            it for it in self.kinds if not any(it in other.__mro__[1:] for other in self.kinds)
-        ]
-        if not bases:
-            return State
+    def layer(self) -> Layer:
+        """What it adds to the machine. Raises RuleError."""
         try:
-            return dataclass(
-                type("State", tuple(reversed(bases)), {"__module__": State.__module__})
-            )
+            class_of(tuple(self.kinds))
         except TypeError as error:
             said = f"its states cannot be combined ({error}): leave out slots=True"
             raise RuleError(said, self.files[-1]) from None
-
-    def extended(self, start: State) -> State:
-        """Return an initial state of the machine with these additions."""
-        values = {it.name: getattr(start, it.name) for it in fields(start) if it.init}
-        values["constants"] = replace(start.constants, added=self._added)
-        return self._kind(**values)
+        messages = tuple(self.to_brokers), tuple(self.to_frontends)
+        checks = tuple(_checks(self.always, OF_STATE)), tuple(_checks(self.at_rest, OF_STATE))
+        lists = Additions(self.spontaneous, *messages, *checks)
+        return Layer(tuple(self.kinds), lists, tuple(self.versions))
 
     def add_invariant(self, name: str, function: Function, *, is_at_rest: bool) -> None:
         """Add an invariant, unless the machine checks it already. Raises RuleError."""
@@ -159,12 +139,15 @@ class Experiment:
 
 def _checks(functions: Mapping[str, Function], form: Sequence[str]) -> list[Function]:
     chosen = (pair for pair in functions.items() if parameters_of(pair[1]) == form)
-    return [as_invariant(noting_calls(name, plain_check(name, it))) for name, it in chosen]
+    return [it if _is_ours(it) else _watched(name, it) for name, it in chosen]
 
 
-def variables_added_by(kind: type[State]) -> list[str]:
-    """Return the fields that a subclass of `State` declares itself."""
-    return [it.name for it in fields(kind) if it.name in get_annotations(kind)]
+def _is_ours(function: Function) -> bool:
+    return str(getattr(function, "__module__", "")).startswith(optional.__name__)
+
+
+def _watched(name: str, function: Function) -> Function:
+    return as_invariant(noting_calls(name, plain_check(name, function)))
 
 
 NO_EXPERIMENT = Experiment()

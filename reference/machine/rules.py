@@ -12,17 +12,21 @@ from malachi_model.reference.calling import Candidates, Commanded, Ends, Healing
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.coordinating import Copy, RetentionPolicy
 from malachi_model.reference.frontend import CommandFun, Frontend
+from malachi_model.reference.repairs import Versions
 from malachi_model.reference.store import Log
 from malachi_model.reference.vnodes import View
-from malachi_model.spec.commands import Command
+from malachi_model.spec.commands import Command, Positions
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import (
     Appended,
     CommandReply,
     InvalidArgument,
+    NoSuchTopic,
     Planned,
+    Produced,
     ReadFun,
     ReadReply,
+    Records,
     Refusal,
     ReplicateReply,
     Sealed,
@@ -34,9 +38,12 @@ from malachi_model.spec.vocabulary import (
     ConsumeCursor,
     Count,
     Dispatch,
+    Group,
+    HistoryPage,
     Millis,
     Offset,
     Page,
+    PolicyName,
     RangeId,
     Record,
     Roll,
@@ -65,6 +72,17 @@ class Rules(Protocol):
     produce_plan: Callable[..., tuple[Frontend, Planned | Refusal]]
     read_consume: Callable[[Frontend, RangeId, ConsumeCursor, Count, ReadFun], Page | Refusal]
 
+    # The same files, for the optional modules
+    produce: Callable[..., tuple[Frontend, Produced | Refusal]]
+    read: Callable[[Frontend, RangeId, Offset, Count, ReadFun], ReadReply]
+    stream_history: Callable[..., HistoryPage | Refusal]
+    read_history: Callable[[Frontend, RangeId, ReadFun], Records | Refusal]
+    commit_offset: Callable[[Frontend, Group, TopicName, Positions, CommandFun], Commanded]
+    committed_offsets: Callable[[Frontend, Group, TopicName], Positions]
+    bind_topic_policy: Callable[[Frontend, TopicName, PolicyName | None, CommandFun], Commanded]
+    topic_policy_name: Callable[[Frontend, TopicName], PolicyName | NoSuchTopic | None]
+    topics_bound_to: Callable[[Frontend, PolicyName], tuple[TopicName, ...]]
+
     # rolling.py
     active_roll: Callable[[Frontend, RangeId], Roll | None]
     request_rolls: Callable[[Frontend, Listing], Frontend]
@@ -79,6 +97,7 @@ class Rules(Protocol):
     # refreshing.py and healing.py
     journal: Callable[[Frontend], Frontend]
     seed_unrecovered_range: Callable[[Frontend, RangeId, Sequence], Frontend]
+    is_unrecovered: Callable[[Frontend, RangeId], bool]
     apply_heal: Callable[[Frontend, Iterable[Command], CommandFun], Frontend]
     apply_heal_reply: Callable[[Frontend, Iterable[Command], CommandFun], Commanded]
 
@@ -90,6 +109,7 @@ class Rules(Protocol):
     probe: Callable[[Log | None], tuple[Log, Offset, ByteSize] | None]
     serve: Callable[[Copies, Brokers, Broker, Offset, Count], ReadReply]
     cut: Callable[[Log, Offset], Log]
+    come_back: Callable[[Log], Log]
     remove: Callable[[Log | None], Log | None]
 
     # coordinating.py
@@ -114,6 +134,7 @@ class Rules(Protocol):
     whole_copies: Callable[[Healing, Mapping[Broker, Log]], Brokers]
     may_name: Callable[[Healing], bool]
     healed_set: Callable[[Healing], Brokers]
+    may_clear_old_copy: Callable[[CommandReply], bool]
     is_removal_repeated: Callable[[CommandReply], bool]
     may_remove_copies: Callable[[bool], bool]
 
@@ -140,3 +161,6 @@ class Rules(Protocol):
     followers_behind: Callable[[Segment, Mapping[Broker, Offset]], Brokers] | None
     with_move: Callable[[Log, Log | None, int], Log] | None
     is_as_planned: Callable[[Segment, Segment | None], bool] | None
+    may_clear: Callable[[Log | None, int], bool] | None
+    count_version: Callable[[Versions, Command, CommandReply], Versions] | None
+    is_outdated: Callable[[int, int], bool] | None

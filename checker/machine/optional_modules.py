@@ -1,0 +1,89 @@
+"""Adds to a budget the modules of `reference/machine/optional/` whose actions it names.
+
+They are read like a user's files, and come before those. A module steps aside if a file, or an edit
+of the machine, has taken one of its names.
+"""
+
+from collections.abc import Collection, Iterator
+from dataclasses import fields
+from functools import cache
+from importlib import import_module
+from pkgutil import iter_modules
+from typing import NamedTuple
+
+from malachi_model.checker.machine.experiment_files import LISTS, Reader, kinds_in
+from malachi_model.checker.machine.experiments import Experiment
+from malachi_model.checker.machine.layers import Layer, variables_added_by
+from malachi_model.checker.machine.user_sources import Function, UserSource
+from malachi_model.checker.support.exits import CommandError
+from malachi_model.reference.machine import actions, invariants, optional
+from malachi_model.reference.machine.state import State
+
+
+class OptionalModule(NamedTuple):
+    """What one module adds."""
+
+    name: str
+    actions: tuple[str, ...]
+    """The words of a budget that bring it."""
+    names: frozenset[str]
+    """Those of all its actions, messages, invariants and variables."""
+    layer: Layer | None
+    """None if the machine itself has one of those names."""
+
+    def clash_with(self, own: Layer | None) -> str:
+        """Return a name of the module that the machine or a user's files have too, or ""."""
+        taken = _names_of_machine()
+        if own and self.layer:
+            ours = self.layer.parts
+            taken.update(name for name, it in own.parts.items() if ours.get(name) is not it)
+        return min(self.names & taken, default="")
+
+
+def _names_of_machine() -> set[str]:
+    functions = (*actions.ACTIONS, *invariants.ALWAYS, *invariants.AT_REST)
+    return {*(getattr(it, "__name__", "") for it in functions), *(it.name for it in fields(State))}
+
+
+@cache
+def optional_modules() -> tuple[OptionalModule, ...]:
+    """Return all of them."""
+    return tuple(_read(found.name) for found in iter_modules(optional.__path__))
+
+
+def _read(name: str) -> OptionalModule:
+    module = import_module(f"{optional.__name__}.{name}")
+    names = {it.__name__ for listing in LISTS for it in getattr(module, listing, ())}
+    names.update(*map(variables_added_by, kinds_in(module)))
+    experiment, layer = Experiment(), None
+    if names.isdisjoint(_names_of_machine()):
+        Reader(experiment, UserSource(module), ()).read()
+        layer = experiment.layer
+    words = tuple(action.__name__ for action in module.SPONTANEOUS)
+    return OptionalModule(name, words, frozenset(names), layer)
+
+
+def optional_actions() -> dict[str, Function]:
+    """Return their actions and messages, which a user's file may replace, by name."""
+    lists = (it.layer.lists for it in optional_modules() if it.layer)
+    return {it.__name__: it for some in lists for it in (*some.spontaneous, *some.messages)}
+
+
+def modules_named_in(words: Collection[str]) -> Iterator[OptionalModule]:
+    """Yield the modules that have an action with one of some names."""
+    return (it for it in optional_modules() if any(word in words for word in it.actions))
+
+
+def layers_for(budget: Collection[str], own: Layer | None) -> list[Layer]:
+    """Return the modules that a budget needs, and then a user's own layer. Raises CommandError."""
+    layers = []
+    listed = own.lists.spontaneous if own else ()
+    if words := {*budget}.difference(it.__name__ for it in (*actions.ACTIONS, *listed)):
+        for module in modules_named_in(words):
+            if (clash := module.clash_with(own)) or module.layer is None:
+                word = min(words.intersection(module.actions))
+                raise CommandError(
+                    f"{word} needs {module.name}.py, which has a {clash}: rename yours"
+                )
+            layers.append(module.layer)
+    return [*layers, own] if own else layers

@@ -1,0 +1,61 @@
+"""The coordinator's jobs on a single sealed segment: it moves a replica, or lets it expire."""
+
+from malachi_model.reference import calling, repairs
+from malachi_model.reference.calling import Healing
+from malachi_model.reference.controlplane import Metadata
+from malachi_model.reference.machine import actions, variants
+from malachi_model.reference.machine.state import DisabledError, State, require
+from malachi_model.spec.commands import SetSegmentReplicas
+from malachi_model.spec.vocabulary import Broker, Segment, SegmentId
+
+
+def drop(state: State, place: int) -> None:
+    """Retention removes one sealed segment. If that is not the oldest, it leaves a gap."""
+    actions._remove_segments(state, [_sealed(actions._catch_up(state), place)])
+
+
+def _sealed(metadata: Metadata, place: int) -> SegmentId:
+    """Return one of the sealed segments that have records, counting from the oldest."""
+    found = sorted(segment_id for segment_id, it in metadata.segments.items() if it.length)
+    require(place < len(found))
+    return found[place]
+
+
+def move(state: State, place: int, spare: int) -> None:
+    """The scrubber copies a segment, to replace its primary. Its frontend has not refreshed."""
+    segment_id = _sealed(state.metadata, place)
+    segment, copies = state.metadata.segments[segment_id], state.copies(segment_id)
+    spares = [broker for broker in state.live if broker not in segment.replica_set]
+    require(spare < len(spares))
+    plan = calling.begin_healing(segment_id, segment, segment.replica_set[0], spares[spare])
+    sources = {it: copies.get(it) for it in segment.replica_set if it in state.live}
+    found = calling.copy_for_spare(state.rules.whole_copies, state.rules.cut, plan, sources)
+    if found is None:
+        raise DisabledError
+    holders, log = found
+    state.store(segment_id, plan.spare, variants.numbered_copy(state, plan, segment, log))
+    state.send(name_copy, calling.after_copying(plan, holders), segment)
+
+
+def name_copy(state: State, plan: Healing, seen: Segment) -> None:
+    """The scrubber lists the new copy, and then orders the old one to be deleted."""
+    if state.rules.may_name(plan) and variants.is_as_planned(state, plan, seen):
+        command = SetSegmentReplicas(plan.segment_id, state.rules.healed_set(plan))
+        state.front, reply = state.rules.apply_heal_reply(state.front, (command,), state.tell)
+        if state.rules.may_clear_old_copy(reply):
+            state.send(clear, plan.segment_id, plan.dead, repairs.next_move(seen))
+
+
+def clear(state: State, segment_id: SegmentId, broker: Broker, number: int) -> None:
+    """A broker deletes its replaced copy, unless a repair sees that it is newer (REP-23)."""
+    log, may_clear = state.copies(segment_id).get(broker), state.rules.may_clear
+    if broker in state.live and (may_clear is None or may_clear(log, number)):
+        state.store(segment_id, broker, state.rules.remove(log))
+
+
+SPONTANEOUS = {
+    drop: [(0,), (1,)],
+    move: [(0, 0), (0, 1), (1, 0)],
+}
+TO_BROKERS = (clear,)
+TO_FRONTENDS = (name_copy,)
