@@ -265,6 +265,21 @@ SERVING_MISTAKES = {
         "PRD-3",
         ("[{^range, _}]", "[{^range, _} | _]"),
     ),
+    "the mark trusts the primary": (
+        "today-a-majority-is-behind-the-primary",
+        "TDY-13",
+        ("min(offset, counter(broker, range))", "max(offset, counter(broker, range))"),
+    ),
+    "the mark passes the counter": (
+        "today-a-majority-is-ahead-of-the-counter",
+        "TDY-13",
+        ("min(offset, counter(broker, range))", "offset"),
+    ),
+    "a counter counts as a mark": (
+        "today-only-a-majority-gives-a-mark",
+        "TDY-11",
+        ("Map.keys(broker.durable)", "Map.keys(broker.offsets)"),
+    ),
     "a consumer is woken at the horizon": (
         "today-a-consumer-is-woken",
         "TDY-5",
@@ -273,7 +288,11 @@ SERVING_MISTAKES = {
 }
 
 
-@pytest.mark.long_except("a consumer does not wait for the horizon", "any offset is accepted")
+@pytest.mark.long_except(
+    "a consumer does not wait for the horizon",
+    "any offset is accepted",
+    "the mark trusts the primary",
+)
 @pytest.mark.parametrize("mistake", SERVING_MISTAKES)
 def test_a_mistake_on_the_serving_path_fails_with_its_rule(mistake, expect):
     scenario, rule_id, edit = SERVING_MISTAKES[mistake]
@@ -281,6 +300,19 @@ def test_a_mistake_on_the_serving_path_fails_with_its_rule(mistake, expect):
     said = expect(Exit.BROKEN, scenario, edits=[("streams.ex", *edit)])
 
     assert f"  {rule_id}: " in said
+
+
+@pytest.mark.long_except("True")
+@pytest.mark.parametrize("is_repaired", [False, True])
+def test_a_recovered_end_may_become_the_mark_only_with_read_horizon(is_repaired, expect):
+    step = STEP_OF["read-horizon"]
+    repaired = {"made": step.after, "fixed": step.fixed} if is_repaired else {}
+    counter = "| offsets: Producing.raise_to(broker.offsets, range, next),"
+    mark = "durable: Producing.raise_to(broker.durable, range, next),"
+    edit = ("refreshing.ex", counter, f"{counter} {mark}")
+    scenarios = ("today-a-majority-*", "today-*-gives-a-mark")
+
+    expect(Exit.OK if is_repaired else Exit.BROKEN, *scenarios, edits=[edit], **repaired)
 
 
 def test_the_verdict_names_the_exported_functions_that_no_selected_scenario_ran(expect):

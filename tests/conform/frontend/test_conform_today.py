@@ -305,6 +305,41 @@ def test_a_late_acknowledgement_may_not_lower_the_mark(conform):
     assert conform(frontend, only=["today-*-reordered"])[0] == Exit.BROKEN
 
 
+@pytest.mark.parametrize(
+    ("scenario", "end_of"),
+    [
+        ("is-behind-the-primary", lambda front, args: front.offsets[args["range"]]),
+        ("is-behind-a-plan", lambda front, args: front.offsets[args["range"]]),
+        ("is-ahead-of-the-counter", lambda _, args: args["end_offset"]),
+        ("answers-late", lambda _, args: args["end_offset"]),
+        ("answers-before-the-primary", lambda _, args: args["end_offset"]),
+        ("answers-at-last", lambda *_: 0),
+    ],
+)
+def test_a_wrong_mark_after_a_majoritys_answer_fails(conform, scenario, end_of):
+    frontend = malachi()
+    right = frontend.operations["seed_durable"]
+
+    def set_mark(front, args, effects):
+        durable = front.durable.set(args["range"], end_of(front, args))
+        return replace(front, durable=durable), right.run(front, args, effects)[1]
+
+    frontend.operations["seed_durable"] = replace(right, run=set_mark)
+
+    assert conform(frontend, "--level=L1", only=[f"today-a-majority-{scenario}"])[0] == Exit.BROKEN
+
+
+def test_an_adapter_without_the_calls_of_the_mark_passes_and_is_told_so(conform):
+    frontend = malachi()
+    for op in ("seed_counter", "seed_durable", "has_mark"):
+        del frontend.operations[op]
+
+    code, report = conform(frontend, only=["today-a-majority-*", "today-*-mark-*"])
+
+    assert code == Exit.OK
+    assert "scenarios with seed_counter, seed_durable, has_mark (not in this adapter)" in report
+
+
 def test_an_expired_id_may_not_return_after_keep_edge(conform):
     only = ["today-an-expired-id-is-registered"]
 

@@ -44,6 +44,7 @@ from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
 from malachi_model.checker.model.malachi.calls.rules import Function, Rules
 from malachi_model.checker.model.malachi.calls.serving_calls import (
     SERVING_CALLS,
+    base_of,
     serving_operation,
 )
 from malachi_model.checker.model.malachi.calls.wire_values import as_transmitted
@@ -255,9 +256,9 @@ def allowed_operations(
     """
     op = call.operation.name
     if op in SERVING_CALLS:
-        plan = call._replace(operation=OPERATIONS["produce_plan"])
-        plans = allowed_operations(plan, frontend, backend, repairs)
-        yield from (serving_operation(op, _todays_rules(repairs), one) for one in plans)
+        base = call._replace(operation=OPERATIONS[base_of(op)])
+        forms = allowed_operations(base, frontend, backend, repairs)
+        yield from (serving_operation(op, _todays_rules(repairs), one) for one in forms)
         return
     repaired = call_variants(op, repairs, frontend, call.args, backend, reads)
     variants = list(repaired) if repairs else [PLAIN]

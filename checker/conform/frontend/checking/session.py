@@ -58,7 +58,12 @@ from malachi_model.checker.conform.frontend.checking.turns import (
     CallChecker,
     check_message_id,
 )
-from malachi_model.checker.conform.frontend.checking.variants import NONE, Repairs, without_each_bug
+from malachi_model.checker.conform.frontend.checking.variants import (
+    HORIZON,
+    NONE,
+    Repairs,
+    without_each_bug,
+)
 from malachi_model.checker.conform.frontend.checking.violations import with_specific_spec_rule
 from malachi_model.checker.conform.transport import messages
 from malachi_model.checker.conform.transport.channel import Channel, ChannelError, ExpectedMessage
@@ -197,6 +202,9 @@ class AdapterSession:
     def _play_step(self, step: Step) -> CallMismatch | None:
         """Play one step, and return its mismatch or None."""
         match step:
+            case BrokerCall(op="seed_counter") if HORIZON in self._repairs.all_names:
+                # With this repair, a server recovers only a majority's end, which is the mark too.
+                return self._play_call(replace(step, op="seed_range_state"))
             case BrokerCall():
                 return self._play_call(step) or self._finish_page(step)
             case Load():

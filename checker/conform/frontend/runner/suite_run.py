@@ -228,7 +228,17 @@ class Trial:
                 is_explained = passes(replace(repairs, today=today.without(rule_id)))
                 if is_explained and self._fails_a_scenario_of(rule_id, repairs):
                     return replace(mismatch, rule_id=rule_id)
+            if self._reads_to_a_wrong_mark(mismatch, steps):
+                return replace(mismatch, rule_id="TDY-13")
         return mismatch if repair is None else replace(mismatch, rule_id=repair.rule_id)
+
+    def _reads_to_a_wrong_mark(self, mismatch: CallMismatch, steps: tuple[Step, ...]) -> bool:
+        """Return whether a read fails after `seed_durable`, but not after a plain recovery."""
+        ops = {step.op for step in steps[: mismatch.step] if isinstance(step, BrokerCall)}
+        if mismatch.op != "read_consume" or "seed_durable" not in ops:
+            return False
+        plain = todays_scenarios()["today-a-mark-is-recovered"]
+        return self.bench.play(plain, plain.steps, self.level).mismatch is None
 
     def _fails_a_scenario_of(self, rule_id: str, repairs: Repairs) -> bool:
         """Return whether the frontend fails one of the scenarios for a rule of today's protocol."""

@@ -147,6 +147,29 @@ def _of_the_horizon() -> Iterator[Scenario]:
     yield _scenario("a-produce-is-refused", "TDY-6", *fenced, PRODUCE, CONSUME)
 
 
+def _of_measured_marks() -> Iterator[Scenario]:
+    """Let a majority answer with less than the primary, with more, and too early or too late."""
+    stored, asked = _stored(FIRST, 0), call_step("has_mark", range=ROOT)
+    low, high = (call_step("seed_durable", range=ROOT, end_offset=end) for end in (1, 2))
+    found = call_step("seed_counter", range=ROOT, next_offset=2, min_seq=1)
+    less = replace(found, args={**found.args, "next_offset": 1})
+    waiting = call_step("await_horizon", range=ROOT, end_offset=2)
+    written = (register_step((B1,)), stored, stored, OPEN)
+    situations: Mapping[str, tuple[Step, ...]] = {
+        "is-behind-the-primary": (*written, found, low),
+        "is-behind-a-plan": (OPEN, PLAN, PLAN, stored, stored, low),
+        "is-ahead-of-the-counter": (*written, less, high, PLAN),
+        "answers-late": (*written, found, high, low),
+        "answers-before-the-primary": (*written, SILENT, high, found, CONSUME, low),
+        "answers-at-last": (*written, found, waiting, CONSUME, low),
+    }
+    for name, steps in situations.items():
+        yield _scenario(f"a-majority-{name}", "TDY-13", *steps, CONSUME)
+    recovered = (asked, found, asked, CONSUME, low, asked)
+    yield _scenario("only-a-majority-gives-a-mark", "TDY-11", *written, *recovered)
+    yield _scenario("a-produce-gives-a-mark", "TDY-11", OPEN, PLAN, asked, stored, PRODUCE, asked)
+
+
 def _of_replicas() -> Iterator[Scenario]:
     known = (*SEALED, OPEN, _recovered(1))
     for name, answer in (
@@ -416,6 +439,7 @@ def todays_scenarios() -> Mapping[str, Scenario]:
     """Return the scenarios by name."""
     every = (
         *_of_the_horizon(),
+        *_of_measured_marks(),
         *_of_replicas(),
         *_of_views(),
         *_of_counters(),

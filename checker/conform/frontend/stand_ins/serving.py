@@ -51,6 +51,7 @@ from malachi_model.checker.model.malachi.calls.recorded_calls import metadata_of
 from malachi_model.checker.model.malachi.calls.rules import Function
 from malachi_model.checker.model.malachi.calls.serving_calls import (
     SERVING_CALLS,
+    base_of,
     serving_operation,
 )
 from malachi_model.checker.model.malachi.calls.wire_values import as_view, ring
@@ -275,8 +276,9 @@ def todays_adapter(
         op: wrap_operation(operation, protocol.forms_of(op, repairs)[0])
         for op, operation in OPERATIONS.items()
     }
-    rules, plan = today.rules(repairs, [fix.rules for fix in fixes]), operations["produce_plan"]
-    operations |= {op: serving_operation(op, rules, plan) for op in SERVING_CALLS}
+    rules = today.rules(repairs, [fix.rules for fix in fixes])
+    for op in SERVING_CALLS:
+        operations[op] = serving_operation(op, rules, operations[base_of(op)])
     (brings,) = protocol.forms_of("bring", repairs)
     return replace(
         reference_adapter(operations, f"{IMPLEMENTATION} of today's Malachi"),

@@ -44,10 +44,10 @@ def awaiting_mark(
 
 @dataclass(frozen=True, slots=True)
 class _ServingPath:
-    """The calls, for a frontend with these rules. `plan` is its `produce_plan`, with effects."""
+    """The calls, for a frontend with these rules. `base` is the call that `base_of` names."""
 
     rules: Rules = RAFT
-    plan: Function = producing.produce_plan
+    base: Function = producing.produce_plan
 
     def stream_segment(
         self, front: Frontend, range_id: RangeId
@@ -59,7 +59,7 @@ class _ServingPath:
         # The rule finds the range by a record's key, so every key is made to fall into this one.
         aimed = replace(front.options, position_fun=lambda *_: block.key_start)
         given = replace(front, options=aimed), range_id.topic, (Record(b"", b""),)
-        after, primary = self.rules.open_stream(self.plan, *given)
+        after, primary = self.rules.open_stream(self.base, *given)
         after = replace(after, options=front.options)
         if isinstance(primary, Refusal):
             return after, primary
@@ -136,6 +136,22 @@ class _ServingPath:
             front = _Recovering(*(getattr(front, name) for name in field_names(Frontend)))
         return replace(front, found_ends=front.found_ends.set(range_id, end_offset))
 
+    def seed_counter(
+        self, front: Frontend, range_id: RangeId, next_offset: Offset, min_seq: words.Sequence
+    ) -> Frontend:
+        """[TDY-11] Take the end that a recovery has found at the primary, and set no mark."""
+        after: Frontend = self.base(front, range_id, next_offset, min_seq)[0]
+        return replace(after, durable=front.durable)
+
+    def seed_durable(self, front: Frontend, range_id: RangeId, end_offset: Offset) -> Frontend:
+        """[TDY-13] Raise a range's mark to the end that a majority has answered."""
+        wait = self.rules.seed_unrecovered_range
+        return self.rules.recover_mark(wait, front, range_id, end_offset)
+
+    def has_mark(self, front: Frontend, range_id: RangeId) -> bool:
+        """[TDY-11] Whether a range has a mark, so that no recovery asks its replicas."""
+        return range_id in front.durable
+
     def _latest(self, front: Frontend, range_id: RangeId) -> Cursor:
         end = repairs.horizon(front, range_id)
         if "steady-horizon" in self.rules.repairs:
@@ -152,20 +168,28 @@ SERVING_CALLS: Mapping[str, Call] = {
     "consume_start": Call(_PATH.consume_start, "history"),
     "consume_ready": Call(_PATH.is_consume_ready, "history"),
     "await_horizon": Call(_PATH.await_horizon, "recover"),
+    "seed_counter": Call(_PATH.seed_counter, "recover"),
+    "seed_durable": Call(_PATH.seed_durable, "recover"),
+    "has_mark": Call(_PATH.has_mark, "recover"),
 }
 WIRE_OPERATIONS = {**OPERATIONS, **{op: operation_of(call) for op, call in SERVING_CALLS.items()}}
 """All calls that have messages. To run one of the serving path, use `serving_operation`."""
 
 
-def serving_operation(op: str, rules: Rules, plan: Operation) -> Operation:
-    """Return a call of the serving path, for a frontend that opens its heads as `plan` does."""
+def base_of(op: str) -> str:
+    """Return the call of the API document on which a call of the serving path may build."""
+    return "seed_range_state" if op == "seed_counter" else "produce_plan"
+
+
+def serving_operation(op: str, rules: Rules, base: Operation) -> Operation:
+    """Return a call of the serving path, for a frontend that has this form of `base_of(op)`."""
     call = SERVING_CALLS[op]
 
     def run(front: Frontend, args: Arguments, effects: Effects) -> Answered:
-        def produce_plan(seen: Frontend, topic: str, records: object) -> Answered:
-            return plan.run(seen, {"topic": topic, "records": records}, effects)
+        def run_base(seen: Frontend, *values: object) -> Answered:
+            return base.run(seen, dict(zip(base.arguments, values, strict=True)), effects)
 
-        method = getattr(_ServingPath(rules, produce_plan), call.function.__name__)
+        method = getattr(_ServingPath(rules, run_base), call.function.__name__)
         return call.split_result(front, method(front, *(args[name] for name in call.arguments)))
 
     return replace(WIRE_OPERATIONS[op], run=run)
