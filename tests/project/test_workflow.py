@@ -107,6 +107,8 @@ def test_only_the_present_source_as_built_for_mix_env_is_tested(checkout, monkey
     assert f"not built from the present {source}" in report(2)
     monkeypatch.delenv("MIX_ENV")
     assert "MIX_ENV=dev mix compile" in report(2)
+    monkeypatch.setenv("MIX_ENV", "")
+    assert "MIX_ENV=dev mix compile" in report(2)
 
 
 @pytest.mark.long
