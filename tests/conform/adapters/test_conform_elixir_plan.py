@@ -329,6 +329,27 @@ def test_the_verdict_names_the_exported_functions_that_no_selected_scenario_ran(
     assert {"open", "due_rolls", "owed_rolls"}.isdisjoint(unrun)
 
 
+@pytest.mark.parametrize(
+    ("body", "words"),
+    [
+        ("Enum.drop(Rolling.due_rolls(broker), 1)", "never ran"),
+        ("broker && System.halt(1)", "ran in no scenario that the adapter survived"),
+    ],
+)
+def test_a_function_that_has_failed_is_not_said_to_have_never_run(body, words, expect):
+    line = "defdelegate due_rolls(broker), to: Rolling"
+    # The adapter's own probe has to get through.
+    rolls = "Map.keys(broker.rolling)"
+    added = f"""def due_rolls(broker),
+      do: if({rolls} in [[], [{{"probe", 0}}]], do: Rolling.due_rolls(broker), else: {body})"""
+
+    said = expect(Exit.BROKEN, "roll-a-tally-that-reaches-*", edits=[("broker.ex", line, added)])
+
+    limits = said.partition("Not checked: ")[2]
+    assert f"({words}: " in limits
+    assert ("due_rolls" in limits.partition(f"({words}: ")[2].partition(")")[0]) == ("halt" in body)
+
+
 def test_the_call_read_consume_runs_read_consume_view_instead(expect):
     said = expect(Exit.OK, "history-a-consumer-tails-its-range")
 

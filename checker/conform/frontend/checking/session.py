@@ -153,7 +153,7 @@ class AdapterSession:
             self._oracle_answers[universe] = Oracles(self._welcome.capabilities, universe)
         self._oracles = self._oracle_answers[universe]
         self._oracles.begin_run()
-        if (mismatch := self._reset()) is not None:
+        if (mismatch := self.reset()) is not None:
             return mismatch
         for index, step in enumerate(steps):
             self._step_index = index
@@ -166,15 +166,15 @@ class AdapterSession:
                 mismatch = channel_mismatch(error, step.op if isinstance(step, BrokerCall) else "")
             if mismatch is not None:
                 return replace(mismatch, step=index, replies=self._replies, applied=self._applied)
-        mismatch = self._reset()
+        mismatch = self.reset()
         return None if mismatch is None else replace(mismatch, step=len(steps))
 
     def possible_frontends(self, broker: str) -> tuple[Frontend, ...]:
         """Return the states that a tested frontend may be in, judging by its behaviour so far."""
         return tuple(each.front for each in self._possible_states.get(broker, ()))
 
-    def _reset(self) -> CallMismatch | None:
-        """Reset the adapter; return a mismatch if it answers anything other than `ready`."""
+    def reset(self) -> CallMismatch | None:
+        """Reset the adapter, and note what `ran`. Return a mismatch unless it answers `ready`."""
         try:
             message = messages.reset_message(self._next_id())
             if self.calls and self._welcome.capabilities.exports:

@@ -91,7 +91,11 @@ def _beyond_the_adapter(summary: Summary) -> Iterator[Untested]:
         yield Untested(name, "the adapter does not use Malachi's hash", is_optional=True)
     if unrun := summary.never_ran:
         name = f"{len(unrun)} of the frontend's {len(summary.exports)} public functions"
-        yield Untested(name, f"never ran: {', '.join(unrun)}", is_optional=True)
+        failures = (failure for each in summary.weighed for failure in each.result.failures)
+        # An adapter that hangs or exits cannot say what ran in that scenario.
+        is_lost = any(failure.mismatch.outcome.startswith("error/") for failure in failures)
+        said = "ran in no scenario that the adapter survived" if is_lost else "never ran"
+        yield Untested(name, f"{said}: {', '.join(unrun)}", is_optional=True)
     if summary.opaque:
         name = f"{counted(len(summary.opaque), 'field')} of the state"
         yield Untested(name, f"the adapter cannot show {listed(summary.opaque)}", is_optional=True)

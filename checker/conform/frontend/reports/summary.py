@@ -450,7 +450,7 @@ class Summary:
 
     @property
     def never_ran(self) -> list[str]:
-        """Those of `exports` that no passing scenario has run."""
+        """Those of `exports` that no scenario has run."""
         return sorted(self.exports.difference(*(each.result.ran for each in self.weighed)))
 
     @cached_property

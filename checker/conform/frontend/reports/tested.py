@@ -29,7 +29,7 @@ def lines_on_tested_code(summary: Summary, *, is_verbose: bool = True) -> Iterat
     called = {op for result in passed for op in result.scenario.ops}
     every = sorted(WIRE_OPERATIONS if summary.is_today else OPERATIONS)
     if summary.exports:
-        every, called = sorted(summary.exports), {*summary.exports} - {*summary.never_ran}
+        every, called = sorted(summary.exports), {name for result in passed for name in result.ran}
     yield _tested_line("functions", every, called, is_verbose=is_verbose)
     cited = {rule_id for result in passed for rule_id in result.scenario.rule_ids}
     rules = [

@@ -233,10 +233,13 @@ class Bench:
         )
         mismatch = session.run(steps)
         written = channel.new_stderr() if isinstance(channel, Program) else b""
-        if mismatch is not None and mismatch.outcome.startswith("error/"):
-            self.close()
         stderr = b"" if mismatch is None else written
         lines = tuple(recorder.lines if recorder else ())
+        is_broken = mismatch is not None and mismatch.outcome.startswith("error/")
+        if mismatch is not None and not is_broken and welcome.capabilities.exports:
+            is_broken = session.reset() is not None  # a function that has failed has run too
+        if is_broken:
+            self.close()
         return PlayResult(
             mismatch,
             session.calls,

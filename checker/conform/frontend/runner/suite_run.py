@@ -107,7 +107,7 @@ class ScenarioResult:
     bugs_met: frozenset[str] = frozenset()
     """The open bugs whose wrong answers were accepted in a scenario that passed."""
     ran: frozenset[str] = frozenset()
-    """Those of the adapter's `exports` that ran in a scenario that passed."""
+    """Those of the adapter's `exports` that ran, as far as the adapter lived to say so."""
 
     @property
     def failures(self) -> tuple[ShrunkFailure, ...]:
@@ -133,8 +133,9 @@ def run_scenario(
     with suppress(ChannelError):  # the trial reports it
         if scenario.may_be_tamed and not bench.welcome().capabilities.defensive:
             scenario = realistic_scenario(scenario)
-    result = Trial(bench, scenario, level, shrink).run()
-    return replace(result, seconds=time.monotonic() - began)
+    trial = Trial(bench, scenario, level, shrink)
+    result = trial.run()
+    return replace(result, ran=frozenset(trial.ran), seconds=time.monotonic() - began)
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,6 +147,8 @@ class Trial:
     level: Level
     is_shrunk: bool
     """Whether a failing run is shrunk."""
+    ran: set[str] = field(default_factory=set)
+    """The adapter's `exports` that its steps have run so far."""
 
     def run(self) -> ScenarioResult:
         """Play the scenario, confirm and shrink any failure, and return the result."""
@@ -180,7 +183,6 @@ class Trial:
                 level=self.level,
                 other_choices=first.other_choices,
                 bugs_met=first.bugs_met,
-                ran=first.ran,
             )
         steps = scenario.steps[: mismatch.step + 1]
         result = replace(result, outcome=mismatch.outcome, mismatch=mismatch, steps=steps)
@@ -298,7 +300,9 @@ class Trial:
 
     def _play(self, steps: tuple[Step, ...]) -> PlayResult:
         """Play steps of this scenario at this trial's level."""
-        return self.bench.play(self.scenario, steps, self.level)
+        played = self.bench.play(self.scenario, steps, self.level)
+        self.ran.update(played.ran)
+        return played
 
     def _confirm_failure(self, first: ScenarioResult, mismatch: CallMismatch) -> ScenarioResult:
         """Replay a failed scenario; return it as flaky, or else as a (usually shrunk) failure."""
