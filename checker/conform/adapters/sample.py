@@ -13,7 +13,10 @@ end.
 """
 
 import base64
+import hashlib
+import io
 import json
+import pickle
 import sys
 import zlib
 from collections.abc import Callable, Iterable, Mapping
@@ -229,8 +232,23 @@ def answer_call(
     if broker is not None:
         brokers[name] = broker
     answer = {"type": "reply", "id": number, "value": reply}
-    is_shown = "show" in message and name in brokers  # a refused `open` leaves none
-    return {**answer, "state": shown(brokers[name])} if is_shown else answer
+    if "show" in message and name in brokers:  # a refused `open` leaves none
+        answer["state"] = shown(brokers[name])
+    if "digest" in message and name in brokers:
+        answer["digest"] = digest(brokers[name])
+    return answer
+
+
+def digest(broker: object) -> str:
+    """Return a text that identifies all that a frontend holds.
+
+    If yours has callbacks, cycles or readings of a clock, leave them out in its `__getstate__`.
+    """
+    written = io.BytesIO()
+    pickler = pickle.Pickler(written)
+    pickler.fast = True  # or equal frontends would differ by which of their parts are shared
+    pickler.dump(broker)
+    return hashlib.sha256(written.getvalue()).hexdigest()
 
 
 # ---- broker ---------------------------------------------------------------------------------

@@ -147,6 +147,10 @@ defmodule Harness.Calls do
 
   # FILL IN: the state of a broker, once you want to be judged at L3.
   def shown(_broker), do: raise("not filled in")
+
+  # A text that identifies all that a broker holds. Add what it keeps in tables or processes, and
+  # leave out readings of a clock.
+  def digest(broker), do: Base.encode16(:erlang.md5(:erlang.term_to_binary(broker)))
 end
 
 defmodule Harness.Serve do
@@ -202,6 +206,11 @@ defmodule Harness.Serve do
 
     said =
       if message["show"] && broker, do: Map.put(said, "state", Calls.shown(broker)), else: said
+
+    said =
+      if message["digest"] && broker,
+        do: Map.put(said, "digest", Calls.digest(broker)),
+        else: said
 
     {said, Map.put(brokers, name, broker)}
   rescue

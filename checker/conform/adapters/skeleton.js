@@ -3,6 +3,9 @@
 // {"#tup": [...]}, a map {"#map": [[key, value], ...]}, bytes {"#bytes": base64}.
 "use strict";
 
+const { createHash } = require("crypto");
+const { inspect } = require("util");
+
 const OK = { tag: "ok", value: { "#tup": [] } };
 
 function say(message) {
@@ -58,6 +61,13 @@ function shown(_broker) {
   throw new Error("not filled in");
 }
 
+// A text that identifies all that a broker holds. This sees no #private field and no variable of a
+// closure, so add those, and leave out readings of a clock.
+function digest(broker) {
+  const whole = { depth: null, maxArrayLength: null, maxStringLength: null, customInspect: false };
+  return createHash("sha256").update(inspect(broker, whole)).digest("hex");
+}
+
 const welcome = {
   type: "welcome",
   protocol: 1,
@@ -78,7 +88,9 @@ async function answered(brokers, message, lines) {
     const broker = after ?? before;
     if (broker) brokers.set(message.broker, broker);
     const said = { type: "reply", id: message.id, value: reply };
-    return message.show && broker ? { ...said, state: shown(broker) } : said;
+    if (message.show && broker) said.state = shown(broker);
+    if (message.digest && broker) said.digest = digest(broker);
+    return said;
   } catch (error) {
     const kind = error instanceof RangeError ? "argument" : error.name;
     return { type: "crash", id: message.id, kind, message: error.message };

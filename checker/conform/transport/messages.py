@@ -136,13 +136,22 @@ TOLD = ("turn_ms", "line_bytes", "nesting", "effects")
 
 
 def call_message(
-    number: int, broker: str, op: str, args: dict[str, Term], now: int, *, show: bool = False
+    number: int,
+    broker: str,
+    op: str,
+    args: dict[str, Term],
+    now: int,
+    *,
+    show: bool = False,
+    digest: bool = False,
 ) -> Message:
-    """Return a `call` message; with `show`, it asks for the frontend's state in the reply."""
+    """Return a `call` message, which may ask for the frontend's state and digest in the reply."""
     message: Message = {"type": "call", "id": number, "broker": broker, "op": op, "args": args}
     message["now"] = now
     if show:
         message["show"] = True
+    if digest:
+        message["digest"] = True
     return message
 
 
@@ -260,6 +269,14 @@ def check_fields(message: Message, *names: str) -> None:
         raise MalformedError(f"{type_of(message)}: {which}")
 
 
+def read_digest(reply: Message) -> str | None:
+    """Return a reply's digest, or None if it has none. Raises MalformedError.
+
+    A snapshot leaves out a part of what a frontend holds, so only the digest identifies its state.
+    """
+    return text(reply["digest"], "reply.digest") if "digest" in reply else None
+
+
 def read_welcome(message: Message) -> Welcome:
     """Decode a `welcome` message, cutting a long implementation name. Raises MalformedError."""
     if type_of(message) != "welcome":
@@ -362,7 +379,7 @@ def harness_schemas() -> dict[str, Schema]:
     calls = [
         message_schema(
             "call",
-            {"show": boolean.schema},
+            {"show": boolean.schema, "digest": boolean.schema},
             **to_broker,
             op={"const": op},
             args=ref(f"Arguments.{op}"),
@@ -409,7 +426,9 @@ def adapter_schemas() -> dict[str, Schema]:
             **{each: codec.schema for each, codec in WELCOME.items()},
         ),
         "effect": {"oneOf": effects},
-        "reply": message_schema("reply", {"state": state}, id=number, value=replies),
+        "reply": message_schema(
+            "reply", {"state": state, "digest": name}, id=number, value=replies
+        ),
         "crash": message_schema("crash", id=number, kind=name, message=name),
         "state": message_schema("state", id=number, value=state),
         "ready": message_schema("ready", {"ran": NAMES.schema}, id=number),

@@ -325,9 +325,12 @@ class CallChecker:
         kind = messages.type_of(message)
         if kind not in {"reply", "crash"}:
             raise MalformedError(f"said {kind[:60]} instead of a reply")
-        names = ("value",) if kind == "reply" else ("kind", "message")
-        is_shown = self._is_shown and kind == "reply" and "state" in message
-        messages.check_fields(message, "id", *names, *(("state",) if is_shown else ()))
+        names = ["value"] if kind == "reply" else ["kind", "message"]
+        if kind == "reply" and self._is_shown and "state" in message:
+            names.append("state")
+        if kind == "reply" and messages.read_digest(message) is not None:
+            names.append("digest")  # an adapter may send it unasked
+        messages.check_fields(message, "id", *names)
         check_message_id(message, self._call_id)
         if self.mismatch is None:
             if kind == "crash":

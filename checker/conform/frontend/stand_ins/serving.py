@@ -12,7 +12,7 @@ import os
 import socket
 import sys
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, BinaryIO, cast
 
@@ -158,6 +158,8 @@ class ReferenceAdapter:
     """The wrappers around the update of a view after a command."""
     refreshes: dict[str, Refresh] | None = None
     """Each frontend's refresh, if the frontends and not their callers keep newer topics (REP-2)."""
+    digests: dict[tuple[Frontend, Refresh | None], str] = field(default_factory=dict)
+    """The digests so far. Each new state gets the next number."""
 
     def handle(self, message: Message, effect: AnswerFun) -> Message | None:
         """Handle one message and return the reply, or None for `bye`."""
@@ -177,11 +179,15 @@ class ReferenceAdapter:
                 loaded = loaded_frontend(message, self.blank.options)
                 self.brokers[text(message["broker"], "broker")] = loaded
             case "fork":
-                source = text(message["from"], "from")
-                self.brokers[text(message["broker"], "broker")] = self.brokers[source]
+                self._fork(text(message["from"], "from"), text(message["broker"], "broker"))
             case kind:
                 raise MalformedError(f"unknown message type {kind[:60]}")
         return {"type": "ready", "id": message["id"]}
+
+    def _fork(self, source: str, name: str) -> None:
+        self.brokers[name] = self.brokers[source]
+        if self.refreshes is not None:
+            self.refreshes[name] = self.refreshes.get(source, Refresh())
 
     def _handle_call(self, message: Message, effect: AnswerFun) -> Message:
         """Execute a `call` message on a frontend, and return the reply or the crash."""
@@ -208,6 +214,9 @@ class ReferenceAdapter:
         answer = messages.reply_message(message["id"], operation.reply.encode(reply))
         if "show" in message and name in self.brokers:
             answer["state"] = reported_state.encode_state(self.brokers[name])
+        if "digest" in message and name in self.brokers:
+            held = self.brokers[name], (self.refreshes or {}).get(name)
+            answer["digest"] = self.digests.setdefault(held, str(len(self.digests)))
         return answer
 
     def _welcome(self) -> Message:
