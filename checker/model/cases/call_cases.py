@@ -21,10 +21,13 @@ from malachi_model.checker.model.cases.case_files import (
 from malachi_model.checker.model.cases.case_types import AnyStep, CallStep, CaseResult, MessageStep
 from malachi_model.checker.model.cases.machine import IMPLEMENTATION, CaseCaller, MadeCall
 from malachi_model.checker.model.cases.recordings import CallLine, Preamble
-from malachi_model.checker.model.cases.replaying import abridged_json
 from malachi_model.checker.model.cases.request_faults import decode_answers
-from malachi_model.checker.model.cases.scope_cases import possible_steps_text, run_scope_case
-from malachi_model.checker.model.cases.value_paths import Divergence, differences, term_at
+from malachi_model.checker.model.cases.value_paths import (
+    Divergence,
+    abridged_json,
+    differences,
+    term_at,
+)
 from malachi_model.checker.model.cases.write_summary import Write, summarize_writes, writes_in
 from malachi_model.checker.model.common.terms import (
     MalformedError,
@@ -201,6 +204,8 @@ class SavedMessages:
             for item, one in enumerate(several)
             for verb in STAGES[one.stage]
         ]
+        from malachi_model.checker.model.cases.scope_cases import possible_steps_text  # noqa: PLC0415 - it loads the small models
+
         said = f"cannot {step.verb} {step.message!r}: it is {message.stage}"
         return f"{said}; of messages, {possible_steps_text(can)}"
 
@@ -512,6 +517,8 @@ def run_case(case: case_types.Case) -> CaseResult:
     """
     match case:
         case case_types.ScopeCase():
+            from malachi_model.checker.model.cases.scope_cases import run_scope_case  # noqa: PLC0415 - it loads the small models
+
             return run_scope_case(case)
         case case_types.CallCase():
             return run_call_case(case)

@@ -10,7 +10,6 @@ from malachi_model.checker.model.malachi.calls.environment import start_of
 from malachi_model.checker.model.malachi.calls.event_recorder import AnyEvent, OuterEvent
 from malachi_model.checker.model.malachi.calls.events import Event
 from malachi_model.checker.model.malachi.calls.wire_values import without_vnodes
-from malachi_model.checker.model.malachi.counterexamples.catalogue import counterexample_named
 from malachi_model.checker.model.malachi.invariants.bindings import all_invariants, bindings_of
 from malachi_model.checker.model.malachi.invariants.run_checker import RunChecker, why_not_judged
 from malachi_model.checker.model.malachi.invariants.run_history import APPENDS, Instant
@@ -128,13 +127,10 @@ class CaseChecker:
         for invariant, counterexamples in checker.check_event(
             event, self._before, after, failovers, made_up
         ):
-            name, known = (
-                invariant.__name__,
-                counterexample_named(counterexamples[0]) if counterexamples else None,
-            )
+            name = invariant.__name__
             if name not in self._reported:
                 self._reported.add(name)
-                title = None if known is None else f"{known.name} {known.title}"
+                title = _title_of(counterexamples[0]) if counterexamples else None
                 rule_id = clause_cited(invariant)
                 found.append(Violated(number, name, rule_id, in_words(invariant), title))
         return tuple(found)
@@ -196,3 +192,10 @@ class CaseChecker:
             for segment_id, ends in self._ends.items():
                 asking = Asking(segment_id, tuple(ends), (), tuple(ends.items()))
                 yield OuterEvent("failover_plan", {"segment": segment_id, "asking": asking}, reply)
+
+
+def _title_of(counterexample: str) -> str | None:
+    from malachi_model.checker.model.malachi.counterexamples import catalogue  # noqa: PLC0415 - it loads the small models
+
+    known = catalogue.counterexample_named(counterexample)
+    return None if known is None else f"{known.name} {known.title}"

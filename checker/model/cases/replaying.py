@@ -6,7 +6,6 @@ The *authority* is the control plane, and a call's *effects* are the requests th
 `has_flags` if its line may have booleans. Then `==` is not enough, because True equals 1.
 """
 
-import json
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field, fields, replace
 from pathlib import Path
@@ -27,7 +26,12 @@ from malachi_model.checker.model.cases.machine import (
 )
 from malachi_model.checker.model.cases.recordings import CallLine, InputProblem, Recording
 from malachi_model.checker.model.cases.request_faults import recorded_faults
-from malachi_model.checker.model.cases.value_paths import MISSING, Divergence, differences
+from malachi_model.checker.model.cases.value_paths import (
+    MISSING,
+    Divergence,
+    abridged_json,
+    differences,
+)
 from malachi_model.checker.model.common.terms import MalformedError, Term
 from malachi_model.checker.model.malachi.calls import recorded_calls as shown
 from malachi_model.checker.model.malachi.calls.calls import Kind
@@ -377,12 +381,6 @@ def as_json_object(
 ) -> dict[str, Term]:
     """Return the fields of a replay report's item, except `places`, as a JSON object."""
     return {each.name: getattr(one, each.name) for each in fields(one) if each.name != "places"}
-
-
-def abridged_json(term: Term, longest: int = 400) -> str:
-    """Format a value as JSON. Text beyond `longest` characters is replaced by the total length."""
-    text = json.dumps(term)
-    return text if len(text) <= longest else f"{text[:longest]}... ({len(text)} characters)"
 
 
 Progress = Callable[[int, int], None]

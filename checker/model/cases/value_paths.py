@@ -1,5 +1,6 @@
 """Looks up paths inside nested values, and finds the paths at which two values differ."""
 
+import json
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
@@ -152,3 +153,9 @@ def walk_paths(term: Term, path: str = "") -> Iterator[tuple[str, Term]]:
 def term_at(term: Term, path: str) -> tuple[bool, Term]:
     """Return whether a path exists in a JSON value, and the value at that path."""
     return next(((True, each) for name, each in walk_paths(term) if name == path), (False, None))
+
+
+def abridged_json(term: Term, longest: int = 400) -> str:
+    """Format a value as JSON. Text beyond `longest` characters is replaced by the total length."""
+    text = json.dumps(term)
+    return text if len(text) <= longest else f"{text[:longest]}... ({len(text)} characters)"

@@ -7,14 +7,14 @@ next segment number in `record_seal`. A frontend may have one without declaring 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from functools import cache
+from typing import Any
 
 from malachi_model.checker.conform.frontend.checking.mismatches import unobserved_spec_rules
 from malachi_model.checker.model.malachi.calls.operations import ALIKE, OPERATIONS
 from malachi_model.checker.model.malachi.calls.rules import Function
-from malachi_model.checker.model.malachi.counterexamples.catalogue import (
-    COUNTEREXAMPLES,
-    KnownCounterexample,
-)
+from malachi_model.checker.model.malachi.fixes import trial_fixes as remedies
+from malachi_model.checker.support.inputs import shipped_toml
+from malachi_model.reference import local_fixes
 
 
 @dataclass(frozen=True, eq=False)
@@ -39,7 +39,9 @@ class TrialFix:
 def trial_fixes() -> tuple[TrialFix, ...]:
     """Return each fix that needs no change outside the frontend, once."""
     found: dict[object, TrialFix] = {}
-    for fix in filter(None, map(_fix_of, COUNTEREXAMPLES)):
+    # The module of the catalogue would load the models in which each counterexample is searched.
+    listed = shipped_toml("malachi_model.checker.model.malachi.counterexamples", "catalogue.toml")
+    for fix in filter(None, map(_fix_of, listed["counterexample"])):
         key = fix.bring, *fix.rules.items()
         earlier = found[key].names if key in found else ()
         found[key] = replace(fix, names=earlier + fix.names)
@@ -52,16 +54,18 @@ def trial_fix_for(counterexample: str) -> TrialFix:
     return next(fix for fix in trial_fixes() if counterexample in fix.names)
 
 
-def _fix_of(counterexample: KnownCounterexample) -> TrialFix | None:
+def _fix_of(counterexample: Mapping[str, Any]) -> TrialFix | None:
     """Return a counterexample's fix, unless it is invisible or harmful in a frontend alone."""
-    remedy, names = counterexample.remedy, (counterexample.name,)
-    if remedy is None or remedy.is_harmful_alone:
+    remedy, names = counterexample.get("remedy", {}), (counterexample["name"],)
+    named, amends = remedy.get("functions", {}), remedy.get("amends", ())
+    if remedy.get("is_harmful_alone"):
         return None
-    if "command" in remedy.functions or unobserved_spec_rules().keys() >= {*remedy.amends}:
+    if "command" in named or unobserved_spec_rules().keys() >= {*amends}:
         return None
-    functions = {name: rule for name, rule in remedy.functions.items() if callable(rule)}
-    rules = {op: functions[name] for op in OPERATIONS if (name := ALIKE.get(op, op)) in functions}
-    if rules and remedy.is_of_any_call:
+    rules = {
+        op: _function(named[name]) for op in OPERATIONS if (name := ALIKE.get(op, op)) in named
+    }
+    if rules and remedy.get("is_of_any_call"):
         # The fix is written for one call, and applies to all that make the same kind of request.
         ((op, rule), *_) = rules.items()
         kind = OPERATIONS[op].effects[0]
@@ -69,6 +73,11 @@ def _fix_of(counterexample: KnownCounterexample) -> TrialFix | None:
         return TrialFix(names, rules, is_of_views=kind == "command")
     if rules:  # It only borrows any `bring` from another fix.
         return TrialFix(names, rules)
-    if "bring" in functions:
-        return TrialFix(names, {}, functions["bring"], is_of_views=True)
+    if "bring" in named:
+        return TrialFix(names, {}, _function(named["bring"]), is_of_views=True)
     return None
+
+
+def _function(name: str) -> Function:
+    function: Function = getattr(remedies, name, None) or getattr(local_fixes, name)
+    return function

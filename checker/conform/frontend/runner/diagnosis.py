@@ -8,6 +8,7 @@ catches each defective frontend.
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
 from malachi_model.checker.conform.frontend.checking.known_bugs import SYMPTOMS
 from malachi_model.checker.conform.frontend.checking.mismatches import CauseKey
@@ -18,13 +19,15 @@ from malachi_model.checker.conform.frontend.runner.bench import Bench
 from malachi_model.checker.conform.frontend.runner.known_failures import Mistakes, SharedDefect
 from malachi_model.checker.conform.frontend.scenarios.probes import ProbeResults
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
-from malachi_model.checker.conform.frontend.stand_ins.defective import FAULTY_BROKERS, FaultyBroker
 from malachi_model.checker.conform.transport.channel import InProcess
 from malachi_model.checker.conform.transport.messages import LEVELS, Level, Limits
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS
 from malachi_model.checker.model.malachi.calls.serving_calls import (
     SERVING_CALLS,
 )
+
+if TYPE_CHECKING:
+    from malachi_model.checker.conform.frontend.stand_ins.defective import FaultyBroker
 
 MOST = 40
 """The maximum number of failure causes for which a common defect is searched.
@@ -73,6 +76,8 @@ def find_seeded_defects(runs: Runs, level: Level) -> Mistakes:
     """
     if not 1 < len(runs) <= MOST:
         return {}
+    from malachi_model.checker.conform.frontend.stand_ins.defective import FAULTY_BROKERS  # noqa: PLC0415 - it loads the small models
+
     explained = {broker.name: recurring_causes(broker, runs, level) for broker in FAULTY_BROKERS}
     found: dict[CauseKey, SharedDefect] = {}
     for broker in sorted(FAULTY_BROKERS, key=lambda each: -len(explained[each.name])):
@@ -97,7 +102,7 @@ def shortest_runs(results: Iterable[suite_run.ScenarioResult]) -> Runs:
     return runs
 
 
-def recurring_causes(broker: FaultyBroker, runs: Runs, level: Level) -> set[CauseKey]:
+def recurring_causes(broker: "FaultyBroker", runs: Runs, level: Level) -> set[CauseKey]:
     """Replay failing runs on a frontend with a seeded defect; return the causes that recur."""
     adapter = broker.adapter()
     bench = Bench(lambda: InProcess(adapter), Limits())
@@ -122,7 +127,9 @@ class CatchingScenario:
     """The number of calls that remain after all unnecessary steps are removed."""
 
 
-def earliest_catch(broker: FaultyBroker, scenarios: Iterable[Scenario]) -> CatchingScenario | None:
+def earliest_catch(
+    broker: "FaultyBroker", scenarios: Iterable[Scenario]
+) -> CatchingScenario | None:
     """Play the scenarios on a defective frontend, and return the one that catches it best, if any.
 
     The lowest level wins, and then the fewest calls.
@@ -138,7 +145,7 @@ def earliest_catch(broker: FaultyBroker, scenarios: Iterable[Scenario]) -> Catch
     return None
 
 
-def catching_bench(broker: FaultyBroker) -> Bench:
+def catching_bench(broker: "FaultyBroker") -> Bench:
     """Return a bench for a defective frontend. If it only leaves a bug open, require the fix."""
     adapter = broker.adapter()
     trials = (trial_fix_for(broker.protocol_bug),) if broker.protocol_bug else ()

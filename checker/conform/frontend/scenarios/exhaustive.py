@@ -49,7 +49,6 @@ from malachi_model.checker.model.malachi.calls.events import Event, observed_rul
 from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
 from malachi_model.checker.model.malachi.calls.rules import NOW, Profile
 from malachi_model.checker.model.malachi.calls.unread_fields import UNREAD
-from malachi_model.checker.model.malachi.scopes import naming
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.support.differences import shown
 from malachi_model.checker.support.values import grouped
@@ -164,6 +163,8 @@ def collect_calls(scope: str) -> ScopeCalls:
         for kind, asked, answer in event.effects:
             if kind == "policy" and answer is not None:
                 policies[asked[0]] = answer
+
+    from malachi_model.checker.model.malachi.scopes import naming  # noqa: PLC0415 - it loads the small models
 
     search(naming.model_named(scope, observed_rules(naming.rules_of(scope), note_event)))
     lines = "\n".join(sorted(map(str, found)))
