@@ -17,6 +17,7 @@ from malachi_model.checker.machine.optional_modules import optional_actions
 from malachi_model.checker.machine.own_code import OwnCode
 from malachi_model.checker.machine.slips import slip
 from malachi_model.checker.machine.user_files import UserFiles
+from malachi_model.checker.machine.user_sources import syntax_of
 from malachi_model.checker.model.malachi.calls.rules import Function, Rules
 from malachi_model.checker.model.scopes import machine_scopes
 from malachi_model.checker.model.scopes.added_invariants import with_own_invariants
@@ -24,6 +25,7 @@ from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.support.errors import ModelError, RuleError
 from malachi_model.checker.support.rule_errors import as_rule_error
+from malachi_model.checker.versions.edited_numbers import numbers_in
 from malachi_model.checker.versions.evidence import note
 
 
@@ -41,11 +43,6 @@ class TriedChange:
         for name, function in self.experiment.rules.items():
             _require_parameters(name, function)
 
-    @property
-    def new_actions(self) -> list[str]:
-        """The further actions that a budget may name."""
-        return self.experiment.new_actions
-
     @contextmanager
     def naming_scopes(self) -> Iterator[None]:
         """Within the block, the name of a scope of the machine means that with the change."""
@@ -60,7 +57,7 @@ class TriedChange:
         settings = scope.machine
         if settings is None or not (self.experiment.files or self.experiment.at_rest):
             return scope
-        new = (action for action in self.new_actions if action not in settings.budget)
+        new = (action for action in self.experiment.new_actions if action not in settings.budget)
         settings = replace(settings, experiment=self.experiment, added=(*settings.added, *new))
         return replace(
             scope,
@@ -87,10 +84,21 @@ class TriedChange:
             blamed.run = rule.run or error.run
             raise blamed from None
 
+    def numbers(self) -> list[int]:
+        """Return the numbers in the files, which random walks try as sizes."""
+        found: set[int] = set()
+        for module in self.files.modules:
+            found |= numbers_in(syntax_of(module), partial(_value_in, vars(module)))
+        return sorted(found)
+
     def watch(self, invariants: Mapping[str, Function]) -> OwnCode:
         """Return the block in which its code, and some further invariants, leave evidence."""
         modules = self.files.modules if self.experiment.files else []
         return OwnCode(invariants, self.experiment, modules)
+
+
+def _value_in(names: dict[str, object], constant: str) -> object:
+    return eval(constant, names)  # noqa: S307 - a constant of a file that has already run
 
 
 def rules_of(settings: MachineSettings) -> Rules:

@@ -54,8 +54,11 @@ def extended(start: State, layers: Sequence[Layer]) -> State:
 
     added = Additions(
         {action: it for layer in layers for action, it in layer.lists.spontaneous.items()},
-        *map(joined, ("to_brokers", "to_frontends", "always", "at_rest")),
-        replacements=_replacements([it for layer in layers for it in layer.versions]),
+        joined("to_brokers"),
+        joined("to_frontends"),
+        joined("always"),
+        joined("at_rest"),
+        _replacements([it for layer in layers for it in layer.versions]),
     )
     values = {it.name: getattr(start, it.name) for it in fields(start) if it.init}
     values["constants"] = replace(start.constants, added=added)

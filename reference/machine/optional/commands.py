@@ -58,8 +58,9 @@ def delay_command(state: WithTimeouts, after: int) -> None:
     state.fates = (*[ANSWERED] * after, LATE)
 
 
-def land(state: WithTimeouts, command: Command, version: int) -> None:
+def land(state: State, command: Command, version: int) -> None:
     """A late command arrives, and nobody hears the reply."""
+    assert isinstance(state, WithTimeouts), "only that sends this message"
     is_outdated = state.rules.is_outdated
     if not (is_outdated and is_outdated(version, repairs.version_for(state.versions, command))):
         state.control, reply = state.rules.command(state.control, command)
@@ -81,6 +82,7 @@ def split_vnode(state: State) -> None:
 def miss(state: State) -> None:
     """A frontend refreshes, but the topic's vnode does not answer."""
     silent = vnodes.route(state.control, TOPIC)
+    assert silent is not None, "the ring has a vnode"
     view = replace(state.control, vnodes=state.control.vnodes.set(silent, vnodes.NOTHING))
     state.cancel(actions.install)
     state.front = state.rules.install(state.front, PendingRead(view, frozenset([silent])))

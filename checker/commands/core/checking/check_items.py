@@ -181,6 +181,8 @@ def _random_run_items(run: CheckState) -> Iterator[Item]:
             yield unfinished(name, _why_left(run))
         else:
             yield Passed(name, played, "random run")
+    if run.walks is not None and not run.is_broken:
+        yield from run.walks.items()
 
 
 def _self_test_items(run: CheckState) -> Iterator[Item]:
@@ -205,6 +207,10 @@ def _left_out_items(run: CheckState) -> Iterator[Untested]:
             yield Untested(counted(count, unit), UNSAMPLED, is_optional=True)
     for invariant in dict.fromkeys(name for scope in run.scopes for name in scope.without):
         yield Untested(invariant, "left out by --without", is_optional=True)
+    for scope in run.scopes:
+        if scope.machine and (count := len(scope.machine.unchecked)):
+            name = f"{counted(count, 'invariant')} in {scope.name}"
+            yield Untested(name, "an open bug violates them there", is_optional=True)
     if len(run.protocols) == 1:
         yield from refused_repairs(run.protocols[0].repairs, run.scopes)
 

@@ -21,11 +21,18 @@ from malachi_model.checker.model.scopes.lookup import (
     listed_machine_scopes,
     with_users_invariants,
 )
-from malachi_model.checker.model.scopes.machine_scopes import MACHINE, is_of_machine, machine_scope
+from malachi_model.checker.model.scopes.machine_scopes import (
+    MACHINE,
+    is_of_machine,
+    machine_scope,
+    why_left_out,
+)
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.support.exits import CommandError, unknown_name
 from malachi_model.checker.support.output import complain
+from malachi_model.checker.support.verdicts import Untested
+from malachi_model.checker.support.wording import counted
 from malachi_model.reference.repair_table import REPAIRS
 
 
@@ -197,6 +204,21 @@ def with_chosen_invariants(
     return without_invariants(without, extended) if without else extended
 
 
+def without_misfits(
+    scopes: Sequence[Scope], names: Collection[str]
+) -> tuple[tuple[Scope, ...], list[Untested]]:
+    """Leave out the default budgets whose optional modules do not fit the user's change."""
+    misfits: dict[str, list[Scope]] = {}
+    for scope in (it for it in scopes if it.name not in names):
+        if scope.machine and (reason := why_left_out(scope.machine.budget)):
+            misfits.setdefault(reason, []).append(scope)
+    kept = tuple(it for it in scopes if not any(it in some for some in misfits.values()))
+    return kept, [
+        Untested(counted(len(some), "default budget"), reason, is_optional=True)
+        for reason, some in misfits.items()
+    ]
+
+
 def budgets_with_bugs(
     protocol: Protocol | None, without: tuple[str, ...], asking: Callable[[Scope], Scope]
 ) -> list[tuple[Scope, str]]:
@@ -204,7 +226,8 @@ def budgets_with_bugs(
     found = []
     for scope in listed_machine_scopes():
         shown = listed_entries()[scope.name].get("shows")
-        if shown and protocol in {None, protocol_of(scope)}:
+        is_fit = scope.machine and not why_left_out(scope.machine.budget)
+        if shown and is_fit and protocol in {None, protocol_of(scope)}:
             (changed,) = with_chosen_invariants([scope], without, asking)
             found.append((changed, shown["bug"]))
     return found

@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from malachi_model.checker.commands.core.checking.check_campaigns import Campaigns
+from malachi_model.checker.commands.core.checking.check_walks import CheckedWalks
 from malachi_model.checker.commands.core.shared import (
     blame,
     check_report,
@@ -102,6 +103,8 @@ class CheckState:
     """Whether a failing run is shrunk even if the user has named it."""
     campaigns: Campaigns = field(default_factory=Campaigns)
     """The random runs, and their results."""
+    walks: CheckedWalks | None = field(default=None, kw_only=True)
+    """The random walks of the machine, if the check has its default budgets."""
     options: str = ""
     """The options of the command that choose its random runs, each after a space."""
     edit_check: "EditCheck | None" = None
@@ -193,7 +196,7 @@ class CheckState:
         for campaign in self.campaigns.campaigns:
             parts += (tally.evidence for tally in campaign.ended_tallies())
         parts += (runs.near.tally.evidence for runs in self.guided)
-        return sum(parts, Evidence())
+        return sum(parts, self.walks.evidence if self.walks else Evidence())
 
     @property
     def guided(self) -> "Sequence[EditRuns]":

@@ -21,7 +21,7 @@ from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
 from malachi_model.checker.model.malachi.scopes.naming import scope_entries
 from malachi_model.checker.model.parallel.parallel_searches import Job, Searches
 from malachi_model.checker.model.scopes.machine_bugs import known_bugs_in
-from malachi_model.checker.model.scopes.machine_scopes import model_of
+from malachi_model.checker.model.scopes.machine_scopes import model_of, why_left_out
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import MACHINE_SCOPES, scope_named
 from malachi_model.checker.report.common.endings import DOCUMENTED, interrupted_items, recorded_item
@@ -333,7 +333,8 @@ def expected_records() -> list[ExpectedSearch]:
 def broken_budgets() -> Iterator[ExpectedSearch]:
     """Yield a search for each listed scope of the machine that a known bug breaks."""
     for scope in MACHINE_SCOPES:
-        if scope.machine and (shown := scope_entries()[scope.name].get("shows")):
+        shown = scope_entries()[scope.name].get("shows")
+        if scope.machine and shown and not why_left_out(scope.machine.budget):
             # A user's new action or invariant must not displace the recorded counterexample.
             settings = replace(scope.machine, added=())
             build = partial(_budget_model, scope.name, settings, shown["invariant"])
