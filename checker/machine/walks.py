@@ -1,11 +1,14 @@
 """Random walks of the machine within a budget, for histories that are too long for a search."""
 
+from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from itertools import islice, product
 from random import Random
 
 from malachi_model.checker.machine.causes import states_along
 from malachi_model.checker.machine.labels import call_text
 from malachi_model.checker.machine.lists import (
+    actions_of,
     always_of,
     at_rest_of,
     messages_of,
@@ -13,10 +16,11 @@ from malachi_model.checker.machine.lists import (
     spontaneous_of,
 )
 from malachi_model.checker.machine.moves import fails, recovery_comes_to_an_end
+from malachi_model.checker.machine.variables import key_of
 from malachi_model.checker.machine.walk_plans import draw_below
 from malachi_model.checker.support.shrinking import Shrinker
 from malachi_model.reference.machine import actions, invariants
-from malachi_model.reference.machine.state import State, Step
+from malachi_model.reference.machine.state import Action, State, Step
 
 MOST_DRAWS = 80
 EAGERNESS = (0.5, 0.8, 0.95)
@@ -83,20 +87,45 @@ class Walker:
         except invariants.LivelockError:
             return recovery_comes_to_an_end.__name__
 
-    def replay(self, steps: Sequence[Step], invariant: str) -> list[State] | None:
-        """Return the states of some steps up to the violation of an invariant; None without one."""
-        path = [self.start]
+    def played(self, steps: Sequence[Step]) -> tuple[list[State], str | None]:
+        """Take what is possible of some steps, and deliver the remaining messages.
+
+        Return the states up to any violation, and the invariant of `ALWAYS` that has failed.
+        """
         known = (*self._budget, *(it.__name__ for it in messages_of(self.start)))
-        for state in states_along(self.start, [it for it in steps if it.action.__name__ in known]):
+        taken = states_along(self.start, [it for it in steps if it.action.__name__ in known])
+        path = [self.start]
+        while state := next(taken, None) or _after_any_message(path[-1], len(path)):
             path.append(state)
             if broken := self._broken(state, always_of(state)):
-                return path[1:] if broken == invariant else None
-        # The messages of a removed step are gone, and the others may differ from those on record.
-        while after := _after_any_message(path[-1], len(path)):
-            path.append(after)
-            if broken := self._broken(after, always_of(after)):
-                return path[1:] if broken == invariant else None
-        return path[1:] if self.broken_at_rest(path[-1]) == invariant else None
+                return path[1:], broken
+        return path[1:], None
+
+    def replay(self, steps: Sequence[Step], invariant: str) -> list[State] | None:
+        """Return the states of some steps up to the violation of an invariant; None without one."""
+        path, broken = self.played(steps)
+        return (
+            path if (broken or self.broken_at_rest([self.start, *path][-1])) == invariant else None
+        )
+
+    def violations(self, most_states: int) -> Iterator[tuple[tuple[State, ...], str]]:
+        """Yield a shortest run to each state that violates `ALWAYS`, with the invariant's name."""
+        named = [it for it in actions_of(self.start) if it.__name__ in self._budget]
+        paths: list[tuple[State, ...]] = [()]
+        seen = set()
+        for path in islice(paths, most_states):
+            state, spent = (self.start, *path)[-1], Counter(it.step.action for it in path)
+            left = [it for it in named if spent[it] < self._budget[it.__name__]]
+            waiting = sorted({(it.action, it.frontend) for it in state.network}, key=_by_name)
+            for action, frontend in (*product(left, state.constants.frontends), *waiting):
+                for after in actions.outcomes(state, action, frontend):
+                    key = key_of(after), *(spent[it] + (it is action) for it in named)
+                    if key not in seen:
+                        seen.add(key)
+                        if broken := self._broken(after, always_of(after)):
+                            yield (*path, after), broken
+                        else:
+                            paths.append((*path, after))
 
     def shrunk(self, steps: Sequence[Step], invariant: str) -> Sequence[Step]:
         """Return a short run that violates the same invariant."""
@@ -113,3 +142,7 @@ class Walker:
 def _after_any_message(state: State, taken: int) -> State | None:
     messages = sorted(state.network, key=call_text) if taken < invariants.MOST_ARRIVALS else ()
     return next(filter(None, (actions.take(state, message) for message in messages)), None)
+
+
+def _by_name(move: tuple[Action, str]) -> tuple[str, str]:
+    return move[0].__name__, move[1]

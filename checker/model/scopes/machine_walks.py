@@ -2,6 +2,7 @@
 
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Sequence
+from dataclasses import replace
 from random import Random
 
 from malachi_model.checker.machine.budgets import CONSTANTS
@@ -101,4 +102,4 @@ class Walks:
         trace = trace or confirmed_trace(model, parts, is_settled=True)
         if trace is None or (scope := self._scope(protocol, plan)) is None:
             raise InternalError(f"{model.name} does not confirm a walk that violates {invariant}")
-        return scope, trace
+        return replace(scope, again=scope.command), trace  # so that no report calls it shortest

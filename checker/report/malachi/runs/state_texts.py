@@ -8,6 +8,7 @@ from contextlib import suppress
 from dataclasses import fields
 from typing import Any
 
+from malachi_model.checker.machine.labels import shortened
 from malachi_model.checker.machine.model import is_machine
 from malachi_model.checker.machine.variables import fields_in, frontends_in
 from malachi_model.checker.model.malachi.cluster.reporting import error_of
@@ -23,6 +24,7 @@ from malachi_model.checker.report.malachi.runs.notation import (
 from malachi_model.checker.search.model import Parts
 from malachi_model.checker.support.wording import counted
 from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.machine.state import Ack
 from malachi_model.reference.repairs import horizon
 from malachi_model.reference.vnodes import View, merged
 from malachi_model.spec import commands, replies
@@ -36,14 +38,27 @@ UNTOLD = ("control", "restarts", "holders", "produced", "ordered", "expired", "w
 """The variables of the machine that a story does not show under their own names."""
 OF_MACHINE: Mapping[str, Callable[[Any], str]] = {
     "acknowledged": lambda acks: _joined(
-        f"{it.value.decode()} at {it.offset}" for it in sorted(acks)
+        shortened([f"{it.value.decode()} at {it.offset}" for it in sorted(acks, key=_as_produced)])
     ),
-    "delivered": lambda values: _joined(value.decode() for value in values),
+    "delivered": lambda values: _joined(shortened([value.decode() for value in values])),
     "held": lambda held: _joined(sorted(it.records[0].value.decode() for _, it in held)),
     "cursors": lambda cursors: brief(cursors) or "none",
     "live": lambda live: brief(live),  # noqa: PLW0108 - it is defined below
+    "last_batch": lambda batch: _joined(shortened([it.value.decode() for it in batch])),
+    "confirmed": lambda values: _joined(sorted(f"{brief(it)} by {name}" for name, _, it in values)),
+    "streams": lambda streams: _joined(dict.fromkeys(map(_stream_text, streams))),
 }
 """How a story words the machine's other variables."""
+
+
+def _as_produced(ack: Ack) -> tuple[int, Ack]:
+    return len(ack.value), ack
+
+
+def _stream_text(stream: Any) -> str:  # noqa: ANN401 - its module is optional
+    values = " ".join(shortened([value.decode() for value in stream.values])) or "nothing"
+    error = f" ({brief(stream.error)})" if stream.error else ""
+    return f"{values}{error} in {brief(stream.range_id)}"
 
 
 def is_cluster(state: Parts) -> bool:
@@ -149,7 +164,7 @@ def _listing(view: View) -> Map[str, str]:
 def _copy_entries(disks: Disks) -> Entries:
     for segment_id, copies in disks.items():
         for broker, log in copies.items():
-            held = brief(log.records) if log.records else "no record"
+            held = " ".join(shortened([*map(brief, log.records)])) or "no record"
             fenced = ", fenced" if log.fenced else ""
             yield f"{brief(segment_id)} at {broker}", f"{held} from {log.start}{fenced}"
 
