@@ -36,6 +36,7 @@ from malachi_model.checker.commands.core.shared.configured_fixes import (
     configured_fixes,
 )
 from malachi_model.checker.commands.options import FOLDER, Format, format_option, out_option
+from malachi_model.checker.model.common.scopes_file import listed_entries
 from malachi_model.checker.model.malachi.bugs.bugs import (
     BUGS,
     Bug,
@@ -313,11 +314,18 @@ def show_any_bug(
     else:
         say("\n".join(summary_lines(subject)))
         say(f"Every place, option, caveat and run: {command} --all")
-    for line in scenario_lines(subject):
+    for line in (*machine_lines(subject), *scenario_lines(subject)):
         say(line)
     if step_of(subject) or subject.warning:
         say(f"Compare again: {command} --fixes. The order: findings --plan")
     say(f"As a report: {command} --issue")
+
+
+def machine_lines(bug: Bug) -> Iterator[str]:
+    """Yield the command that shows a bug in the machine, if a listed budget of today's does."""
+    for name, entry in listed_entries().items():
+        if entry.get("shows", {}).get("bug") == bug.name and "callers=today" in name:
+            yield f"In the machine: malachi-model check {name}"
 
 
 def scenario_lines(bug: Bug) -> Iterator[str]:

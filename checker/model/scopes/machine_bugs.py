@@ -8,7 +8,6 @@ from malachi_model.checker.machine.budgets import MachineSettings
 from malachi_model.checker.machine.causes import Fix, HarmfulRun
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
-    PROTOCOL_BUGS,
     fixes_of,
     open_bugs,
 )
@@ -35,27 +34,32 @@ def known_bugs_in(settings: MachineSettings, model: Model, trace: Trace) -> dict
         if not run.is_harmful_from(start):
             return {}
         for best in run.curing(_fixes_in(plain)):
-            twins = [best.bug]
-            if changes := LOCAL_FIXES.get(best.bug) if best.basis is None else None:
-                twins += (bug for bug, other in LOCAL_FIXES.items() if other == changes)
-            return dict.fromkeys(twins, run.trigger(start, best.start()))
+            twins = _twins_of(best.bug) if best.basis is None else []
+            return dict.fromkeys((best.bug, *twins), run.trigger(start, best.start()))
     return {}
+
+
+def _twins_of(bug: str) -> list[str]:
+    """Return the other bugs that have the same local fix."""
+    same = (
+        it for it, changes in LOCAL_FIXES.items() if changes and changes == LOCAL_FIXES.get(bug)
+    )
+    return [it for it in same if it != bug]
 
 
 def _fixes_in(settings: MachineSettings) -> Iterator[Fix]:
     """Yield the local fix and the repairs of each bug that a scope has, the worst bug first."""
     rules, is_today = rules_of(settings), settings.callers == "today"
     unrepaired = {bug.name: bug for bug in open_bugs(rules.repairs)}
-    of_protocol = {bug.name for bug in PROTOCOL_BUGS}
     for name in dict.fromkeys((*BUGS, *unrepaired)):
-        is_open = name in unrepaired if name in of_protocol else is_today
-        if not is_open or (is_today and name in ABSENT_BUGS):
+        # Today's code has a part of some repairs, so its bugs may be open all the same.
+        if (name in ABSENT_BUGS) if is_today else (name not in unrepaired):
             continue
-        if name in (CHANGES if is_today else LOCAL_FIXES):
-            # To take out a mistake of the code changes less than any other fix.
-            yield Fix(
-                name, -1 if name in CODE_BUGS else 0, partial(_with_local_fix, settings, name)
-            )
+        is_repaired = name not in unrepaired and settings.repairs >= fixes_of(name)
+        if name in (CHANGES if is_today else LOCAL_FIXES) and not is_repaired:
+            # To take out a mistake of the code changes least, and a fix of two bugs most.
+            size = -2 if name in CODE_BUGS else 0 if _twins_of(name) else -1
+            yield Fix(name, size, partial(_with_local_fix, settings, name))
         if name in unrepaired:
             repairs = fixes_of(name)
             basis = partial(_with_repairs, settings, repairs.difference(unrepaired[name].repairs))

@@ -25,9 +25,11 @@ def move(state: State, place: int, spare: int) -> None:
     """The scrubber copies a segment, to replace its primary. Its frontend has not refreshed."""
     segment_id = _sealed(state.metadata, place)
     segment, copies = state.metadata.segments[segment_id], state.copies(segment_id)
-    spares = [broker for broker in state.live if broker not in segment.replica_set]
+    primary = segment.replica_set[0]
+    in_turn = sorted(state.live, key=lambda broker: broker < primary)
+    spares = [broker for broker in in_turn if broker not in segment.replica_set]
     require(spare < len(spares))
-    plan = calling.begin_healing(segment_id, segment, segment.replica_set[0], spares[spare])
+    plan = calling.begin_healing(segment_id, segment, primary, spares[spare])
     sources = {it: copies.get(it) for it in segment.replica_set if it in state.live}
     found = calling.copy_for_spare(state.rules.whole_copies, state.rules.cut, plan, sources)
     if found is None:

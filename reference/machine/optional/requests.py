@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from malachi_model.reference.machine import actions, variants
-from malachi_model.reference.machine.state import RIGHT, TOPIC, State, require
+from malachi_model.reference.machine.state import RIGHT, TOPIC, DisabledError, State, require
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command
 from malachi_model.spec.replies import (
@@ -50,6 +50,8 @@ def write(state: WithFailures, key: bytes | None) -> None:
     if isinstance(call.reply, Sealed) and len({record.key for record in records}) == 1:
         refused = call.sent[-1].segment_id
         segment = state.metadata.segments.get(refused)
+        if not _is_taken_again(state, records[0]):
+            return
         call = Call(state, records)
         if segment and segment.length is not None and not call.has_timed_out:
             state.repeated |= {it.segment_id for it in call.sent if it.segment_id == refused}
@@ -57,6 +59,14 @@ def write(state: WithFailures, key: bytes | None) -> None:
         state.needless |= {call.reply}
     for head in state.rules.due_rolls(state.front):
         actions._seal_head(state, head.range_id)
+
+
+def _is_taken_again(state: State, record: Record) -> bool:
+    """Whether a retry stays at its frontend. Today, it is sent to the next segment's primary."""
+    try:
+        return variants.open_stream(state, record)
+    except DisabledError:
+        return False
 
 
 class Call:
