@@ -102,3 +102,10 @@ def layers_for(budget: Collection[str], own: Layer | None) -> list[Layer]:
                 )
             layers.append(module.layer)
     return [*layers, own] if own else layers
+
+
+def built_in_invariants() -> dict[str, Function]:
+    """Return the invariants of the machine and of its optional modules, by name."""
+    lists = [it.layer.lists for it in optional_modules() if it.layer]
+    further = (it for some in lists for it in (*some.always, *some.at_rest))
+    return {it.__name__: it for it in (*invariants.ALWAYS, *invariants.AT_REST, *further)}

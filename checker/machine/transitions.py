@@ -26,8 +26,6 @@ from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command
 from malachi_model.spec.replies import CommandReply
 
-INVARIANTS = {it.__name__: it for it in (*invariants.ALWAYS, *invariants.AT_REST)}
-"""The machine's own invariants, by name."""
 SHOWN_OF_LIVELOCK = 12
 """A report shows so many of the messages that go on for ever."""
 

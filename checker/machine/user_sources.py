@@ -4,7 +4,7 @@ import ast
 import linecache
 import sys
 from collections.abc import Callable, Iterator, Mapping
-from functools import cached_property, wraps
+from functools import cached_property, lru_cache, wraps
 from inspect import Parameter, Signature, getclosurevars, signature
 from types import ModuleType
 from typing import Any
@@ -169,7 +169,12 @@ def syntax_of(module: ModuleType) -> ast.Module:
     """Return the syntax tree of a module's file."""
     file = getattr(module, "__file__", "")
     linecache.checkcache(file)
-    return ast.parse("".join(linecache.getlines(file)))
+    return _parsed("".join(linecache.getlines(file)))
+
+
+@lru_cache
+def _parsed(text: str) -> ast.Module:
+    return ast.parse(text)
 
 
 def refuse_namesakes(module: ModuleType, name: str) -> None:

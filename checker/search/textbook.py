@@ -25,7 +25,7 @@ class Counted(NamedTuple):
 
 def search(model: Model) -> Counted:
     """Visit the states layer by layer, until a layer breaks an invariant or none is left."""
-    layer, seen = [model.initial], {tuple(model.initial.values())}
+    layer, seen = [model.initial], {_key_of(model, model.initial)}
     transitions, depth, broken = 0, 0, broken_in_state(model, model.initial)
     while layer and not broken:
         next_layer = []
@@ -33,7 +33,7 @@ def search(model: Model) -> Counted:
             for step, after in successors(model, state):
                 transitions += 1
                 broken |= broken_by_step(model, step, state, after)
-                if (values := tuple(after.values())) not in seen:
+                if (values := _key_of(model, after)) not in seen:
                     seen.add(values)
                     next_layer.append(after)
                     broken |= broken_in_state(model, after)
@@ -41,6 +41,11 @@ def search(model: Model) -> Counted:
         if layer:
             depth += 1
     return Counted(len(seen), transitions, depth, broken)
+
+
+def _key_of(model: Model, state: Parts) -> tuple[object, ...]:
+    values = state.values()
+    return tuple(map(model.key_of_value, values) if model.key_of_value else values)
 
 
 def successors(model: Model, state: Parts) -> Iterator[tuple[Step, Parts]]:

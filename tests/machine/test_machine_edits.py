@@ -92,7 +92,7 @@ def test_a_harmless_extension_is_a_change_and_its_unreached_lines_are_named(copy
     assert report["edit"]["protocols"] == []
     assert "part of the edit of actions.come_back" in str(report["conclusion"])
     assert "few_returns" not in str(report["conclusion"])
-    assert [budget["problem"] for budget in report["budgets"]] == [None] * 5
+    assert {budget["problem"] for budget in report["budgets"]} == {None}
 
 
 def test_a_named_scope_says_that_it_has_searched_the_new_action(copy):

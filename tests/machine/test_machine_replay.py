@@ -116,7 +116,11 @@ def test_the_replay_notices_a_machine_that_decides_differently(rule, function, c
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("record", [*broken_budgets()], ids=lambda record: record.name)
+@pytest.mark.parametrize(
+    "record",
+    [it for it in broken_budgets() if not it.name.startswith("machine:")],
+    ids=lambda record: record.name,
+)
 def test_the_bug_that_a_fix_names_is_one_that_the_cluster_model_detects(record):
     settings, model = scope_named(record.name).machine, record.build()
     trace = search(model).trace

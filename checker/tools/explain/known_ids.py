@@ -5,12 +5,13 @@ catalogues of the conformance tests and of the extensions are slow to import. So
 module knows is looked up in them only if `SHARED_NAMES` lists it.
 """
 
+import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import fields
 from functools import cache
 from typing import get_args
 
-from malachi_model.checker.machine import transitions
+from malachi_model.checker.machine.optional_modules import built_in_invariants
 from malachi_model.checker.model.cases.deviations import known_deviations
 from malachi_model.checker.model.cases.machine import CALLS as RECORDED_CALLS
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS, RANKED_PROTOCOL_BUGS
@@ -49,13 +50,12 @@ from malachi_model.checker.report.malachi.bugs.bug_overview import (
 from malachi_model.checker.report.malachi.bugs.explanations import remedy_facts
 from malachi_model.checker.report.malachi.runs.modes import mode_in_words
 from malachi_model.checker.report.malachi.runs.notation import whole_legend
-from malachi_model.checker.support.checkouts import MACHINE
+from malachi_model.checker.support.checkouts import path_in_model
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.tools.explain.by_name import invariants_of_spec_rule
 from malachi_model.checker.tools.traceability import broker_map
 from malachi_model.checker.tools.traceability.machine_stories import stories_about
 from malachi_model.checker.tools.traceability.properties import checks_by_property
-from malachi_model.reference.machine.invariants import ALWAYS
 from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.target.messages import Message
 from malachi_model.spec.clauses import TARGET, clauses, page
@@ -197,10 +197,12 @@ def describe_scope(name: str) -> Facts:
 
 def describe_machine_invariant(name: str) -> Facts:
     """Describe an invariant of the machine, with the budgets in which a known bug violates it."""
-    invariant = transitions.INVARIANTS[name]
+    invariant = built_in_invariants()[name]
     yield "says", " ".join((invariant.__doc__ or "").split())
-    yield "checked", "in every state" if invariant in ALWAYS else "once the cluster is at rest"
-    yield "code", f"{MACHINE}invariants.py:{invariant.__code__.co_firstlineno}"
+    is_always = invariant in getattr(sys.modules[invariant.__module__], "ALWAYS", ())
+    yield "checked", "in every state" if is_always else "once the cluster is at rest"
+    code = invariant.__code__
+    yield "code", f"{path_in_model(code.co_filename)}:{code.co_firstlineno}"
     for scope, entry in scope_entries().items():
         if "shows" in entry and entry["shows"]["invariant"] == name:
             yield "violated by", f"{entry['shows']['bug']}: malachi-model check {scope}"
@@ -323,7 +325,7 @@ _FIRST = (
 _LAST = (
     Catalogue("guarantee", WHILE_A_FAULT_LASTS.keys, describe_guarantee),
     Catalogue("invariant of whole runs", OF_WHOLE_RUNS.keys, describe_run_invariant),
-    Catalogue("invariant of the machine", transitions.INVARIANTS.keys, describe_machine_invariant),
+    Catalogue("invariant of the machine", built_in_invariants, describe_machine_invariant),
     Catalogue("message of the target", TARGET_MESSAGES.keys, describe_target_message),
     word_catalogue("notation", lambda: {"legend": (("in a run", "\n".join(whole_legend())),)}),
     word_catalogue("mode", glossary.modes),

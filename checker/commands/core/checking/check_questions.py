@@ -14,10 +14,10 @@ import click
 
 from malachi_model.checker.commands import options
 from malachi_model.checker.library.experimenting import TriedChange
+from malachi_model.checker.machine.optional_modules import built_in_invariants, optional_modules
 from malachi_model.checker.machine.own_checks import OwnChecks
 from malachi_model.checker.machine.own_code import OwnCode
 from malachi_model.checker.machine.questions import as_invariant
-from malachi_model.checker.machine.transitions import INVARIANTS
 from malachi_model.checker.machine.user_sources import CHECKS, OF_STATE, plain_check
 from malachi_model.checker.model.malachi.defects.seeding import build_without_invariants
 from malachi_model.checker.model.scopes.added_invariants import (
@@ -65,6 +65,8 @@ class Questions:
         self.invariants: Functions = {}
         self.liveness: tuple[str, ...] = ()
         """The names of the properties of `--leads-to`."""
+        self._words: set[str] = set()
+        """The actions in the budgets."""
         self._left_out: dict[str, str] = {}
         self._rebuilds: list[tuple[Sequence[str], Rebuild]] = []
 
@@ -76,12 +78,13 @@ class Questions:
         if not all(scope.machine for scope in scopes):
             example = "machine:produce=1"
             raise CommandError(f"{option} needs the machine: name only scopes like {example}")
+        self._words = {word for it in scopes if it.machine for word in it.machine.budget}
 
     def _checks_in(self, values: Sequence[str], *, is_invariant: bool) -> OwnChecks:
         checks = OwnChecks(CHECKS if is_invariant else [OF_STATE], self.change.files)
         for value in dict.fromkeys(values):
             if not (value.endswith(".py") or value.rpartition(":")[0].endswith(".py")):
-                other = f", since {unknown('built-in invariant', value, INVARIANTS)}"
+                other = f", since {unknown('built-in invariant', value, built_in_invariants())}"
                 said = f"{value} names no Python file: write FILE.py or FILE.py:NAME"
                 raise CommandError(said + other * is_invariant)
             checks.add(value)
@@ -99,17 +102,30 @@ class Questions:
         self._add_invariants(invariants)
 
     def _add_invariants(self, values: Sequence[str]) -> None:
-        checks = self._checks_in([it for it in values if it not in INVARIANTS], is_invariant=True)
+        built_in = built_in_invariants().keys()
+        checks = self._checks_in([it for it in values if it not in built_in], is_invariant=True)
         experiment = self.change.experiment
         listed = [*experiment.always.values(), *experiment.at_rest.values()]
         self.invariants = {name: it for name, it in checks.functions.items() if it not in listed}
         for name, function in checks.at_rest.items():
             experiment.add_invariant(name, function, is_at_rest=True)
-        left_out = INVARIANTS.keys() - values if INVARIANTS.keys() & values else set()
+        for name in built_in & values:
+            self._require_module_of(name)
+        left_out = built_in - {*values, *self.invariants} if built_in & values else set()
         if left_out:
             self._left_out["the other built-in invariants"] = "left out by --invariant"
         if words := [word for value in values for word in ("--invariant", value)]:
             self._rebuilds.append((words, partial(build_without_invariants, invariants=left_out)))
+
+    def _require_module_of(self, invariant: str) -> None:
+        """Raise CommandError if no budget has the optional module that checks an invariant."""
+        for module in optional_modules():
+            if (
+                module.layer
+                and invariant in module.names
+                and self._words.isdisjoint(module.actions)
+            ):
+                raise CommandError(f"{invariant} needs a budget with {module.actions[0]}=1: add it")
 
     def _add_liveness(self, values: Sequence[tuple[str, str]]) -> None:
         pairs = [[self._condition_in(value) for value in pair] for pair in values]

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from malachi_model.checker.machine.budgets import MachineSettings
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import protocol_bug_of
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import fixes_of, protocol_bug_of
 from malachi_model.checker.model.malachi.counterexamples.assumptions import Assumption
 from malachi_model.checker.model.malachi.counterexamples.catalogue import (
     COUNTEREXAMPLES,
@@ -172,7 +172,7 @@ class RecordResult:
         if self.trace is None:
             return f"{record.name} is not caught: no invariant of {record.scope} breaks"
         if (self.caught_by, self.steps) == (record.invariant, record.steps):
-            settings = scope_of(record).machine if record.bug else None
+            settings = scope_of(record).machine if record.bug and fixes_of(record.bug) else None
             if settings and record.bug not in known_bugs_in(settings, record.build(), self.trace):
                 return (
                     f"the fix of {record.bug} is not what makes the run of {record.name} harmless"
