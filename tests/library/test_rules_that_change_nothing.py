@@ -21,6 +21,8 @@ from malachi_model.checker.search.report import with_evidence
 from malachi_model.checker.versions.evidence import gathering
 
 PROTOCOLS = {protocol.name: protocol for protocol in (DOCUMENTED, TODAY, REPAIRED)}
+FURTHER = {"documented": ("read-empty-raft", "read-remade")}
+"""No default scope calls `expirable` or `remake`."""
 SEEDS = range(1, 41)
 TRIED = 3
 """A rule alone is tried in so many of the smallest scopes that call it, and in as many runs."""
@@ -38,6 +40,8 @@ def file_of(*rules):
 @cache
 def scopes_of(protocol):
     scopes = with_protocol(PROTOCOLS[protocol], scopes_named((), Level.QUICK), ())
+    if protocol in FURTHER:
+        scopes += scopes_named(FURTHER[protocol], Level.QUICK)
     return {scope.name: scope for scope in sorted(scopes, key=recorded_states)}
 
 
@@ -85,6 +89,11 @@ def test_one_rule_changes_nothing(rule, protocol):
             assert compare(protocol, task, rule) == {rule}
         if not calling:
             assert compare(protocol, next(iter(tasks)), rule) == set()
+
+
+@pytest.mark.slow
+def test_a_step_that_exists_only_for_a_users_rule_is_not_missed():
+    assert compare("documented", "served-raft", "is_shut") == {"is_shut"}
 
 
 @pytest.mark.long

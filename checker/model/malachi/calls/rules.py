@@ -528,9 +528,7 @@ class Rules(Calls):
     @property
     def has_our_horizon(self) -> bool:
         """Whether the rules have REP-6 itself, which also changes how an end is recovered."""
-        # A user's function wraps the protocol's version, and does not change which that is.
-        rule = getattr(self.recovered_end, "__wrapped__", self.recovered_end)
-        return rule is not calling.recovered_end
+        return protocols_version(self.recovered_end) is not calling.recovered_end
 
     def _install(self, front: Frontend, read: View | PendingRead, *tell: CommandFun) -> Frontend:
         """Install a snapshot without wrappers; if `is_told_again`, resend replayed commands."""
@@ -567,6 +565,11 @@ def wrap_rule(change: Function, original: Function | None) -> Function:
         return change(original, *given)
 
     return call_change
+
+
+def protocols_version(rule: Function) -> Function:
+    """Return the function that tells which version of a rule this is, also behind a user's."""
+    return getattr(rule, "__wrapped__", rule)
 
 
 def in_raft_mode(rules: Rules) -> Rules:
