@@ -2,6 +2,7 @@
 
 import re
 from functools import partial
+from pathlib import Path
 
 import pytest
 
@@ -120,7 +121,8 @@ def test_the_chapter_lists_the_functions_that_are_never_called_with_a_scope_for_
         return original(*given)
 
     rules = with_changes(RAFT, {rule: partial(note, it.name) for rule, it in CALL_OF_RULE.items()})
-    for name in ("machine-split", "machine-unrecovered", "machine-wait"):
+    optional = "machine:write=1,audit=1,commit=1,bind=1,look_up=1,frontends=1"
+    for name in ("machine-split", "machine-unrecovered", "machine-wait", optional):
         search(model_of(name, scope_named(name).machine, rules))
     rows = re.findall(r"(?m)^\| (`.*/\d`) \| `(.*)` \|$", page("machine"))
     listed = {name.strip("`"): scope for names, scope in rows for name in names.split(", ")}
@@ -137,4 +139,5 @@ def test_the_machine_stays_small():
     lines = {name: text.count("\n") for name, text in Sources().texts.items()}
 
     assert lines["state"] + lines["actions"] + lines["invariants"] < 1_200
-    assert sum(lines.values()) < 2_300
+    files = Path(actions.__file__).parent.rglob("*.py")
+    assert sum(path.read_text("utf-8").count("\n") for path in files) < 2_300
