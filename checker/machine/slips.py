@@ -12,7 +12,6 @@ from functools import lru_cache
 from types import FrameType
 from typing import TypeVar
 
-from malachi_model.checker.machine.budgets import SETTINGS
 from malachi_model.checker.machine.lists import actions_of, code_of, messages_of
 from malachi_model.checker.machine.variables import NO_VARIABLES, fields_of
 from malachi_model.checker.search.contract import why_mutable
@@ -101,11 +100,11 @@ def require_constant_start(start: State) -> None:
             raise initial_slip(type(start), field, "is the name of a frontend: rename it")
 
 
-def require_fitting_actions(start: State) -> None:
+def require_fitting_actions(start: State, settings: Collection[str]) -> None:
     """Raise RuleError unless a budget can name each action, and each can take its arguments."""
     require_names(actions_of(start))
     for action, choices in {**actions.SPONTANEOUS, **start.constants.added.spontaneous}.items():
-        if action.__name__ in SETTINGS:
+        if action.__name__ in settings:
             raise slip(action, "has the name of a setting, so no budget can name it: rename it")
         if action in messages_of(start):
             raise _slip_in_list(action, "is listed both as a message and in SPONTANEOUS: keep one")

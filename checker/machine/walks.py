@@ -51,6 +51,7 @@ class Walker:
         mail: list[Step] = []
         for draws in range(MOST_DRAWS + invariants.MOST_ARRIVALS):
             is_ending = draws >= MOST_DRAWS or not left
+            step: Step | None
             if mail and (is_ending or dice.random() < eagerness):
                 step = mail[draw_below(dice, len(mail))]
             elif is_ending:

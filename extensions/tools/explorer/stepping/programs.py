@@ -71,7 +71,7 @@ def link_to_change(link: Link, change: TriedChange) -> Link:
         found = "This is its shortest counterexample." if report.trace else found
     name = Path(change.experiment.files[-1]).name
     about = f"{change.experiment.summary()} {found}".rstrip()
-    unchanged = _without_actions(subject.scope, change.new_actions)
+    unchanged = _without_actions(subject.scope, change.experiment.new_actions)
     PROGRAMS[name] = ExplorerSubject(
         name, about, unchanged, rule=name, recorded=recorded, stages={name: stage}
     )
