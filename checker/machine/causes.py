@@ -10,7 +10,7 @@ from functools import cached_property
 from typing import NamedTuple
 
 from malachi_model.checker.machine.labels import call_text
-from malachi_model.checker.machine.lists import actions_of, at_rest_of
+from malachi_model.checker.machine.lists import actions_of, at_rest_of, messages_of
 from malachi_model.checker.machine.moves import SETTLING, recovery_comes_to_an_end
 from malachi_model.checker.machine.transitions import harm_by_name, run_of
 from malachi_model.checker.search.model import Model
@@ -51,6 +51,13 @@ class HarmfulRun:
     def is_harmful_from(self, start: State) -> bool:
         """Return whether its actions violate the same invariant, if the machine has that one."""
         return _has(start, self.invariant) and not self.is_harmless_from(start)
+
+    def is_possible_from(self, start: State) -> bool:
+        """Return whether each of its requests, timers and faults can happen."""
+        messages = messages_of(start)
+        requests = [step for step in self.steps if step.action not in messages]
+        taken = [it for it in states_along(start, self.steps) if it.step.action not in messages]
+        return len(taken) == len(requests)
 
     def curing(self, fixes: Iterable[Fix]) -> list[Fix]:
         """Return the fixes with which it is harmless, the likeliest cause first."""

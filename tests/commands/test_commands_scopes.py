@@ -17,7 +17,7 @@ def test_the_overview_is_short_and_accounts_for_every_scope(capsys):
 
     text = capsys.readouterr().out
     budgets = dict(re.findall(r"(?m)^  (machine\S+) +(\S+)$", text))
-    others = [scope for scope in ALL_SCOPES if not scope.name.startswith(tuple(budgets))]
+    others = [scope for scope in ALL_SCOPES if not scope.machine]
     assert len(text.splitlines()) < 40
     assert max(map(len, text.splitlines())) <= 100
     assert sum(map(int, re.findall(r"(\d+) scopes", text))) == len(others)

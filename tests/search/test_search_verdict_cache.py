@@ -403,9 +403,9 @@ def files_in_the_key(runner):
 def test_the_key_has_the_search_and_no_part_that_it_cannot_reach(runner, others):
     parts = {each.relative_to(ROOT).parts[1] for each in files_in_the_key(runner)}
 
-    assert {"search", "model", *others} <= parts
+    needed = {"search", "machine", "model", *others}
     at_top = {"__init__.py", "registry.py"}
-    assert parts <= {*at_top, "support", "versions", "search", "model", "report", "target", *others}
+    assert needed <= parts <= {*needed, *at_top, "support", "versions", "report", "target"}
 
 
 def test_the_key_has_every_file_of_the_engines():

@@ -311,14 +311,14 @@ def show_any_bug(
             say("\n".join(("", *run_lines(status, runs[status.counterexample]), "")))
         if subject.name in played:
             say("\n".join(("", *model_run_lines(subject, played[subject.name]), "")))
+        say(f"As a report: {command} --issue")
     else:
         say("\n".join(summary_lines(subject)))
-        say(f"Every place, option, caveat and run: {command} --all")
+        say(f"Every place, option, caveat and run: {command} --all. As a report: --issue")
     for line in (*machine_lines(subject), *scenario_lines(subject)):
         say(line)
     if step_of(subject) or subject.warning:
         say(f"Compare again: {command} --fixes. The order: findings --plan")
-    say(f"As a report: {command} --issue")
 
 
 def machine_lines(bug: Bug) -> Iterator[str]:

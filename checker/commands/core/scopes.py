@@ -9,6 +9,7 @@ from malachi_model.checker.commands.core.shared.protocols import chosen_protocol
 from malachi_model.checker.commands.options import Format, format_option
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.common.scopes_file import listed_entries
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES
 from malachi_model.checker.model.scopes.symbolic_scopes import why_not_symbolic
@@ -53,14 +54,16 @@ def scopes(protocol: str | None, form: Format, shows_all: bool = False) -> None:
     if not (shows_all or protocol):
         say("\n".join(overview_lines(listed)))
         return
-    width = max(len(scope.name) for scope in listed)
+    # A budget that is spelt out has a long name, which should not widen every other row.
+    named = [scope for scope in listed if not scope.name.startswith("machine:")]
+    width = max(len(scope.name) for scope in named)
     mode_width = max(len(scope.mode or "") for scope in listed)
     for scope in listed:
         marks = (
             MARKS[scope.level] + "s" * bool(symmetries_of(scope)) + "d" * supports_symbolic(scope)
         )
-        named = f"{scope.name:<{width}}  {scope.mode or '':<{mode_width}}"
-        say(f"{marks:<2} {named}  {format_size(scope)}  {scope.sentence}")
+        title = f"{scope.name:<{width}}  {scope.mode or '':<{mode_width}}"
+        say(f"{marks:<2} {title}  {format_size(scope)}  {scope.sentence}")
     say("* searched by `malachi-model check`; + added by --deep, x by --exhaustive")
     if any(symmetries_of(scope) or supports_symbolic(scope) for scope in listed):
         say("s can be searched with --symmetry, d with --data symbolic")
@@ -73,8 +76,9 @@ def overview_lines(listed: Sequence[Scope]) -> Iterator[str]:
     """Yield a line for each budget of the machine, and one for each other family of scopes."""
     yield "The machine's budgets say how often each request, timer or fault may happen:"
     for name, entry in listed_entries().items():
-        if "budget" in entry:
+        if "budget" in entry and name.removeprefix("machine-") not in BUGS:
             yield f"  {name:<26} {','.join(f'{key}={n}' for key, n in entry['budget'].items())}"
+    yield "For the budget that shows a known bug, see `malachi-model findings NAME`."
     yield from ("", "The other scopes:")
     prefixes = (f"{scope.name.partition('-')[0]}-*" for scope in listed if not scope.machine)
     counts = Counter(prefix if prefix in FAMILIES else "others" for prefix in prefixes)

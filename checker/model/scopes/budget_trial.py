@@ -7,7 +7,7 @@ open bug *explains* a violation if the same actions keep the invariant once that
 
 from collections import deque
 from collections.abc import Iterator
-from functools import cache
+from functools import cache, partial
 from operator import not_
 
 from malachi_model.checker.machine.causes import Fix, HarmfulRun
@@ -16,12 +16,15 @@ from malachi_model.checker.model.malachi.bugs.today import ABSENT_BUGS
 from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.fixes.fix_check import TODAY
 from malachi_model.checker.model.scopes.fix_trial import ADDED, UNEXPLAINED, FixTrial
+from malachi_model.checker.model.scopes.machine_bugs import size_of_local_fix
 from malachi_model.checker.model.scopes.machine_scopes import model_of, start_of
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.search.report import InvariantReport, Move, Trace
 from malachi_model.checker.search.traces import moves_of
 from malachi_model.checker.support.processes import REQUEST
+from malachi_model.reference.machine.state import State
+from malachi_model.reference.variants import CHANGES
 
 MOST_STATES = 100_000
 """The plain walk keeps whole states, and needs minutes for so many."""
@@ -87,18 +90,28 @@ class BudgetTrial:
         if trial.fixed.own and is_kept_by(trial.before):
             return "which does not happen with our fix in the place of yours"
         # A fix may turn one harm into another, such as a loss into an error.
-        if is_kept_by(TODAY) and all(is_kept_by(TODAY, it.name) for it in self.model.laws):
+        is_new = is_kept_by(TODAY) and all(is_kept_by(TODAY, it.name) for it in self.model.laws)
+        # It may also allow a request, such as by showing a segment, that then meets an open bug.
+        if is_new and run.is_possible_from(start_of(self._settings, TODAY)):
             return ADDED
         known = ({*bugs_left_in(trial.after)} - ABSENT_BUGS).union(trial.fixed.bugs)
         fixed = [bug for bug in sorted(known) if bug in trial.fixed.bugs]
         still_open = sorted(known.difference(fixed))
-        if causes := run.curing(self._fix_of(bug) for bug in (*fixed, *still_open)):
+        fixes = [self._fix_of(bug) for bug in (*fixed, *still_open)]
+        fixes += (self._local_fix_of(bug) for bug in still_open if bug in CHANGES)
+        if causes := run.curing(fixes):
             if causes[0].bug in fixed:
                 return f"so {causes[0].bug} is not fixed"
             self.bugs.add(causes[0].bug)
             return None
-        return UNEXPLAINED
+        return ADDED if is_new else UNEXPLAINED
 
     def _fix_of(self, bug: str) -> Fix:
         changes = fixes_of(bug)
-        return Fix(bug, len(changes), lambda: start_of(self._settings, self._rules_with(changes)))
+        return Fix(bug, len(changes), partial(self._start_with, changes))
+
+    def _local_fix_of(self, bug: str) -> Fix:
+        return Fix(bug, size_of_local_fix(bug), partial(self._start_with, frozenset({bug})))
+
+    def _start_with(self, changes: frozenset[str]) -> State:
+        return start_of(self._settings, self._rules_with(changes))

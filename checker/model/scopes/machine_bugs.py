@@ -47,6 +47,11 @@ def _twins_of(bug: str) -> list[str]:
     return [it for it in same if it != bug]
 
 
+def size_of_local_fix(bug: str) -> int:
+    """Return less than any repair has: least for a mistake of the code, most for two bugs' fix."""
+    return -2 if bug in CODE_BUGS else 0 if _twins_of(bug) else -1
+
+
 def _fixes_in(settings: MachineSettings) -> Iterator[Fix]:
     """Yield the local fix and the repairs of each bug that a scope has, the worst bug first."""
     rules, is_today = rules_of(settings), settings.callers == "today"
@@ -57,9 +62,7 @@ def _fixes_in(settings: MachineSettings) -> Iterator[Fix]:
             continue
         is_repaired = name not in unrepaired and settings.repairs >= fixes_of(name)
         if name in (CHANGES if is_today else LOCAL_FIXES) and not is_repaired:
-            # To take out a mistake of the code changes least, and a fix of two bugs most.
-            size = -2 if name in CODE_BUGS else 0 if _twins_of(name) else -1
-            yield Fix(name, size, partial(_with_local_fix, settings, name))
+            yield Fix(name, size_of_local_fix(name), partial(_with_local_fix, settings, name))
         if name in unrepaired:
             repairs = fixes_of(name)
             basis = partial(_with_repairs, settings, repairs.difference(unrepaired[name].repairs))

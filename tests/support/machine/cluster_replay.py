@@ -218,8 +218,8 @@ def _has_same_arguments(task: Task, step: Step) -> bool:
             return (sent.segment_id, sent.log, sent.target) == step.arguments
         case "acknowledge", (batch, offset):
             return task.given[1:] == (batch, Appended(offset))
-        case "retry", records:
-            return bool(task.given[0].records == records)
+        case "retry", (record, others):
+            return bool(task.given[0].records == (record, *others))
         case "refuse", (batch, end):
             return task.given[1:] == (batch, Sealed(end))
         case _:
