@@ -217,6 +217,7 @@ def test_harm_that_a_fix_adds_fails_the_check(check):
 
 def test_a_violation_that_the_fix_of_no_open_bug_cures_fails_the_check(check, monkeypatch):
     monkeypatch.setattr(budget_trial, "fixes_of", lambda _: frozenset())
+    monkeypatch.setattr(budget_trial, "CHANGES", frozenset())
 
     assert check(HORIZON, f_toml="fixed = []")[0] == Exit.BROKEN
 
