@@ -32,7 +32,7 @@ from malachi_model.checker.support.errors import ModelError, RuleError
 from malachi_model.reference.machine import actions, invariants
 from malachi_model.reference.machine import state as machine
 from malachi_model.reference.machine.state import State
-from malachi_model.reference.machine.values import Typed
+from malachi_model.spec.typed import Typed
 
 STATES_FOR_A_RUN = 200
 """Among so many states, `refuse_after_run` looks for a run. It traces each line, which is slow."""

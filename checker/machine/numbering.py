@@ -11,8 +11,8 @@ from malachi_model.checker.search.compiled.tree_tables import Trees
 from malachi_model.checker.search.contract import Rechecks, why_mutable
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.reference.machine.state import Action, State, Step
-from malachi_model.reference.machine.values import Typed
 from malachi_model.spec.maps import Map
+from malachi_model.spec.typed import Typed
 
 OTHER = {"f1": "f2", "f2": "f1"}
 """The two frontends that change names in a mirror image. Any others keep theirs."""

@@ -19,6 +19,15 @@ from malachi_model.checker.support.exits import CommandError
 from malachi_model.reference.machine import actions, invariants, optional
 from malachi_model.reference.machine.state import State
 
+STANDS_FOR = {
+    "moves": {"heal", "relist", "expire"},
+    "requests": {
+        *("produce", "append", "replicate", "acknowledge", "refuse"),
+        *("roll", "send_fences", "fence", "seal", "split", "merge"),
+    },
+}
+"""The actions of the machine whose work a module does in one step, without performing them."""
+
 
 class OptionalModule(NamedTuple):
     """What one module adds."""
@@ -30,16 +39,14 @@ class OptionalModule(NamedTuple):
     """Those of all its actions, messages, invariants and variables."""
     layer: Layer | None
     """None if the machine itself has one of those names."""
-    stands_for: tuple[Function, ...]
-    """The actions of the machine whose work it does in one step, without performing them."""
 
     def misfit_with(self, own: Layer | None) -> str:
         """Return why a default budget cannot have the module beside a user's change, or ""."""
         if clash := self.clash_with(own):
             return f"the optional {self.name}.py has a {clash} too"
-        replaced = [it.action for it in own.versions] if own else []
-        bypassed = [it.__name__ for it in replaced if it in self.stands_for]
-        is_adapted = any(it.__name__ in self.actions for it in replaced)
+        replaced = [it.action.__name__ for it in own.versions] if own else []
+        bypassed = [it for it in replaced if it in STANDS_FOR.get(self.name, ())]
+        is_adapted = any(it in self.actions for it in replaced)
         return (
             f"the optional {self.name}.py bypasses your {bypassed[0]}"
             if bypassed and not is_adapted
@@ -75,7 +82,7 @@ def _read(name: str) -> OptionalModule:
         Reader(experiment, UserSource(module), ()).read()
         layer = experiment.layer
     words = tuple(action.__name__ for action in module.SPONTANEOUS)
-    return OptionalModule(name, words, frozenset(names), layer, getattr(module, "STANDS_FOR", ()))
+    return OptionalModule(name, words, frozenset(names), layer)
 
 
 def optional_actions() -> dict[str, Function]:

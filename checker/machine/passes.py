@@ -27,7 +27,7 @@ from malachi_model.checker.search.report import Limits, Progress
 from malachi_model.checker.support.errors import NoMachineCodeError
 from malachi_model.checker.support.process_memory import resident_bytes
 from malachi_model.reference.machine.state import State
-from malachi_model.reference.machine.values import Typed
+from malachi_model.spec.typed import Typed
 
 EXACT_STATES = 1_000_000
 INTERPRETED_STATES = 100

@@ -38,8 +38,8 @@ from malachi_model.checker.search.tables import require_bool
 from malachi_model.reference import calling
 from malachi_model.reference.machine import actions
 from malachi_model.reference.machine.state import State, Step
-from malachi_model.reference.machine.values import Typed
 from malachi_model.spec.maps import Map
+from malachi_model.spec.typed import Typed
 
 SAMPLED = frozenset(4**power for power in range(16))
 """These runs of each function are repeated on a plain state."""

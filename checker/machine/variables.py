@@ -11,8 +11,8 @@ from typing import Any, cast
 
 from malachi_model.checker.machine.lists import messages_of
 from malachi_model.reference.machine.state import Action, State, Step
-from malachi_model.reference.machine.values import Typed
 from malachi_model.spec.maps import Map
+from malachi_model.spec.typed import Typed
 
 CONSTANTS = ("rules", "is_today", "constants")
 NO_VARIABLES = (*CONSTANTS, "step", "frontends", "network")

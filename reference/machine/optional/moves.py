@@ -61,5 +61,3 @@ SPONTANEOUS = {
 }
 TO_BROKERS = (clear,)
 TO_FRONTENDS = (name_copy,)
-STANDS_FOR = (actions.heal, actions.relist, actions.expire)
-"""If a user's file replaces one of these, the default budgets do without this module."""

@@ -134,8 +134,3 @@ SPONTANEOUS = {
     reshape: [(place, parents) for place in range(3) for parents in (1, 2)],
 }
 ALWAYS = (writes_fail_only_for_a_cause, retries_leave_a_sealed_segment)
-STANDS_FOR = (
-    *(actions.produce, actions.append, actions.replicate, actions.acknowledge, actions.refuse),
-    *(actions.roll, actions.send_fences, actions.fence, actions.seal, actions.split, actions.merge),
-)
-"""If a user's file replaces one of these, the default budgets do without this module."""
