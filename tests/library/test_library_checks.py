@@ -420,3 +420,12 @@ WRONG = {
 def test_a_wrong_argument_raises_with_its_cause(cause):
     with pytest.raises((TypeError, ValueError), match=cause):
         WRONG[cause]()
+
+
+def test_a_fence_that_leaves_its_copy_open_is_a_violation_and_no_crash():
+    script = "run:steps=1: f1 produces a0 at once; 2: f1 rolls at once"
+
+    found = check(script, rules={"fence": lambda log: (log, log.end, 0)})
+
+    assert found.verdict == "broken"
+    assert "a_fence_answers_where_the_log_ends" in str(found)

@@ -26,7 +26,7 @@ from malachi_model.checker.model.malachi.invariants.run_history import Instant
 from malachi_model.checker.model.malachi.invariants.subjects import commands_in, is_unanswered
 from malachi_model.reference.calling import PendingRead
 from malachi_model.reference.frontend import CommandFun, Frontend
-from malachi_model.reference.store import NO_QUORUM
+from malachi_model.reference.store import NO_QUORUM, Latch
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command
 from malachi_model.spec.replies import CommandReply
@@ -286,7 +286,9 @@ class Traced(Cluster):
             args |= {"start_offset": log.start} | (
                 {"is_failover": True} if self._who == COORDINATOR else {}
             )
-            return OuterEvent("store_fence", args, log.latch, self.name)
+            # An edited fence may leave its copy open, which the invariants then report.
+            latch = log.latch or Latch(log.end, ByteSize(0))
+            return OuterEvent("store_fence", args, latch, self.name)
         call = "store_copy" if change.action == "copy" else "store_cut" if log else "store_drop"
         return OuterEvent(call, args | {"log": log, "view": self.front.view}, OK, self.name)
 
