@@ -47,7 +47,11 @@ REST_INVARIANTS, INVARIANTS_END, BROKEN, SYMMETRY, ABSORPTION, DOMINANCE = range
 NEXT, END, STATES, TRANSITIONS, MOVES, CULPRIT, FAILS_AT_REST, ARRIVED, BLOCKED = range(35, 44)
 PAID = 44
 """The prices of all choices and losses that were taken. Each price is one bit."""
-CONTEXT_WORDS = 45
+FREE = 45
+"""The prices that are paid back at once, so that their choices never run out."""
+NODES, ARCS, GRAPH = range(46, 49)
+"""The addresses of what `graph_kernels` fills."""
+CONTEXT_WORDS = 49
 
 # The status with which a loop ends early.
 FULL, MISSED, RAISED, NOT_SYMMETRIC, NOT_ABSORBING = range(1, 6)
@@ -62,6 +66,8 @@ OWN = 0xFFFF
 # An instruction has an operation, a register, a place or node, and an id: 8, 8, 16 and 31 bits.
 # A trace branches on the results of `READ`, `CALL` and `RUN`.
 WRITE, SEND, CANCEL, COPY, READ, CALL, RUN, RETURN = range(8)
+EXPANDED = 1
+"""With this id, `COPY` takes the state that is being expanded, in place of a register."""
 
 # The results of a step. An invariant that is violated is `DISABLED`. Higher ids are values.
 DISABLED, ERROR, DONE = range(3)
@@ -290,7 +296,7 @@ def execute(context: int, instruction: int, frame: int, top: int) -> int:
     elif operation == CANCEL:
         drop(context, state, move, move | STEP_MASK)
     elif operation == COPY:
-        copy_state(context, top, state)
+        copy_state(context, top, load(context, STACK) if number == EXPANDED else state)
     elif operation == CALL:
         return call(context, move, state, top)
     else:
@@ -694,7 +700,8 @@ def expand(context: int, row: int) -> None:
     for choice in range(load(context, CHOICE_COUNT)):
         price = load(choices, 2 * choice + 1)
         if affords(context, budget, price) and load(context, STATUS) == 0:
-            is_taken = follow(context, load(choices, 2 * choice), budget - price)
+            left = budget - price | load(context, FREE)
+            is_taken = follow(context, load(choices, 2 * choice), left)
             if is_taken and load(context, STATUS) == 0:
                 store(context, PAID, load(context, PAID) | price)
     can_arrive = deliver_each(context, mail, budget)

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from malachi_model.checker.search.cache import has_machine_code
+from malachi_model.checker.search.compiled import graph_kernels
 from malachi_model.checker.search.compiled import tree_kernels as k
 from malachi_model.checker.search.compiled.memory import HALF, WORD, Block
 from malachi_model.checker.search.report import llvmlite_error
@@ -102,9 +103,9 @@ class Trees:
         )
         self.fields[k.VARIABLES], self.fields[k.CODE_END] = variables, 1
         self.tables: dict[int, Table] = {}
-        self._add_table(k.VECTORS, Table(vector_words, vector_words + 1, folder))
-        self._add_table(k.CELLS, Table(1, 2, folder))
-        self._add_table(k.EDGES, Table(1, 2))
+        self.add_table(k.VECTORS, Table(vector_words, vector_words + 1, folder))
+        self.add_table(k.CELLS, Table(1, 2, folder))
+        self.add_table(k.EDGES, Table(1, 2))
         self.passes = 0
         self.forget_states()
         self.misses: array[int] | None = None
@@ -112,14 +113,15 @@ class Trees:
         self.checksum = 0
         """That of all traces, if the misses are kept."""
 
-    def _add_table(self, field: int, table: Table) -> None:
+    def add_table(self, field: int, table: Table) -> None:
+        """Give the loops a table, whose address a field of the context then has."""
         self.tables[field] = table
         self.fields[field] = table.header.address
 
     def forget_states(self) -> None:
         """Empty the set of visited states. The trees stay."""
         self.passes += 1
-        self._add_table(k.VISITS, Table(1, 3, self._folder))
+        self.add_table(k.VISITS, Table(1, 3, self._folder))
 
     @property
     def is_compiled(self) -> bool:
@@ -172,11 +174,12 @@ class Trees:
         search's first register survives that.
         """
         fields = self.fields
+        loop = getattr(self.kernels, kernel, None) or getattr(graph_kernels, kernel)
         while True:
             for field, value in arguments.items():
                 fields[field] = value
             fields[k.STATUS] = 0
-            getattr(self.kernels, kernel)(self._context.address)
+            loop(self._context.address)
             status = fields[k.STATUS]
             if status == k.MISSED:
                 self._trace_step(fields[k.MISSED_STEP], self.register(0), free)
