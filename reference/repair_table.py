@@ -246,6 +246,9 @@ REPAIRS: Mapping[str, Repair] = {
             {"is_name_free": ignoring_original(repairs.is_name_free)},
             needs=("keep-latch", "topic-versions"),
         ),
+        Repair(
+            "full-sets", "REP-25", {"keep_sets_full": ignoring_original(repairs.keep_sets_full)}
+        ),
     )
 }
 """All repairs, in the order in which they are wrapped around a rule: the first is innermost."""

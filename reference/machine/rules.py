@@ -164,3 +164,4 @@ class Rules(Protocol):
     may_clear: Callable[[Log | None, int], bool] | None
     count_version: Callable[[Versions, Command, CommandReply], Versions] | None
     is_outdated: Callable[[int, int], bool] | None
+    keep_sets_full: Callable[..., Frontend | InvalidArgument] | None

@@ -387,6 +387,15 @@ def no_old_head_takes_a_batch_once_its_name_is_used_again(
 
 @after("a step of a repair")
 @everywhere
+def a_segment_is_opened_with_all_its_replicas(
+    replicas: Replicas, configured: int, brokers: Replicas
+) -> bool:
+    """[REP-25] A new segment has the configured number of replicas, if the cluster is that big."""
+    return len({*replicas}) == min(configured, len({*brokers}))
+
+
+@after("a step of a repair")
+@everywhere
 def a_view_is_as_the_proof_of_pages_assumes(
     listing: Listing, is_ancestor: bool, counter: Offset | None
 ) -> bool:

@@ -12,6 +12,7 @@ from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
     open_bugs,
 )
 from malachi_model.checker.model.malachi.bugs.today import ABSENT_BUGS
+from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
 from malachi_model.checker.model.scopes.machine_scopes import rules_of, start_of
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
@@ -55,7 +56,11 @@ def size_of_local_fix(bug: str) -> int:
 def _fixes_in(settings: MachineSettings) -> Iterator[Fix]:
     """Yield the local fix and the repairs of each bug that a scope has, the worst bug first."""
     rules, is_today = rules_of(settings), settings.callers == "today"
-    unrepaired = {bug.name: bug for bug in open_bugs(rules.repairs)}
+    unrepaired = {bug.name: bug.repairs for bug in open_bugs(rules.repairs)}
+    for bug in BUGS.values():
+        # The documented protocol has this bug too, although it is meant to behave that way.
+        if bug.model_run and not rules.repairs.issuperset(bug.repairs):
+            unrepaired[bug.name] = bug.repairs
     for name in dict.fromkeys((*BUGS, *unrepaired)):
         # Today's code has a part of some repairs, so its bugs may be open all the same.
         if (name in ABSENT_BUGS) if is_today else (name not in unrepaired):
@@ -64,8 +69,8 @@ def _fixes_in(settings: MachineSettings) -> Iterator[Fix]:
         if name in (CHANGES if is_today else LOCAL_FIXES) and not is_repaired:
             yield Fix(name, size_of_local_fix(name), partial(_with_local_fix, settings, name))
         if name in unrepaired:
-            repairs = fixes_of(name)
-            basis = partial(_with_repairs, settings, repairs.difference(unrepaired[name].repairs))
+            repairs = frozenset(with_dependencies(unrepaired[name]))
+            basis = partial(_with_repairs, settings, repairs.difference(unrepaired[name]))
             yield Fix(name, len(repairs), partial(_with_repairs, settings, repairs), basis)
 
 

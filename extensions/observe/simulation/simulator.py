@@ -24,7 +24,7 @@ from malachi_model.checker.model.malachi.calls.events import Callbacks, run_call
 from malachi_model.checker.model.malachi.calls.rules import RAFT, REFERENCE
 from malachi_model.checker.model.malachi.cluster.acts import producing
 from malachi_model.checker.model.malachi.cluster.acts.scripts import parse_task
-from malachi_model.checker.model.malachi.cluster.monitors import Monitors
+from malachi_model.checker.model.malachi.cluster.monitors import FOR_DURABILITY, Monitors
 from malachi_model.checker.model.malachi.cluster.registry import ACTS
 from malachi_model.checker.model.malachi.cluster.settings import RING, UNRELIABLE
 from malachi_model.checker.model.malachi.cluster.situation import Situation
@@ -59,7 +59,6 @@ from malachi_model.extensions.observe.simulation.run_types import ClientFacts, C
 from malachi_model.extensions.observe.simulation.schedule import Action, Schedule
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend
-from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.variants import add_repairs
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import EndMigration
@@ -158,7 +157,7 @@ def setup_of(schedule: Schedule, blank: Frontend) -> Setup:
         window=WINDOW,
         first_offset=shape.first_offset,
         most_pages=100 + 8 * shape.actions,
-        has_instant_delivery=not REPAIRS.keys() <= {*shape.repairs},
+        has_instant_delivery=not {*shape.repairs} >= FOR_DURABILITY,
     )
 
 
@@ -176,7 +175,9 @@ class Simulation(ObservedCluster, Traced):
     ) -> None:
         blank = next((each.blank for each in members if each.blank is not BLANK), BLANK)
         setup, mode = setup_of(schedule, blank), schedule.shape.mode
-        rules = add_repairs(RAFT if mode == "raft" else REFERENCE, schedule.shape.repairs)
+        # No call of an adapter can ask a frontend to rank some brokers last, as `full-sets` does.
+        repairs = FOR_DURABILITY.intersection(schedule.shape.repairs)
+        rules = add_repairs(RAFT if mode == "raft" else REFERENCE, repairs)
         super().__init__(setup, rules)
         if any(each.own for each in members):  # it may keep a repair with another state
             self.monitors = Monitors(frozenset())

@@ -232,6 +232,11 @@ TABLE = {
         [((A, B, C), BOTH), ((A, B), ONE)],
         [((A, B, C), ONE)],
     ),
+    # Arguments: replicas, configured, brokers
+    repairs.a_segment_is_opened_with_all_its_replicas: (
+        [((A, B), 2, (A, B, C)), ((A, B), 3, (A, B))],
+        [((A, B), 3, (A, B, C)), ((A, A), 2, (A, B))],
+    ),
 }
 
 CASES = tuple(

@@ -37,6 +37,7 @@ OUTSIDE: Mapping[str, str] = {
     "topic-versions": "the server and the control plane",
     "numbered-removals": "the stores",
     "wipe-first": "the server and the stores",
+    "full-sets": "the server",
 }
 """The repairs that are not in a frontend, each with the component that it changes.
 

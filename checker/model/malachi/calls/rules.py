@@ -474,6 +474,7 @@ class Rules(Calls):
     is_name_free: (
         Callable[[Iterable[tuple[tuple[Broker, ...], frozenset[Broker]]]], bool] | None
     ) = None
+    keep_sets_full: Callable[..., Frontend | InvalidArgument] | None = None
 
     repairs: frozenset[str] = frozenset()
     """The names of the repairs that were applied to these rules."""

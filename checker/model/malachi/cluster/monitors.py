@@ -70,6 +70,8 @@ class Monitor(NamedTuple):
 
 
 MONITORS: list[Monitor] = []
+FOR_DURABILITY = REPAIRS.keys() - {"full-sets"}
+"""With these repairs, a majority of a segment's own replicas keeps each acknowledged record."""
 
 
 def monitor_for(
@@ -247,7 +249,7 @@ def _recovery_cases(it: Measured, _: Cluster) -> Cases:
 
 
 # While other bugs are open, an acknowledgement may be false or outlive its topic.
-@monitor_for(invariants.a_majority_holds_what_a_frontend_takes_for_durable, beside=REPAIRS)
+@monitor_for(invariants.a_majority_holds_what_a_frontend_takes_for_durable, beside=FOR_DURABILITY)
 def _raised_mark_cases(it: Turned, cluster: Cluster) -> Cases:
     """Yield each durable offset that rose, with the range's head and the ends of its copies."""
     for range_id, mark in () if it.after.durable is it.before.durable else it.after.durable.items():
@@ -279,7 +281,9 @@ def _ancestor_end_cases(it: Read, cluster: Cluster) -> Cases:
             yield stop, _listed_segments(view, source), skipped
 
 
-@monitor_for(invariants.a_view_is_as_the_proof_of_pages_assumes, beside=REPAIRS, is_for_today=False)
+@monitor_for(
+    invariants.a_view_is_as_the_proof_of_pages_assumes, beside=FOR_DURABILITY, is_for_today=False
+)
 def _read_view_cases(it: Read, cluster: Cluster) -> Cases:
     """Yield what a reading frontend knows of the range, and of each of its ancestors."""
     front = cluster.front
@@ -511,7 +515,18 @@ def _recreated_topic_cases(it: Applied, cluster: Cluster) -> Cases:
                 yield wipe.replicas, frozenset(each for each, log in copies if log.fenced)
 
 
-@monitor_for(invariants.each_step_is_one_that_the_proof_allows, beside=REPAIRS, is_for_today=False)
+@monitor_for(invariants.a_segment_is_opened_with_all_its_replicas)
+def _opened_set_cases(it: Returned, cluster: Cluster) -> Cases:
+    """Yield the replicas of each registration that a call sent, and the cluster's configuration."""
+    options = cluster.setup.options
+    for each, _log in it.replies:
+        if isinstance(each.command, commands.RegisterSegment):
+            yield each.command.replica_set, options.replication_factor, options.brokers
+
+
+@monitor_for(
+    invariants.each_step_is_one_that_the_proof_allows, beside=FOR_DURABILITY, is_for_today=False
+)
 def _abstract_step_cases(it: Judged, cluster: Cluster) -> Cases:
     """Return one case for each condition of the abstract log that this step must meet."""
     return ((each,) for each in abstract_steps(it, cluster))

@@ -81,6 +81,7 @@ class Situation:
         is_idle: bool = False,
         callers: Callers = Callers(),  # noqa: B008 - it is frozen
         positions: Sequence[tuple[int, int]] = (),
+        has_full_sets: bool = False,
     ) -> None:
         self.setup, self.control, self.disks, self.around = setup, control, disks, around
         self.down, self.used, self.is_random_run = around.down, used, is_random_run
@@ -88,6 +89,8 @@ class Situation:
         """Whether it is known that no message is under way."""
         self.positions = positions
         """The source and the offset of each commit in turn, if a run has drawn them."""
+        self.has_full_sets = has_full_sets
+        """Whether a new segment gets all of its replicas, even if some are down (REP-25)."""
 
     def either(self, few: Iterable[Item], many: Iterable[Item]) -> Iterable[Item]:
         """Return `many` in a random run, and `few` in the open search."""

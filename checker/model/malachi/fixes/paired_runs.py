@@ -16,6 +16,7 @@ from typing import NamedTuple
 from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.cluster.acts.auditing import demand_service
 from malachi_model.checker.model.malachi.cluster.settings import Script
+from malachi_model.checker.model.malachi.cluster.situation import Situation
 from malachi_model.checker.model.malachi.cluster.state import Task, range_name
 from malachi_model.checker.model.malachi.fixes.fix_results import Harm, Harms
 from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
@@ -112,6 +113,12 @@ class HarmPlayer(Player):
 
     def emit(self, happening: Happening) -> None:
         """Look for no known bug, since none is an excuse."""
+
+    def situation(self) -> Situation:
+        """Ask for the same service with and without a fix, so that its outages count as harm."""
+        now = super().situation()
+        now.has_full_sets = False
+        return now
 
     def run_and_judge(self, task: Task) -> list[Task]:
         """Run one task, and note its harm."""

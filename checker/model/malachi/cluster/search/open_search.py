@@ -193,7 +193,10 @@ class OpenSpace(Space):
     def _situation(self, node: Node, used: Used) -> Situation:
         """Return a node's control plane, disks and stopped brokers as a `Situation`."""
         control, disks, down = map(self.stepper.values.__getitem__, _seen(node.numbers))
-        return Situation(self.stepper.setup, control, disks, Surroundings(down=down), used)
+        setup, is_full = self.stepper.setup, self.stepper.rules.keep_sets_full is not None
+        return Situation(
+            setup, control, disks, Surroundings(down=down), used, has_full_sets=is_full
+        )
 
     def _options_for_act(self, line: str, messages: Tasks, budget: Budget) -> Iterator[Option]:
         """Return the ways to begin act `line`; none if another part of a split search owns it."""

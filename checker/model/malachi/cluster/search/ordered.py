@@ -238,7 +238,16 @@ class OrderedSpace(OpenSpace):
         seen: Sequence[Any] = self.stepper.decode_state(node)[-4:]
         control, disks, around, callers = seen
         setup, used = self.stepper.setup, Used(())
-        now = Situation(setup, control, disks, around, used, is_random_run=True, callers=callers)
+        now = Situation(
+            setup,
+            control,
+            disks,
+            around,
+            used,
+            is_random_run=True,
+            callers=callers,
+            has_full_sets=self.stepper.rules.keep_sets_full is not None,
+        )
         return self._audit_from_lines(tuple(audit_lines(now)))
 
 
