@@ -26,7 +26,7 @@ def produce(original: Callable[..., None], state: WithRetries, key: bytes | None
 def resend(state: WithRetries) -> None:
     """The producer sends its last batch again, unless all of it is acknowledged."""
     require({record.value for record in state.last_batch} - {it.value for it in state.acknowledged})
-    actions._dispatch(state, *state.last_batch)
+    actions._dispatch(state, state.last_batch)
 
 
 SPONTANEOUS = {resend: [()]}
