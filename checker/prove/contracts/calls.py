@@ -100,7 +100,7 @@ def _make_call(
         case "refresh":
             calls.install(front, bounds.any_view("read"))
         case "adopt_offsets":
-            sent = bounds.any_instance(Dispatch, "sent", records=(*bounds.any_batch("batch"),))
+            sent = bounds.any_instance(Dispatch, "sent", records=bounds.any_batch("batch"))
             calls.adopt_answer(front, sent, integer("last"))
         case "give_up":
             args = {"segment": bounds.any_value(SegmentId, "id"), "answer": replies.Failed("lost")}

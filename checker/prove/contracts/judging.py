@@ -26,6 +26,7 @@ from malachi_model.checker.prove.engine.implication import (
     condition_json,
     obligation_json,
 )
+from malachi_model.checker.prove.engine.loops import watching_loops
 from malachi_model.checker.prove.engine.paths import CodePath, Explorer, ReplayedDraw, using_draw
 from malachi_model.checker.prove.engine.solving import Solver, UndecidedError
 from malachi_model.checker.support.checkouts import path_in_model
@@ -159,7 +160,11 @@ class Attempt:
 
         explorer, count, unknown, began = Explorer(solver), 0, None, time.process_time()
         try:
-            with symbolic_values(), closing(explorer.paths(run)) as paths:
+            with (
+                symbolic_values(),
+                watching_loops() as loops,
+                closing(explorer.paths(run)) as paths,
+            ):
                 for path in paths:
                     count += 1
                     self.taken |= probes
@@ -167,6 +172,7 @@ class Attempt:
                     self._judge(explorer, path)
                     if self._refuted:
                         break
+            unknown = None if self._refuted else loops.doubt
         except RuleError:
             raise
         except Exception as error:  # noqa: BLE001 - a rule may raise anything, and nothing is proved then

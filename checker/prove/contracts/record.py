@@ -46,7 +46,7 @@ PROVER_FILES = tuple(
         "checker/model/malachi/invariants": (
             "bindings projection queries single_commands subjects table"
         ),
-        "checker/prove/engine": "integers paths proxies solving stand_ins",
+        "checker/prove/engine": "integers loops paths proxies solving stand_ins",
         "checker/prove/contracts": _OF_PROOF,
     }.items()
     for name in names.split()

@@ -59,6 +59,7 @@ from malachi_model.checker.prove.documented import start_states
 from malachi_model.checker.prove.documented.closure import SHAPE, SHAPE_RULE_ID, has_assumed_form
 from malachi_model.checker.prove.engine.implication import NEVER_TAKEN
 from malachi_model.checker.prove.engine.integers import NotSymbolicError
+from malachi_model.checker.prove.engine.loops import watching_loops
 from malachi_model.checker.prove.engine.paths import Draw, Explorer, ReplayedDraw, using_draw
 from malachi_model.checker.prove.engine.solving import Hearer, Solver, UndecidedError
 from malachi_model.checker.prove.engine.stand_ins import RunTuple, symbolic_lengths
@@ -442,7 +443,8 @@ def prove_obligation(
     started = time.perf_counter()
     shapes: set[frozenset[tuple[str, int]]] = set()
     is_taken = False
-    with symbolic_lengths(), closing(explorer.paths(lambda: tuple(stage(explorer)))) as paths:
+    paths = explorer.paths(lambda: tuple(stage(explorer)))
+    with symbolic_lengths(), watching_loops() as loops, closing(paths):
         try:
             for path in paths:
                 worked.paths += 1
@@ -458,6 +460,7 @@ def prove_obligation(
             worked.unknown = str(error)
         except NotSymbolicError as error:
             worked.unknown = f"the reference cannot run on unknown values: {error}"
+    worked.unknown = worked.unknown or loops.doubt
     if not is_taken and worked.unknown is None:
         worked.unknown = NEVER_TAKEN
     worked.shapes = len(shapes)

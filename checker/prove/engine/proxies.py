@@ -15,7 +15,7 @@ from typing import Any, NoReturn
 from malachi_model.checker.prove.engine.integers import NotSymbolicError, is_asked_by_the_reference
 
 PREMISES = (
-    "code that goes through consecutive records treats them alike, and counts them only by `len`",
+    "the functions that a loop over records calls keep no state, and the sizes of records add up",
     "no rule singles out a particular name, or tells equal values apart with `is` or `type`",
 )
 """What every proof assumes, because a stand-in cannot notice it."""

@@ -29,6 +29,7 @@ from malachi_model.checker.prove.engine.integers import (
     is_symbolic,
     value_of,
 )
+from malachi_model.checker.prove.engine.loops import note_loop
 from malachi_model.checker.prove.engine.paths import Draw, active_draw
 from malachi_model.checker.prove.engine.proxies import StandIn, UnsupportedError
 from malachi_model.checker.support.checkouts import SCOPED
@@ -304,6 +305,7 @@ UNMEASURED = frozenset(
         "malachi_model.checker.prove.engine.implication",
         "malachi_model.checker.prove.repaired.scenes",
         "malachi_model.checker.prove.engine.integers",
+        "malachi_model.checker.prove.engine.loops",
         "malachi_model.checker.prove.engine.paths",
         "malachi_model.checker.prove.engine.proxies",
         "malachi_model.checker.prove.engine.regions",
@@ -436,6 +438,10 @@ class RunTuple(tuple[Record, ...]):
 
     def __bool__(self) -> bool:
         return symbolic_len(self) > 0
+
+    def __iter__(self) -> Iterator[Record]:
+        note_loop()
+        return super().__iter__()
 
     def __len__(self) -> int:
         # The reference's `len` is `symbolic_len`, so it gets here by a pattern such as `case [_]`.

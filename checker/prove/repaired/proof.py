@@ -21,6 +21,7 @@ from malachi_model.checker.prove.engine.implication import (
     unknowns_in,
 )
 from malachi_model.checker.prove.engine.integers import NotSymbolicError
+from malachi_model.checker.prove.engine.loops import watching_loops
 from malachi_model.checker.prove.engine.paths import CodePath, Explorer
 from malachi_model.checker.prove.engine.solving import Hearer, Solver, UndecidedError
 from malachi_model.checker.prove.engine.stand_ins import symbolic_lengths
@@ -206,6 +207,7 @@ def prove_step(
         nullcontext() if name in long_listings.STEPS else symbolic_ids(),
         symbolic_records(),
         lemma.stubbed(_stubs_for(name)),
+        watching_loops() as loops,
         closing(paths),
     ):
         try:
@@ -219,7 +221,7 @@ def prove_step(
                     break
         except UndecidedError as error:
             unknown = str(error)
-    unknown = judged.unknown or unknown
+    unknown = judged.unknown or unknown or loops.doubt
     if unknown is None and not judged.is_taken:
         unknown = NEVER_TAKEN
     seconds = time.process_time() - started

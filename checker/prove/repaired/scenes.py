@@ -44,6 +44,7 @@ from malachi_model.checker.prove.repaired.symbols import (
     end_of,
     entry_of,
     first_offset,
+    last_offset,
     newest_segment_seq,
     record_run,
     runs_of,
@@ -525,9 +526,10 @@ class Scene:
             return NO_COPY
         end: int = log.start
         for run in runs_of(log.records):
-            offset, part = first_offset(run), invariant.a_copy_holds_what_the_primary_wrote
-            is_so = offset is not None and part(offset, run.serial, end)
-            self.claims.append((part, implies(ascending(1, run.count), is_so)))
+            part = invariant.a_copy_holds_what_the_primary_wrote
+            for offset, place in (first_offset(run), 0), (last_offset(run), run.count - 1):
+                is_so = offset is not None and part(offset, run.serial + place, end + place)
+                self.claims.append((part, implies(ascending(1, run.count), is_so)))
             end += run.count
         latch, move = (log.latch.end if log.latch else end), getattr(log, "move", 0)
         self.require(self.has_tails or equal(latch, end), log.fenced or type(log) is Log)

@@ -3,18 +3,20 @@
 import re
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager
-from dataclasses import dataclass, fields
+from dataclasses import dataclass, fields, replace
 from functools import cached_property
 from numbers import Real
 from typing import Any, cast
 
 from malachi_model.checker.prove.engine.formulas import integer_if
 from malachi_model.checker.prove.engine.integers import NotSymbolicError, is_integer, unknown
+from malachi_model.checker.prove.engine.loops import note_loop
 from malachi_model.checker.prove.engine.paths import active_draw
 from malachi_model.checker.prove.engine.proxies import StandIn, UnsupportedError
 from malachi_model.checker.prove.engine.stand_ins import (
     AnyRun,
     Blob,
+    RunTuple,
     SymbolicLength,
     TupleStandIn,
     from_start,
@@ -28,7 +30,7 @@ from malachi_model.reference import producing, store
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.repairs import MovedSegment
 from malachi_model.reference.store import Log
-from malachi_model.spec.vocabulary import Broker, Count, Offset, RangeId, Record, Segment, SegmentId
+from malachi_model.spec.vocabulary import Broker, Count, RangeId, Record, Segment, SegmentId
 
 _CACHE_IGNORES = ("id",)  # it tells listings apart
 
@@ -186,13 +188,22 @@ class RecordRun(AnyRun):
 def record_run(serial: int, count: int, offset: int | None) -> RecordRun:
     """Return `count` consecutive records of unknown byte size, as one `RecordRun` value."""
     size: Any = Blob(unknown(f"bytes of {count} records from {serial}"))
-    return RecordRun(None, size, offset=cast("Offset", offset), count=Count(count), serial=serial)
+    run = RecordRun(None, size, count=Count(count), serial=serial)
+    if offset is not None:
+        object.__setattr__(run, "offset", _Consecutive(run, offset, []))
+    return run
 
 
 def first_offset(run: Record) -> int | None:
     """Return the first offset of the consecutive records that `run` represents."""
     offset: object = run.offset
     return offset.first if isinstance(offset, _Consecutive) else run.offset
+
+
+def last_offset(run: RecordRun) -> int | None:
+    """Return the offset of a run's last record. A plain integer is that of all its records."""
+    offset: object = run.offset
+    return offset.first + run.count - 1 if isinstance(offset, _Consecutive) else run.offset
 
 
 class _Consecutive(StandIn):
@@ -280,6 +291,7 @@ class RunList(SymbolicLength, TupleStandIn):
         return RunList(*runs_of(other), *self.runs) if isinstance(other, tuple) else NotImplemented
 
     def __iter__(self) -> Iterator[RecordRun]:
+        note_loop(splits_runs=True)
         return (run for _, run in self.enumerated(0))
 
     def enumerated(self, place: int) -> Iterator[tuple[_Consecutive, RecordRun]]:
@@ -291,8 +303,8 @@ class RunList(SymbolicLength, TupleStandIn):
                 if (groups := groups + 1) > MOST_GROUPS:
                     raise NotSymbolicError("a loop tells too many groups of records apart")
                 loop[:] = [piece := _slice_run(run, done, run.count)]
-                if piece.offset is not None:
-                    object.__setattr__(piece, "offset", _Consecutive(piece, piece.offset, loop))
+                if isinstance(offset := cast("object", piece.offset), _Consecutive):
+                    offset.loop = loop
                 yield _Consecutive(piece, place + done, loop), piece
                 loop.clear()
                 # A comparison in the caller's loop may have shortened the piece meanwhile.
@@ -318,8 +330,10 @@ def runs_of(records: object) -> tuple[RecordRun, ...]:
 
 
 def _slice_run(run: RecordRun, low: int, high: int) -> RecordRun:
-    offset = first_offset(run)
-    return record_run(run.serial + low, high - low, None if offset is None else offset + low)
+    offset: object = run.offset
+    if isinstance(offset, _Consecutive):
+        return record_run(run.serial + low, high - low, offset.first + low)
+    return replace(record_run(run.serial + low, high - low, None), offset=run.offset)
 
 
 def _tuple_or_run_list(values: Iterable[object] = ()) -> object:
@@ -332,6 +346,8 @@ def _tuple_or_run_list(values: Iterable[object] = ()) -> object:
 
 def _symbolic_enumerate(values: Iterable[object], start: int = 0) -> object:
     """Act like `enumerate`, but go through a `RunList` by groups of records."""
+    if isinstance(values, RunList | RunTuple):
+        note_loop(splits_runs=isinstance(values, RunList))
     return values.enumerated(start) if isinstance(values, RunList) else enumerate(values, start)
 
 
