@@ -4,7 +4,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from malachi_model.reference.machine import actions, invariants
-from malachi_model.reference.machine.state import Action, State
+from malachi_model.reference.machine.state import Action, ActionError, State
 
 Invariant = Callable[[State], object]
 
@@ -49,5 +49,8 @@ def code_of(state: State, function: Callable[..., Any]) -> Callable[..., Any]:
 
 def settled(state: State) -> State:
     """Return a state at rest after the periodic jobs."""
-    after: State = code_of(state, invariants.settled)(state)
+    function = code_of(state, invariants.settled)
+    after = function(state)
+    if not isinstance(after, State):
+        raise ActionError(function, "has to return the settled state")
     return after

@@ -180,7 +180,7 @@ def _no_such_variable(name: str, variables: Iterable[str]) -> str:
         "variable", name, ("front", "frontends", "metadata", "network", "rules", *variables)
     )
     advice = " If not, add it" if said.endswith("?") else ": add it"
-    return f"uses state.{name}, but {said}{advice} as a field of State"
+    return f"uses state.{name}, but {said}{advice} as a field of State, with a type annotation"
 
 
 def _complaint_of_network(before: State, after: State) -> str | None:
@@ -191,8 +191,8 @@ def _complaint_of_network(before: State, after: State) -> str | None:
 
 
 def _complaint_of_message(state: State, message: object) -> str | None:
-    if not isinstance(message, Step):
-        return "puts a value into the network that is no message: use state.send"
+    if not (isinstance(message, Step) and callable(message.action)):
+        return "puts a value into the network that is no message: use state.send(action, argument)"
     name = getattr(message.action, "__name__", "it")
     if message.action not in messages_of(state):
         return f"sends an unknown message: add {name} to TO_BROKERS or TO_FRONTENDS"

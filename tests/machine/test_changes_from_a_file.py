@@ -211,6 +211,10 @@ def adding(body, preamble=""):
         ("def fence(state, head):\n    fence(state, head)  # here", "state.do(fence"),
         ("class More(State):\n    live: int = 0  # here", "the state has already"),
         ("class More(State):\n    epoch: int  # here", "needs an initial value"),
+        ("class More(State):\n    seen: list = []  # here", "use a tuple, a frozenset"),
+        (adding("state.on = True  # here", "class More(State):\n    on = False"), "annotation"),
+        (adding("state.send(actions.refresh(state))  # here"), "state.send(action, argument)"),
+        ("def settled(original, state):\n    original(state)  # here", "return the settled state"),
         (
             "def offsets_are_unique(state):  # here\n    pass\nALWAYS = [offsets_are_unique]",
             "rename",

@@ -46,6 +46,7 @@ OF_MACHINE: Mapping[str, Callable[[Any], str]] = {
     "live": lambda live: brief(live),  # noqa: PLW0108 - it is defined below
     "last_batch": lambda batch: _joined(shortened([it.value.decode() for it in batch])),
     "confirmed": lambda values: _joined(sorted(f"{brief(it)} by {name}" for name, _, it in values)),
+    "repeated": lambda segments: _joined(map(brief, sorted(segments))),
     "streams": lambda streams: _joined(dict.fromkeys(map(_stream_text, streams))),
 }
 """How a story words the machine's other variables."""

@@ -62,6 +62,16 @@ def test_a_scope_of_the_machine_opens_in_the_terminal(explore, arguments):
     assert ("With all repairs" in printed) == ("--repaired" in arguments)
 
 
+def test_the_action_of_a_users_file_is_among_the_steps(explore, tmp_path):
+    path = tmp_path / "mine.py"
+    path.write_text("def forget(state):\n    state.produced = 5\nSPONTANEOUS = {forget: [()]}\n")
+
+    code, printed = explore("machine:produce=1", "--with", path)
+
+    assert code == Exit.OK
+    assert "forget()" in printed
+
+
 @pytest.mark.parametrize("name", ["machine:rol=1", "machine:produce=1,rol=1"])
 def test_a_wrong_budget_gets_the_hint_of_check(explore, name):
     code, printed = explore(name)
