@@ -40,6 +40,8 @@ CALM_SETTINGS = {
     "today": {"frontends": 1, "primaries": 1, "start": 0},
 }
 """With these kinds and settings, and only `write`, the other two protocols meet no known bug."""
+MOST_CALM_MOVES = 2
+"""With a third move, the known bug `late-removal` can delete two copies of three."""
 SETTINGS = (
     Setting("frontends", 2, (1, 3), 0.4),
     Setting("replicas", 3, (5,), 0.2),
@@ -71,6 +73,8 @@ def draw_plan(dice: Random, sizes: Plan, own: Sequence[str], protocol: str) -> P
     writes = ("write",) if pinned else (WRITES[:1], WRITES[1:], WRITES)[draw_below(dice, 3)]
     plan = dict.fromkeys(writes, MOST_WRITES // 2 if "batch" in sizes else MOST_WRITES)
     plan |= {it: 1 + draw_below(dice, MOST_TIMES) for it in (*drawn, *own) if it not in settings}
+    if pinned and "move" in plan:
+        plan["move"] = min(plan["move"], MOST_CALM_MOVES)
     return plan | {it.name: settings[it.name] for it in SETTINGS if settings[it.name] != it.plain}
 
 

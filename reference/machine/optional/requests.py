@@ -55,10 +55,18 @@ def write(state: WithFailures, key: bytes | None) -> None:
         call = Call(state, records)
         if segment and segment.length is not None and not call.has_timed_out:
             state.repeated |= {it.segment_id for it in call.sent if it.segment_id == refused}
+    elif isinstance(call.reply, Sealed):
+        is_excused |= _is_over(state, call.sent[-1].segment_id)
     if isinstance(call.reply, Refusal) and not (is_excused or call.has_timed_out):
         state.needless |= {call.reply}
     for head in state.rules.due_rolls(state.front):
         actions._seal_head(state, head.range_id)
+
+
+def _is_over(state: State, segment_id: SegmentId) -> bool:
+    """Whether a segment is sealed or gone. A frontend may still cache it, whatever its view."""
+    segment = state.metadata.segments.get(segment_id)
+    return segment is None or segment.length is not None
 
 
 def _is_taken_again(state: State, record: Record) -> bool:

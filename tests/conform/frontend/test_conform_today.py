@@ -42,6 +42,7 @@ OUTSIDE_THE_FRONTEND = {
     "numbered-removals",
     "first-source",
     "topic-versions",
+    "full-sets",
 }
 STEP_OF = {change: step for step in FIX_ORDER for change in step.changes}
 

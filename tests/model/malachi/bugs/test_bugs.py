@@ -163,7 +163,8 @@ def test_a_report_has_each_line_at_its_commit_the_trigger_and_the_smallest_fix_f
     assert first_option.endswith(smallest_fix(bug))
     assert "fetch-topic" not in first_option
     assert "Recommendation: " in report
-    assert bug.fix_in in bug.places or (bug.unrepaired and not bug.fix_in)
+    is_a_setting = bug.name == "short-set"  # its option A changes no code
+    assert bug.fix_in in bug.places or ((bug.unrepaired or is_a_setting) and not bug.fix_in)
     assert bug.instead or len(planned_repairs(bug)) <= 1
 
 
@@ -242,16 +243,17 @@ def test_the_repairs_of_a_bug_are_described_in_the_order_of_the_plan():
         assert places == sorted(places), bug.name
 
 
-def test_a_short_replica_set_hides_a_record_with_all_repairs_and_a_full_one_does_not():
+def test_a_short_replica_set_hides_a_record_with_all_other_repairs_and_a_full_one_does_not():
     """In the bug's run, f1 opens a segment while it knows only the broker b1, which then stops.
 
     If f1 knows all three brokers instead, the record stays readable.
     """
-    name = BUGS["short-set"].model_run.replace("run:", "run-repaired:")
+    name = BUGS["short-set"].model_run.replace("run:", "run-repaired:without=full-sets,")
     full = name.replace("the brokers are b1;", "the brokers are b1 b2 b3;")
 
     assert search(model_named(name)).trace.law.name in HIDING
     assert search(model_named(full)).trace is None
+    assert search(model_named(name.replace("without=full-sets,", ""))).trace is None
 
 
 def test_a_bug_with_its_own_run_does_not_point_at_the_command_that_prints_it(capsys):

@@ -15,6 +15,7 @@ from dataclasses import replace
 import pytest
 
 from malachi_model.checker.commands.core.checking.check_selection import scopes_named, with_repairs
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.calls.repairs import rules_with, with_dependencies
 from malachi_model.checker.model.malachi.calls.rules import RAFT, with_changes
@@ -94,9 +95,12 @@ def strictly(name, rules=None, invariants=(), **settings):
 
 @pytest.mark.slow_except("enough-fences")
 @pytest.mark.long_except(every=8)
-@pytest.mark.parametrize("repair", REPAIRS)
+@pytest.mark.parametrize("repair", [each for each in REPAIRS if each != "full-sets"])
 def test_without_one_repair_the_open_search_finds_its_bug_again(repair):
-    """A client is harmed, and the run has triggered a bug that lists the missing repair."""
+    """A client is harmed, and the run has triggered a bug that lists the missing repair.
+
+    The open search never tells a frontend of too few brokers, so the machine shows `full-sets`.
+    """
     start, _, kinds = SHOWN_IN[repair].partition(":")
 
     name = f"open-{start}-repaired:{kinds and f'{kinds},'}without={repair}"
@@ -173,7 +177,8 @@ def test_the_chapter_the_bugs_and_the_code_name_the_same_repairs():
     assert {(each.protocol_bug, each.repair) for _, each in OPENINGS if each.repair} == {
         (each.name, repair) for each in PROTOCOL_BUGS for repair in each.repairs
     }
-    assert {repair for each in PROTOCOL_BUGS for repair in each.repairs} == REPAIRS.keys()
+    bugs = (*PROTOCOL_BUGS, BUGS["short-set"])
+    assert {repair for each in bugs for repair in each.repairs} == REPAIRS.keys()
 
 
 # Each rule, as a short run
@@ -214,6 +219,26 @@ def test_a_reply_updates_the_view_of_its_own_topic_only():
 
     assert run.listed("f1") == run.listed() == [(0, 0, 0, 1, "b1"), (0, 1, 1, None, "b1")]
     assert [*merged(run.variables["f1"].view).topics] == ["t"]
+
+
+@pytest.mark.parametrize(
+    ("lists", "replicas"),
+    [
+        (["b4"], "b4 b1 b2"),
+        (["b3 b4 b4"], "b3 b4 b1"),
+        (["b2 b3 b4", "b4"], "b4 b2 b3"),
+        (["b3", "nobody in vain"], "b3 b1 b2"),
+        (["b3", "b1 b2 b3 b4"], "b1 b2 b3"),
+        (["b2 b3 b4"], "b2 b3 b4"),
+    ],
+)
+def test_a_short_list_is_filled_with_the_brokers_last_seen_and_those_rank_last(lists, replicas):
+    """[REP-25] Otherwise b1 ranks first, then b2, and so on."""
+    news = (f"f1 hears that the brokers are {each}" for each in lists)
+
+    run = Played(*news, "f1 produces a0", brokers=4, replicas=3)
+
+    assert run.listed() == [(0, 0, 0, None, replicas)]
 
 
 def test_a_refresh_keeps_a_newer_topic_and_replays_nothing():

@@ -160,6 +160,11 @@ SLIPS = {
         ),
         "is_name_free",
     ),
+    "a short list is not filled": Slip(
+        invariants.a_segment_is_opened_with_all_its_replicas,
+        run("f1 hears that the brokers are b2 b3", "f1 produces p0", **THREE),
+        "keep_sets_full",
+    ),
     "a refusal brings nothing": Slip(
         invariants.a_reply_leaves_the_logs_copy_of_its_topic,
         run("f1 produces p0", "f2 produces q0"),

@@ -157,7 +157,9 @@ def test_healing_may_take_many_passes_but_must_not_starve_a_segment(monkeypatch,
     lines += ["f1 produces a0", "f1 rolls", "f1 hears that the brokers are b1 b2 b3"]
     lines += ["f1 produces c0", "f1 rolls", "f1 produces d0", "f1 rolls", "b1 stops"]
 
-    player = played(*lines, rules=REPAIRED, callers="documented", brokers=4)
+    rules = rules_for_callers("documented", frozenset(REPAIRS) - {"full-sets"})
+
+    player = played(*lines, rules=rules, callers="documented", brokers=4)
 
     if has_lost_segment:
         assert player.broken == {"records_are_kept_where_the_operator_asked"}
