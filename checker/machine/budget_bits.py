@@ -4,13 +4,14 @@ from collections.abc import Iterator
 from operator import not_
 
 from malachi_model.checker.machine.lists import spontaneous_of
+from malachi_model.checker.machine.liveness import fair_actions
 from malachi_model.checker.machine.moves import FAILED, Acting
 from malachi_model.checker.machine.numbering import Numbering
 from malachi_model.checker.machine.traced_state import UnfollowedError
 from malachi_model.checker.machine.variables import variables_of
 from malachi_model.checker.search.compiled import tree_kernels as k
 from malachi_model.checker.search.compiled.tree_tables import Trees
-from malachi_model.checker.search.model import Goal, Model
+from malachi_model.checker.search.model import Goal, Model, Step
 from malachi_model.reference.machine import actions
 
 MOST_BITS = 62
@@ -30,22 +31,33 @@ class Budget:
                 self._bits[name] = range(used, used + times.bit_length())
                 self.initial += times << used
                 used += times.bit_length() + 1
-        if used > MOST_BITS:
+        self._free = {name: 1 << bit for bit, name in enumerate(fair_actions(model), used)}
+        """The price of each action with the budget `any`, which is paid back at once."""
+        if used + len(self._free) > MOST_BITS:
             raise UnfollowedError("the budget has too many entries")
+        trees.fields[k.FREE] = sum(self._free.values())
+        self.initial += trees.fields[k.FREE]
         self.goals = [goal for goal in model.goals if goal.reached is not_]
         choices: list[int] = []
-        for step in model.steps:
-            if isinstance(step.rule, Acting) and step.reads[-1] in self._bits:
-                price = 1 << self._bits[step.reads[-1]].start
+        self.steps_of_choices: list[int] = []
+        """For each choice, the index of its step in the model."""
+        for index, step in enumerate(model.steps):
+            if isinstance(step.rule, Acting) and (price := self.price_of(step)):
                 if step.rule.action is actions.lose:
                     trees.fields[k.LOSS_PRICE] = price
                 else:
                     for move in _moves_of(step.rule, numbering):
                         choices += move, price
+                        self.steps_of_choices.append(index)
         trees.put(k.CHOICES, choices)
         trees.fields[k.CHOICE_COUNT] = len(choices) // 2
         trees.fields[k.GOAL_COUNT] = len(self.goals)
         trees.fields[k.GUARDS] = sum(1 << bits.stop for bits in self._bits.values())
+
+    def price_of(self, step: Step) -> int:
+        """Return the bit that a step takes from a budget; 0 if it is not spontaneous."""
+        bits = self._bits.get(step.reads[-1])
+        return 1 << bits.start if bits else self._free.get(step.rule_name, 0)
 
     def _mask_of(self, name: str) -> int:
         return (1 << self._bits[name].stop) - (1 << self._bits[name].start)

@@ -43,7 +43,7 @@ def confirmed_trace(model: Model, path: Sequence[Parts], *, is_settled: bool) ->
 
     With `is_settled`, an invariant fails only once the last of them has settled.
     """
-    moves = _moves_through(model, path)
+    moves = moves_through(model, path)
     if len(moves) == len(path):
         with suppress(ModelError):
             ending = moves_of(model.steps[-1], _end_of(model, moves)) if is_settled else []
@@ -62,7 +62,7 @@ def raise_slip_after(model: Model, path: Sequence[Parts]) -> None:
 
     If the plain machine cannot follow the path, its end is where the two part.
     """
-    moves = _moves_through(model, path)
+    moves = moves_through(model, path)
     state = _end_of(model, moves)
     try:
         _try_invariants(model, state)
@@ -84,7 +84,7 @@ def _end_of(model: Model, moves: Sequence[Move]) -> Parts:
     return moves[-1].parts if moves else model.initial
 
 
-def _moves_through(model: Model, path: Sequence[Parts]) -> list[Move]:
+def moves_through(model: Model, path: Sequence[Parts]) -> list[Move]:
     """Return the first moves that lead through some states, as far as there are any."""
     moves: list[Move] = []
     with suppress(ModelError, StopIteration):

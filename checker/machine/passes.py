@@ -9,6 +9,7 @@ The search has *passes*. Each begins at the initial state, and keeps the trees o
 """
 
 from dataclasses import replace
+from pathlib import Path
 from typing import Any
 
 from malachi_model.checker.machine.budget_bits import Budget
@@ -89,6 +90,15 @@ class Passes:
             path.append({**values_of(state), **self.budget.decode(high << 32 | low), FAILED: ()})
         return path[::-1]
 
+    @property
+    def folder(self) -> Path | None:
+        """Where large tables go if they are to be in files."""
+        return self._memory.folder
+
+    def limit_passed(self, states: int) -> str | None:
+        """Return the limit at which a search of so many states has to stop, or None."""
+        return self.limits.passed(states) or self._lack_of_memory()
+
     def discard_checkpoint(self) -> None:
         """Remove the checkpoint, from which the search of whole states could not resume."""
         if self._keeper is not None:
@@ -153,7 +163,7 @@ class Passes:
             if is_layer_done:
                 self.starts.append(fields[k.STATES])
                 self._layer_end = self.stored + 1
-            self.stopped_by = self.limits.passed(fields[k.STATES]) or self._lack_of_memory()
+            self.stopped_by = self.limit_passed(fields[k.STATES])
             if self.stopped_by:
                 break
             if self.stored > EXACT_STATES and self._further_reductions():

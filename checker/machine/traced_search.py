@@ -15,8 +15,13 @@ from operator import not_
 from malachi_model.checker.machine import plumbing
 from malachi_model.checker.machine.confirming import confirmed_trace
 from malachi_model.checker.machine.lists import messages_of
-from malachi_model.checker.machine.moves import Arriving, Holding
+from malachi_model.checker.machine.moves import Arriving, Asking, Holding
 from malachi_model.checker.machine.passes import REDUCTIONS, Passes
+from malachi_model.checker.machine.traced_graph import (
+    TracedGraph,
+    conditions_of,
+    has_only_known_properties,
+)
 from malachi_model.checker.machine.traced_state import UnfollowedError, hidden_members
 from malachi_model.checker.machine.variables import values_of, variables_of
 from malachi_model.checker.search.compiled import tree_kernels as k
@@ -26,6 +31,7 @@ from malachi_model.checker.search.model import Goal, Model, Step
 from malachi_model.checker.search.report import (
     BoundReport,
     GoalReport,
+    GoalResult,
     InvariantReport,
     Limits,
     Report,
@@ -73,25 +79,69 @@ class TracedSearch:
         if status == k.RAISED:
             # A livelock is a violation. Any other error is the code's own, or else that of a trace.
             if trace := confirmed_trace(model, passes.path_to(fields[k.NEXT]), is_settled=True):
-                return _report(passes, trace)
+                return _with_properties(passes, trace)
             passes.discard_checkpoint()
             raise UnfollowedError("the search cannot follow some code of the machine")
         if not fields[k.CULPRIT] or passes.reductions:
-            return _report(passes, None)
+            return _with_properties(passes, None)
         path = passes.path_to(fields[k.CULPRIT])
         trace = confirmed_trace(model, path, is_settled=bool(fields[k.FAILS_AT_REST]))
         if trace is None:
             passes.discard_checkpoint()
             raise UnfollowedError("the plain machine does not confirm a counterexample")
-        return _report(passes, trace)
+        return _with_properties(passes, trace)
+
+
+def _with_properties(passes: Passes, trace: Trace | None) -> Report:
+    """Return the report of a search, once its action and liveness properties are checked too."""
+    model, report = passes.model, _report(passes, trace)
+    if not (model.step_laws or conditions_of(model)):
+        return report
+    graph, results = TracedGraph(passes), []
+    try:
+        # An action property may fail before the step at which the search has ended.
+        if model.step_laws or not (trace or report.stopped_by):
+            found = graph.build(len(trace.moves) - 1 if trace else None)
+            results = [GoalResult(found.law, found)] if found else []
+        if graph.is_whole and not trace:
+            titles = ((it.name, it.clause, it.sentence) for it in model.step_laws)
+            results = [GoalResult(InvariantReport(*it, "holds"), None) for it in titles]
+            results += graph.liveness()
+    except MemoryError:
+        passes.stopped_by = "memory"
+    except OSError:
+        passes.stopped_by = "disk"
+    except UnfollowedError:
+        passes.discard_checkpoint()
+        raise
+    checked = {it.invariant.name: it.invariant for it in results}
+    laws = (
+        checked.get(it.name, InvariantReport(it.name, it.clause, it.sentence, "unfinished"))
+        for it in (*model.step_laws, *model.progress)
+    )
+    asked = (graph.goal_report(it) for it in model.goals if isinstance(it.reached, Asking))
+    report = replace(
+        report,
+        verdict="holds" if passes.stopped_by is None else "unfinished",
+        seconds=passes.limits.seconds(),
+        laws=(*report.laws, *laws),
+        goals=(*report.goals, *asked),
+        rule_calls=passes.tracer.calls,
+        stopped_by=passes.stopped_by,
+        trace=next((it.trace for it in results if it.trace), trace),
+    )
+    return with_verdict(report)
 
 
 def _has_only_known_checks(model: Model, start: State) -> bool:
-    """Whether a program has added nothing to the model but invariants of states."""
+    """Whether a program has added nothing to the model but properties of the machine's state."""
     added = [invariant for invariant in model.laws if not isinstance(invariant.holds, Holding)]
     return (
-        not (model.step_laws or model.progress or model.limits or model.accepting)
-        and all(isinstance(it.reached, Arriving) or it.reached is not_ for it in model.goals)
+        not (model.limits or model.accepting)
+        and has_only_known_properties(model)
+        and all(
+            isinstance(it.reached, Arriving | Asking) or it.reached is not_ for it in model.goals
+        )
         and all(
             {*invariant.reads} <= {*variables_of(start)}
             and not (invariant.speaks or invariant.but_for)
@@ -134,8 +184,9 @@ def _report(passes: Passes, trace: Trace | None) -> Report:
         )
         for it in model.laws
     )
-    paid = passes.budget.decode(fields[k.PAID])
-    unfired = {step.rule_name for step in model.steps if paid.get(step.reads[-1]) == 0}
+    unpaid = ~fields[k.PAID]
+    unfired = {step.rule_name for step in model.steps if passes.budget.price_of(step) & unpaid}
+    goals = (goal for goal in model.goals if not isinstance(goal.reached, Asking))
     report = Report(
         model=model.name,
         verdict="holds" if passes.stopped_by is None else "unfinished",
@@ -144,7 +195,7 @@ def _report(passes: Passes, trace: Trace | None) -> Report:
         depth=max(len(layers) - 1, 0),
         seconds=passes.limits.seconds(),
         laws=tuple(results),
-        goals=tuple(_goal_report(passes, goal, is_exact=is_exact) for goal in model.goals),
+        goals=tuple(_goal_report(passes, goal, is_exact=is_exact) for goal in goals),
         dead_rules=tuple(sorted(unfired)) if is_whole else (),
         woken_rules=(),
         bounds=tuple(BoundReport(name, text, "always") for name, text in model.bounds.items()),

@@ -86,11 +86,11 @@ class Recording:
         self.trace += (word, result) if operation >= k.READ else (word,)
         return result
 
-    def copy_of(self, register: int) -> int:
-        """Return a new register with the same state."""
+    def copy_of(self, register: int, source: int = 0) -> int:
+        """Return a new register with the same state, unless the `source` is `EXPANDED`."""
         if self.registers == STEP_REGISTERS:
             self.give_up()
-        self.execute(k.COPY, register)
+        self.execute(k.COPY, register, k.OWN, source)
         self.registers += 1
         return self.registers - 1
 
@@ -287,6 +287,10 @@ class TracedState(State):
         inherited = {name: getattr(self, name) for name in ("_step", "_who", "_restarts")}
         _dict_of(other).update(inherited, _known=dict(self._known))
         return other
+
+    def before_the_step(self) -> "TracedState":
+        """Return the state that is being expanded, to which an action property compares this."""
+        return type(self)(self.recording, self.recording.copy_of(0, k.EXPANDED))
 
     def __reduce_ex__(self, _protocol: SupportsIndex) -> NoReturn:
         self.recording.give_up()

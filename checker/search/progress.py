@@ -257,6 +257,11 @@ class Lasso(NamedTuple):
     cycle: list[int]
     """The edges of the cycle; empty if the run stays in its last state."""
 
+    @property
+    def remark(self) -> str:
+        """What a report says after the last step."""
+        return f"... and so on, from {len(self.stem) + 1} again." if self.cycle else RESTS
+
 
 class FairRuns:
     """Looks for infinite runs that are fair: they do not ignore a fair step that stays enabled."""
@@ -474,7 +479,7 @@ def _lasso_trace(
     if lasso is None:
         return None
     moves, loop = graph.moves([*lasso.stem, *lasso.cycle]), len(lasso.stem)
-    remark = f"... and so on, from {loop + 1} again." if lasso.cycle else RESTS
+    remark = lasso.remark
     trace = traces.trace_of_moves(graph.tables.model, moves, invariant, loop=loop, remark=remark)
     traces.confirm_lasso(graph.tables.model, trace, goal)
     return trace

@@ -183,6 +183,8 @@ class Report:
     """What the user's own code has done, if the search ran `with_evidence`."""
     fired: tuple[tuple[str, bool], ...] = ()
     """After a whole search of the machine, each possible action with whether it has happened."""
+    growth: str = ""
+    """After an unfinished search of the machine, which variable seems to grow without end."""
 
     @property
     def caveat(self) -> str:

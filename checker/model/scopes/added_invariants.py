@@ -4,7 +4,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial, wraps
 
-from malachi_model.checker.machine.lists import messages_of
+from malachi_model.checker.machine.liveness import with_pair
 from malachi_model.checker.machine.model import is_machine
 from malachi_model.checker.machine.moves import (
     SETTLING_RULE,
@@ -25,7 +25,7 @@ from malachi_model.checker.model.common.refused_reads import failing_after_a_ref
 from malachi_model.checker.model.common.statements import title_of
 from malachi_model.checker.model.malachi.defects.seeding import invariant_names_of
 from malachi_model.checker.model.scopes.scope_types import Scope
-from malachi_model.checker.search.model import Goal, Law, Model, Parts, ProgressGoal, StepLaw
+from malachi_model.checker.search.model import Law, Model, Parts, StepLaw
 from malachi_model.checker.search.report import Trace
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend
@@ -110,18 +110,10 @@ def leads_to_name(pair: Sequence[Condition]) -> str:
 
 def with_leads_to(model: Model, pairs: Sequence[Sequence[Condition]]) -> Model:
     """Return a model of the machine in which each pair's first condition leads to its second."""
-    for pair in pairs:
-        start, name = start_in(model), leads_to_name(pair)
-        reads = variables_of(start)
-        owed, reached = (Asking(start, as_condition(condition)) for condition in pair)
-        sentence = f"Whenever {pair[0].__name__} holds, {pair[1].__name__} holds then or later."
-        goal = ProgressGoal(name, "own", sentence, "inevitable", reads, reached, owed)
-        model = replace(
-            model,
-            progress=(*model.progress, goal),
-            goals=(*model.goals, Goal(f"the first condition of {name}", reads, owed)),
-            fair=frozenset(message.__name__ for message in messages_of(start)),
-        )
+    for cause, outcome in pairs:
+        sentence = f"Whenever {cause.__name__} holds, {outcome.__name__} holds then or later."
+        title = leads_to_name((cause, outcome)), "own", sentence
+        model = with_pair(model, title, (as_condition(cause), as_condition(outcome)), is_asked=True)
     return model
 
 

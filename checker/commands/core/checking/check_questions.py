@@ -14,6 +14,7 @@ import click
 
 from malachi_model.checker.commands import options
 from malachi_model.checker.library.experimenting import TriedChange
+from malachi_model.checker.machine.liveness import built_in_pairs, with_built_in
 from malachi_model.checker.machine.optional_modules import built_in_invariants, optional_modules
 from malachi_model.checker.machine.own_checks import OwnChecks
 from malachi_model.checker.machine.own_code import OwnCode
@@ -64,7 +65,7 @@ class Questions:
         self.naming.enter_context(self.change.naming_scopes())
         self.invariants: Functions = {}
         self.liveness: tuple[str, ...] = ()
-        """The names of the properties of `--leads-to`."""
+        """The names of the properties of liveness that the user has asked for."""
         self._words: set[str] = set()
         """The actions in the budgets."""
         self._left_out: dict[str, str] = {}
@@ -84,7 +85,8 @@ class Questions:
         checks = OwnChecks(CHECKS if is_invariant else [OF_STATE], self.change.files)
         for value in dict.fromkeys(values):
             if not (value.endswith(".py") or value.rpartition(":")[0].endswith(".py")):
-                other = f", since {unknown('built-in invariant', value, built_in_invariants())}"
+                known = [*built_in_invariants(), *built_in_pairs()]
+                other = f", since {unknown('built-in invariant', value, known)}"
                 said = f"{value} names no Python file: write FILE.py or FILE.py:NAME"
                 raise CommandError(said + other * is_invariant)
             checks.add(value)
@@ -102,7 +104,7 @@ class Questions:
         self._add_invariants(invariants)
 
     def _add_invariants(self, values: Sequence[str]) -> None:
-        built_in = built_in_invariants().keys()
+        built_in = {**built_in_invariants(), **built_in_pairs()}.keys()
         checks = self._checks_in([it for it in values if it not in built_in], is_invariant=True)
         experiment = self.change.experiment
         listed = [*experiment.always.values(), *experiment.at_rest.values()]
@@ -114,6 +116,9 @@ class Questions:
         left_out = built_in - {*values, *self.invariants} if built_in & values else set()
         if left_out:
             self._left_out["the other built-in invariants"] = "left out by --invariant"
+        for name in sorted(built_in_pairs().keys() & values):
+            self.liveness += (name,)
+            self._rebuilds.append(((), partial(_build_with_liveness, name=name)))
         if words := [word for value in values for word in ("--invariant", value)]:
             self._rebuilds.append((words, partial(build_without_invariants, invariants=left_out)))
 
@@ -161,3 +166,7 @@ class Questions:
         for name, reason in self._left_out.items():
             if name not in self.invariants:
                 yield Untested(name, reason, is_optional=True)
+
+
+def _build_with_liveness(build: Callable[[], Model], name: str) -> Model:
+    return with_built_in(build(), name, is_asked=True)

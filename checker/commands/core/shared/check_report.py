@@ -258,6 +258,8 @@ def _heading_lines(scope: Scope, report: Report) -> Iterator[str]:
         yield f"  {doubt}"
     if report.stopped_by is not None:
         yield f"  stopped by {report.stopped_by}: {INCOMPLETE}"
+    if report.growth:
+        yield wrap_sentence(report.growth, "  ")
 
 
 def detail_lines(
