@@ -38,14 +38,15 @@ def timers_of(name: str, actions: Collection[str] = ()) -> list[str]:
     return [timer.__name__ for timer in (*timers, *further)]
 
 
+def lacking_in(budget: Mapping[str, int], name: str) -> list[str]:
+    """Return the settings that a budget lacks for a built-in property, such as `refresh=any`."""
+    timers = timers_of(name, [action for action, times in budget.items() if times])
+    return [f"{timer}=any" for timer in timers if budget.get(timer) != ANY]
+
+
 def names_due_in(budget: Mapping[str, int]) -> list[str]:
     """Return the built-in properties whose timers are all fair in a budget."""
-    actions = [action for action, times in budget.items() if times]
-    return [
-        name
-        for name in built_in_pairs()
-        if all(budget.get(timer) == ANY for timer in timers_of(name, actions))
-    ]
+    return [name for name in built_in_pairs() if not lacking_in(budget, name)]
 
 
 def with_built_in(model: Model, name: str, *, is_asked: bool) -> Model:
@@ -107,5 +108,5 @@ def why_fair(model: Model, trace: Trace) -> Iterator[str]:
                 is_passed_over = True
         yield "No other fair step can change any of its states."
         if is_passed_over:
-            yield "Strong fairness would exclude this loop: see docs/guides/ask-the-machine.md."
+            yield "To assume strong fairness, give the action that disables such a step a number."
     yield "Only messages and actions with the budget `any` have to happen."

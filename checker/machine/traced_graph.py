@@ -244,7 +244,9 @@ class TracedGraph:
 
         graph, owed = self._state_graph(), self._flags(goal.owed)
         avoiding = bytearray((~self._flags(goal.reached)).tobytes())
-        lasso = progress.FairRuns(graph).find_lasso(avoiding, bytearray(owed.tobytes()))
+        lasso = progress.FairRuns(graph, is_thorough=True).find_lasso(
+            avoiding, bytearray(owed.tobytes())
+        )
         title = goal.name, goal.clause, goal.sentence
         if lasso is None:
             return GoalResult(InvariantReport(*title, "holds", met=int(owed.sum())), None)

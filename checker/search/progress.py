@@ -266,8 +266,9 @@ class Lasso(NamedTuple):
 class FairRuns:
     """Looks for infinite runs that are fair: they do not ignore a fair step that stays enabled."""
 
-    def __init__(self, graph: StateGraph) -> None:
-        self._graph = graph
+    def __init__(self, graph: StateGraph, *, is_thorough: bool = False) -> None:
+        """If `is_thorough`, a cycle also takes the fair steps that it enables only now and then."""
+        self._graph, self._is_thorough = graph, is_thorough
         model = graph.tables.model
         self._fair = frozenset(
             place
@@ -293,7 +294,10 @@ class FairRuns:
         if entry is None:
             return None
         inside = set(np.flatnonzero(component == component[entry]).tolist())
-        return Lasso(self._path_to_cycle(entry, paths), self._fair_cycle(entry, inside))
+        cycle = self._fair_cycle(entry, inside)
+        if self._is_thorough:
+            cycle = self._with_passed_over(cycle, entry, inside)
+        return Lasso(self._path_to_cycle(entry, paths), cycle)
 
     def _state_changing_edges(self, state: int) -> Iterator[tuple[int, Edge]]:
         """Yield the edges from a state to another state, each with its number."""
@@ -337,12 +341,38 @@ class FairRuns:
             cycle += path
         return cycle + self._shortest_path(here, inside, goal=entry)
 
+    def _with_passed_over(self, cycle: list[int], entry: int, inside: set[int]) -> list[int]:
+        """Extend a cycle by each fair step that it enables, unless that step has to leave `inside`.
+
+        The reader then need not wonder whether such a step would have led to the goal.
+        """
+        graph, tried = self._graph, set[int]()
+        while True:
+            tried.update(graph.steps[edge] for edge in cycle)
+            enabled = {it for edge in cycle for it in self._enabled_fair_steps(graph.targets[edge])}
+            if enabled <= tried:
+                return cycle
+            tried.add(step := min(enabled - tried))
+            if path := self._shortest_path(entry, inside, taking=step):
+                cycle = [
+                    *cycle,
+                    *path,
+                    *self._shortest_path(graph.targets[path[-1]], inside, goal=entry),
+                ]
+
     def _shortest_path(
-        self, start: int, inside: set[int], *, step: int | None = None, goal: int | None = None
+        self,
+        start: int,
+        inside: set[int],
+        *,
+        step: int | None = None,
+        goal: int | None = None,
+        taking: int | None = None,
     ) -> list[int]:
         """Return a shortest path within `inside` that reaches `goal` or gives `step` its turn.
 
-        A step has its turn when it is taken or disabled. Without such a path, the result is empty.
+        A step has its turn when it is taken or disabled, but the step `taking` has to be taken.
+        Without such a path, the result is empty.
         """
         edge_into: dict[int, int] = {start: -1}
         queue = deque([start])
@@ -354,7 +384,7 @@ class FairRuns:
                 gives_turn = step is not None and (
                     edge.step == step or step not in self._enabled_fair_steps(edge.target)
                 )
-                if gives_turn or edge.target == goal:
+                if gives_turn or edge.target == goal or edge.step == taking:
                     return [*self._path_from_parents(state, edge_into), number]
                 if edge.target not in edge_into:
                     edge_into[edge.target] = number

@@ -47,7 +47,11 @@ class BudgetTrial:
     def counterexample(self) -> tuple[Trace, str] | None:
         """Search, and return a shortest run that counts against the fixes, with the reason."""
         report = search(self.model, options=Options(workers=1))
+        if report.trace is not None and report.trace.loop is not None:
+            return report.trace, "and no open bug excuses a violation of liveness"
         if report.trace is not None:
+            if self.model.progress:
+                self.stopped_by = "an open bug, before it could check liveness"
             objections = ((trace, self._objection_to(trace)) for trace in self._violations())
             return next(((trace, reason) for trace, reason in objections if reason), None)
         self.stopped_by = report.stopped_by

@@ -11,6 +11,7 @@ from dataclasses import fields
 from functools import cache
 from typing import get_args
 
+from malachi_model.checker.machine.liveness import built_in_pairs, lacking_in, sentence_of
 from malachi_model.checker.machine.optional_modules import built_in_invariants
 from malachi_model.checker.model.cases.deviations import known_deviations
 from malachi_model.checker.model.cases.machine import CALLS as RECORDED_CALLS
@@ -209,6 +210,16 @@ def describe_machine_invariant(name: str) -> Facts:
     yield "search it", "malachi-model check machine"
 
 
+def describe_machine_liveness(name: str) -> Facts:
+    """Describe a liveness property of the machine, with the timers that it relies on."""
+    cause, outcome = built_in_pairs()[name]
+    yield "says", sentence_of(outcome)
+    yield "checked", f"after each state with {cause.__name__}, in every fair run"
+    yield "needs", ",".join(lacking_in({}, name))
+    yield "code", f"{path_in_model(outcome.__code__.co_filename)}:{outcome.__code__.co_firstlineno}"
+    yield "search it", "malachi-model check machine-timers"
+
+
 def describe_freedom(name: str) -> Facts:
     """Describe a way in which an implementation may differ from the reference."""
     freedom = next(each for each in FREEDOMS if each.name == name)
@@ -326,6 +337,7 @@ _LAST = (
     Catalogue("guarantee", WHILE_A_FAULT_LASTS.keys, describe_guarantee),
     Catalogue("invariant of whole runs", OF_WHOLE_RUNS.keys, describe_run_invariant),
     Catalogue("invariant of the machine", built_in_invariants, describe_machine_invariant),
+    Catalogue("liveness property of the machine", built_in_pairs, describe_machine_liveness),
     Catalogue("message of the target", TARGET_MESSAGES.keys, describe_target_message),
     word_catalogue("notation", lambda: {"legend": (("in a run", "\n".join(whole_legend())),)}),
     word_catalogue("mode", glossary.modes),

@@ -13,7 +13,7 @@ from typing import NamedTuple
 from malachi_model.checker.commands.core.checking.check_verdict import allows_a_pass, json_verdict
 from malachi_model.checker.commands.options import Format
 from malachi_model.checker.conform.frontend.runner.fixed_bugs import changes_outside
-from malachi_model.checker.machine.model import ONLY_RECOVERY
+from malachi_model.checker.machine.model import limit_of_liveness
 from malachi_model.checker.machine.transitions import harm_at_end
 from malachi_model.checker.model.common.own_design import has_own_invariants
 from malachi_model.checker.model.edits.fix_watcher import try_guided_runs
@@ -305,7 +305,7 @@ class FixedCheck:
                 " such state was judged, and none was followed past a violation of safety."
             )
         if not self.is_whole and any(scope.machine for scope in self.scopes):
-            limits.append(ONLY_RECOVERY)
+            limits.append(limit_of_liveness(it.machine.budget for it in self.scopes if it.machine))
         costs = [COSTS[cost] for cost in Harm if any(cost in it.costs for it in self.results)]
         if costs:
             limits.append(f"The fixes have a cost: in some run {', or '.join(costs)}.")

@@ -11,7 +11,7 @@ from malachi_model.checker.commands.core.shared.protocols import (
     all_protocols,
     protocol_of,
 )
-from malachi_model.checker.machine.model import ARRIVES, ONLY_RECOVERY, ONLY_THE_MACHINE
+from malachi_model.checker.machine.model import ARRIVES, ONLY_THE_MACHINE, limit_of_liveness
 from malachi_model.checker.model.common.own_design import with_overruled
 from malachi_model.checker.model.scopes.counts import count_problem
 from malachi_model.checker.support.exits import Exit
@@ -40,7 +40,7 @@ def conclusion_of(run: CheckState) -> Conclusion:
     if is_pass:
         limits = list(_limits_of_a_pass(run, protocols))
         if run.is_named and any(scope.machine for scope in run.scopes):
-            limits.append(ONLY_RECOVERY)
+            limits.append(limit_of_liveness(it.machine.budget for it in run.scopes if it.machine))
         next_step = _further_reading(run, has_known_bugs=has_known_bugs)
         if run.experiment is not None:
             limits.insert(0, ONLY_THE_MACHINE)

@@ -1,7 +1,7 @@
 """Formats the result of each search as text: its verdict, size, invariants and goals."""
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from textwrap import shorten
 from typing import TYPE_CHECKING
@@ -21,7 +21,8 @@ from malachi_model.checker.commands.core.shared.search_verdicts import (
     why_idle,
     why_undetermined,
 )
-from malachi_model.checker.machine.budgets import BUDGETED
+from malachi_model.checker.machine.budgets import ANY, BUDGETED
+from malachi_model.checker.machine.liveness import built_in_pairs, lacking_in
 from malachi_model.checker.machine.model import is_only_at_rest
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.common.failures import MOST, wrap_sentence
@@ -272,6 +273,8 @@ def detail_lines(
     yield from _heading_lines(scope, report)
     if scope.machine and report.is_reduced and not is_verbose:
         yield from (f"  {note}" for note in report.notes)
+    if scope.machine and ANY in scope.machine.budget.values() and report.verdict == "holds":
+        yield from _liveness_lines(scope.machine.budget, report)
     if scope.machine and scope.machine.added:
         yield f"  new actions, each with a budget of 1: {', '.join(scope.machine.added)}"
     if is_verbose and report.trace is not None and not seen.traces:
@@ -290,6 +293,23 @@ def detail_lines(
         missed = [f"{counted(goals, 'goal')} not reached"] if goals else []
         missed += [f"{counted(rules, 'rule')} never fired"] if rules else []
         yield f"  within these bounds: {', '.join(missed)}; -v lists them"
+
+
+def _liveness_lines(budget: Mapping[str, int], report: Report) -> Iterator[str]:
+    """Say which of the machine's liveness properties a search has checked."""
+    checked = [it for it in report.laws if it.name in built_in_pairs()]
+    groups = {
+        "liveness that holds": [it.name for it in checked if it.met],
+        "liveness that no state owes": [it.name for it in checked if not it.met],
+        "liveness not checked": [
+            f"{name} needs {','.join(lacking)}"
+            for name in built_in_pairs()
+            if (lacking := lacking_in(budget, name)) and all(it.name != name for it in checked)
+        ],
+    }
+    for title, names in groups.items():
+        if names:
+            yield wrap_sentence(f"{title}: {'; '.join(names)}", "  ")
 
 
 def symbolic_lines(
