@@ -14,7 +14,6 @@ from malachi_model.checker.model.malachi.defects.seeding import build_skipping
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search.explore import search
 from malachi_model.reference.machine.invariants import ALWAYS, AT_REST
-from malachi_model.reference.machine.state import REPLICAS
 
 LISTED = tomllib.loads(Path(__file__).with_name("machine_budgets.toml").read_text("utf-8"))
 INVARIANTS = {invariant.__name__: invariant for invariant in (*ALWAYS, *AT_REST)}
@@ -44,10 +43,9 @@ class Search:
 class Verdict:
     """The results for one invariant in one protocol."""
 
-    violations: dict[int, Search]
-    """A counterexample for each number of replicas that has one."""
+    violation: Search | None = None
     held: Search | None = None
-    """An exhausted budget, if none with the default number of replicas violates the invariant."""
+    """An exhausted budget, if none violates the invariant."""
     seeded: Search | None = None
     """The counterexample in that budget with a seeded defect."""
 
@@ -83,15 +81,11 @@ def deciding_search(scope, invariant):
 
 def verdict_on(invariant, protocol, listed):
     """Return what the listed budgets say about an invariant."""
-    violations = {}
     for scope in map(SCOPE_NAMES[protocol].format, listed):
         if (found := deciding_search(scope, invariant)).violated:
-            replicas = scope_named(scope).machine.constants.get("replicas", REPLICAS)
-            if replicas == REPLICAS:
-                return Verdict({replicas: found})
-            violations.setdefault(replicas, found)
+            return Verdict(found)
     shown = SCOPE_NAMES[protocol].format(LISTED["shown"])
     defect = LISTED["defects"].get(invariant)
     seeded = defect and deciding_search(f"{shown},defects={defect}", invariant)
     assert seeded and seeded.violated, f"machine_budgets.toml needs a defect against {invariant}"  # noqa: PT018 - one advice
-    return Verdict(violations, deciding_search(shown, invariant), seeded)
+    return Verdict(None, deciding_search(shown, invariant), seeded)

@@ -89,17 +89,19 @@ def test_neither_a_passing_budget_nor_an_earlier_violation_hides_a_violation():
     verdict = verdict_on("offsets_are_unique", "documented", listed)
 
     assert cell_text(verdict) == "violated"
-    assert "acknowledged_is_durable" in verdict.violations[3].without
+    assert "acknowledged_is_durable" in verdict.violation.without
 
 
 @pytest.mark.slow
-def test_a_violation_with_two_replicas_is_in_the_cell():
-    budget = "produce=2,roll=1,stop=1,lose=1,replicas=2"
-
-    verdict = verdict_on("consumer_catches_up", "repaired", [budget])
-
-    assert budget in budgets()
-    assert cell_text(verdict) == "violated with 2 replicas, held with 3"
+@pytest.mark.parametrize(
+    ("invariant", "budget"),
+    [
+        ("consumer_catches_up", "produce=2,roll=1,stop=1,lose=1,replicas=2"),
+        ("produce_succeeds", "produce=1,stop=1,replicas=1"),
+    ],
+)
+def test_fewer_replicas_have_the_harms_that_the_readme_names(invariant, budget):
+    assert cell_text(verdict_on(invariant, "repaired", [budget])) == "violated"
 
 
 @pytest.mark.slow
