@@ -104,6 +104,11 @@ def _names_bound_by(statement: ast.stmt) -> Iterator[str]:
 def _code_of(statement: ast.stmt) -> str:
     if isinstance(statement, ast.ClassDef) and statement.name == "State":
         statement.body = [it for it in statement.body if any(map(_counts, _names_bound_by(it)))]
+    return code_without_docstrings(statement)
+
+
+def code_without_docstrings(statement: ast.stmt) -> str:
+    """Return the text of a definition, as far as it says what the code does."""
     for node in ast.walk(statement):
         if isinstance(node, ast.FunctionDef | ast.ClassDef):
             node.body = [it for it in node.body if not _is_docstring(it)]

@@ -19,6 +19,7 @@ from malachi_model.checker.support.checkouts import path_in_model
 from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.support.rule_errors import OWN_RULES, as_rule_error, is_own
 from malachi_model.checker.support.wording import unknown
+from malachi_model.checker.versions.patching import register_cache
 from malachi_model.checker.versions.probed_invariants import written_function
 from malachi_model.checker.versions.tracing import tracing_lines
 from malachi_model.reference.machine import actions
@@ -326,6 +327,7 @@ def _why_not_constant(value: object) -> str | None:
 
 
 _why_changing = lru_cache(4096)(why_mutable)
+register_cache(_why_changing)  # a symbolic value must not outlive its case
 
 
 def require_repeatable(function: object, call: Callable[[], object]) -> None:

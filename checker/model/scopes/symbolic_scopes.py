@@ -6,6 +6,8 @@ from malachi_model.checker.model.scopes.scope_types import Scope
 
 def why_not_symbolic(scope: Scope) -> str | None:  # noqa: PLR0911 - one case for each reason
     """Return why a scope cannot be searched with symbolic integers, or None if it can."""
+    if scope.machine:
+        return None
     settings = settings_named(scope.name)
     if settings is None:
         return "it is a model of its own, whose numbers are no data"

@@ -183,6 +183,8 @@ def _random_run_items(run: CheckState) -> Iterator[Item]:
             yield Passed(name, played, "random run")
     if run.walks is not None and not run.is_broken:
         yield from run.walks.items()
+    if run.any_numbers is not None and not run.is_broken:
+        yield from run.any_numbers.items()
 
 
 def _self_test_items(run: CheckState) -> Iterator[Item]:

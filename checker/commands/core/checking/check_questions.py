@@ -49,9 +49,9 @@ WITH_PROPERTIES = {
 }
 GOES_WITH = {
     "--reach": {*WITH_BOTH, "conditions"},
-    "--invariant": WITH_PROPERTIES,
+    "--invariant": {*WITH_PROPERTIES, "data"},
     "--leads-to": WITH_PROPERTIES,
-    "--with": {*WITH_PROPERTIES, "conditions"},
+    "--with": {*WITH_PROPERTIES, "conditions", "data"},
 }
 
 

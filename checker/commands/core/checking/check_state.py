@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar
 
+from malachi_model.checker.commands.core.checking.check_any_numbers import CheckedNumbers
 from malachi_model.checker.commands.core.checking.check_campaigns import Campaigns
 from malachi_model.checker.commands.core.checking.check_walks import CheckedWalks
 from malachi_model.checker.commands.core.shared import (
@@ -105,6 +106,8 @@ class CheckState:
     """The random runs, and their results."""
     walks: CheckedWalks | None = field(default=None, kw_only=True)
     """The random walks of the machine, if the check has its default budgets."""
+    any_numbers: CheckedNumbers | None = field(default=None, kw_only=True)
+    """The budgets that it searches for all batch sizes and offsets, if no scope is named."""
     options: str = ""
     """The options of the command that choose its random runs, each after a space."""
     edit_check: "EditCheck | None" = None

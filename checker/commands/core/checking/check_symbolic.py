@@ -2,14 +2,17 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
+from itertools import chain
 from types import MappingProxyType
 
+from malachi_model.checker.commands.core.checking.check_any_numbers import SymbolicBudget
 from malachi_model.checker.commands.core.checking.check_run import CheckRun
 from malachi_model.checker.commands.core.checking.check_searches import show_progress
 from malachi_model.checker.commands.core.shared import check_report, search_verdicts
 from malachi_model.checker.model.malachi.scopes.naming import tolerated_counterexamples
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.symbolic_scopes import why_not_symbolic
+from malachi_model.checker.search.explore import Options
 from malachi_model.checker.search.report import Limits, Report
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.verdicts import Conclusion, Untested
@@ -24,17 +27,17 @@ class SymbolicRun(CheckRun):
 
     refused: Mapping[str, str] = MappingProxyType({})
     """For each scope that cannot be searched symbolically, the reason."""
+    budgets: Mapping[str, SymbolicBudget] = MappingProxyType({})
+    """The scopes of the machine, by name."""
 
     def supported_scopes(self, scopes: Sequence[Scope], *, are_named: bool) -> tuple[Scope, ...]:
         """Return the symbolic form of each scope that has one; store the others in `refused`.
 
         If the user named the scopes, one without a symbolic form raises CommandError instead.
         """
-        from malachi_model.checker.prove.documented.unknown_batches import symbolic_scope  # noqa: PLC0415 - slow to import
-
-        self.refused = {
-            each.name: why for each in scopes if (why := why_not_symbolic(each)) is not None
-        }
+        self.budgets = {it.name: SymbolicBudget(it) for it in scopes if it.machine and are_named}
+        others = [each for each in scopes if each.name not in self.budgets]
+        self.refused = {each.name: why for each in others if (why := _why_left_out(each))}
         for name, why in self.refused.items() if are_named else ():
             raise CommandError(
                 f"{name} is not searched with --data symbolic: {why}; leave out --data"
@@ -42,7 +45,14 @@ class SymbolicRun(CheckRun):
         if self.refused:
             name = counted(len(self.refused), "other scope")
             self.untested.append(Untested(name, "not offered for symbolic data", is_optional=True))
-        return tuple(symbolic_scope(each) for each in scopes if each.name not in self.refused)
+        return tuple(self._symbolic(each) for each in scopes if each.name not in self.refused)
+
+    def _symbolic(self, scope: Scope) -> Scope:
+        if scope.machine:
+            return self.budgets[scope.name].scope
+        from malachi_model.checker.prove.documented.unknown_batches import symbolic_scope  # noqa: PLC0415 - slow to import
+
+        return symbolic_scope(scope)
 
     @property
     def can_use_cache(self) -> bool:
@@ -51,9 +61,13 @@ class SymbolicRun(CheckRun):
 
     def search_scope(self, scope: Scope) -> Report:
         """Search a scope symbolically, store the details in `seen`, and return its report."""
-        from malachi_model.checker.prove.documented.symbolic_search import search_all_integers  # noqa: PLC0415 - as above
-
         limits = Limits(self.max_states, self.max_seconds, partial(show_progress, scope))
+        if budget := self.budgets.get(scope.name):
+            report = budget.search(limits, Options(memory=self.given["memory"]))
+            self.seen[scope.name] = check_report.ExtraAnalyses(unknowns=budget.as_json())
+            return report
+        from malachi_model.checker.prove.documented.symbolic_search import search_all_integers  # noqa: PLC0415 - slow to import
+
         found = search_all_integers(scope.build(), limits, self.given["memory"])
         self.seen[scope.name] = check_report.ExtraAnalyses(symbolic=found)
         return search_verdicts.with_milder_verdict(scope, found.report)
@@ -61,7 +75,7 @@ class SymbolicRun(CheckRun):
     @property
     def may_hide_known_bugs(self) -> bool:
         """Whether a scope tolerates known bugs. This search does not say which have occurred."""
-        return any(tolerated_counterexamples(scope.name) for scope in self.scopes)
+        return any(tolerated_counterexamples(it.name) for it in self.scopes if not it.machine)
 
     def differs_from_record(self, _scope: Scope, _report: Report, /) -> bool:
         """Return False: nothing is recorded for a symbolic search."""
@@ -69,6 +83,9 @@ class SymbolicRun(CheckRun):
 
     def detail_lines(self, scope: Scope, report: Report) -> Iterator[str]:
         """Yield the text report of one scope, with each invariant if details were requested."""
+        if budget := self.budgets.get(scope.name):
+            details = check_report.invariant_lines(scope, report) if self.is_verbose else ()
+            return chain(budget.lines(report), (f"  {line}" for line in details))
         is_whole = self.is_verbose or self.is_named
         return check_report.symbolic_lines(scope, report, self.seen[scope.name], is_whole=is_whole)
 
@@ -79,7 +96,13 @@ class SymbolicRun(CheckRun):
 
     def lines(self, _conclusion: Conclusion, /) -> Iterator[str]:
         """Yield lines on the scopes that were not searched."""
+        if any(report.trace for scope, report in self.reports if scope.machine):
+            yield from self.failure_lines()
         yield from (f"{scope.name}: not searched" for scope in self.skipped)
         for why in dict.fromkeys(self.refused.values()):
             names = ", ".join(name for name, each in self.refused.items() if each == why)
             yield f"not offered: {names}: {why}"
+
+
+def _why_left_out(scope: Scope) -> str | None:
+    return "a budget is searched only if you name it" if scope.machine else why_not_symbolic(scope)

@@ -154,6 +154,8 @@ class ExtraAnalyses:
     """Lines that show the first new and the first missing state, if the scope's size changed."""
     parts: tuple[tuple[int, ...], int] | None = None
     """If the search was split with `--parts`: which parts were searched, and how many there are."""
+    unknowns: dict[str, object] | None = None
+    """What a symbolic search of the machine adds to the JSON report."""
 
     def as_json(self, scope: Scope) -> dict[str, object]:
         """Return the fields that optional analyses, such as `--audit`, add to the JSON report."""
@@ -166,6 +168,8 @@ class ExtraAnalyses:
             added["difference"] = list(self.difference)
         if self.parts is not None:
             added["parts"] = {"searched": list(self.parts[0]), "total": self.parts[1]}
+        if self.unknowns is not None:
+            added["unknowns"] = self.unknowns
         if self.symbolic is not None:
             names = ("shapes", "covered", "regions", "questions")
             numbers = {"numbers": dict(self.symbolic.numbers)} if self.symbolic.numbers else {}

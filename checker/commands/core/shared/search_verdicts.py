@@ -78,6 +78,8 @@ def why_undetermined(report: Report) -> str | None:
     """Return why a search is undecided although it found no violation, or None if it is not."""
     if report.verdict != "holds":
         return None
+    if report.doubts:
+        return report.doubts[0]
     if report.missed_goals:
         goals = ", ".join(map(repr, report.missed_goals))
         return f"no run reaches the goal{'s' if len(report.missed_goals) > 1 else ''} {goals}"

@@ -1,0 +1,169 @@
+"""The budgets of the machine that a `check` searches for all batch sizes and offsets."""
+
+from collections.abc import Callable, Collection, Iterator
+from dataclasses import dataclass, field, replace
+
+import click
+
+from malachi_model.checker.commands.core.shared import search_verdicts
+from malachi_model.checker.machine.budgets import with_numbers
+from malachi_model.checker.model.scopes.lookup import OF_A_VARIANT
+from malachi_model.checker.model.scopes.machine_scopes import machine_scope
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.search.explore import Options
+from malachi_model.checker.search.model import Model
+from malachi_model.checker.search.report import Limits, Report, with_evidence
+from malachi_model.checker.support.errors import ModelError
+from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.support.output import complain
+from malachi_model.checker.support.processes import REQUEST
+from malachi_model.checker.support.progress import METER
+from malachi_model.checker.support.verdicts import Item, Passed, Untested
+from malachi_model.checker.support.wording import counted, listed
+
+NAMES = {
+    "documented": "machine:{}",
+    "today": "machine:{},callers=today",
+    "repaired": "machine-repaired:{}",
+}
+USUAL = ("produce=1,roll=1,consume=1,frontends=1",)
+"""What a plain check searches in each protocol."""
+AFTER_AN_EDIT = {
+    "produce=1,split=1,expire=1,consume=1,frontends=1": ("documented", "repaired"),
+    "produce=1,fail_over=1,refresh=1,consume=1,frontends=1": ("repaired",),
+    "produce=1,restart=1,refresh=1,consume=1": ("today", "repaired"),
+    "produce=1,roll=1,stop=1,heal=1,frontends=1": ("repaired",),
+    "produce=2,roll=1,frontends=1": ("repaired",),
+}
+"""The further budgets, each with protocols in which no known bug breaks it."""
+
+
+class SymbolicBudget:
+    """One budget with unknown numbers. After a violation, its scope has the smallest of them."""
+
+    def __init__(self, plain: Scope) -> None:
+        from malachi_model.checker.prove.machine.search import Outcome  # noqa: PLC0415 - slow to import
+        from malachi_model.checker.prove.machine.unknowns import Unknowns  # noqa: PLC0415 - as above
+
+        assert plain.machine is not None, "it is a budget"
+        self._build = plain.build
+        self._constants = {"segment_records": 0, **plain.machine.constants}
+        self.outcome: Outcome = Outcome(Unknowns.of(plain.machine))
+        self.scope = replace(
+            plain,
+            build=self._model,
+            machine=replace(plain.machine, constants=self._constants),
+            size=None,
+            findings=(),
+            options=(*plain.options, "--data", "symbolic"),
+        )
+
+    def _model(self) -> Model:
+        return with_numbers(self._build, self._constants)
+
+    def search(self, limits: Limits, options: Options) -> Report:
+        """Search each case, and return one report for all."""
+        from malachi_model.checker.prove.machine.runs import sized_batches  # noqa: PLC0415 - slow to import
+        from malachi_model.checker.prove.machine.search import SymbolicSearch  # noqa: PLC0415 - as above
+
+        try:
+            report = with_evidence(SymbolicSearch(self._build, self.outcome, limits, options).run)
+        except ModelError:
+            complain(f"the error below happens with {self._numbers()}")
+            raise
+        if report.trace is not None:
+            # The reports take the steps of the counterexample again.
+            self._constants |= self.outcome.settings
+            click.get_current_context().with_resource(sized_batches())
+        return search_verdicts.with_milder_verdict(self.scope, report)
+
+    def _numbers(self) -> str:
+        names, values = self.outcome.unknowns.names, self.outcome.numbers
+        return ", ".join(f"{name} = {values[name]:,}" for name in names) or "the budget's numbers"
+
+    def lines(self, report: Report) -> Iterator[str]:
+        """Yield the result, with the unknowns and the number of cases."""
+        outcome, verdict = self.outcome, search_verdicts.verdict_of(report)
+        ranges = [f"{it} >= {int(it != 'start')}" for it in outcome.unknowns.names]
+        claim = f" for all {listed(ranges)}" if ranges else " for the numbers that it gives"
+        verdict = {"holds": f"holds{claim}", "undetermined": "undecided"}.get(verdict, verdict)
+        yield f"{self.scope.name}: {verdict}"
+        yield (
+            f"  {counted(outcome.cases, 'case')} from Z3, {counted(report.states, 'state')} in all,"
+            f" {report.seconds:.1f} s"
+        )
+        if report.trace is not None:
+            yield self.replay_line()
+        elif report.doubts:
+            yield from (f"  {doubt}" for doubt in report.doubts)
+            given = "batch=2" if outcome.unknowns.batches else "start=5"
+            yield f"  A number that the budget gives, as in {given}, is not unknown."
+        elif doubt := search_verdicts.why_undetermined(report):
+            yield f"  {doubt}"
+
+    def replay_line(self) -> str:
+        """Return the line with the numbers of the counterexample."""
+        how = "with real records" if self.outcome.is_real else "with one value for many records"
+        return f"  the smallest numbers are {self._numbers()}; replayed {how}"
+
+    def as_json(self) -> dict[str, object]:
+        """Return the field `unknowns` of its report."""
+        outcome, names = self.outcome, self.outcome.unknowns.names
+        found = {
+            "names": list(names),
+            "cases": outcome.cases,
+            "doubts": [{"line": line, "reason": it} for line, it in outcome.doubts.items()],
+        }
+        if outcome.broken is None:
+            return found
+        numbers = {name: outcome.numbers[name] for name in names}
+        return {**found, "numbers": numbers, "real_records": outcome.is_real}
+
+
+def default_budgets(protocols: Collection[str], *, is_thorough: bool) -> list[str]:
+    """Return the names of the budgets that a check without a named scope searches."""
+    budgets = dict.fromkeys(USUAL, tuple(NAMES)) | (AFTER_AN_EDIT if is_thorough else {})
+    return [
+        NAMES[protocol].format(budget)
+        for budget, among in budgets.items()
+        for protocol in among
+        if protocol in protocols
+    ]
+
+
+@dataclass
+class CheckedNumbers:
+    """The symbolic budgets of a check without a named scope, and what has become of them."""
+
+    protocols: Collection[str]
+    checklist: list[Item] = field(default_factory=list)
+    is_done: bool = False
+
+    def search(
+        self, limits: Callable[[], Limits], *, is_thorough: bool
+    ) -> tuple[SymbolicBudget, Report] | None:
+        """Search them, and return the first that fails."""
+        METER.show("searching the machine for all batch sizes and offsets")
+        for name in default_budgets(self.protocols, is_thorough=is_thorough):
+            scope = machine_scope(name, OF_A_VARIANT)
+            assert scope is not None, "it is a budget"
+            budget = SymbolicBudget(scope)
+            report = budget.search(limits(), Options())
+            if report.trace is not None:
+                return budget, report
+            if report.stopped_by or REQUEST.is_made:
+                return None
+            if doubt := search_verdicts.why_undetermined(report):
+                # The other searches run that code too, on real records.
+                self.checklist.append(Untested(f"all numbers in {name}", doubt, is_optional=True))
+            else:
+                self.checklist.append(Passed(name, 1, "symbolic budget"))
+        self.is_done = True
+        return None
+
+    def items(self) -> Iterator[Item]:
+        """Yield their part of the checklist."""
+        yield from self.checklist
+        if not self.is_done:
+            reason = "the check ended before them"
+            yield Untested("the symbolic budgets", reason, Exit.UNFINISHED, "unfinished")
