@@ -20,6 +20,8 @@ LOOPED = ("acknowledged", "withheld", "records")
 """The attributes over which an invariant may loop."""
 ASKED = ("delivered", "expired")
 """Those in which it may look for its record's value."""
+KNOWN = ("offset", "key", "range_id", "frontend")
+"""What it may read of a record. A value would be text made from an unknown number."""
 OF_RECORDS = (*LOOPED, *ASKED, "listed_records", "ordered", "retried", "value")
 
 
@@ -42,6 +44,8 @@ class _Reader:
 
     def __init__(self) -> None:
         self.lines: set[int] = set()
+        self._records: set[str] = set()
+        """The variables of all loops over records so far, which outlive their loops."""
 
     def read_block(self, statements: Sequence[ast.stmt], record: str | None) -> None:
         for statement in statements:
@@ -97,6 +101,7 @@ class _Reader:
             raise _OtherFormError
         self._read_expressions(parts, record)
         self.lines.update(range(loop.lineno, (source.end_lineno or 0) + 1))
+        self._records.add(target.id)
         return target.id
 
     def _read_expression(self, node: ast.AST, record: str | None) -> None:
@@ -111,14 +116,9 @@ class _Reader:
                 self._read_expression(owner, record)
             case ast.Attribute(_, name) if name in OF_RECORDS:
                 raise _OtherFormError
-            case ast.Attribute(ast.Name(), name) if name in {
-                "offset",
-                "key",
-                "range_id",
-                "frontend",
-            }:
+            case ast.Attribute(ast.Name(name), field) if name == record and field in KNOWN:
                 pass
-            case ast.Name(name) if name in {record, "getattr", "next", "iter"}:
+            case ast.Name(name) if name in {*self._records, "getattr", "next", "iter"}:
                 raise _OtherFormError
             case ast.NamedExpr() | ast.Lambda():
                 raise _OtherFormError

@@ -104,10 +104,9 @@ class Guards:
 
     def _hash_of_segment(self, segment_id: SegmentId) -> int:
         range_id, seq = segment_id
-        spelling: Any = seq
-        self._sequences[range_id][(spelling.parts, spelling.rest) if is_symbolic(seq) else seq] = (
-            seq
-        )
+        number: Any = seq
+        spelling = (number.parts, number.rest) if is_symbolic(seq) else seq
+        self._sequences[range_id][spelling] = seq
         return hash((range_id, value_of(seq, self._case.witness)))
 
     def compare_segment_ids(self) -> None:
@@ -179,6 +178,6 @@ def _doubt_edited_makers() -> None:
             if not reviewed_name(REFERENCE + module, file, name):
                 line = getattr(definition_of(file, name), "lineno", 1)
                 doubt(
-                    "was edited, and may treat the records of a batch differently",
+                    "was edited, and may make records that are not alike",
                     line_of(file, line),
                 )

@@ -49,9 +49,10 @@ class Picked(Run):
 def ask_for_records(frame: FrameType, what: str = SINGLE_RECORDS) -> FrameType | None:
     """Raise a doubt unless the code that asks may see one record for many. Return its frame."""
     case, asking = current_case(), asker(frame)
-    if case and asking and not reviewed_name_of(asking):
-        if not judges_each_record(asking, case.invariants):
-            doubt(what, line_of(asking.f_code.co_filename, asking.f_lineno))
+    if case is None or asking is None:
+        return None
+    if not (reviewed_name_of(asking) or judges_each_record(asking, case.invariants)):
+        doubt(what, line_of(asking.f_code.co_filename, asking.f_lineno))
     return asking
 
 
@@ -213,6 +214,9 @@ class Batches(int):
         batches = super().__new__(cls, 1 if any(map(is_symbolic, sizes)) else max(sizes))
         batches.sizes, batches.marks = sizes, marks
         return batches
+
+    def __reduce__(self) -> tuple[object, ...]:
+        return Batches, (self.sizes, self.marks)
 
 
 NewBatch = Callable[[State, bytes | None], tuple[Record, ...]]

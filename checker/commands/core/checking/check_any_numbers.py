@@ -26,14 +26,16 @@ NAMES = {
     "today": "machine:{},callers=today",
     "repaired": "machine-repaired:{}",
 }
-USUAL = ("produce=1,roll=1,consume=1,frontends=1",)
+REAL = "It was replayed with real records."
+NOT_REAL = "That is too many records to make, so each one in its replay below stands for many."
+USUAL = ("produce=1,roll=1,consume=1",)
 """What a plain check searches in each protocol."""
 AFTER_AN_EDIT = {
-    "produce=1,split=1,expire=1,consume=1,frontends=1": ("documented", "repaired"),
-    "produce=1,fail_over=1,refresh=1,consume=1,frontends=1": ("repaired",),
-    "produce=1,restart=1,refresh=1,consume=1": ("today", "repaired"),
-    "produce=1,roll=1,stop=1,heal=1,frontends=1": ("repaired",),
-    "produce=2,roll=1,frontends=1": ("repaired",),
+    "produce=1,split=1,expire=1,consume=1": tuple(NAMES),
+    "produce=1,restart=1,refresh=1,consume=1": tuple(NAMES),
+    "produce=1,fail_over=1,refresh=1,consume=1": ("today", "repaired"),
+    "produce=1,roll=1,stop=1,heal=1": ("repaired",),
+    "produce=2,roll=1": ("today", "repaired"),
 }
 """The further budgets, each with protocols in which no known bug breaks it."""
 
@@ -93,18 +95,14 @@ class SymbolicBudget:
             f" {report.seconds:.1f} s"
         )
         if report.trace is not None:
-            yield self.replay_line()
+            yield f"  The smallest numbers with this violation are {self._numbers()}."
+            yield f"  {REAL if outcome.is_real else NOT_REAL}"
         elif report.doubts:
             yield from (f"  {doubt}" for doubt in report.doubts)
             given = "batch=2" if outcome.unknowns.batches else "start=5"
             yield f"  A number that the budget gives, as in {given}, is not unknown."
         elif doubt := search_verdicts.why_undetermined(report):
             yield f"  {doubt}"
-
-    def replay_line(self) -> str:
-        """Return the line with the numbers of the counterexample."""
-        how = "with real records" if self.outcome.is_real else "with one value for many records"
-        return f"  the smallest numbers are {self._numbers()}; replayed {how}"
 
     def as_json(self) -> dict[str, object]:
         """Return the field `unknowns` of its report."""
