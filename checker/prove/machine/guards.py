@@ -21,6 +21,7 @@ from malachi_model.checker.prove.engine.integers import (
     value_of,
 )
 from malachi_model.checker.prove.machine.askers import asker, caller, line_of
+from malachi_model.checker.prove.machine.batches import Batches, ask_for_records
 from malachi_model.checker.prove.machine.cases import Case, doubt
 from malachi_model.checker.prove.machine.reviewed import (
     REFERENCE,
@@ -28,7 +29,6 @@ from malachi_model.checker.prove.machine.reviewed import (
     reviewed_name,
     reviewed_name_of,
 )
-from malachi_model.checker.prove.machine.runs import Batches, ask_for_records
 from malachi_model.checker.support.rule_errors import OWN_RULES
 from malachi_model.checker.support.values import values_in
 from malachi_model.checker.versions.patching import Patch, patched, replaced

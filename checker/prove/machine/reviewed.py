@@ -36,7 +36,7 @@ REVIEWED = {
     "machine.actions.consume": "ab115fa2",
     "machine.actions.read_page": "e2cd2ce1",
     "machine.optional.requests.write": "bae5b659",
-    # They stop at an offset, and `runs.STOPS` sees to it that a run ends there.
+    # They stop at an offset, and `batches.STOPS` sees to it that a run ends there.
     "store.read": "160f2b43",
     "store.cut": "fa299e01",
     # They judge single records, or one of each batch. An offset that they miss in a set is a harm.

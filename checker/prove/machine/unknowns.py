@@ -7,8 +7,8 @@ from typing import Self
 from malachi_model.checker.machine.budgets import MachineSettings
 from malachi_model.checker.prove.engine.integers import unknown
 from malachi_model.checker.prove.engine.solving import Clause
+from malachi_model.checker.prove.machine.batches import Batches
 from malachi_model.checker.prove.machine.cases import at_most
-from malachi_model.checker.prove.machine.runs import Batches
 from malachi_model.reference.frontend import DEFAULT_SEGMENT_MAX_BYTES
 from malachi_model.reference.machine.state import PAGE, RECORD_BYTES
 

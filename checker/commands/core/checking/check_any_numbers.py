@@ -14,11 +14,11 @@ from malachi_model.checker.search.explore import Options
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Limits, Report, with_evidence
 from malachi_model.checker.support.errors import ModelError
-from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.output import complain
 from malachi_model.checker.support.processes import REQUEST
 from malachi_model.checker.support.progress import METER
-from malachi_model.checker.support.verdicts import Item, Passed, Untested
+from malachi_model.checker.support.verdicts import MOST_NAMED, Item, Passed, Untested
 from malachi_model.checker.support.wording import counted, listed
 
 NAMES = {
@@ -50,6 +50,10 @@ class SymbolicBudget:
         assert plain.machine is not None, "it is a budget"
         self._build = plain.build
         self._constants = {"segment_records": 0, **plain.machine.constants}
+        if self._model().progress:
+            raise CommandError(
+                f"{plain.name}: --data symbolic checks no liveness: leave out --data"
+            )
         self.outcome: Outcome = Outcome(Unknowns.of(plain.machine))
         self.scope = replace(
             plain,
@@ -65,7 +69,7 @@ class SymbolicBudget:
 
     def search(self, limits: Limits, options: Options) -> Report:
         """Search each case, and return one report for all."""
-        from malachi_model.checker.prove.machine.runs import sized_batches  # noqa: PLC0415 - slow to import
+        from malachi_model.checker.prove.machine.batches import sized_batches  # noqa: PLC0415 - slow to import
         from malachi_model.checker.prove.machine.search import SymbolicSearch  # noqa: PLC0415 - as above
 
         try:
@@ -98,7 +102,7 @@ class SymbolicBudget:
             yield f"  The smallest numbers with this violation are {self._numbers()}."
             yield f"  {REAL if outcome.is_real else NOT_REAL}"
         elif report.doubts:
-            yield from (f"  {doubt}" for doubt in report.doubts)
+            yield from (f"  {doubt}" for doubt in report.doubts[:MOST_NAMED])
             given = "batch=2" if outcome.unknowns.batches else "start=5"
             yield f"  A number that the budget gives, as in {given}, is not unknown."
         elif doubt := search_verdicts.why_undetermined(report):

@@ -75,7 +75,7 @@ class Runs(tuple[Record, ...]):
         asking = ask_for_records(caller())
         if asking and (stops := STOPS.get(reviewed_name_of(asking))):
             stops(self, asking.f_locals)
-        return tuple.__iter__(self)
+        return super().__iter__()
 
     def __reversed__(self) -> Iterator[Record]:
         ask_for_records(caller())
@@ -133,6 +133,7 @@ class Runs(tuple[Record, ...]):
                 found.append(run)
             elif (first := max(low, 0)) < (end := min(high, count)):
                 doubt("takes a slice that ends inside a batch of unknown size")
+                assert isinstance(run, Run), "a single record is never cut"
                 found.append(replace(run, offset=_moved(run.offset, first), count=end - first))
             low, high = low - count, high - count
         return collected(found)
@@ -143,7 +144,7 @@ class Runs(tuple[Record, ...]):
     index, count = _guarded(tuple.index), _guarded(tuple.count)
 
 
-def _elements(values: Any) -> list[Any]:  # noqa: ANN401 - any tuple
+def _elements(values: Any) -> list[Record]:  # noqa: ANN401 - any tuple
     return [*tuple.__iter__(values)]
 
 
