@@ -47,8 +47,8 @@ from malachi_model.reference.repair_table import REPAIRS
 
 DESPITE_HARM = (
     "Release this step all the same. We stored one such run for each kind of harm, and each needs a"
-    " bug that is still open. `malachi-model spec holes.md` says which later step, if any, ends the"
-    " harm. `check` leaves those runs out."
+    " bug that is still open, or is a stated cost. `malachi-model spec holes.md` says which later"
+    " step, if any, ends the harm. `check` leaves those runs out."
 )
 WIDTH = 100
 COLUMNS = ("bug", "harm", "trigger", "evidence", "repair")
