@@ -6,14 +6,15 @@ from functools import partial
 from itertools import islice
 from typing import NoReturn
 
-from malachi_model.checker.machine.labels import call_text
-from malachi_model.checker.machine.lists import code_of, spontaneous_of
+from malachi_model.checker.machine.labels import call_text, step_text
+from malachi_model.checker.machine.lists import code_of, is_to_broker, spontaneous_of
 from malachi_model.checker.machine.moves import (
     SETTLING,
     Acting,
     Asking,
     Holding,
     Settling,
+    move_text,
     start_in,
 )
 from malachi_model.checker.machine.slips import (
@@ -72,9 +73,14 @@ def raise_slip_after(model: Model, path: Sequence[Parts]) -> None:
                 _try_invariants(model, move.parts)
                 moves.pop()
     except ModelError as error:
-        labels = [move.label for move in moves]
+        steps_by_name = {step.name: step for step in model.steps}
+        befores = (model.initial, *(move.parts for move in moves))
+        labels = [
+            move_text(steps_by_name[move.step], before, move.label)
+            for move, before in zip(moves, befores, strict=False)
+        ]
         if error.step == SETTLING and (steps := steps_to_error_at_rest(start_in(model), state)):
-            *before, error.step = (_label_of_failing(taken) for _, taken in steps)
+            *before, error.step = (_text_of_failing(*taken) for taken in steps)
             labels += SETTLING, *before
         error.run = failed_run(model, labels, error)
         raise
@@ -131,7 +137,7 @@ def _tried_moves(step: Step, state: Parts) -> list[Move]:
     elif step.guard is None or step.guard.holds(*(state[name] for name in step.guard.reads)):
         before = state_of(rule.start, state)
         for taken in _choices_of(rule, before):
-            call_model_function(who, _try_step, before, taken, on=_label_of_failing(taken))
+            call_model_function(who, _try_step, before, taken, on=_text_of_failing(before, taken))
     return moves_of(step, state)
 
 
@@ -160,10 +166,10 @@ def refuse_after_run(model: Model, error: RuleError) -> NoReturn:
             error.step = last
             error.run = failed_run(model, labels, error)
             break
-        for move in (move for step in model.steps for move in moves_of(step, state)):
+        for step, move in ((it, move) for it in model.steps for move in moves_of(it, state)):
             if (values := tuple(move.parts.values())) not in seen:
                 seen.add(values)
-                states.append((move.parts, (*labels, move.label)))
+                states.append((move.parts, (*labels, move_text(step, state, move.label))))
     raise error
 
 
@@ -177,11 +183,13 @@ def _step_that_runs(model: Model, state: Parts, error: RuleError) -> str | None:
                 before = state_of(step.rule.start, state)
                 for taken in _choices_of(step.rule, before):
                     if runs_line_of(error, partial(actions.take, before, taken)):
-                        return _label_of_failing(taken)
+                        return _text_of_failing(before, taken)
             return step.name
     return None
 
 
-def _label_of_failing(step: machine.Step) -> str:
-    """Return a step's label without running it, as `label_of` would."""
+def _text_of_failing(before: State, step: machine.Step) -> str:
+    """Return a step for people. `step_text` would run a spontaneous action, which may fail."""
+    if is_to_broker(before, step.action):
+        return step_text(before, step)
     return f"{step.frontend}: {call_text(step)}"

@@ -21,10 +21,13 @@ from malachi_model.checker.machine.variables import key_of, state_of, values_of
 from malachi_model.checker.search import model as search
 from malachi_model.checker.search.report import Trace
 from malachi_model.reference.machine import actions, invariants
+from malachi_model.reference.machine.rules import Copies
 from malachi_model.reference.machine.state import State, Step
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command
+from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import CommandReply
+from malachi_model.spec.vocabulary import SegmentId
 
 SHOWN_OF_LIVELOCK = 12
 """A report shows so many of the messages that go on for ever."""
@@ -43,6 +46,8 @@ class Watched(State):
     watched_path: tuple[Transition, ...] = ()
     watched_commands: tuple[tuple[Command, CommandReply], ...] = ()
     """What its last step has told the control plane."""
+    watched_disks: tuple[Map[SegmentId, Copies], ...] = ()
+    """The disks at each of those commands."""
     watched_states: ClassVar[list["Watched"]]
     """All states that were made from the same first one, in order."""
 
@@ -50,7 +55,7 @@ class Watched(State):
         """Begin a step, and note it."""
         after = super().begin(step)
         after.watched_path = (*self.watched_path, Transition(self, after))
-        after.watched_commands = ()
+        after.watched_commands = after.watched_disks = ()
         self.watched_states.append(after)
         return after
 
@@ -58,6 +63,7 @@ class Watched(State):
         """Send a command, and note it."""
         view, reply = super().tell(view, command)
         self.watched_commands += ((command, reply),)
+        self.watched_disks += (getattr(self, "disks", Map()),)  # an edit may have renamed it
         return view, reply
 
 

@@ -17,15 +17,15 @@ pytestmark = pytest.mark.slow
 HERE = "# here"
 ACKNOWLEDGED = [
     "f1: produce(key=0)",
-    "f1: append(rec-1 for t/r0/s0)",
-    "f1: replicate(rec-1 for t/r0/s0, follower=b2)",
+    "b1: append(rec-1 for t/r0/s0)",
+    "b2: replicate(rec-1 for t/r0/s0, follower=b2)",
     "f1: acknowledge(rec-1 for t/r0/s0, offset=0)",
 ]
 TO_ACTION = [*ACKNOWLEDGED, "f1: wipe(broker=b2)"]
 TO_INVARIANT = [*ACKNOWLEDGED, "the invariants are checked"]
 TO_REST = [
     *ACKNOWLEDGED[:3],
-    "f1: replicate(rec-1 for t/r0/s0, follower=b3)",
+    "b3: replicate(rec-1 for t/r0/s0, follower=b3)",
     ACKNOWLEDGED[3],
     "the cluster comes to rest",
 ]

@@ -38,8 +38,12 @@ from malachi_model.checker.model.malachi.defects.defects import defect_named
 from malachi_model.checker.model.scopes.machine_scopes import is_of_machine
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report.malachi.bugs.expectations import expectation_of
-from malachi_model.checker.report.malachi.runs.counterexamples import save_exported, unused_stem
-from malachi_model.checker.report.malachi.runs.malachi_stories import story_of
+from malachi_model.checker.report.malachi.runs.counterexamples import (
+    save_diagram,
+    save_exported,
+    unused_stem,
+)
+from malachi_model.checker.report.malachi.runs.malachi_stories import RunStory, story_of
 from malachi_model.checker.report.malachi.runs.marked_steps import defect_in, edit_in
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.inputs import files_below
@@ -150,6 +154,9 @@ class CaseRunner:
                 has_defect = isinstance(case, ScopeCase) and case.setup.defect is not None
                 stem = unused_stem(path.stem, self._saved_names)
                 save_exported(self.folder, stem, export_case(case), has_defect=has_defect)
+                if isinstance(case, ScopeCase) and is_of_machine(case.setup.scope):
+                    story, is_violation = story_of_case(case)
+                    save_diagram(self.folder, stem, story, is_violation=is_violation)
         except MalformedError as error:
             self.refuse(path, error_with_location(path, written, error))
 
@@ -235,8 +242,8 @@ def told_lines(result: CaseResult) -> Iterator[str]:
             yield f"{'':>{width}}    {line}"
 
 
-def scope_case_lines(case: ScopeCase) -> list[str]:
-    """Return the story of a case in a scope. It tells of a harm only if the run has done one."""
+def story_of_case(case: ScopeCase) -> tuple[RunStory, bool]:
+    """Return the story of a case in a scope, and whether the run ends with its violation."""
     scope, run = scope_named(case.setup.scope), new_scope_run(case)
     assert scope is not None, "the case has been run"
     broken = {(each.invariant, each.step) for each in run.result().broken}
@@ -245,11 +252,17 @@ def scope_case_lines(case: ScopeCase) -> list[str]:
     if change is None and not (case.setup.finding or case.setup.remedy):
         change = edit_in(scope, edited_definitions())
     story = story_of(scope, run.model, trace, change, protocol_bug_of(case.setup.finding or ""))
-    if (trace.law.name, len(trace.moves)) in broken:
+    return story, (trace.law.name, len(trace.moves)) in broken
+
+
+def scope_case_lines(case: ScopeCase) -> list[str]:
+    """Return the story of a case in a scope. It tells of a harm only if the run has done one."""
+    story, is_violation = story_of_case(case)
+    if is_violation:
         known = defect_named(case.setup.defect or "") or counterexample_named(
             case.setup.finding or ""
         )
-        return story.lines(expectation_of(known).harm_beyond(trace) if known else "")
+        return story.lines(expectation_of(known).harm_beyond(story.trace) if known else "")
     steps = story.step_lines()
     return [*wrapped(story.legend(steps)), *steps]
 

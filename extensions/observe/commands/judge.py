@@ -113,7 +113,8 @@ class FileGroup:
     "--out",
     "folder",
     help="For cases, save each run in this folder as a recording (.jsonl) and as states in the"
-    " Informal Trace Format (.itf.json).",
+    " Informal Trace Format (.itf.json). A run of the machine is also drawn, in SVG and in"
+    " Mermaid (.mmd).",
 )
 @with_option("For cases of the machine, play them with the change of the design in this file.")
 @complete_option

@@ -15,7 +15,12 @@ from malachi_model.checker.commands.core.checking.check_verdict import json_verd
 from malachi_model.checker.commands.core.shared.protocols import protocol_of
 from malachi_model.checker.library.reaching import ReachResult, negated, result_of
 from malachi_model.checker.model.scopes.scope_types import Scope
-from malachi_model.checker.report.malachi.runs.counterexamples import safe_file_stem, unused_stem
+from malachi_model.checker.report.malachi.runs.counterexamples import (
+    safe_file_stem,
+    save_diagram,
+    unused_stem,
+)
+from malachi_model.checker.report.malachi.runs.malachi_stories import story_of
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.output import complain, replace_file, say, write_file, write_json
@@ -66,6 +71,9 @@ def answer(
             stem = unused_stem(safe_file_stem(f"{scope.name}-{name}"), run.saved_names)
             path = run.folder / f"{stem}.toml"
             replace_file(path, result._case_text())  # noqa: SLF001 - `save` keeps no earlier file
+            assert report.trace is not None, "it has steps"
+            story = story_of(scope, model, report.trace)
+            save_diagram(run.folder, stem, story, is_violation=False)
             complain(f"the witness is in {path}")
         if report.stopped_by == "interrupt":
             break

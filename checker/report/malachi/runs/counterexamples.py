@@ -1,7 +1,7 @@
 """Outputs a counterexample as text, as JSON, or as files.
 
-There are three files: a case that replays it, its states, and the calls that a tested frontend
-would get.
+The files are a case that replays it, its states, and the calls that a tested frontend would get. A
+run of the machine has no such calls, but a sequence diagram.
 """
 
 import re
@@ -20,6 +20,11 @@ from malachi_model.checker.report.malachi.runs.malachi_stories import (
     story_of_scope,
 )
 from malachi_model.checker.report.malachi.runs.marked_steps import MarkedRun
+from malachi_model.checker.report.malachi.runs.sequence_diagrams import (
+    diagram_of_steps,
+    sequence_mermaid,
+    sequence_svg,
+)
 from malachi_model.checker.report.malachi.runs.shown_steps import ShownStep
 from malachi_model.checker.report.malachi.runs.state_texts import label_text
 from malachi_model.checker.search.report import Trace
@@ -131,6 +136,24 @@ def save_trace(
     replace_file(folder / f"{stem}.toml", case_to_toml(case))
     exported = export_trace(scope.build(), trace, name, about)
     save_exported(folder, stem, exported, has_defect=setup.defect is not None)
+    if scope.machine:
+        try:
+            story = story_of_scope(scope, trace, edited_definitions())
+        except Exception as error:  # noqa: BLE001 - the violation matters more than its picture
+            complain(f"{stem} is not drawn: the checker could not explain it", [repr(error)])
+        else:
+            save_diagram(folder, stem, story, is_violation=True)
+
+
+def save_diagram(folder: Path, stem: str, story: RunStory, *, is_violation: bool) -> None:
+    """Write a run as a sequence diagram, in SVG and in Mermaid."""
+    scene, trace = diagram_of_steps(tuple(story.run.steps), story.scope.name), story.trace
+    notes = [] if trace.loop is None else [f"From step {trace.loop + 1} on, the steps repeat."]
+    if is_violation:
+        scene = replace(scene, opening=" ".join(["What happened:", *story.opening()]))
+        notes.append(_violation_line(trace))
+    replace_file(folder / f"{stem}.svg", sequence_svg(scene, story.scope.name, notes))
+    replace_file(folder / f"{stem}.mmd", sequence_mermaid(scene, notes))
 
 
 def save_exported(folder: Path, stem: str, exported: "ExportedRun", *, has_defect: bool) -> None:

@@ -10,7 +10,8 @@ from dataclasses import replace
 from typing import Any
 
 from malachi_model.checker.machine.model import is_machine
-from malachi_model.checker.machine.transitions import run_of, transitions_in
+from malachi_model.checker.machine.moves import move_text
+from malachi_model.checker.machine.transitions import transitions_in
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS, ProtocolBug
 from malachi_model.checker.model.malachi.calls.event_recorder import AnyEvent, OuterEvent
 from malachi_model.checker.model.malachi.calls.events import Event
@@ -89,11 +90,9 @@ def replay_steps(
 
     No other protocol bug is marked: a new bug can trigger the detector of a known bug.
     """
-    if is_machine(trace.initial):
-        return tuple(map(shown_move, (move.label for move in trace.moves), run_of(model, trace)))
     steps, before, shown = {each.name: each for each in model.steps}, trace.initial, list[Any]()
     for move in trace.moves:
-        shown.append(replay_step(steps[move.step], before, move, shown))
+        shown.append(replay_step(steps[move.step], before, move, shown, trace.law.name))
         before = move.parts
     return keep_relevant_bugs(shown, bug, frozenset())
 
@@ -111,10 +110,16 @@ def keep_relevant_bugs(
     return tuple(replace(it, bugs=tuple(filter(wanted.__contains__, it.bugs))) for it in steps)
 
 
-def replay_step(step: Step, before: Parts, move: Move, earlier: Sequence[ShownStep]) -> ShownStep:
-    """Return a step with its messages, and with the bugs that it is the first to trigger."""
+def replay_step(
+    step: Step, before: Parts, move: Move, earlier: Sequence[ShownStep], invariant: str = ""
+) -> ShownStep:
+    """Return a step with its messages, and with the bugs that it is the first to trigger.
+
+    Where the machine comes to rest, the step ends with the request that violates `invariant`.
+    """
     if is_machine(before):
-        return shown_move(move.label, transitions_in(step, before, move.parts))
+        transitions = transitions_in(step, before, move.parts, invariant)
+        return shown_move(move_text(step, before, move.label), transitions, earlier)
     log = _MessageLog(earlier, (before, move.parts))
     label = label_text(move.label, before)
     if isinstance(step.rule, JudgedRule):
@@ -136,6 +141,8 @@ def replay_step(step: Step, before: Parts, move: Move, earlier: Sequence[ShownSt
 
 def shown_label(step: Step, before: Parts, move: Move) -> str:
     """Return a step's label for display. Only a replay tells which topic a bare range is of."""
+    if is_machine(before):
+        return move_text(step, before, move.label)
     views = (
         it.view if isinstance(it, Frontend) else it
         for it in (*before.values(), *move.parts.values())

@@ -76,7 +76,7 @@ TERMS = {
 }
 """The sentences of a legend, each by the pattern of what it explains."""
 TEXT_TERMS = {
-    r"\bf\d+: \w+\(": "`f1: x()` is the action x of reference/machine, on behalf of f1.",
+    r"\b[fb]\d+: \w+\(": "`f1: x()` says that f1 takes the action x of reference/machine.",
     r"\brec-(\d+)": r"\g<0> is the record of the machine's produce number \1.",
     **TERMS,
     r"\b(f\d+) lists": r'"\g<0>" is what \1 has cached of the control plane.',

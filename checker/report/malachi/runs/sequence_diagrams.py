@@ -124,7 +124,7 @@ def _mermaid_lines(scene: SequenceDiagram, notes: Sequence[str]) -> Iterator[str
 def escape_mermaid(text: str) -> str:
     """Escape what Mermaid would interpret in a string, and collapse its whitespace."""
     plain = MARKUP.sub(lambda found: f"#{ord(found[0])};", printable(" ".join(text.split())))
-    plain = plain.replace("-end", "-e#110;d")  # quotes would tear a name such as stale-end
+    plain = re.sub(r"(?<=-)end|\bend(?==)", "e#110;d", plain)  # quotes would tear stale-end, end=1
     return END.sub(lambda word: f'"{word[0]}"', plain)
 
 

@@ -1,13 +1,14 @@
 """A step of a run with its messages, as text, diagrams and the explorer show it."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Hashable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Literal
 
+from malachi_model.checker.machine import labels
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import ProtocolBug
 from malachi_model.spec.vocabulary import SegmentId
 
-CLIENT, PLANE, OTHER = "client", "control plane", "other caller"
+CLIENT, PLANE, OTHER = "client", labels.PLANE, "other caller"
 LANES = (CLIENT, r"f\d+", OTHER, PLANE, ".*")
 """The patterns of the participants' names, in the order of their lanes. Brokers come last."""
 Kind = Literal["says", "answers", "loses", "does"]
@@ -26,6 +27,8 @@ class Message:
     """For a request to a broker that a later call answers: `append` or `fence`, and the segment."""
     is_printed: bool = field(default=False, compare=False)
     """For a note, whether text shows it too. Text has the changes of state for most notes."""
+    is_only_drawn: bool = False
+    """Whether text leaves it out, because the step's label or its changes tell the same."""
 
     @property
     def participants(self) -> tuple[str, ...]:
@@ -53,6 +56,8 @@ class ShownStep:
     """The lines that show it with and without an edit or a seeded defect, if that matters here."""
     triggered: frozenset[str] = frozenset()
     """The names of all known bugs that it triggers, of the protocol or of Malachi's code."""
+    senders: Mapping[Hashable, str] = field(default_factory=dict, compare=False)
+    """In the machine, who has sent each message that this step puts into the network."""
 
     @property
     def warnings(self) -> list[str]:
@@ -82,7 +87,7 @@ class ShownStep:
 
 def exchange_lines(messages: Iterable[Message]) -> Iterator[str]:
     """Yield a line for each request with its reply, and for each note that text shows."""
-    left = [it for it in messages if it.kind != "does" or it.is_printed]
+    left = [it for it in messages if it.is_printed or not (it.kind == "does" or it.is_only_drawn)]
     while left:
         first = left.pop(0)
         if first.kind == "does":

@@ -26,6 +26,7 @@ from malachi_model.checker.support.wording import counted
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.machine.state import Ack
 from malachi_model.reference.repairs import horizon
+from malachi_model.reference.store import Log
 from malachi_model.reference.vnodes import View, merged
 from malachi_model.spec import commands, replies
 from malachi_model.spec.maps import Map
@@ -165,9 +166,14 @@ def _listing(view: View) -> Map[str, str]:
 def _copy_entries(disks: Disks) -> Entries:
     for segment_id, copies in disks.items():
         for broker, log in copies.items():
-            held = " ".join(shortened([*map(brief, log.records)])) or "no record"
-            fenced = ", fenced" if log.fenced else ""
-            yield f"{brief(segment_id)} at {broker}", f"{held} from {log.start}{fenced}"
+            yield f"{brief(segment_id)} at {broker}", copy_text(log)
+
+
+def copy_text(log: Log) -> str:
+    """Return what a broker's copy of a segment holds."""
+    held = " ".join(shortened([*map(brief, log.records)])) or "no record"
+    fenced = ", fenced" if log.fenced else ""
+    return f"{held} from {log.start}{fenced}"
 
 
 def _joined(words: Iterable[str]) -> str:

@@ -95,10 +95,10 @@ EXAMPLE_STORY = "f1 writes a record while f2 closes the segment."
 EXAMPLE_STEPS = (
     "f1: produce(key=0)",
     "f2: roll()",
-    "f1: append(rec-1 for t/r0/s0)",
-    "f2: fence(t/r0/s0)",
+    "b1: append(rec-1 for t/r0/s0)",
+    "b1: fence(t/r0/s0) for f2",
     "f2: seal(t/r0/s0, end=1)",
-    "f1: replicate(rec-1 for t/r0/s0, follower=b2)",
+    "b2: replicate(rec-1 for t/r0/s0, follower=b2)",
     "f1: acknowledge(rec-1 for t/r0/s0, offset=0)",
 )
 """The run that `spec/machine.md` tells, and that the first page plays."""

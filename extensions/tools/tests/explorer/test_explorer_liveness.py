@@ -43,7 +43,7 @@ def test_only_the_last_step_of_the_counterexample_violates_the_property(link):
 
 
 def test_a_run_that_reaches_the_outcome_violates_nothing(link):
-    steps = ("f1: produce", "f1: append", "f1: replicate", "f1: replicate", "f1: acknowledge")
+    steps = ("f1: produce", "b1: append", "b2: replicate", "b3: replicate", "f1: acknowledge")
 
     (side,) = after(link, *steps).sides
 

@@ -11,7 +11,7 @@ import pytest
 
 from extensions.tools.tests.explorer.test_explorer import END, after, look, picture
 from malachi_model.checker.commands.main import run as main
-from malachi_model.checker.machine.labels import label_of
+from malachi_model.checker.machine.labels import step_text
 from malachi_model.checker.machine.moves import SETTLING
 from malachi_model.checker.model.scopes.machine_scopes import BUDGETED, start_of
 from malachi_model.checker.model.scopes.scopes import scope_named
@@ -89,14 +89,14 @@ def test_the_choices_are_the_enabled_actions(name):
     assert left.keys() == {*BUDGETED}
 
     for _ in range(15):
-        enabled = {
-            label_of(state, it.step): it
-            for it in actions.successors(state)
-            if left.get(it.step.action.__name__) != 0
-        }
+        afters = [it for it in actions.successors(state) if left.get(it.step.action.__name__) != 0]
+        enabled = {step_text(state, it.step): it for it in afters}
+        twins = {it.label[:-4] for it in screen.choices if it.label.endswith(" (2)")}
         choices = [it for it in screen.choices if it.label != SETTLING]
-        assert sorted(it.label for it in choices) == sorted(enabled)
-        choice = chance.choice(choices)
+        assert sorted(it.label for it in choices) == sorted(
+            [*enabled, *(f"{it} (2)" for it in twins)]
+        )
+        choice = chance.choice([it for it in choices if it.label in enabled.keys() - twins])
         screen, state = look(screen.link, take=(choice.token,)), enabled[choice.label]
         if state.step.action.__name__ in left:
             left[state.step.action.__name__] -= 1
@@ -151,7 +151,7 @@ def test_the_readmes_program_opens_with_its_rule(race):
     assert screen.sides[1].violations == []
     assert "sealed 0 → 0" in picture(screen)
     assert "sealed 0 → 1" in picture(screen, 1)
-    other_order = after(link, "f2: produce", "f2: append", "f1: roll", "f1: fence", "f1: seal(")
+    other_order = after(link, "f2: produce", "b1: append", "f1: roll", "b1: fence", "f1: seal(")
     assert "sealed 0 → 0" in picture(other_order)
     with pytest.raises(ExplorerError, match="cannot hold the functions"):
         look(screen.link, save=True)
@@ -252,7 +252,7 @@ def test_the_picture_has_the_frontends_brokers_and_replicas_of_the_settings():
 
 
 def test_a_produce_that_waits_for_its_own_fence_is_drawn():
-    steps = ("f1: produce", "f1: roll", "f1: fence", "f1: append", "f1: refuse")
+    steps = ("f1: produce", "f1: roll", "b1: fence", "b1: append", "f1: refuse")
 
     assert "rec-1: held by f1" in picture(after("machine:wait=1", *steps))
 
