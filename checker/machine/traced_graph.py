@@ -1,8 +1,8 @@
 """Checks action properties and liveness with the trees of a traced search.
 
 After that search, `graph_kernels` lists each state and edge, and evaluates the properties by trees
-of their own. `progress` then looks for a fair cycle, as it does for any model. The plain
-machine replays each counterexample.
+of their own. It then looks for fair components. If there is one, `progress` picks a short run into
+it, as it does for any model. The plain machine replays each counterexample.
 """
 
 from array import array
@@ -20,6 +20,7 @@ from malachi_model.checker.machine.variables import values_of
 from malachi_model.checker.search import traces
 from malachi_model.checker.search.compiled import graph_kernels as g
 from malachi_model.checker.search.compiled import tree_kernels as k
+from malachi_model.checker.search.compiled.memory import HALF, WORD, Block
 from malachi_model.checker.search.compiled.tree_tables import Table
 from malachi_model.checker.search.contract import call_model_function
 from malachi_model.checker.search.model import Goal, Model, Parts, ProgressGoal, StepLaw
@@ -39,6 +40,8 @@ from malachi_model.reference.machine.state import State
 if TYPE_CHECKING:
     import numpy as np
     import numpy.typing as npt
+
+    from malachi_model.checker.search.progress import Lasso
 
 FIRST_ARCS = 1 << 12
 
@@ -218,14 +221,28 @@ class TracedGraph:
             raise
         raise_slip_after(model, path)
 
-    def _flags(self, condition: object) -> "npt.NDArray[np.bool_]":
-        """Return for each state whether it meets a condition."""
-        place = next(at for at, it in enumerate(self._conditions) if it is condition)
-        return (self._column(g.MARKS) >> place & 1).astype(bool)
+    def _bit_of(self, condition: object) -> int:
+        return 1 << next(at for at, it in enumerate(self._conditions) if it is condition)
+
+    def _find_components(self, cause: object, outcome: object) -> Block:
+        """Run the search for fair components, and return what it has noted of each state."""
+        header, model = self._header, self.model
+        is_fair = [not model.fair.isdisjoint((it.name, it.rule_name)) for it in model.steps]
+        numbers = [(index + 1) * is_fair[index] for index in self._steps_by_label()]
+        steps, tallies = Block(len(numbers)), Block(2 * len(is_fair) + 2)
+        steps.put(0, numbers)
+        work = Block((self._nodes.count + 1) * g.WORK_BYTES // WORD)
+        header[g.CAUSE], header[g.OUTCOME] = self._bit_of(cause), self._bit_of(outcome)
+        header[g.FAIR_STEPS], header[g.TALLIES] = steps.address, tallies.address
+        header[g.WORK] = work.address
+        header[g.VISITED] = header[g.OWING] = header[g.FAIR_COMPONENTS] = 0
+        self._trees.call("find_fair_components", {})
+        return work
 
     def goal_report(self, goal: Goal) -> GoalReport:
         """Return how many states meet the condition of a goal."""
-        states = int(self._flags(goal.reached).sum())
+        self._find_components(goal.reached, goal.reached)  # this only counts
+        states = self._header[g.OWING]
         return GoalReport(goal.name, states > 0, states, self.is_whole)
 
     def liveness(self) -> Iterator[GoalResult]:
@@ -239,17 +256,27 @@ class TracedGraph:
         except OutOfTimeError:
             self._passes.stopped_by = "max_seconds"
 
-    def _result_of(self, goal: ProgressGoal) -> GoalResult:
-        from malachi_model.checker.search import progress  # noqa: PLC0415 - numpy is slow to import
+    def _lasso(self, goal: ProgressGoal, work: Block) -> "Lasso":
+        """Return a short run into one of the fair components that were found."""
+        import numpy as np  # noqa: PLC0415 - slow to import
 
-        graph, owed = self._state_graph(), self._flags(goal.owed)
-        avoiding = bytearray((~self._flags(goal.reached)).tobytes())
-        lasso = progress.FairRuns(graph, is_thorough=True).find_lasso(
-            avoiding, bytearray(owed.tobytes())
+        from malachi_model.checker.search.progress import FairRuns  # noqa: PLC0415 - as above
+
+        rows = np.frombuffer(work.view, np.uint32, (self._nodes.count + 1) * g.WORK_BYTES // HALF)
+        rows = rows.reshape(self._nodes.count + 1, -1)
+        roots, marks = rows[1:, g.COMPONENT].astype(np.int64), self._column(g.MARKS)
+        return FairRuns(self._state_graph(), is_thorough=True).lasso_into(
+            np.where(rows[roots, g.IS_FAIR], roots, -1),
+            avoiding=bytearray((marks & self._bit_of(goal.reached) == 0).tobytes()),
+            owed=bytearray((marks & self._bit_of(goal.owed) != 0).tobytes()),
         )
+
+    def _result_of(self, goal: ProgressGoal) -> GoalResult:
+        work = self._find_components(goal.owed, goal.reached)
         title = goal.name, goal.clause, goal.sentence
-        if lasso is None:
-            return GoalResult(InvariantReport(*title, "holds", met=int(owed.sum())), None)
+        if not self._header[g.FAIR_COMPONENTS]:
+            return GoalResult(InvariantReport(*title, "holds", met=self._header[g.OWING]), None)
+        graph, lasso = self._state_graph(), self._lasso(goal, work)
         broken = InvariantReport(*title, "broken")
         with suppress(InternalError, StopIteration):
             moves = self._moves_along(graph, [*lasso.stem, *lasso.cycle])

@@ -291,8 +291,18 @@ class FairRuns:
         entry = nearest_fair_state(
             component, edges.fair_flags(component, graph.steps, self._fair), paths
         )
-        if entry is None:
-            return None
+        return None if entry is None else self._lasso_at(entry, component, paths)
+
+    def lasso_into(self, component: Numbers, avoiding: bytearray, owed: bytearray) -> Lasso:
+        """Return such a run, given the fair components. Any other state has the component -1."""
+        graph = self._graph
+        edges = EdgeArrays(graph.starts, graph.targets, graph.require_time)
+        paths = edges.find_paths(avoiding, owed, graph.layers)
+        entry = nearest_fair_state(component, np.ones(component.max() + 1, np.bool_), paths)
+        assert entry is not None, "some component is fair"
+        return self._lasso_at(entry, component, paths)
+
+    def _lasso_at(self, entry: int, component: Numbers, paths: PathTree | None) -> Lasso:
         inside = set(np.flatnonzero(component == component[entry]).tolist())
         cycle = self._fair_cycle(entry, inside)
         if self._is_thorough:

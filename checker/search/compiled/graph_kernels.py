@@ -1,8 +1,11 @@
-"""The loop that lists a whole state graph. It is compiled with `tree_kernels`, and uses its trees.
+"""The loops for a whole state graph. They are compiled with `tree_kernels`, and use its trees.
 
-Liveness needs every state and every edge, so this loop uses no reduction. It numbers the states
-breadth first, from 1. On the way it evaluates some *conditions* in each state, and some *step
-checks* on each edge. Both are steps with trees. An edge that changes nothing is left out.
+Liveness needs every state and every edge, so `expand_nodes` uses no reduction. It numbers the
+states breadth first, from 1. On the way it evaluates some *conditions* in each state, and some
+*step checks* on each edge. Both are steps with trees. An edge that changes nothing is left out.
+
+`find_fair_components` then decides whether one condition leads to another, by the method that
+`progress` explains. It finds the components with Tarjan's algorithm.
 """
 
 from malachi_model.checker.search.compiled.memory import load, load_half, store, store_half
@@ -41,7 +44,9 @@ from malachi_model.checker.search.compiled.tree_kernels import (
 
 # The words of the graph's header. The conditions' steps are followed by the step checks.
 SOURCE, LAST_SOURCE, ARC_COUNT, ARC_ROOM, TARGET = range(5)
-FIRST_CONDITION, FIRST_CHECK, CHECKS_END, FAILED_CHECK, NODE_KEY = range(5, 10)
+FIRST_CONDITION, FIRST_CHECK, CHECKS_END, FAILED_CHECK = range(5, 9)
+CAUSE, OUTCOME, FAIR_STEPS, TALLIES, WORK, VISITED, OPEN, OWING, FAIR_COMPONENTS = range(9, 18)
+NODE_KEY = 18
 GRAPH_WORDS = NODE_KEY + 2
 
 # The words of a state. Its first has its vector and its mail, and `MARKS` a bit for each condition.
@@ -51,6 +56,12 @@ MOST_CONDITIONS = 62
 # An edge is two halves: its target and its label. A delivery's label is its kind and its node.
 LOSS, FIRST_CHOICE = 1 << 8, 1 << 9
 """The first is added to that label for a loss, and the second to the number of a choice."""
+
+# The halves of a state in the search for components. The last is 1 if a fair run can stay there.
+INDEX, LOW_LINK, NEXT_ARC, CALLER, BELOW, COMPONENT, IS_FAIR = range(7)
+WORK_BYTES = 32
+TAKEN = 1 << 32
+"""Marks the tally of a step that is taken within a component."""
 
 NO_ROOM, CHECK_FAILS = 64, 65
 """Further statuses."""
@@ -149,5 +160,117 @@ def expand_nodes(context: int) -> None:
         store(graph, SOURCE, load(graph, SOURCE) + 1)
 
 
-CALLED = (add_first_node, expand_nodes, add_arc, add_move)
+# Fair components. `FAIR_STEPS` has for each label a number of its step, or 0 if that is not fair.
+
+
+def work_of(context: int, node: int) -> int:
+    """Return the address of a state's halves in the search for components."""
+    return load(load(context, GRAPH), WORK) + node * WORK_BYTES
+
+
+def arcs_end(context: int, node: int) -> int:
+    """Return the number after that of a state's last edge. The next state's edges begin there."""
+    return load(row_of(load(context, NODES), node), ARCS_END)
+
+
+def meets(context: int, node: int, condition: int) -> int:
+    """Return whether a state meets the condition whose bit a word of the header has."""
+    marks = load(row_of(load(context, NODES), node), MARKS)
+    return marks & load(load(context, GRAPH), condition) != 0
+
+
+def tally_of(context: int, arc: int) -> int:
+    """Return the address of two words for an edge's step: its tally, and its last state."""
+    graph, label = load(context, GRAPH), load_half(load(context, ARCS), 2 * arc + 1)
+    return load(graph, TALLIES) + 16 * load(load(graph, FAIR_STEPS), label)
+
+
+def discover(context: int, node: int, caller: int) -> None:
+    """Begin the visit of a state, and push it on the stack of open states."""
+    graph, work = load(context, GRAPH), work_of(context, node)
+    store(graph, VISITED, load(graph, VISITED) + 1)
+    store_half(work, INDEX, load(graph, VISITED))
+    store_half(work, LOW_LINK, load(graph, VISITED))
+    store_half(work, NEXT_ARC, arcs_end(context, node - 1))
+    store_half(work, CALLER, caller)
+    store_half(work, BELOW, load(graph, OPEN))
+    store(graph, OPEN, node)
+
+
+def tally_steps(context: int, node: int, root: int) -> None:
+    """Count a state for each step that it enables, and mark those that stay in its component."""
+    for arc in range(arcs_end(context, node - 1), arcs_end(context, node)):
+        tally = tally_of(context, arc)
+        if load(tally, 1) != node:
+            store(tally, 1, node)
+            store(tally, 0, load(tally, 0) + 1)
+        target = load_half(load(context, ARCS), 2 * arc)
+        if load_half(work_of(context, target), COMPONENT) == root:
+            store(tally, 0, load(tally, 0) | TAKEN)
+
+
+def close_component(context: int, root: int) -> None:
+    """Pop the open states down to `root`, and note whether a fair run can stay among them."""
+    graph, size = load(context, GRAPH), 0
+    top, end = load(graph, OPEN), load_half(work_of(context, root), BELOW)
+    store(graph, OPEN, end)
+    node = top
+    while node != end:
+        store_half(work_of(context, node), COMPONENT, root)
+        size += 1
+        node = load_half(work_of(context, node), BELOW)
+    # Only a step that the root enables can be enabled in each state, so only those tallies count.
+    for arc in range(arcs_end(context, root - 1), arcs_end(context, root)):
+        store(tally_of(context, arc), 0, 0)
+    node = top
+    while node != end:
+        tally_steps(context, node, root)
+        node = load_half(work_of(context, node), BELOW)
+    for arc in range(arcs_end(context, root - 1), arcs_end(context, root)):
+        tally = tally_of(context, arc)
+        if tally != load(graph, TALLIES) and load(tally, 0) == size:
+            return
+    store_half(work_of(context, root), IS_FAIR, 1)
+    store(graph, FAIR_COMPONENTS, load(graph, FAIR_COMPONENTS) + 1)
+
+
+def lower_link(work: int, index: int) -> None:
+    """Note that a state leads to the open state with this index."""
+    store_half(work, LOW_LINK, min(load_half(work, LOW_LINK), index))
+
+
+def visit_from(context: int, node: int) -> None:
+    """Search depth first from a state, through the states that lack the outcome."""
+    discover(context, node, 0)
+    while node:
+        work = work_of(context, node)
+        arc = load_half(work, NEXT_ARC)
+        if arc == arcs_end(context, node):
+            if load_half(work, LOW_LINK) == load_half(work, INDEX):
+                close_component(context, node)
+            node = load_half(work, CALLER)
+            lower_link(work_of(context, node), load_half(work, LOW_LINK))
+        else:
+            store_half(work, NEXT_ARC, arc + 1)
+            target = load_half(load(context, ARCS), 2 * arc)
+            index = load_half(work_of(context, target), INDEX)
+            if index == 0 and meets(context, target, OUTCOME) == 0:
+                discover(context, target, node)
+                node = target
+            elif index and load_half(work_of(context, target), COMPONENT) == 0:
+                lower_link(work, index)
+
+
+def find_fair_components(context: int) -> None:
+    """Count the states with the cause, and the fair components to which they lead in vain."""
+    graph = load(context, GRAPH)
+    for node in range(1, load(graph, SOURCE)):
+        if meets(context, node, CAUSE):
+            store(graph, OWING, load(graph, OWING) + 1)
+            is_new = load_half(work_of(context, node), INDEX) == 0
+            if is_new and meets(context, node, OUTCOME) == 0:
+                visit_from(context, node)
+
+
+CALLED = (add_first_node, expand_nodes, find_fair_components, add_arc, add_move)
 """The functions that Python calls, and then those that are too large to inline."""
