@@ -114,7 +114,7 @@ def test_only_the_present_source_as_built_for_mix_env_is_tested(checkout, monkey
 @pytest.mark.long
 @pytest.mark.skipif(shutil.which("mix") is None, reason="elixir is not installed")
 def test_the_workflow_is_green_until_a_fix_is_only_declared(checkout):
-    _, conform, write_tests, mix_test, _ = WORKFLOW
+    _, conform, write_tests, mix_test, _, search = WORKFLOW
     assert run(INIT.split()) == 0
     for command in WORKFLOW:
         assert exit_code_of(command) == 0, command
@@ -125,6 +125,7 @@ def test_the_workflow_is_green_until_a_fix_is_only_declared(checkout):
     assert exit_code_of(f"{conform} --no-shrink --only repair-*") == 1
     assert exit_code_of(write_tests) == 0
     assert exit_code_of(mix_test) == 2
+    assert exit_code_of(search) == 1
 
 
 @pytest.mark.long
@@ -142,11 +143,12 @@ def test_an_option_that_is_made_and_declared_ends_as_its_report_says(
     config = checkout / CONFIG
     config.write_text(f"{config.read_text()}{fixed.setting}\n")
 
-    failing = {command: code for command in WORKFLOW if (code := exit_code_of(command))}
+    commands = WORKFLOW[:-1]  # the search of the frontend would double the time
+    failing = {command: code for command in commands if (code := exit_code_of(command))}
 
     if option.passing_entries:
         assert fixed.setting in report
         assert not failing
     else:
         assert f"{option.bug.warning} Alone, this option fails `check`." in report
-        assert failing == {WORKFLOW[-1]: 1}
+        assert failing == {commands[-1]: 1}

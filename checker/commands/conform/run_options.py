@@ -78,8 +78,9 @@ def with_configured_options(given: dict[str, Any]) -> dict[str, Any]:
 def refuse_unknown_scopes(scopes: tuple[str, ...]) -> None:
     """Raise an error for a scope whose transitions cannot be tested exhaustively."""
     for scope in scopes:
-        if scope not in SOURCES:
-            raise unknown_name("scope of transitions", scope, SOURCES, "conform run --help")
+        if scope not in SOURCES and not scope.startswith("machine"):
+            known = (*SOURCES, "machine")
+            raise unknown_name("scope of transitions", scope, known, "conform run --help")
 
 
 DECIDING = {"files", "scopes", "level", "no_shrink", "known_path", "start_ms", "turn_ms", "effects"}

@@ -26,7 +26,11 @@ from malachi_model.checker.conform.frontend.runner.hashes import detect_wrong_ha
 from malachi_model.checker.conform.frontend.runner.parallel import MakeBench, Placed
 from malachi_model.checker.conform.frontend.runner.suite_run import run_scenario
 from malachi_model.checker.conform.frontend.runner.undeclared_fixes import undeclared_fixes
-from malachi_model.checker.conform.frontend.scenarios.exhaustive import exhaustive_suite
+from malachi_model.checker.conform.frontend.scenarios.exhaustive import (
+    SOURCES,
+    Exhaustive,
+    exhaustive_suite,
+)
 from malachi_model.checker.conform.frontend.scenarios.scenarios import (
     Scenario,
 )
@@ -66,9 +70,7 @@ def play_selected(
     """Play the selected scenarios and probes; return the results, partial if interrupted."""
     welcome = read_welcome(asked.adapter, bench)
     level = asked.level or welcome.level
-    exhausted = [
-        exhaustive_suite(each, welcome, profiles_named(asked.profiles)) for each in asked.scopes
-    ]
+    exhausted = [_suite_of(each, asked, bench) for each in asked.scopes]
     every = [one for each in exhausted for one in each.scenarios]
     scenarios = [
         *asked.select(available),
@@ -143,6 +145,17 @@ def play_selected(
     if isinstance(trouble, WorkerError):
         summary = replace(summary, errors=(Untested("a worker", str(trouble), Exit.INTERNAL),))
     return RunResults(summary, stream, trouble)
+
+
+def _suite_of(scope: str, asked: RunOptions, bench: Bench) -> Exhaustive:
+    profiles = profiles_named(asked.profiles)
+    if scope in SOURCES:
+        return exhaustive_suite(scope, bench.welcome(), profiles)
+    from malachi_model.checker.conform.searching import suites  # noqa: PLC0415 - slow to import
+
+    if asked.adapter.address is not None:  # it may take one connection at a time
+        bench.close()
+    return suites.suite_of(scope, asked.adapter, asked.limits, asked.repairs, profiles)
 
 
 def play_scenarios(

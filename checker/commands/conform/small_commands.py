@@ -75,6 +75,7 @@ WORKFLOW = (
     "malachi-model findings --exunit test/holes",
     "mix test test/holes",
     "malachi-model check --protocol today",
+    "malachi-model check machine --adapter",
 )
 """The commands that Malachi's maintainers run after each change."""
 

@@ -29,7 +29,7 @@ def known_bugs_in(settings: MachineSettings, model: Model, trace: Trace) -> dict
     None does if the run needs a seeded defect or a user's change to do its harm. Two bugs that have
     one fix cannot be told apart, and are both returned.
     """
-    plain = replace(settings, defects={}, experiment=None)
+    plain = replace(settings, defects={}, experiment=None, adapt=None)
     with without_own_rules():
         run, start = HarmfulRun(model, trace), start_of(plain)
         if not run.is_harmful_from(start):

@@ -14,7 +14,7 @@ from typing import TypeVar
 
 import click
 
-from malachi_model.checker.commands.options import int_option, protocol_options, with_option
+from malachi_model.checker.commands.options import FILE, int_option, protocol_options, with_option
 from malachi_model.checker.library.experimenting import TriedChange
 from malachi_model.checker.model.cases.case_files import CaseError, case_to_toml, load_case
 from malachi_model.checker.model.cases.recordings import case_of_recording
@@ -69,6 +69,16 @@ PORT = 8737
 )
 @with_option("Open the machine, a budget or a case with the change of the design in this file.")
 @click.option(
+    "--adapter",
+    "has_adapter",
+    is_flag=True,
+    help="Open a budget, or a run that `check --adapter --out` has saved, with your frontend in the"
+    " place of ours.",
+)
+@click.option(
+    "--config", type=FILE, metavar="FILE", help="With --adapter, read this configuration."
+)
+@click.option(
     "--mapping",
     metavar="FILE",
     help="Convert a log of another format with this mapping file, as `judge` does.",
@@ -102,6 +112,8 @@ def explore(
     is_listed: bool,
     is_target: bool,
     files: tuple[Path, ...] = (),
+    has_adapter: bool = False,
+    config: Path | None = None,
 ) -> Exit:
     """Step through a protocol in your browser.
 
@@ -125,21 +137,22 @@ def explore(
     if is_listed:
         say("\n".join(menu_lines(catalog())))
         return Exit.OK
+    if config and not has_adapter:
+        raise CommandError("--config needs --adapter: add that, or leave it out")
+    if has_adapter and (len(what) != 1 or mapping or is_target):
+        raise CommandError("--adapter opens one budget or saved run: name it, and nothing else")
     if not (what or terminal or beside or mapping or repairs or is_target or files):
         return serve_explorer("", port, is_opened=not no_open)
     try:
         change = TriedChange(files)
         with change.naming_scopes() if files else nullcontext():
-            if mapping or len(what) > 1:
-                link = link_to_log([Path(each) for each in what], mapping)
+            if has_adapter:
+                from malachi_model.extensions.tools.explorer.stepping import own_frontend  # noqa: PLC0415 - slow to import
+
+                opened = own_frontend.opened(what[0], config, repairs, change)
+                link = click.get_current_context().with_resource(opened)
             else:
-                first = (
-                    subjects.SANDBOX if is_target else OPEN if repairs else next(iter(lessons()))
-                )
-                link = link_to("".join(what) or (MACHINE if files else first))
-            refuse_other_protocol(link, is_target=is_target, has_repairs=bool(repairs))
-            link = with_repairs(link, repairs) if repairs else link
-            link = link_to_change(link, change) if files else link
+                link = link_to_model(what, mapping, repairs, change, is_target=is_target)
         text = str(replace(link, beside=beside or link.beside))
         screen = handle_request(ScreenRequest(text))
     except (links.ExplorerError, CaseError) as error:
@@ -151,6 +164,26 @@ def explore(
     with suppress(KeyboardInterrupt):
         Terminal(screen).run(sys.stdin or ())
     return Exit.OK
+
+
+def link_to_model(
+    what: tuple[str, ...],
+    mapping: str | None,
+    repairs: tuple[str, ...],
+    change: TriedChange,
+    *,
+    is_target: bool,
+) -> links.Link:
+    """Return the link for the arguments of a command that starts no adapter."""
+    files = change.experiment.files
+    if mapping or len(what) > 1:
+        link = link_to_log([Path(each) for each in what], mapping)
+    else:
+        first = subjects.SANDBOX if is_target else OPEN if repairs else next(iter(lessons()))
+        link = link_to("".join(what) or (MACHINE if files else first))
+    refuse_other_protocol(link, is_target=is_target, has_repairs=bool(repairs))
+    link = with_repairs(link, repairs) if repairs else link
+    return link_to_change(link, change) if files else link
 
 
 def refuse_other_protocol(link: links.Link, *, is_target: bool, has_repairs: bool) -> None:

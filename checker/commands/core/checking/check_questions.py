@@ -40,7 +40,7 @@ Rebuild = Callable[[Callable[[], Model]], Model]
 WITH_BOTH = {
     *("names", "protocol", "is_repaired", "repairs", "config", "max_states", "max_seconds"),
     *("workers", "memory", "spill", "folder", "form", "is_fresh", "skips_proof"),
-    *("junit", "markdown", "files"),
+    *("junit", "markdown", "files", "has_adapter"),
 }
 WITH_PROPERTIES = {
     *WITH_BOTH,

@@ -15,7 +15,7 @@ config_option = click.option(
     "--config",
     type=FILE,
     metavar="FILE",
-    help="Read the list `fixed` of the bugs that you have fixed from this file. The default is"
+    help="Read the bugs that you have `fixed`, and your adapter, from this file. The default is"
     f" {CONFIGURATION}. See `malachi-model spec check-malachi-in-ci.md`.",
 )
 

@@ -238,6 +238,7 @@ class AdapterSession:
             self._check_message(self._channel.exchange(message), "ready")
             self._possible_states[step.broker] = self._possible_states[step.source]
             self._refreshes[step.broker] = self._refreshes[step.source]
+            self._planned[step.broker] = self._planned.get(step.source, frozenset())
         return None
 
     def _finish_page(self, step: BrokerCall) -> CallMismatch | None:

@@ -175,7 +175,11 @@ class CallChecker:
     def answer_request(self, message: messages.Message) -> messages.Message:
         """Check an adapter's request, such as a read, and answer it even if it is not allowed."""
         if messages.is_fetch(message):
-            return messages.answer_fetch(message, self.backend, is_logged=self._is_logged)
+            backend = self.backend
+            is_replaced = any(fault.authority is not None for fault in self._call.faults)
+            if is_replaced and self._is_logged and (log := command_log(backend.authority)):
+                backend = environment.with_plane_history(backend, backend.authority, log.commands)
+            return messages.answer_fetch(message, backend, is_logged=self._is_logged)
         kind, asked = self._read_effect(message)
         answer = self._with_logged_view(self._answer_to(kind, asked))
         if isinstance(answer, CommandAnswer) and isinstance(asked, environment.CommandEffect):

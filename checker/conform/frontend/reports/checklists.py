@@ -106,6 +106,7 @@ def _parts_of_scopes(summary: Summary) -> Iterator[Untested]:
     played = {each.result.scenario.id for each in summary.weighed}
     selected = played.union(summary.left_out)
     for scope in summary.exhausted:
+        yield from scope.doubts
         unselected = sum(scenario.id not in selected for scenario in scope.scenarios)
         if 0 < unselected < len(scope.scenarios) and summary.is_whole:
             name = f"{counted(unselected, 'scenario')} of {scope.scope}"
@@ -142,6 +143,11 @@ def _next_step(summary: Summary) -> str:
         advice = "Repeat a failure with the command after `See it again:`."
         if summary.is_today:
             advice += " Check that `fixed` names exactly the bugs that you have fixed."
+        if summary.is_today and summary.fixed:
+            advice += (
+                " If you meant the difference, and `malachi-model check machine --adapter` finds no"
+                ' harm, accept it with `--write-known known.toml` and known = "known.toml".'
+            )
         return advice
     if any(each.result.missing for each in summary.untested):
         return "Add the missing calls to the adapter, or select less with --profile or --only."

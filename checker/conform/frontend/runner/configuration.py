@@ -3,7 +3,7 @@
 import os
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from shutil import which
@@ -165,6 +165,7 @@ KEYS: dict[str, tuple[str, Any]] = {
     "exhaustive": ("scopes", list),
     "protocol": ("protocol", str),
     "fixed": ("fixed", list),
+    "outside": ("outside", list),
     "level": ("level", str),
     "known": ("known_path", str),
     "events": ("events_path", str),
@@ -194,6 +195,7 @@ EXAMPLES = {
     "scenarios": '["incident.toml"]',
     "exhaustive": '["roll"]',
     "fixed": '["refused-command", "low-horizon:my_fix.py"]',
+    "outside": '["empty-before-last"]',
 }
 """An example value for each setting that is a list, for error messages."""
 BOUNDS = {
@@ -247,7 +249,18 @@ def read_configuration(path: Path) -> dict[str, Any]:
             options["fixed"] = read_fixes(options["fixed"], path.parent)
         except CommandError as error:
             raise CommandError(f"{path}: fixed: {error}") from None
+    _move_outside_to_fixes(options, path)
     return options
+
+
+def _move_outside_to_fixes(options: dict[str, Any], path: Path) -> None:
+    fixed, outside = options.get("fixed", NO_FIXES), options.pop("outside", ())
+    bugs = {fix.bug.name for fix in fixed.entries}
+    for name in outside:
+        if name not in {*bugs, "all"}:
+            raise CommandError(f'{path}: outside: {name} is no bug of `fixed`: name one, or "all"')
+    if outside:
+        options["fixed"] = replace(fixed, outside=frozenset(bugs if "all" in outside else outside))
 
 
 def is_one_item(option: str, value: object) -> bool:

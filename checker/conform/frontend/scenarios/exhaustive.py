@@ -52,6 +52,7 @@ from malachi_model.checker.model.malachi.calls.unread_fields import UNREAD
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.support.differences import shown
 from malachi_model.checker.support.values import grouped
+from malachi_model.checker.support.verdicts import Untested
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View
@@ -200,10 +201,18 @@ LACKS = "the adapter does not have"
 
 
 @dataclass(frozen=True, slots=True)
+class NamedCall:
+    """What a report says of a call of the machine."""
+
+    op: str
+    name: str
+
+
+@dataclass(frozen=True, slots=True)
 class LeftOut:
     """A call recorded in a scope that cannot be tested on this adapter, and the reason."""
 
-    transition: Transition
+    transition: Transition | NamedCall
     reason: str
 
     def line(self) -> str:
@@ -220,6 +229,8 @@ class Exhaustive:
     total: int
     scenarios: tuple[Scenario, ...]
     left_out: tuple[LeftOut, ...]
+    doubts: tuple[Untested, ...] = ()
+    """Why these may not be all calls of the scope."""
 
     @property
     def covered(self) -> int:
@@ -243,6 +254,7 @@ class Exhaustive:
         """
         reasons = "".join(f"; {count:,} left out: {why}" for why, count in self.reasons.items())
         text = f"{self.covered:,} of {self.total:,} transitions{reasons}"
+        text += "; not exhaustive" * bool(self.doubts)
         return f"{self.scope} ({self.hash}): {text}"
 
 

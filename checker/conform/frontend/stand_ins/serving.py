@@ -65,7 +65,7 @@ from malachi_model.spec.replies import CommandReply
 from malachi_model.spec.vocabulary import Millis, PolicyName, TopicPolicy
 
 IMPLEMENTATION = "malachi-model reference"
-BROKERS = 64
+BROKERS = 1_000_000
 
 
 class CrashError(Exception):

@@ -64,6 +64,8 @@ class DeclaredFixes:
     """All entries of the setting."""
 
     entries: tuple[DeclaredFix, ...] = ()
+    outside: frozenset[str] = frozenset()
+    """The bugs whose fixes also change code outside the frontend: the setting `outside`."""
 
     def __bool__(self) -> bool:
         """Return whether any bug is declared fixed."""
@@ -73,6 +75,13 @@ class DeclaredFixes:
     def own(self) -> list[DeclaredFix]:
         """The entries that name a file."""
         return [fix for fix in self.entries if fix.file]
+
+    @property
+    def around(self) -> "DeclaredFixes":
+        """The entries that our callers, stores and control plane get, around a user's frontend."""
+        return DeclaredFixes(
+            tuple(it for it in self.entries if it.file or it.bug.name in self.outside)
+        )
 
     @property
     def changes(self) -> frozenset[str]:

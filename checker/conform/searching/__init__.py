@@ -1,0 +1,17 @@
+"""Searches the machine with a user's frontend in the place of ours.
+
+A frontend is a pure function, and a search of a million states makes only some thousand different
+calls of it. So each is made once, through the adapter. In the order in which they build on another:
+
+    process.py     makes a call in any state that the adapter has had, and checks that it repeats
+    names.py       chooses names of brokers and keys that suit the frontend's own hash
+    frontend.py    turns that into a function of immutable values, with a cache
+    rules.py       gives the machine that function in the place of our frontend's
+    open_bugs.py   excuses the harms that the reference has too
+    replays.py     plays the steps of a counterexample again
+    strict.py      turns the calls of a search into scenarios of `conform run`
+    search.py      searches a budget, and confirms its counterexample in a new process
+    selection.py   says which budgets an adapter gets
+    suites.py      searches them for `conform run --exhaustive`
+    reports.py     words the results
+"""

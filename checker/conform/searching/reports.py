@@ -1,0 +1,113 @@
+"""Words the results of searches with a user's frontend, for the command and the library."""
+
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import replace
+
+from malachi_model.checker.conform.searching.search import AdapterSearch, Result
+from malachi_model.checker.conform.searching.selection import PAST_OPEN_BUGS, Selection
+from malachi_model.checker.machine.transitions import harm_at_end
+from malachi_model.checker.model.cases.case_files import case_to_toml
+from malachi_model.checker.model.cases.case_types import Setup
+from malachi_model.checker.model.cases.scope_cases import case_of
+from malachi_model.checker.model.malachi.defects.seeding import build_without_invariants
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.report.common.failures import broken_lines, heading_line
+from malachi_model.checker.report.malachi.runs.malachi_stories import story_of
+from malachi_model.checker.support.verdicts import Checklist, Failed, Item, Passed, Untested
+from malachi_model.checker.support.wording import counted
+
+LIMIT = (
+    "This checks your frontend inside our model of its callers, stores and control plane."
+    " Larger clusters were not tried."
+)
+ADD_A_DIGEST = (
+    "Let each reply to a call with `digest` identify all that the frontend holds. In Go, add"
+    ' answer["digest"] = fmt.Sprint(*broker); `conform init` writes such a line for each language.'
+)
+
+
+def without_invariants(scope: Scope, names: Collection[str]) -> Scope:
+    """Return a budget without those of some invariants that it has."""
+    if not names:
+        return scope
+    return replace(scope, build=lambda: build_without_invariants(scope.build, invariants=names))
+
+
+def heading(engine: AdapterSearch) -> str:
+    """Return the first line of a report."""
+    return f"frontend: {engine.process.welcome.implementation}"
+
+
+def result_lines(result: Result) -> Iterator[str]:
+    """Yield the line of a budget, or its counterexample."""
+    scope, item, name = result.scope, result.item, result.budget.argument
+    if result.trace is not None:
+        model = scope.build()
+        harm = f"{harm_at_end(model, result.trace) or result.trace.law.sentence.rstrip('.')}."
+        told = story_of(scope, model, result.trace)
+        yield from ("", *told.lines(harm, heading_line(scope, result.trace), is_whole=False), "")
+        yield from broken_lines(scope, result.trace.law, harm)
+        yield "A new process of your adapter has played this run."
+    elif isinstance(item, Passed):
+        known = " apart from open bugs" * result.has_known_bugs
+        own = f" (the budget of {result.budget.bug})" * bool(result.budget.bug)
+        yield f"{name}{own}: no violation{known}, {counted(item.count, item.unit)}"
+    else:
+        cause = "" if item.name == scope.name else f"{item.name}: "
+        verdict = "fails" if isinstance(item, Failed) else "undecided"
+        yield f"{name}: {verdict}: {cause}{item.reason}"
+    yield from result.notes
+
+
+def coverage_lines(engine: AdapterSearch) -> Iterator[str]:
+    """Yield how much of the frontend the searches have run."""
+    yield f"different calls of your frontend: {engine.calls:,}"
+    yield f"functions that never ran: {', '.join(engine.never_ran()) or 'none'}"
+
+
+def checklist(
+    engine: AdapterSearch, selection: Selection, results: Sequence[Result], items: Sequence[Item]
+) -> Checklist:
+    """Return what the verdict follows from."""
+    claim = "your frontend violates no invariant"
+    if any(it.has_known_bugs for it in results):
+        claim += " apart from the open bugs"
+    if not any(it.report for it in results):
+        claim = "the saved run violates no invariant"
+    elif any(isinstance(it, Passed) for it in items):
+        items = [*items, Passed("the calls", engine.calls, "different call")]
+    has_failed = any(isinstance(it, Failed) for it in items)
+    return Checklist(
+        selection.title, claim, items, "" if has_failed else LIMIT, _advice(engine, results, items)
+    )
+
+
+def _advice(engine: AdapterSearch, results: Sequence[Result], items: Sequence[Item]) -> str:
+    for result in (it for it in results if isinstance(it.item, Failed)):
+        bug = result.budget.bug
+        if result.trace and bug and bug not in {it.bug.name for it in engine.fixed.around.entries}:
+            return (
+                "Only your frontend has run. If you have also changed its server, stores or control"
+                f' plane as we advise, add outside = ["{bug}"] to the configuration.'
+            )
+        return ""
+    if not engine.has_digest:
+        return ADD_A_DIGEST
+    if any(isinstance(it, Untested) and it.kind == "hidden state" for it in items):
+        return (
+            "Let the digest cover all that a frontend holds, and let a fork share nothing. A"
+            " function must not depend on chance, the clock or the order of a hash map."
+        )
+    return ""
+
+
+def case_text(result: Result) -> str:
+    """Return a counterexample as a case. It expects no states, since a fix will change them."""
+    assert result.trace is not None, "it has one"
+    scope = result.budget.scope
+    about = "A run of your frontend. Give it to `check` or `explore`, with --adapter"
+    about += f". {PAST_OPEN_BUGS}" * (result.budget.excused != "nothing")
+    case = case_of(
+        result.trace, Setup(scope.full_name or scope.name), scope.show, scope.name, about
+    )
+    return case_to_toml(replace(case, steps=tuple(replace(it, state={}) for it in case.steps)))

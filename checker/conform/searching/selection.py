@@ -1,0 +1,177 @@
+"""Which budgets an adapter gets, given the names and the protocol that the user has chosen."""
+
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import NamedTuple
+
+from malachi_model.checker.conform.frontend.checking.variants import DEMANDED_TODAY
+from malachi_model.checker.conform.searching.search import Budget, Excused, Setup
+from malachi_model.checker.model.cases.case_files import CaseError, load_case
+from malachi_model.checker.model.cases.case_types import ScopeCase
+from malachi_model.checker.model.common.scope_levels import Level
+from malachi_model.checker.model.common.scopes_file import listed_entries
+from malachi_model.checker.model.malachi.calls.repairs import protocol_adjective
+from malachi_model.checker.model.malachi.fixes.declared_fixes import NO_FIXES, DeclaredFixes
+from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
+from malachi_model.checker.model.scopes.lookup import (
+    IN_FILE,
+    OF_A_VARIANT,
+    find_among,
+    listed_machine_scopes,
+)
+from malachi_model.checker.model.scopes.machine_harms import broken_by_known_bugs
+from malachi_model.checker.model.scopes.machine_scopes import (
+    MACHINE,
+    is_of_machine,
+    machine_scope,
+    parse_machine,
+    why_left_out,
+)
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.support.exits import CommandError
+from malachi_model.checker.support.inputs import UnreadableError, read_toml
+from malachi_model.checker.support.verdicts import Untested, protocol_title
+from malachi_model.checker.support.wording import listed
+from malachi_model.reference.repair_table import REPAIRS
+from malachi_model.reference.today_table import OF_TODAY
+
+PAST_OPEN_BUGS = "Open bugs do not fail it"
+"""What a saved run says of itself if they did not fail its search."""
+
+
+class Selection(NamedTuple):
+    """The work of one command."""
+
+    setup: Setup
+    budgets: list[Budget]
+    untested: list[Untested]
+    title: str
+    """How the verdict names the protocol."""
+
+
+def select(
+    setup: Setup, names: Sequence[str], protocol: str | None, repairs: Collection[str]
+) -> Selection:
+    """Return the budgets of some names. By default they have the adapter's protocol."""
+    if protocol == "target":
+        raise CommandError("the machine runs no roles of the target protocol: leave that out")
+    if len(repairs) == len(REPAIRS):
+        protocol, repairs = "repaired", ()
+    protocol = protocol or ("documented" if repairs else setup.adapter.protocol)
+    setup = setup._replace(adapter=replace(setup.adapter, protocol=protocol))
+    fixed = setup.adapter.fixed if protocol == "today" else NO_FIXES
+    budgets: list[Budget] = []
+    untested: list[Untested] = []
+    if setup.adapter.fixed and not fixed:
+        untested.append(Untested("`fixed`", "it needs today's protocol", is_optional=True))
+    for name in dict.fromkeys(names):
+        if name == MACHINE:
+            for found in (*_of_fixed_bugs(fixed), *_defaults(protocol, repairs)):
+                budgets += [found] if isinstance(found, Budget) else []
+                untested += [found] if isinstance(found, Untested) else []
+        elif case := saved_run(name):
+            steps = tuple((it.step, it.outcome) for it in case.steps)
+            excused: Excused = "open bugs" if PAST_OPEN_BUGS in case.heading.about else "nothing"
+            budgets.append(Budget(_budgets(case.setup.scope)[0], excused, saved=(name, steps)))
+        else:
+            for scope in _budgets(name):
+                (chosen,) = _budgets(scope.argument_for(_in_protocol(scope, protocol, repairs)))
+                is_judged = fixed and _protocol_of(chosen) == "today"
+                budgets.append(Budget(chosen, "open bugs" if is_judged else "nothing"))
+    title = listed([*dict.fromkeys(_title_of(it.scope) for it in budgets)])
+    return Selection(setup, budgets, untested, f"{title}; {fixed.title}" if fixed else title)
+
+
+def saved_run(name: str) -> ScopeCase | None:
+    """Return the case in a file that `--out` has written; None for any other name."""
+    with suppress(UnreadableError, OSError):
+        if name.endswith(".toml") and isinstance(read_toml(Path(name)).get("format"), str):
+            try:
+                case = load_case(Path(name))
+            except CaseError as error:
+                raise CommandError(str(error)) from None
+            if not isinstance(case, ScopeCase):
+                raise CommandError(f"{name} is no run of the machine: give it to `conform run`")
+            return case
+    return None
+
+
+def _budgets(name: str) -> Sequence[Scope]:
+    if in_file := IN_FILE.fullmatch(name):
+        from malachi_model.checker.model.scopes.own_scopes import definitions_in  # noqa: PLC0415 - slow to import
+
+        scopes = [it.scope for it in definitions_in(*in_file.groups())]
+    elif not is_of_machine(name):
+        scopes = []
+    elif scope := find_among(listed_machine_scopes(), name) or machine_scope(name, OF_A_VARIANT):
+        scopes = [scope]
+    else:
+        raise CommandError(f"{name}: {parse_machine(name)}")
+    if not scopes or not all(scope.machine for scope in scopes):
+        raise CommandError(
+            f"an adapter needs the machine, and {name} is none of its budgets: name `machine`, or a"
+            " budget like machine:produce=1"
+        )
+    return scopes
+
+
+def _protocol_of(scope: Scope) -> str:
+    assert scope.machine is not None, "it is a budget"
+    if scope.machine.callers == "today":
+        return "today"
+    return protocol_adjective(scope.machine.repairs)
+
+
+def _title_of(scope: Scope) -> str:
+    return protocol_title(_protocol_of(scope).replace("today", "today's"))
+
+
+def _in_protocol(scope: Scope, protocol: str, repairs: Collection[str]) -> str:
+    """Return the name of a budget in some protocol, unless it has chosen one itself."""
+    base, _, given = scope.name.partition(":")
+    if "callers=" in given or _protocol_of(scope) != "documented":
+        return scope.name
+    added = ["callers=today"] * (protocol == "today")
+    added += [f"repairs={'+'.join(repairs)}"] * bool(repairs)
+    base += "-repaired" * (protocol == "repaired")
+    return f"{base}:{','.join(filter(None, (given, *added)))}".removesuffix(":")
+
+
+def _defaults(protocol: str, repairs: Collection[str]) -> Iterator[Budget | Untested]:
+    """Yield those of `check machine`, and then the small ones that an open bug breaks."""
+    quick = (it for it in listed_machine_scopes() if it.level is Level.QUICK)
+    scopes = [it for it in quick if _protocol_of(it) == protocol]
+    scopes.sort(key=lambda it: it.size.states if it.size else 0)
+    excused: Excused = "nothing" if protocol == "repaired" else "the reference's harms"
+    for listed_scope in (*scopes, *broken_by_known_bugs([protocol])):
+        (scope,) = _budgets(_in_protocol(listed_scope, protocol, repairs))
+        assert scope.machine is not None, "it is a budget"
+        if reason := why_left_out(scope.machine.budget):
+            yield Untested(scope.name, reason, is_optional=True)
+        else:  # an excuse is narrower than to leave out an invariant
+            checked = replace(scope, machine=replace(scope.machine, unchecked=()))
+            yield Budget(checked, excused, is_default=True)
+
+
+def _of_fixed_bugs(fixed: DeclaredFixes) -> Iterator[Budget | Untested]:
+    showing = {
+        listed_entries()[scope.name].get("shows", {}).get("bug"): scope
+        for scope in listed_machine_scopes()
+        if _protocol_of(scope) == "today"
+    }
+    for bug in (fix.bug.name for fix in fixed.entries):
+        name, scope = f"the fix of {bug}", showing.get(bug)
+        if scope is None:
+            yield Untested(name, "no budget of the machine shows this bug", is_optional=True)
+            continue
+        needed = DEMANDED_TODAY.intersection(parse_name(scope.name).repairs) - OF_TODAY
+        if lacking := sorted(needed - fixed.around.changes):
+            reason = f"the machine shows this bug only after {listed(lacking)}"
+            yield Untested(name, reason, is_optional=True)
+        else:
+            yield Budget(scope, "open bugs", bug)
+    for fix in fixed.around.entries:
+        name = f"your code for {fix.bug.name} outside the frontend"
+        yield Untested(name, "our model stands in for it", is_optional=True)
