@@ -9,6 +9,7 @@ import pytest
 
 import malachi_model
 from malachi_model.checker.commands.main import run
+from malachi_model.checker.machine.moves import start_in
 from malachi_model.checker.machine.optional_modules import built_in_invariants, optional_modules
 from malachi_model.checker.model.common.scopes_file import listed_entries
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS
@@ -16,7 +17,9 @@ from malachi_model.checker.model.malachi.defects.seeding import judged_by
 from malachi_model.checker.model.scopes.machine_scopes import model_of
 from malachi_model.checker.model.scopes.scopes import MACHINE_SCOPES, scope_named
 from malachi_model.checker.support.exits import Exit
-from malachi_model.reference.machine import actions, optional
+from malachi_model.reference.machine import actions, invariants, optional
+from malachi_model.reference.machine.optional import groups
+from malachi_model.reference.machine.optional.requests import close, write
 from malachi_model.spec.replies import Failed
 from tests.support.harness.checking_files import check_files  # noqa: F401 - a fixture
 from tests.support.machine.comparing import searched
@@ -68,6 +71,22 @@ def test_each_optional_invariant_can_fail(name):
         assert searched(judged_by(scope_named(CATCHES[name]).build(), {name})).broken == {name}
     else:
         assert malachi_model.check(GAPS, rules=CATCHES[name]).invariant == name
+
+
+def test_a_cached_segment_refuses_one_write_although_the_view_is_current():
+    """This is a stated limit of the repairs. A batch with two keys is not retried at once."""
+    scope = scope_named("machine-repaired:write=5,close=1,bind=1,batch=2,keys=2")
+    state = invariants.run(start_in(scope.build()), ("f2", "f1"), write, b"0")
+    state = invariants.run(state, ("f1",), close)
+    state = invariants.run(state, ("f1",), write, b"0")
+    state = invariants.run(state, ("f2",), groups.bind, *groups.SPONTANEOUS[groups.bind][0])
+    assert state.rules.metadata(state.frontends["f2"]) == state.metadata
+
+    refused = invariants.run(state, ("f2",), write, b"0")
+    retried = invariants.run(refused, ("f2",), write, b"0")
+
+    assert refused.acknowledged == state.acknowledged < retried.acknowledged
+    assert not retried.needless
 
 
 def test_the_machine_imports_no_optional_module():

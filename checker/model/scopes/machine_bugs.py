@@ -12,7 +12,6 @@ from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
     open_bugs,
 )
 from malachi_model.checker.model.malachi.bugs.today import ABSENT_BUGS
-from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
 from malachi_model.checker.model.scopes.machine_scopes import rules_of, start_of
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
@@ -69,7 +68,7 @@ def _fixes_in(settings: MachineSettings) -> Iterator[Fix]:
         if name in (CHANGES if is_today else LOCAL_FIXES) and not is_repaired:
             yield Fix(name, size_of_local_fix(name), partial(_with_local_fix, settings, name))
         if name in unrepaired:
-            repairs = frozenset(with_dependencies(unrepaired[name]))
+            repairs = fixes_of(name)
             basis = partial(_with_repairs, settings, repairs.difference(unrepaired[name]))
             yield Fix(name, len(repairs), partial(_with_repairs, settings, repairs), basis)
 

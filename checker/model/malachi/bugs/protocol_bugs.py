@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Any, Literal
 
 from malachi_model.checker.model.malachi.bugs.repair_order import (
+    LISTED,
     STEPS,
     in_plan_order,
     repairs_needed_by,
@@ -86,4 +87,6 @@ def bugs_left_in(rules: Rules) -> tuple[str, ...]:
 def fixes_of(bug: str) -> frozenset[str]:
     """Return the changes of the rules that close a bug: its repairs, or else its local fix."""
     repairs = [repair for known in PROTOCOL_BUGS if known.name == bug for repair in known.repairs]
+    if "model_run" in (entry := LISTED["bugs"].get(bug, {})):
+        repairs += entry.get("repairs", [])
     return frozenset(with_dependencies(repairs) or CHANGES & {bug})
