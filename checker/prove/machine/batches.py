@@ -211,10 +211,14 @@ class Batches(int):
     """Where each batch's second run begins; None if the records are real."""
 
     def __new__(cls, sizes: Sequence[int], marks: Sequence[int] | None) -> Self:
-        """Return the setting. A produce beyond those with a size has one record."""
+        """Return the setting."""
         batches = super().__new__(cls, 1 if any(map(is_symbolic, sizes)) else max(sizes))
         batches.sizes, batches.marks = sizes, marks
         return batches
+
+    def size_of(self, number: int) -> int:
+        """Return a batch's size. A further one, as in the test of recovery, is like the last."""
+        return self.sizes[min(number, len(self.sizes) - 1)]
 
     def __reduce__(self) -> tuple[object, ...]:
         return Batches, (self.sizes, self.marks)
@@ -228,20 +232,17 @@ def _new_batch(original: NewBatch, state: State, key: bytes | None) -> tuple[Rec
     batches, produced = state.constants.batch, state.produced
     if not isinstance(batches, Batches):
         return original(state, key)
-    number, further = 0, produced
-    while number < len(batches.sizes) and further > 0:
-        number, further = number + 1, further - batches.sizes[number]
-    size = batches.sizes[number] if number < len(batches.sizes) else 1
+    number, left = 0, produced
+    while left > 0:
+        number, left = number + 1, left - batches.size_of(number)
+    size = batches.size_of(number)
     if batches.marks is None:
         return _made_by(original, state, key, produced, size)
-    if is_symbolic(further) or further < 0:
+    if left != 0:
         doubt("produces after `state.produced` was changed")
-        further = 0
-    first, marked = _made_by(original, state, key, 2 * (number + further), 2)
+    first, marked = _made_by(original, state, key, 2 * number, 2)
     state.produced = produced + size
-    if number == len(batches.sizes):
-        return (first,)
-    mark = batches.marks[number]
+    mark = batches.marks[min(number, len(batches.marks) - 1)]
     counts = ((first, mark), (marked, size - mark)) if size > 1 else ((first, 1),)
     return Runs(Run(record.key, record.value, count=count) for record, count in counts)
 

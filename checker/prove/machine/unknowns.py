@@ -14,6 +14,8 @@ from malachi_model.reference.machine.state import PAGE, RECORD_BYTES
 
 WRITES = ("produce", "write")
 """The actions that make a batch."""
+WITH_RECOVERY = 6
+"""The test of recovery adds a batch at each of up to five frontends."""
 NEEDS_SINGLE_RECORDS = ("batch", "page", "keys")
 """With one of these settings, a budget keeps its batches. Pages and keys would divide a run."""
 
@@ -66,10 +68,11 @@ class Unknowns:
             marks = None if is_real else [values[_mark_of(name)] for name in self.batches]
             settings["batch"] = Batches([values[name] for name in self.batches], marks)
             # As in a small run, a page has room for all records, and they fill no segment.
-            settings["page"] = PAGE + self.records(values)
+            room = WITH_RECOVERY * self.records(values)
+            settings["page"] = PAGE + room
             if not self.rolls_by_size:
                 usual = DEFAULT_SEGMENT_MAX_BYTES // RECORD_BYTES
-                settings["segment_records"] = usual + self.records(values)
+                settings["segment_records"] = usual + room
         return settings
 
 

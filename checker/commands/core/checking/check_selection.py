@@ -11,6 +11,7 @@ from malachi_model.checker.commands.core.shared.protocols import (
     all_protocols,
     protocol_of,
 )
+from malachi_model.checker.machine.budgets import with_numbers
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.common.scopes_file import listed_entries, read_entries_of
 from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
@@ -201,7 +202,10 @@ def with_chosen_invariants(
     """Return the scopes with a user's change, invariants and questions, but not `without`."""
     extended = tuple(map(with_users_invariants, scopes))
     extended = tuple(map(asking, extended)) if asking else extended
-    return without_invariants(without, extended) if without else extended
+    if not without:
+        return extended
+    # That builds each model only for its invariants, so `segment_records=any` is no mistake yet.
+    return with_numbers(partial(without_invariants, without, extended), {})
 
 
 def without_misfits(
