@@ -70,6 +70,16 @@ def test_explain_finds_a_story_by_its_words(words, capsys):
         assert story.command in capsys.readouterr().out
 
 
+@pytest.mark.slow
+def test_in_issue_41_the_node_that_splits_has_never_written():
+    (story,) = stories_about("issue 41")
+
+    steps = [step.partition("(")[0] for step in check(story.command.split()[-1]).steps]
+
+    assert steps[:4] == ["f1: produce", "f2: refresh", "f2: install", "f2: split"]
+    assert "f1: acknowledge" in steps[4:]
+
+
 def test_a_stale_view_does_the_harm_of_issue_41_unless_the_control_plane_refuses():
     assert check("machine:produce=1,split=1,consume=1,defects=D71").invariant == HARMS["issue 41"]
 

@@ -14,13 +14,17 @@ from malachi_model.reference.repair_table import Changes
 def defects_named(text: str) -> Mapping[str, Changes] | str:
     """Return the changes of each defect in a text such as `D01+D71`, or what is wrong with it."""
     from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME  # noqa: PLC0415 - it loads the other models
+    from malachi_model.checker.model.malachi.defects.trusted_split import TRUSTED_SPLIT  # noqa: PLC0415 - as above
 
     spelled = {name.lower(): defect for name, defect in DEFECTS_BY_NAME.items()}
     found = {}
     for name in text.split("+"):
-        if (defect := spelled.get(name.lower())) is None:
+        if name.lower() == "trusted_split":
+            found[name.lower()] = TRUSTED_SPLIT
+        elif (defect := spelled.get(name.lower())) is None:
             return f"{unknown('defect', name, DEFECTS_BY_NAME)} (see `malachi-model defects`)"
-        found[defect.name] = defect.changes
+        else:
+            found[defect.name] = defect.changes
     return found
 
 
