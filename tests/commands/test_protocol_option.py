@@ -1,8 +1,11 @@
 """`--protocol` chooses the protocol in every command that takes one."""
 
+from io import StringIO
+
 import click
 import pytest
 
+from malachi_model import reach
 from malachi_model.checker.commands import options
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.support.exits import Exit
@@ -10,21 +13,21 @@ from malachi_model.reference.repair_table import REPAIRS
 
 
 @click.command()
-@options.protocol_options
-def chosen(repairs, is_target):
+@options.protocol_name_options("Choose.")
+def chosen(repairs, protocol_name):
     """A command body that only returns the protocol options it was given."""
-    return repairs, is_target
+    return repairs, protocol_name
 
 
 @pytest.mark.parametrize(
     ("arguments", "expected"),
     [
-        ("", ((), False)),
-        ("--protocol documented", ((), False)),
-        ("--protocol repaired", (tuple(REPAIRS), False)),
-        ("--repaired", (tuple(REPAIRS), False)),
-        ("--protocol repaired --repaired", (tuple(REPAIRS), False)),
-        ("--protocol target", ((), True)),
+        ("", ((), None)),
+        ("--protocol documented", ((), "documented")),
+        ("--protocol repaired", (tuple(REPAIRS), "repaired")),
+        ("--repaired", (tuple(REPAIRS), None)),
+        ("--protocol repaired --repaired", (tuple(REPAIRS), "repaired")),
+        ("--protocol target", ((), "target")),
     ],
 )
 def test_a_command_is_told_the_protocol_and_its_repairs(arguments, expected):
@@ -46,3 +49,35 @@ def test_a_command_without_the_target_says_so_in_one_line(command, capsys):
     assert said.out == ""
     assert said.err.count("\n") == 1
     assert f"`{command}` does not take --protocol target. For the target" in said.err
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("own", "budget"),
+    [("today", "machine:produce=1,callers=today"), ("repaired", "machine-repaired:produce=1")],
+)
+def test_judge_takes_only_the_protocol_of_a_case(own, budget, tmp_path, capsys):
+    case = tmp_path / "case.toml"
+    reach(budget, lambda state: bool(state.disks)).save(case)
+
+    for name in ("today", "repaired", "target"):
+        code = run(["judge", str(case), "--protocol", name])
+        said = capsys.readouterr().err
+
+        assert (code, said.count("\n")) == ((Exit.OK, 0) if name == own else (Exit.USAGE, 1))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("what", [[], ["machine:produce=1"], ["machine:produce=1,callers=today"]])
+def test_explore_opens_the_machine_in_todays_protocol(what, monkeypatch, capsys):
+    monkeypatch.setattr("sys.stdin", StringIO())
+
+    assert run(["explore", *what, "--protocol", "today", "--terminal"]) == Exit.OK
+    assert "callers=today" in capsys.readouterr().out
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("what", ["lesson-1", "roll", "target"])
+def test_explore_refuses_today_for_something_of_another_protocol(what, capsys):
+    assert run(["explore", what, "--protocol", "today", "--terminal"]) == Exit.USAGE
+    assert capsys.readouterr().err.count("\n") == 1

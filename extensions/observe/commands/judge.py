@@ -9,7 +9,7 @@ from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace
 from importlib.resources import files
 from pathlib import Path
-from typing import Any, get_args
+from typing import TYPE_CHECKING, Any, get_args
 
 import click
 
@@ -24,7 +24,7 @@ from malachi_model.checker.commands.options import (
     complete_option,
     format_option,
     output_option,
-    repair_options,
+    protocol_name_options,
     with_option,
 )
 from malachi_model.checker.support.exits import CommandError, Exit
@@ -35,6 +35,7 @@ from malachi_model.checker.support.verdicts import (
     Checklist,
     Untested,
     conclude,
+    the_protocol,
 )
 from malachi_model.checker.support.wording import cut_middle, printable
 from malachi_model.extensions.observe.commands.judge_logs import judge_logs
@@ -42,6 +43,9 @@ from malachi_model.extensions.observe.file_kinds import Input, Kind, detect_inpu
 from malachi_model.extensions.observe.inputs.pipes import STANDARD_INPUT
 from malachi_model.extensions.observe.logs.reading.mapping import PACKAGE
 from malachi_model.extensions.observe.logs.results.log_report import INVARIANTS
+
+if TYPE_CHECKING:
+    from malachi_model.checker.commands.core.shared.protocols import Protocol
 
 WORDS: Mapping[Kind, tuple[str, str]] = {
     "case": ("a case", "cases"),
@@ -151,7 +155,10 @@ class FileGroup:
     help="For event logs, do not fail because of lost records, as long as every event follows the"
     " specification.",
 )
-@repair_options("omit this option, because a case names its own protocol")
+@protocol_name_options(
+    "Check recordings and event logs against Malachi's documented protocol (the default), or that"
+    " protocol with all of our repairs. A case names its own protocol, which has to be this one."
+)
 @click.option(
     "--recorder",
     is_flag=True,
@@ -187,6 +194,7 @@ def judge(
         # Only its mapping can tell that a log of another format holds events.
         kind: Kind | None = options["kind"] or ("events" if options["mapping"] else None)
         groups = group_files(paths, kind, stack)
+        refuse_other_protocol(options, groups)
         refuse_unused_options(options, groups)
         if len(groups) == 1 and groups[0].kind:
             return with_heading(groups[0], judge_or_refuse(groups[0], options)).show(form)
@@ -260,7 +268,21 @@ def groups_in_folder(folder: Path, stack: ExitStack) -> Iterator[FileGroup]:
         yield FileGroup(None, [Input(folder, None, said)])
 
 
-def refuse_unused_options(options: Mapping[str, object], groups: Sequence[FileGroup]) -> None:
+def refuse_other_protocol(options: Mapping[str, Any], groups: Sequence[FileGroup]) -> None:
+    """Raise CommandError if today's or the target protocol is chosen, and a file is of another."""
+    if (chosen := options["protocol_name"]) not in {"today", "target"}:
+        return
+    for file in (one for group in groups for one in group.inputs):
+        own = protocol_of_case(file.content_path) if file.kind == "case" else None
+        if own is not None and own.name != chosen:
+            said = f"{file.name} is a case of {the_protocol(own.adjective)}"
+            raise CommandError(f"{said}: leave out --protocol {chosen}")
+        if file.kind not in {None, "case"}:
+            said = f"--protocol {chosen} is for cases, and {file.name} is {WORDS[file.kind][0]}"
+            raise CommandError(f"{said}: leave it out")
+
+
+def refuse_unused_options(options: Mapping[str, Any], groups: Sequence[FileGroup]) -> None:
     """Raise CommandError for an option that applies to none of the files."""
     known = [(each.kind, each.inputs[0]) for each in groups if each.kind]
     for parameter in judge.params if known else ():
@@ -271,7 +293,10 @@ def refuse_unused_options(options: Mapping[str, object], groups: Sequence[FileGr
             option = "--repaired or --repairs" if parameter.name == "repairs" else parameter.opts[0]
             said = f"{option} is for {meant}, and {first.name} is {WORDS[kind][0]}"
             if parameter.name == "repairs" and kind == "case":
-                if is_target_case(first.content_path):
+                cases = [one for each in groups if each.kind == "case" for one in each.inputs]
+                if all(has_repairs(each.content_path, options["repairs"]) for each in cases):
+                    continue
+                if (own := protocol_of_case(first.content_path)) and own.name == "target":
                     raise CommandError(
                         f"{first.name} is a case of the target protocol, which has no repairs:"
                         f" leave out {option}"
@@ -280,15 +305,28 @@ def refuse_unused_options(options: Mapping[str, object], groups: Sequence[FileGr
             raise CommandError(f"{said}: leave it out")
 
 
-def is_target_case(path: Path) -> bool:
-    """Return whether a file is a valid case of the target protocol."""
-    from malachi_model.checker.model.cases import case_files, case_types  # noqa: PLC0415 - logs need none
-    from malachi_model.checker.model.common.terms import MalformedError  # noqa: PLC0415 - as below
+def protocol_of_case(path: Path) -> "Protocol | None":
+    """Return the protocol that a case names. For an invalid one, its run will report the error."""
+    from malachi_model.checker.commands.core.shared import protocols  # noqa: PLC0415 - logs need none
+    from malachi_model.checker.model.cases import case_files, case_types  # noqa: PLC0415 - as above
+    from malachi_model.checker.model.common.terms import MalformedError  # noqa: PLC0415 - as above
+    from malachi_model.checker.model.scopes.scopes import scope_named  # noqa: PLC0415 - as above
 
     try:
-        return isinstance(case_files.parse(case_files.read(path)), case_types.TargetCase)
+        case = case_files.parse(case_files.read(path))
     except MalformedError:
-        return False
+        return None
+    if isinstance(case, case_types.ScopeCase):
+        scope = scope_named(case.setup.scope)
+        return None if scope is None else protocols.protocol_of(scope)
+    is_target = isinstance(case, case_types.TargetCase)
+    return protocols.chosen_protocol("target" if is_target else "documented")
+
+
+def has_repairs(case: Path, repairs: Sequence[str]) -> bool:
+    """Return whether a case names the protocol with just these repairs."""
+    protocol = protocol_of_case(case)
+    return protocol is not None and {*protocol.repairs} == {*repairs}
 
 
 def way_to_repair(case: Path) -> str:

@@ -14,7 +14,14 @@ from typing import TypeVar
 
 import click
 
-from malachi_model.checker.commands.options import FILE, int_option, protocol_options, with_option
+from malachi_model.checker.commands.core.checking.check_selection import with_protocol
+from malachi_model.checker.commands.core.shared.protocols import TODAY, protocol_of
+from malachi_model.checker.commands.options import (
+    FILE,
+    int_option,
+    protocol_name_options,
+    with_option,
+)
 from malachi_model.checker.library.experimenting import TriedChange
 from malachi_model.checker.model.cases.case_files import CaseError, case_to_toml, load_case
 from malachi_model.checker.model.cases.recordings import case_of_recording
@@ -99,7 +106,10 @@ PORT = 8737
     help="List the lessons, scopes, known bugs, counterexamples, seeded defects and assumptions"
     " that you can open.",
 )
-@protocol_options
+@protocol_name_options(
+    "Choose Malachi's documented protocol (the default), the one that its code follows today, the"
+    " documented one with all of our repairs, or the target protocol."
+)
 def explore(
     what: tuple[str, ...],
     beside: str | None,
@@ -110,7 +120,7 @@ def explore(
     terminal: bool,
     no_open: bool,
     is_listed: bool,
-    is_target: bool,
+    protocol_name: str | None,
     files: tuple[Path, ...] = (),
     has_adapter: bool = False,
     config: Path | None = None,
@@ -126,8 +136,7 @@ def explore(
 
     WHAT can also be a lesson (lesson-1), a scope (roll), a seeded defect (D02), a known bug
     (expired-range), a counterexample (F6) or an assumption (A1). Or it is a case, a
-    recording, event logs, or a link that you copied from the explorer. There is no --protocol
-    today: to see a bug of today's Malachi, give its name, or open machine:callers=today.
+    recording, event logs, or a link that you copied from the explorer.
 
     With --protocol target and no WHAT, you get the sandbox: a small cluster of the target protocol
     with a producer and a consumer at work, in which you inject the faults. For a large, idle
@@ -137,11 +146,16 @@ def explore(
     if is_listed:
         say("\n".join(menu_lines(catalog())))
         return Exit.OK
+    is_target, is_today = protocol_name == "target", protocol_name == "today"
     if config and not has_adapter:
         raise CommandError("--config needs --adapter: add that, or leave it out")
     if has_adapter and (len(what) != 1 or mapping or is_target):
         raise CommandError("--adapter opens one budget or saved run: name it, and nothing else")
-    if not (what or terminal or beside or mapping or repairs or is_target or files):
+    if has_adapter and is_today:
+        raise CommandError(
+            "--adapter does not take --protocol today: name a budget with callers=today"
+        )
+    if not (what or terminal or beside or mapping or repairs or is_target or is_today or files):
         return serve_explorer("", port, is_opened=not no_open)
     try:
         change = TriedChange(files)
@@ -152,7 +166,7 @@ def explore(
                 opened = own_frontend.opened(what[0], config, repairs, change)
                 link = click.get_current_context().with_resource(opened)
             else:
-                link = link_to_model(what, mapping, repairs, change, is_target=is_target)
+                link = link_to_model(what, mapping, repairs, change, protocol_name)
         text = str(replace(link, beside=beside or link.beside))
         screen = handle_request(ScreenRequest(text))
     except (links.ExplorerError, CaseError) as error:
@@ -171,17 +185,18 @@ def link_to_model(
     mapping: str | None,
     repairs: tuple[str, ...],
     change: TriedChange,
-    *,
-    is_target: bool,
+    protocol_name: str | None,
 ) -> links.Link:
     """Return the link for the arguments of a command that starts no adapter."""
     files = change.experiment.files
+    is_target, is_today = protocol_name == "target", protocol_name == "today"
     if mapping or len(what) > 1:
         link = link_to_log([Path(each) for each in what], mapping)
     else:
         first = subjects.SANDBOX if is_target else OPEN if repairs else next(iter(lessons()))
-        link = link_to("".join(what) or (MACHINE if files else first))
+        link = link_to("".join(what) or (MACHINE if files or is_today else first))
     refuse_other_protocol(link, is_target=is_target, has_repairs=bool(repairs))
+    link = in_todays_protocol(link) if is_today else link
     link = with_repairs(link, repairs) if repairs else link
     return link_to_change(link, change) if files else link
 
@@ -195,6 +210,20 @@ def refuse_other_protocol(link: links.Link, *, is_target: bool, has_repairs: boo
         raise CommandError("this is no run of the target protocol: leave out --protocol target")
     if has_repairs and is_of_target:
         raise CommandError("the target protocol has no repairs: leave out that option")
+
+
+def in_todays_protocol(link: links.Link) -> links.Link:
+    """Return a link to the same scope in today's protocol. A run has to be of that already."""
+    is_other = link.log or subjects.is_of_target(link.open, link.case)
+    subject = None if is_other else subjects.subject_of(link)
+    if subject is not None and subject.scope:
+        scope = subjects.require_scope(subject.scope)
+        if protocol_of(scope) == TODAY:
+            return link
+        if not (subject.recorded or link.steps or link.open in subjects.PROGRAMS):
+            (todays,) = with_protocol(TODAY, [scope], [scope.name])
+            return replace(link, open=todays.name)
+    raise CommandError("this is no run of today's protocol: leave out --protocol today")
 
 
 def link_to(what: str) -> links.Link:
