@@ -15,7 +15,12 @@ from malachi_model.checker.machine.confirming import moves_through, raise_slip_a
 from malachi_model.checker.machine.moves import FAILED, Acting, Asking, Stepping, harm_in
 from malachi_model.checker.machine.numbering import Task
 from malachi_model.checker.machine.passes import BATCH, Passes
-from malachi_model.checker.machine.traced_state import UnfollowedError, calling_trees, is_traced
+from malachi_model.checker.machine.traced_state import (
+    UnfollowedError,
+    calling_trees,
+    delivering_by_trees,
+    is_traced,
+)
 from malachi_model.checker.machine.variables import values_of
 from malachi_model.checker.search import traces
 from malachi_model.checker.search.compiled import graph_kernels as g
@@ -80,7 +85,7 @@ class TracedGraph:
 
     def build(self, most_steps: int | None) -> Trace | None:
         """List the runs up to a length, and return a shortest that violates an action property."""
-        with calling_trees(self._numbering.start):
+        with calling_trees(self._numbering.start), delivering_by_trees():
             self._add_tasks()
             status = self._expand(most_steps)
         if not status:

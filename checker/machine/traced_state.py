@@ -327,6 +327,20 @@ class TracedState(State):
         # If nothing has happened, `run` returns the very state that it got.
         return after if k.DONE in results else self
 
+    @_guarded
+    def after_message(self, step: Step) -> "TracedState | None":
+        """Return what `actions.take` does with a message, by that message's own tree."""
+        recording = self.recording
+        register = recording.copy_of(self.flush())
+        message = recording.numbering.message_id(step.action, step.arguments, step.restarts)
+        who = recording.names.index(step.frontend)
+        result = recording.execute(k.CALL, register, who, message)
+        if result == k.ERROR:
+            recording.give_up()
+        after = type(self)(recording, register)
+        after.step = step
+        return None if result == k.DISABLED else after
+
 
 def _variable(name: str) -> property:
     return property(
@@ -377,6 +391,23 @@ def calling_trees(start: State) -> Iterator[None]:
             if callable(helper) and helper not in listed:
                 patches.append(Patch(module, name, _by_tree(helper)))
     with replaced(patches):
+        yield
+
+
+@contextmanager
+def delivering_by_trees() -> Iterator[None]:
+    """Within the block, a question that tries a message, as `is_at_rest` does, uses its tree."""
+    plain = actions.take
+
+    @wraps(plain)
+    def take(state: State, step: Step) -> State | None:
+        viewed = state._viewed if type(state) is ReadOnly else None  # noqa: SLF001 - no user may see it
+        if is_traced(viewed) and step.action in viewed.recording.numbering.messages:
+            after: State | None = viewed.after_message(step)
+            return after
+        return plain(state, step)
+
+    with replaced([Patch(actions, "take", take)]):
         yield
 
 
