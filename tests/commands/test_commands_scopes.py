@@ -45,8 +45,9 @@ def test_a_scope_is_marked_with_the_options_that_it_goes_with(
     found = {scope["name"]: scope for scope in report["scopes"]}
     assert found["fencecore-2-1-1"]["symmetries"] == ["f0 and f1 change places"]
     assert [each.name for each in SCOPES if why_not_symbolic(each) is None] == [
-        name for name, scope in found.items() if scope["symbolic"]
+        name for name, scope in found.items() if scope["symbolic"] and "machine" not in name
     ]
+    assert found["machine-heal"]["symbolic"]
 
 
 def test_each_scope_is_listed_under_the_one_protocol_that_it_searches(capsys):

@@ -326,3 +326,15 @@ def test_an_edit_of_the_reference_is_searched_too(tmp_path, file, function, line
 
     assert done.returncode == exit_code, done.stdout + done.stderr
     assert said in done.stdout
+
+
+@pytest.mark.long
+def test_a_plain_check_finds_a_limit_that_no_walk_reaches(tmp_path):
+    copy, name = Checkout(tmp_path), "reference/machine/actions.py"
+    text = copy.with_first_line(name, "acknowledge", "if batch.count > 2**20: return")
+
+    with copy.edited(name, text):
+        done = copy.run("check", "--protocol", "today", "-x", "--no-proof", "--jobs", "1")
+
+    assert done.returncode == BROKEN, done.stdout + done.stderr
+    assert "batch1 = 1,048,577" in done.stdout
