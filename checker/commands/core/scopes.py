@@ -75,9 +75,13 @@ def scopes(protocol: str | None, form: Format, shows_all: bool = False) -> None:
 def overview_lines(listed: Sequence[Scope]) -> Iterator[str]:
     """Yield a line for each budget of the machine, and one for each other family of scopes."""
     yield "The machine's budgets say how often each request, timer or fault may happen:"
+    with_timers = []
     for name, entry in listed_entries().items():
-        if "budget" in entry and name.removeprefix("machine-") not in BUGS:
+        if "any" in entry.get("budget", {}).values():
+            with_timers.append(name)
+        elif "budget" in entry and name.removeprefix("machine-") not in BUGS:
             yield f"  {name:<26} {','.join(f'{key}={n}' for key, n in entry['budget'].items())}"
+    yield f"These have fair timers, and check liveness: {', '.join(with_timers)}."
     yield "For the budget that shows a known bug, see `malachi-model findings NAME`."
     yield from ("", "The other scopes:")
     prefixes = (f"{scope.name.partition('-')[0]}-*" for scope in listed if not scope.machine)
