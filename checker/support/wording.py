@@ -86,25 +86,33 @@ def cut_middle(line: str, longest: int = 2_000) -> str:
     return f"{line[:kept]}... ({len(line) - 2 * kept:,} characters) ...{line[-kept:]}"
 
 
+def id_text(value: object) -> str:
+    """Return a range as `t/r0`, and a segment as `t/r0/s1`, whether it is an id or its JSON."""
+    match value:
+        case [str() as topic, number]:
+            return f"{topic}/r{number}"
+        case [[str(), _] as range_id, number]:
+            return f"{id_text(range_id)}/s{number}"
+        case _:
+            return str(value)
+
+
 def in_brief(term: object, longest: int = 400) -> str:
     """Format a JSON value from a recording of calls as a short phrase.
 
-    Empty parts are omitted, and a long phrase is truncated. An id is one word: `t.0` for a range,
-    `t.0.1` for a segment.
+    Empty parts are omitted, and a long phrase is truncated. An id is one word: see `id_text`.
     """
     text = _format_term(term) or "empty"
     return text if len(text) <= longest else f"{text[:longest]}... ({len(text)} characters)"
 
 
 def _format_term(term: object) -> str:
-    """Format a JSON value of a recording in plain words; a range id becomes `t.0`."""
+    """Format a JSON value of a recording in plain words; a range id becomes `t/r0`."""
     match term:
         case None | bool():
             said = {None: "none", True: "yes", False: "no"}[term]
-        case [str() as topic, int(number)]:
-            said = f"{topic}.{number}"
-        case [[str(), int()] as parent, int(number)]:
-            said = f"{_format_term(parent)}.{number}"
+        case [str(), int()] | [[str(), int()], int()]:
+            said = id_text(term)
         case [([str(), int()] | [[str(), int()], int()]) as key, value]:
             said = f"{_format_term(key)}: {_format_term(value)}"
         case [str() as name, *given] if COMMAND.fullmatch(name):

@@ -19,11 +19,11 @@ CASE = Path(__file__).parents[1] / "data" / "cases" / "calls" / "other-offset-is
         ("(absent)", "nothing"),
         (None, "none"),
         (False, "no"),
-        (["t", 0], "t.0"),
-        ([["t", 0], 3], "t.0.3"),
-        ([["t", 0], [6, 7]], "t.0: 6, 7"),
-        (["seal_segment", [["t", 0], 0], 1, None], "seal_segment(t.0.0, 1, none)"),
-        ({"ok": ["t", 0]}, "ok, t.0"),
+        (["t", 0], "t/r0"),
+        ([["t", 0], 3], "t/r0/s3"),
+        ([["t", 0], [6, 7]], "t/r0: 6, 7"),
+        (["seal_segment", [["t", 0], 0], 1, None], "seal_segment(t/r0/s0, 1, none)"),
+        ({"ok": ["t", 0]}, "ok, t/r0"),
         ({"error": "timeout"}, "error timeout"),
         ({"offsets": [], "journal": None, "topics": {}}, "empty"),
         ({"start_offset": 0, "replica_set": ["b1", "b2"]}, "start offset 0, replica set (b1, b2)"),
@@ -46,8 +46,10 @@ def test_the_story_of_a_case_has_phrases_and_no_json(capsys):
 
     told = capsys.readouterr().out
     assert code == Exit.OK
-    assert "2. a calls create_topic: ok, t.0\n" in told
-    assert "a.segments[t.0]: nothing -> id t.0.0, start offset 0, bytes 80, replica set p" in told
+    assert "2. a calls create_topic: ok, t/r0\n" in told
+    assert (
+        "a.segments[t/r0]: nothing -> id t/r0/s0, start offset 0, bytes 80, replica set p" in told
+    )
     assert not set(told) & set('{}"')
 
 

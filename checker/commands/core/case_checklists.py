@@ -14,6 +14,7 @@ from malachi_model.checker.model.cases.case_types import (
     target_player,
 )
 from malachi_model.checker.model.cases.replaying import ReplayResult
+from malachi_model.checker.model.cases.value_paths import path_text
 from malachi_model.checker.model.common.own_design import limits_of_own_design
 from malachi_model.checker.model.malachi.calls.repairs import protocol_adjective
 from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
@@ -79,7 +80,8 @@ def case_item(name: str, result: CaseResult) -> Item:
             return Untested(name, result.why_undecided)
         case "departs":
             mismatch = result.mismatches[0]
-            return Failed(name, f"in step {mismatch.step}, {mismatch.path} is not what it expects")
+            path = path_text(mismatch.path)
+            return Failed(name, f"in step {mismatch.step}, {path} is not what it expects")
         case "broken" | "unbroken":
             return Failed(name, unexpected_violation(result))
 

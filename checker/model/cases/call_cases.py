@@ -26,7 +26,9 @@ from malachi_model.checker.model.cases.value_paths import (
     Divergence,
     abridged_json,
     differences,
+    path_text,
     term_at,
+    with_stored_ids,
 )
 from malachi_model.checker.model.cases.write_summary import Write, summarize_writes, writes_in
 from malachi_model.checker.model.common.terms import (
@@ -77,6 +79,7 @@ def state_differences(
     `key` says whether the path is in the frontend, the control plane or the store. Raises
     MalformedError if the path does not begin with a name in `known`.
     """
+    path = with_stored_ids(path)  # it may be copied from a report
     at = f"store{path}" if key == "store" else path
     require_known(f"part of {key} called", at.partition(".")[0].partition("[")[0], known)
     under = {"state": f"state.{path}", "plane": f"authority.{path}", "store": at}[key]
@@ -328,7 +331,8 @@ class CallCaseRun:
         of_calls = differences("", shown, self.encoded_state(has_store=False))
         changed = (*of_calls, *store_differences(logs, self.caller.machine.backend.logs))
         said = tuple(
-            f"{one.path}: {in_brief(one.expected)} -> {in_brief(one.observed)}" for one in changed
+            f"{path_text(one.path)}: {in_brief(one.expected)} -> {in_brief(one.observed)}"
+            for one in changed
         )
         self.taken.append(case_types.StepDone(self.describe_step(step, made), said))
         if self.caller.is_shown:

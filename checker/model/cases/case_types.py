@@ -5,6 +5,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Literal, NamedTuple
 
+from malachi_model.checker.model.cases.value_paths import path_text
 from malachi_model.checker.model.common.terms import Term
 from malachi_model.checker.model.malachi.calls.calls import Mode
 from malachi_model.checker.registry import CASE_PLAYERS
@@ -194,7 +195,8 @@ class CaseMismatch:
 
     def text(self) -> str:
         """Return the message for this mismatch, quoting its rule if there is one."""
-        said = f"step {self.step}, {self.taken}: {self.path} is {self.got}, not {self.expected}"
+        path = path_text(self.path)
+        said = f"step {self.step}, {self.taken}: {path} is {self.got}, not {self.expected}"
         return said if self.clause is None else f"{said}\n  {quote_spec_rule(self.clause)}"
 
 

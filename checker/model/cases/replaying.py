@@ -31,6 +31,7 @@ from malachi_model.checker.model.cases.value_paths import (
     Divergence,
     abridged_json,
     differences,
+    path_text,
 )
 from malachi_model.checker.model.common.terms import MalformedError, Term
 from malachi_model.checker.model.malachi.calls import recorded_calls as shown
@@ -279,7 +280,7 @@ class CallDifference:
         more = len(self.places) - 1
         who = f"{self.call} of {self.frontend} (call {self.n})"
         lines = [
-            f"{self.file}:{self.line}: {who} differs at {first.path}",
+            f"{self.file}:{self.line}: {who} differs at {path_text(first.path)}",
             f"  expected {abridged_json(first.expected)}",
             f"  observed {abridged_json(first.observed)}",
             f"  {self.clause}: {sentence_of(self.clause)}",

@@ -26,6 +26,12 @@ KEYED = frozenset(
     }
 )
 """The recorded fields that are maps, written as lists of `[key, value]` rows."""
+BY_SEGMENT = re.compile(
+    r"\b((?:metadata|authority|plane)\.segments|store)\[([^]]+)\.(\d+)\.(\d+)\]"
+)
+BY_RANGE = re.compile(r"\b(offsets|segments|segment_seq|rolling|fencing|ranges)\[([^]]+)\.(\d+)\]")
+"""These match the ids in a path. The field tells what `a.1.0` is, since a topic may have dots."""
+AS_PRINTED = re.compile(r"/r(\d+)(?:/s(\d+))?(?![\w./])")
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,6 +109,16 @@ def id_in_path(term: Term) -> str | None:
             return None if name is None else f"{name}.{seq}"
         case _:
             return None
+
+
+def path_text(path: str) -> str:
+    """Return a path for people: `offsets[t/r0]`, where files and JSON have `offsets[t.0]`."""
+    return BY_RANGE.sub(r"\1[\2/r\3]", BY_SEGMENT.sub(r"\1[\2/r\3/s\4]", path))
+
+
+def with_stored_ids(text: str) -> str:
+    """Return a text with its ids as paths and links hold them: `t.0` for `t/r0`."""
+    return AS_PRINTED.sub(lambda it: "".join(f".{n}" for n in it.groups() if n), text)
 
 
 def text_at(variables: Mapping[str, object], path: str) -> str:

@@ -13,9 +13,8 @@ from itertools import islice
 from pathlib import PurePath
 
 from malachi_model.checker.model.common.terms import MalformedError
-from malachi_model.checker.model.common.wire_codecs import key_text
 from malachi_model.checker.model.malachi.calls.calls import CALLS
-from malachi_model.checker.support.wording import counted, in_brief
+from malachi_model.checker.support.wording import counted, id_text, in_brief
 from malachi_model.extensions.observe.explorer.excerpts import Excerpt, Frame
 from malachi_model.extensions.observe.explorer.logged_state import LoggedState, stamps_of
 from malachi_model.extensions.observe.logs.formats.log_format import (
@@ -68,7 +67,7 @@ def excerpt_of(name: str, read: Reading) -> Excerpt:
     drawn.draw_frames(read(LogReport()))
     word = "impossible" if report.impossible else "harm" if found else ""
     goal = f"the first {word}{' event' * bool(report.impossible)}" if found else "the last one"
-    of = f" of {', '.join(map(key_text, sorted(ranges)))}" * bool(ranges)
+    of = f" of {', '.join(map(id_text, sorted(ranges)))}" * bool(ranges)
     return Excerpt(
         f"Log {name}",
         f"The events{of} that lead to {goal}: {len(drawn.frames) - 1} of the {report.events:,}"
@@ -135,7 +134,7 @@ def ranges_of(event: LogEvent, found: LogViolation | None) -> set[RangeId]:
         told = [
             each
             for each in sorted({*after.ranges, *ranges})
-            if found and re.search(rf"(?<![\w.-]){re.escape(key_text(each))}\b", found.text)
+            if found and re.search(rf"(?<![\w.-]){re.escape(id_text(each))}\b", found.text)
         ]
         ranges = told + ranges or sorted(after.ranges)
     return set(islice(dict.fromkeys(ranges), RANGES))

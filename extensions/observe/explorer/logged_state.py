@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from itertools import groupby
 
 from malachi_model.checker.model.common.terms import Term, count
-from malachi_model.checker.model.common.wire_codecs import key_text
+from malachi_model.checker.support.wording import id_text
 from malachi_model.extensions.observe.logs.checks.stores import copy_after
 from malachi_model.extensions.observe.logs.formats import log_format
 from malachi_model.extensions.observe.logs.formats.log_format import (
@@ -39,9 +39,9 @@ REMEMBERED = 1024
 
 
 NAMES = Detail(
-    has_topics=False, has_ranges=True, has_replicas=True, range_name=key_text, segment_name=key_text
+    has_topics=False, has_ranges=True, has_replicas=True, range_name=id_text, segment_name=id_text
 )
-"""Names ranges and segments as `judge` prints them, such as `t.0` and `t.0.1`."""
+"""Names ranges and segments as `judge` prints them, such as `t/r0` and `t/r0/s1`."""
 
 
 @dataclass(slots=True)
@@ -214,7 +214,7 @@ class LoggedState:
                 for each, one in held.items()
             ]
             front = frontend_of(Stamp(held, {}, None))
-            ids = ", ".join(map(key_text, sorted(front.sequences.items())))
+            ids = ", ".join(map(id_text, sorted(front.sequences.items())))
             memory = ClusterDrawing(DrawnCluster(), NAMES).local_state_boxes(front)
             boxes = [Box("view", "view", "", view, note=PARTIAL), *memory]
             boxes.append(Box("fact", "next segment", ids or "none"))
@@ -227,7 +227,7 @@ class LoggedState:
         segment = listed if isinstance(listed, Segment) else None
         copies = sorted(self._copies[segment_id].items())
         rows = [Box("copy", node, boxes=copy_boxes(copy, segment)) for node, copy in copies]
-        return Box("segment", f"segment {key_text(segment_id)}", boxes=rows)
+        return Box("segment", f"segment {id_text(segment_id)}", boxes=rows)
 
 
 def is_retired(stamp: RangeStamp) -> bool:
@@ -253,9 +253,9 @@ def range_box(
                 text, state = (one, State.SEALED)
             else:
                 text, state = (NAMES.describe_segment(one), one.state)
-            boxes.append(Box("listed", key_text(each), text, style=state.value))
+            boxes.append(Box("listed", id_text(each), text, style=state.value))
     boxes = boxes or [Box("nothing", text=nothing)]
-    return Box("range", key_text(range_id), "retired" * is_over, boxes)
+    return Box("range", id_text(range_id), "retired" * is_over, boxes)
 
 
 def copy_boxes(copy: LoggedCopy | None, listed: Segment | None) -> list[Box]:

@@ -15,8 +15,8 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from malachi_model.checker.model.common.terms import MalformedError
-from malachi_model.checker.model.common.wire_codecs import key_text
 from malachi_model.checker.model.malachi.calls.recording_codecs import codec_for
+from malachi_model.checker.support.wording import id_text
 from malachi_model.extensions.observe.histories.anomalies import Anomaly
 from malachi_model.extensions.observe.histories.native import parse_cursor
 from malachi_model.extensions.observe.logs.calls.stamped import stamp_before
@@ -189,7 +189,7 @@ class Tracer:
             where = ""
             if position is not None:
                 verb = "stored" if position.is_certain else "planned"
-                segment = key_text(position.segment_id)
+                segment = id_text(position.segment_id)
                 where = f"it was {verb} at offset {position.offset} of {segment}, and "
             elif cause is None and trail.anomaly.value is not None:
                 where = "no event shows the record's value, so "

@@ -14,7 +14,7 @@ from malachi_model.checker.model.malachi.cluster.reporting import records_text
 from malachi_model.checker.model.malachi.cluster.state import range_named
 from malachi_model.checker.model.malachi.guarantees import facts
 from malachi_model.checker.model.malachi.guarantees.facts import Fact
-from malachi_model.checker.support.wording import counted
+from malachi_model.checker.support.wording import counted, id_text
 from malachi_model.extensions.observe.histories.native import cursor_json
 from malachi_model.extensions.observe.simulation.run_types import Note, RequestOutcome, SeedRun
 from malachi_model.spec.vocabulary import Page, Record, TopicName
@@ -86,7 +86,7 @@ class Clients:
                     for got in fact.ranges:
                         self._add_consume(fact, got)
                 case facts.Fetched(range_id, offset, records):
-                    what = f"the read of {key_text(range_id)} at offset {offset}"
+                    what = f"the read of {id_text(range_id)} at offset {offset}"
                     self._log_outcome(what, f"has {records_text(records)}", len(records))
                 case facts.Responded(what, error):
                     outcome = f"fails with {error}" if error else "succeeds"

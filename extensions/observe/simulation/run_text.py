@@ -6,10 +6,9 @@ A run ends with an *audit*: the faults stop, and every frontend must take writes
 from collections.abc import Iterator
 
 from malachi_model.checker.conform.frontend.checking import phrases
-from malachi_model.checker.model.common.wire_codecs import key_text
 from malachi_model.checker.model.malachi.calls.recorded_calls import write_reply
 from malachi_model.checker.model.malachi.cluster.reporting import records_text
-from malachi_model.checker.support.wording import in_brief
+from malachi_model.checker.support.wording import id_text, in_brief
 from malachi_model.extensions.observe.logs.formats.log_format import KIND_OF
 from malachi_model.extensions.observe.logs.formats.stamps import FIELDS, local_fields
 from malachi_model.extensions.observe.simulation import run_types
@@ -83,7 +82,7 @@ def step_in_words(step: run_types.Step) -> str:
 
 def store_step_in_words(step: run_types.StoreStep) -> str:
     """Describe a store's step in one line. Return an empty string for a replicated batch."""
-    name, broker, end = key_text(step.segment_id), step.broker, step.log and step.log.end
+    name, broker, end = id_text(step.segment_id), step.broker, step.log and step.log.end
     if step.name == "append":
         if isinstance(step.reply, Refusal):
             return f"{broker} refuses {records_text(step.records)}: {name} is fenced at {end}"
@@ -129,7 +128,7 @@ def changes_in_words(step: run_types.CallRecord) -> Iterator[str]:
             if name != "sequence" and brief(old) != brief(new)
         ]
         if changes:
-            yield f"{key_text(range_id)} now has {', '.join(changes)}"
+            yield f"{id_text(range_id)} now has {', '.join(changes)}"
 
 
 def brief(value: object) -> str:

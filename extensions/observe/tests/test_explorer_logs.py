@@ -1,7 +1,7 @@
 """A log opens at the event that `judge` names, and a saved run at the step that failed.
 
-`judge` refuses a log whose events break a rule. "t.0.0" is the first segment of the first range of
-the topic t, and "(log:5)" refers to line 5.
+`judge` refuses a log whose events break a rule. "t/r0/s0" is the first segment of the first range
+of the topic t, and "(log:5)" refers to line 5.
 """
 
 import io
@@ -70,8 +70,8 @@ def test_a_refused_log_opens_with_rule_allowed_value_and_what_it_contradicts(gol
     (found,) = screen.sides[0].violations
     assert (screen.at, found.step, found.rule_id) == (3, 3, "ROL-3")
     golden("explore", found.sentence)
-    assert found.contradicts == ((4, "b1 closes t.0.0 at 3 (log:5)"),)
-    assert "[t.0.0 sealed 0 → 2 on b1]*" in picture(screen)
+    assert found.contradicts == ((4, "b1 closes t/r0/s0 at 3 (log:5)"),)
+    assert "[t/r0/s0 sealed 0 → 2 on b1]*" in picture(screen)
     assert "missing" not in picture(screen)
     later = picture(look(screen.link, take=(screen.ahead,)))
     assert "|seal 2|* [2: record]* (cut off) |fence 3|*" in later
@@ -122,7 +122,7 @@ def test_a_long_log_keeps_the_contradicted_event_and_drops_other_ranges():
     assert screen.sides[0].violations[0].contradicts[0][1].endswith("(log:2)")
     assert f"{1500 - EVENTS:,} earlier events" in look(screen.link, at=2).sides[0].notes[0]
     assert f"|fence {high}| [{high}: record]*" in picture(screen)
-    assert "u.0" not in picture(screen) + str(screen.labels)
+    assert "u/r0" not in picture(screen) + str(screen.labels)
     assert len(screen.link) < 10_000
 
 
@@ -156,7 +156,7 @@ def test_the_files_of_a_log_are_merged_and_mapped(tmp_path):
 
     (found,) = look(link_to_log([a, b], str(mapping))).sides[0].violations
 
-    assert (found.rule_id, found.contradicts) == ("ROL-2", ((1, "b1 closes t.0.0 at 3 (b:1)"),))
+    assert (found.rule_id, found.contradicts) == ("ROL-2", ((1, "b1 closes t/r0/s0 at 3 (b:1)"),))
 
 
 def test_a_link_to_a_log_says_when_it_is_old_or_damaged():

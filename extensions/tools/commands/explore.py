@@ -152,9 +152,7 @@ def explore(
     if has_adapter and (len(what) != 1 or mapping or is_target):
         raise CommandError("--adapter opens one budget or saved run: name it, and nothing else")
     if has_adapter and is_today:
-        raise CommandError(
-            "--adapter does not take --protocol today: name a budget with callers=today"
-        )
+        raise CommandError("--adapter does not take --protocol today: leave that out")
     if not (what or terminal or beside or mapping or repairs or is_target or is_today or files):
         return serve_explorer("", port, is_opened=not no_open)
     try:

@@ -319,7 +319,7 @@ def _invariant_lines(stage: Stepper) -> list[str]:
 def _printed_values(stage: Stepper, path: Path) -> dict[str, str]:
     """Return all components of a run's last state, as counterexamples print them."""
     if not isinstance(stage, ModelStepper):
-        return stage.values(path[-1])
+        return stage.printed_values(path[-1])
     state = path[-1].variables
     if isinstance(stage, MachineStepper):
         words = whole_machine_text(stage.show(state))

@@ -27,6 +27,7 @@ from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report.lookup.citations import ROOT, python_files
 from malachi_model.checker.search.model import Model, Parts
 from malachi_model.checker.support.exits import CommandError
+from malachi_model.checker.support.wording import id_text
 from malachi_model.extensions.tools.graph import as_dot, reachable_graph
 from malachi_model.reference import controlplane
 from malachi_model.reference.controlplane import Metadata, ranges_of, segments_of
@@ -158,9 +159,10 @@ def roll_label(variables: Parts) -> str:
     """Label a state by how far the roll of the first segment has progressed."""
     front = refreshing_frontend(variables)
     roll, fencing = front.rolling.get(FIRST.range_id), front.fencing.get(FIRST.range_id)
-    owes = "owed" if roll is not None and roll.segment_id == FIRST else "not owed"
+    is_pending = roll is not None and roll.segment_id == FIRST
+    pending = "pending" if is_pending else "not pending"
     awaits = "awaited" if fencing is not None and fencing.segment_id == FIRST else "not awaited"
-    return f"roll {owes}\nfence {awaits}\nsegment {plane_label(variables)}"
+    return f"roll {pending}\nfence {awaits}\nsegment {plane_label(variables)}"
 
 
 def refresh_label(variables: Parts) -> str:
@@ -343,7 +345,7 @@ def range_label(range_id: RangeId, known: dict[RangeId, Range]) -> str:
     """Return the node label of a range: its name, its key interval and its state."""
     each = known[range_id]
     keys = f"keys {each.key_start:#x} to {each.key_end:#x}"
-    return f"{range_id.topic}.{range_id.seq}\n{keys}\n{each.state.name.lower()}"
+    return f"{id_text(range_id)}\n{keys}\n{each.state.name.lower()}"
 
 
 def draw_states() -> GraphDrawing:

@@ -57,8 +57,8 @@ def test_the_work_for_a_step_does_not_grow_with_the_records_before_it(kind):
 def test_the_story_of_a_step_names_the_position_of_each_new_key():
     """The third produce has the key "third". Its changes show that entry, and not all the keys."""
     assert told(produce("v"), produce("v"), produce("v", "third")).taken[-1].changes[-2:] == (
-        "store[t.0.0].end: 2 -> 3",
-        "store[t.0.0].keys[2]: nothing -> third",
+        "store[t/r0/s0].end: 2 -> 3",
+        "store[t/r0/s0].keys[2]: nothing -> third",
     )
 
 

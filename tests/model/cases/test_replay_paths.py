@@ -10,6 +10,7 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.cases import replaying
 from malachi_model.checker.model.cases.recordings import find_recordings
 from malachi_model.checker.model.cases.replaying import replay_call, replay_paths
+from malachi_model.checker.model.cases.value_paths import path_text, with_stored_ids
 from tests.support.cases.recordings import TRACES, exit_code_of, lines_of, path_of, put, written
 
 RANDOM = TRACES / "random"
@@ -169,3 +170,18 @@ def test_a_difference_decides_the_verdict_despite_an_interrupt(tmp_path: Path) -
     result = replay_paths([written(tmp_path, lines)], interrupt)
 
     assert (result.interrupted, result.verdict, exit_code_of(result)) == (True, "differs", 1)
+
+
+@pytest.mark.parametrize(
+    ("stored", "printed"),
+    [
+        ("state.offsets[t.0]", "state.offsets[t/r0]"),
+        ("store[t.0.1].keys[2]", "store[t/r0/s1].keys[2]"),
+        ("state.segments[t.5.0].bytes", "state.segments[t.5/r0].bytes"),
+        ("authority.segments[t.5.0].length", "authority.segments[t/r5/s0].length"),
+        ("authority.committed_offsets[g.t.5]", "authority.committed_offsets[g.t.5]"),
+    ],
+)
+def test_a_printed_path_names_ids_as_reports_do_and_can_be_copied_into_a_case(stored, printed):
+    assert path_text(stored) == printed
+    assert with_stored_ids(printed) == stored

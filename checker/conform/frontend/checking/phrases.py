@@ -1,6 +1,6 @@
 """Formats values, calls and steps briefly for the reports of `conform run` and `cluster`.
 
-`t.0` is a range, and `t.0.1` one of its segments.
+`t/r0` is a range, and `t/r0/s1` one of its segments.
 """
 
 import re
@@ -16,13 +16,12 @@ from malachi_model.checker.conform.frontend.checking.steps import (
     Step,
     ViewOf,
 )
-from malachi_model.checker.model.common.wire_codecs import key_text
 from malachi_model.checker.model.malachi.calls import environment
 from malachi_model.checker.model.malachi.calls.event_recorder import OuterEvent
 from malachi_model.checker.model.malachi.calls.recorded_calls import write_reply
 from malachi_model.checker.model.malachi.calls.recording_codecs import codec_for
 from malachi_model.checker.support.differences import as_compound, format_scalar
-from malachi_model.checker.support.wording import counted, in_brief
+from malachi_model.checker.support.wording import counted, id_text, in_brief
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.spec import vocabulary
 from malachi_model.spec.commands import Command
@@ -38,12 +37,12 @@ SEGMENT = re.compile(r"SegmentId\(range_id=([^,()]*), seq=(\d+)\)")
 
 
 def with_short_ids(text: str) -> str:
-    """Return the string with range ids shortened to `t.0`, and segment ids to `t.0.1`."""
-    return SEGMENT.sub(r"\1.\2", RANGE.sub(r"\1.\2", text))
+    """Return the string with range ids shortened to `t/r0`, and segment ids to `t/r0/s1`."""
+    return SEGMENT.sub(r"\1/s\2", RANGE.sub(r"\1/r\2", text))
 
 
 def in_words(value: object) -> str:
-    """Format any value without Python's syntax: `roll (segment_id t.0.1, primary b2)`.
+    """Format any value without Python's syntax: `roll (segment_id t/r0/s1, primary b2)`.
 
     Classes are recognised by name, because `compare` loads those of two versions.
     """
@@ -58,7 +57,7 @@ def in_words(value: object) -> str:
         for key, member in content.members.items()
     }
     if kind in {"RangeId", "SegmentId"}:
-        return ".".join(members.values())
+        return ("/r" if kind == "RangeId" else "/s").join(members.values())
     if isinstance(value, Mapping):
         return f"{{{', '.join(f'{key}: {text}' for key, text in members.items())}}}"
     name = re.sub(r"(?<=.)(?=[A-Z])", "_", kind).lower()
@@ -74,7 +73,7 @@ def format_compactly(value: object) -> str | None:
         case environment.CommandEffect(command):
             return format_for_report(command, format_records)
         case environment.ReplicateEffect(primary, segment, replicas, base, records):
-            where = f"{key_text(segment)} from {base}, at {primary} of {' '.join(replicas)}"
+            where = f"{id_text(segment)} from {base}, at {primary} of {' '.join(replicas)}"
             return f"the batch {format_records(records)} for {where}"
         case _:
             return (
@@ -102,13 +101,13 @@ def format_for_report(value: Any, naming: Naming) -> str:  # noqa: ANN401, PLR09
     """Format a value briefly for a report; `naming` formats any records in it."""
     match value:
         case Head(id=segment) | Roll(segment_id=segment) | vocabulary.Fencing(segment_id=segment):
-            return key_text(segment)
+            return id_text(segment)
         case RangeId() | SegmentId():
-            return key_text(value)
+            return id_text(value)
         case Cursor():
             return str(list(value))
         case (SegmentId() as segment, _):
-            return key_text(segment)
+            return id_text(segment)
         case tuple():
             return " ".join(format_for_report(each, naming) for each in value) or "none"
         case Record():
@@ -127,11 +126,9 @@ def format_for_report(value: Any, naming: Naming) -> str:  # noqa: ANN401, PLR09
 def reply_in_words(reply: Any, naming: Naming) -> str | None:  # noqa: ANN401 # of any call
     """Return a reply in brief, which is empty for `Ok`; None if its kind has no short form."""
     if isinstance(reply, Planned):
-        return ", ".join(
-            f"{key_text(item.segment_id)} at {item.first}" for item in reply.dispatches
-        )
+        return ", ".join(f"{id_text(item.segment_id)} at {item.first}" for item in reply.dispatches)
     if isinstance(reply, Produced):
-        return ", ".join(f"{key_text(item.range_id)} at {item.first}" for item in reply.placements)
+        return ", ".join(f"{id_text(item.range_id)} at {item.first}" for item in reply.placements)
     if hasattr(reply, "records"):
         text = naming(reply.records)
         if hasattr(reply, "cursor"):
@@ -186,7 +183,7 @@ def _format_outer_event(call: str, args: Mapping[str, Any]) -> str:
         return f"the control plane is read, as {args['name']}"
     if call == "authority_command":
         return f"somebody else sends {format_for_report(args['command'], format_records)}"
-    segment = key_text(args["segment"])
+    segment = id_text(args["segment"])
     if "records" in args:
         forced = ", past its fence" if call == "store_force" else ""
         return f"the replicas store {format_records(args['records'])} in {segment}{forced}"

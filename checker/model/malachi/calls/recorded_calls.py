@@ -40,6 +40,7 @@ from malachi_model.checker.model.malachi.calls.recording_codecs import (
 )
 from malachi_model.checker.model.malachi.calls.wire_values import is_refusal_type
 from malachi_model.checker.support.values import field_names
+from malachi_model.checker.support.wording import id_text
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.store import Log
@@ -306,7 +307,7 @@ def keyspace_size_of(
     if running is not None:
         return running.keyspace_size
     if one.topic not in topics:
-        raise MalformedError(f"range {one.topic}.{one.seq} has no topic")
+        raise MalformedError(f"range {id_text(one)} has no topic")
     return topics[one.topic].keyspace_size
 
 

@@ -15,6 +15,7 @@ from collections.abc import Iterator
 from malachi_model.checker.model.malachi.cluster.state import TOPIC
 from malachi_model.checker.report.common.story_parts import SEGMENT_TERM
 from malachi_model.checker.support.differences import Names
+from malachi_model.checker.support.wording import id_text
 from malachi_model.spec.vocabulary import RangeId, SegmentId
 
 RECORD = r"[a-z]+[0-9_-](?![\w/'-])"
@@ -80,8 +81,8 @@ TEXT_TERMS = {
     r"\brec-(\d+)": r"\g<0> is the record of the machine's produce number \1.",
     **TERMS,
     r"\b(f\d+) lists": r'"\g<0>" is what \1 has cached of the control plane.',
-    r"\bf\d+ (?:owes|awaits)": "A frontend owes the fence of a segment that it has to seal, and"
-    " awaits the reply once it has sent it.",
+    r"\bf\d+ (?:pending roll|awaits)": "A roll is pending until its frontend knows that the"
+    " segment is closed. The frontend awaits the reply to a fence that it has sent.",
     " => ": '"=>" leads from a request to its reply.',
     " -> ": '"->" leads from an old value to the new one.',
 }
@@ -99,12 +100,12 @@ def whole_legend() -> Iterator[str]:
 
 def range_text(range_id: RangeId) -> str:
     """Return the name of a range, such as `t/r0`."""
-    return f"{range_id.topic}/r{range_id.seq}"
+    return id_text(range_id)
 
 
 def segment_text(segment_id: SegmentId) -> str:
     """Return the name of a segment, such as `t/r0/s1`."""
-    return f"{range_text(segment_id.range_id)}/s{segment_id.seq}"
+    return id_text(segment_id)
 
 
 def record_text(value: bytes) -> str:
@@ -140,6 +141,8 @@ def small_model_text(text: str) -> str:
             listed_range = found["range"]
         return _place_text(found, TOPIC) + (found["listing"] or "")
 
+    text = re.sub(r"^(f\d+) owes$", r"\1 pending roll", text)
+    text = re.sub(r"^(f\d+) owes the roll", r"\1 requests the roll", text)
     text = re.sub(r"^fence (f\d+)/(s\d+)", r"\1's fence of \2", text)
     text = re.sub(r"\b(b\d+)\.(s\d+)", r"\2 at \1", text)
     return IN_SMALL_MODEL.sub(translated, text)

@@ -146,14 +146,15 @@ def _frontend_entries(name: str, front: Frontend) -> Entries:
     yield f"{name} heads", _joined(sorted(brief(head.id) for head in front.heads.values()))
     yield f"{name} brokers", " ".join(front.options.brokers)
     yield f"{name} lists", _listing(front.view)
-    yield f"{name} owes", Map((brief(it.segment_id), _owed(it)) for it in front.rolling.values())
+    rolls = Map((brief(it.segment_id), _roll_text(it)) for it in front.rolling.values())
+    yield f"{name} pending roll", rolls
     yield f"{name} awaits", _joined(sorted(brief(it.segment_id) for it in front.fencing.values()))
     yield f"{name} has not recovered", _joined(map(brief, sorted(front.unrecovered)))
 
 
-def _owed(roll: Roll) -> str:
+def _roll_text(roll: Roll) -> str:
     sent_at = roll.fence_sent_at
-    return "a fence, not sent yet" if sent_at is None else f"a fence, sent at time {sent_at}"
+    return "fence not sent yet" if sent_at is None else f"fence sent at time {sent_at}"
 
 
 def _listing(view: View) -> Map[str, str]:

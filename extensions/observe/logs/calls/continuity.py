@@ -22,9 +22,8 @@ from math import inf
 from typing import Any, NamedTuple
 
 from malachi_model.checker.model.common.terms import MalformedError, Term, count, fields
-from malachi_model.checker.model.common.wire_codecs import key_text
 from malachi_model.checker.model.malachi.calls.calls import CALLS
-from malachi_model.checker.support.wording import unknown
+from malachi_model.checker.support.wording import id_text, unknown
 from malachi_model.extensions.observe.logs.calls.logged_calls import (
     UNSAID,
     LoggedCall,
@@ -262,7 +261,7 @@ def segments_in_use(stamp: RangeStamp) -> list[vocabulary.SegmentId]:
 def field_mismatch(range_id: RangeId, part: str, expected: RangeStamp, now: RangeStamp) -> Mismatch:
     """Return the mismatch for one field of a range's logged state."""
     allowed, observed = (stamps.encode_range(range_id, each)[part] for each in (expected, now))
-    return Mismatch(f"before the call, {part} of {key_text(range_id)}", allowed, observed, part)
+    return Mismatch(f"before the call, {part} of {id_text(range_id)}", allowed, observed, part)
 
 
 def unreachable_mismatch(
@@ -464,9 +463,7 @@ class LastStamps:
             other, self._sealed = self._sealed, (self._counts["seal"], range_id)
             if other and other[0] == self._sealed[0] and other[1] != range_id:
                 mismatch = field_mismatch(range_id, part, last, now)
-                yield mismatch._replace(
-                    path=f"{key_text(other[1])} was sealed, and {mismatch.path}"
-                )
+                yield mismatch._replace(path=f"{id_text(other[1])} was sealed, and {mismatch.path}")
 
     def remember(self, after: Stamp, place: EventPlace, *, is_new_view: bool) -> None:
         """Keep the state after a call, to compare it with the state before the next one."""

@@ -17,9 +17,9 @@ from typing import Any
 
 from malachi_model.checker.conform.frontend.checking.mismatches import rule_id_of_state
 from malachi_model.checker.model.common.terms import MalformedError, Term
-from malachi_model.checker.model.common.wire_codecs import key_text
 from malachi_model.checker.model.malachi.calls.calls import CALLS
 from malachi_model.checker.model.malachi.calls.environment import CommandAnswer, Installed
+from malachi_model.checker.support.wording import id_text
 from malachi_model.extensions.observe.logs.calls import effects
 from malachi_model.extensions.observe.logs.calls.logged_calls import (
     LoggedCall,
@@ -239,7 +239,7 @@ def stamp_mismatch(
     for range_id, range_stamp in after.ranges.items():
         allowed = stamps.encode_range(range_id, stamps.RangeStamp(*expected.ranges[range_id]))
         observed = stamps.encode_range(range_id, stamps.RangeStamp(*range_stamp))
-        pairs.append((key_text(range_id), allowed, observed))
+        pairs.append((id_text(range_id), allowed, observed))
     for topic, topic_stamp in after.topics.items():
         allowed = stamps.encode_topic(topic, expected.topics.get(topic, topic_stamp))
         pairs.append((topic, allowed, stamps.encode_topic(topic, topic_stamp)))

@@ -14,8 +14,8 @@ from dataclasses import dataclass
 from math import inf
 from typing import NamedTuple
 
-from malachi_model.checker.model.common.wire_codecs import key_text
 from malachi_model.checker.model.malachi.calls.environment import ReadEffect
+from malachi_model.checker.support.wording import id_text
 from malachi_model.extensions.observe.logs.calls.logged_calls import LoggedCall
 from malachi_model.extensions.observe.logs.calls.stamped import stamp_before
 from malachi_model.extensions.observe.logs.checks.segment_facts import SegmentFacts
@@ -80,7 +80,7 @@ class Consumers:
             # The segment began after `top` was acknowledged, so this is not just a late reply.
             progress.top = new
             text = (
-                f"{key_text(range_id)} goes back to offset {new.offset}, though"
+                f"{id_text(range_id)} goes back to offset {new.offset}, though"
                 f" {top.offset} is acknowledged at {top.place}"
             )
             self._add_loss_hint(new.place, range_id, text)
@@ -97,7 +97,7 @@ class Consumers:
             if old_content != content:
                 self._read[range_id, offset] = content, new.place
                 text = (
-                    f"offset {offset} of {key_text(range_id)} holds another record"
+                    f"offset {offset} of {id_text(range_id)} holds another record"
                     f" than at {old_place}"
                 )
                 self._add_loss_hint(new.place, range_id, text)
@@ -115,7 +115,7 @@ class Consumers:
                 if progress.block is None or progress.block[0] != block:
                     if progress.block:
                         text = (
-                            f"{key_text(range_id)} has other keys or ancestors"
+                            f"{id_text(range_id)} has other keys or ancestors"
                             f" than at {progress.block[1]}"
                         )
                         self._add_loss_hint(event.place, range_id, text)
@@ -155,7 +155,7 @@ class Consumers:
                 self._add_loss_hint(
                     place,
                     range_id,
-                    f"a consumer leaves {key_text(range_id)} at offset {offset} without a"
+                    f"a consumer leaves {id_text(range_id)} at offset {offset} without a"
                     f" skip, though {top.offset} is {verb} at {top.place}",
                 )
                 return

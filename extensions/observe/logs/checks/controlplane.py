@@ -17,10 +17,9 @@ from typing import Any, NamedTuple
 
 from malachi_model.checker.model.cases.broken_rules import COMMANDS
 from malachi_model.checker.model.common.terms import Term, count, field
-from malachi_model.checker.model.common.wire_codecs import key_text
 from malachi_model.checker.model.malachi.calls.recorded_calls import write_reply
 from malachi_model.checker.model.malachi.calls.repairs import OF_PLANE, decide_command
-from malachi_model.checker.support.wording import in_brief
+from malachi_model.checker.support.wording import id_text, in_brief
 from malachi_model.extensions.observe.logs.calls.logged_calls import Mismatch
 from malachi_model.extensions.observe.logs.checks.repair_memory import (
     first_forgotten,
@@ -163,7 +162,7 @@ class CommandLog:
                 for metadata in (known.metadata, snapshot)
             )
             if expected != listed:
-                text = str(Mismatch(f"segment {key_text(segment_id)}", expected, listed))
+                text = str(Mismatch(f"segment {id_text(segment_id)}", expected, listed))
                 is_edge = "keep-edge" in event.header.repairs and is_kept_edge(
                     known.metadata, segment_id
                 )

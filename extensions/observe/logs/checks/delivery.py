@@ -21,7 +21,7 @@ from math import inf
 from operator import attrgetter
 from typing import Any, NamedTuple
 
-from malachi_model.checker.model.common.wire_codecs import key_text
+from malachi_model.checker.support.wording import id_text
 from malachi_model.extensions.observe.logs.calls.logged_calls import LoggedCall
 from malachi_model.extensions.observe.logs.checks import consumers
 from malachi_model.extensions.observe.logs.checks.consumers import (
@@ -343,10 +343,10 @@ def _gaps_before_reads(
 def omission_text(segment_id: SegmentId, omitted: Omitted) -> str:
     """Describe an omitted record in one sentence."""
     start, stop = omitted.omission.start, omitted.omission.stop
-    name = key_text(segment_id.range_id)
+    name = id_text(segment_id.range_id)
     told = f"told that {name} ends at {start}" if stop == inf else f"moved from {start} to {stop}"
     verb = "read" if omitted.acknowledged.name in PAGES else "acknowledged"
-    record = f"offset {omitted.offset} is {verb} in segment {key_text(segment_id)}"
+    record = f"offset {omitted.offset} is {verb} in segment {id_text(segment_id)}"
     return f"a consumer is {told}, but {record}"
 
 

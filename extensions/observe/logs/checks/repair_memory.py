@@ -10,7 +10,7 @@ With the repair `commit-upward`, no entries in between can explain that.
 from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import NamedTuple
 
-from malachi_model.checker.model.common.wire_codecs import key_text
+from malachi_model.checker.support.wording import id_text
 from malachi_model.extensions.observe.logs.formats.stamps import segments_by_range
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.repairs import MovedSegment, RememberingMetadata
@@ -36,14 +36,14 @@ def lowered_edges(earlier: Metadata, later: Metadata) -> Found:
         if range_id not in later.ranges:
             continue
         last_id, last = listed[-1]
-        had = f"it had {key_text(last_id)}, which reached {_reach(last)}"
+        had = f"it had {id_text(last_id)}, which reached {_reach(last)}"
         if range_id not in now:
-            yield range_id, f"range {key_text(range_id)} lists no segment; {had}"
+            yield range_id, f"range {id_text(range_id)} lists no segment; {had}"
             continue
         new_id, new = now[range_id][-1]
         if new_id < last_id or _reach(new) < _reach(last):
-            ends = f"ends with {key_text(new_id)} at {_reach(new)}"
-            yield range_id, f"range {key_text(range_id)} {ends}; {had}"
+            ends = f"ends with {id_text(new_id)} at {_reach(new)}"
+            yield range_id, f"range {id_text(range_id)} {ends}; {had}"
 
 
 def is_kept_edge(metadata: Metadata, segment_id: SegmentId) -> bool:
@@ -64,7 +64,7 @@ def reused_range_ids(earlier: Metadata, later: Metadata) -> Found:
         before, now = (each.topics.get(range_id.topic) for each in (earlier, later))
         is_counted_anew = before and now and now.next_range_seq < before.next_range_seq
         if range_id.seq < deleted.get(range_id.topic, 0) or is_counted_anew:
-            yield range_id, f"range {key_text(range_id)} has an id that a deleted topic had"
+            yield range_id, f"range {id_text(range_id)} has an id that a deleted topic had"
 
 
 def _first_unused_ids(metadata: Metadata) -> Map[TopicName, Sequence]:
@@ -78,7 +78,7 @@ def lowered_positions(earlier: Metadata, later: Metadata) -> Found:
         for range_id, now in positions.items():
             before = earlier.committed.get((group, topic), Map()).get(range_id)
             if isinstance(before, Cursor) and not (isinstance(now, Cursor) and before <= now):
-                yield range_id, f"group {group!r} has gone back in range {key_text(range_id)}"
+                yield range_id, f"group {group!r} has gone back in range {id_text(range_id)}"
 
 
 def moved_heads(earlier: Metadata, later: Metadata) -> Found:
@@ -87,7 +87,7 @@ def moved_heads(earlier: Metadata, later: Metadata) -> Found:
         before = earlier.segments.get(segment_id)
         is_still_active = before is not None and before.length is None and now.length is None
         if before and is_still_active and before.replica_set != now.replica_set:
-            yield segment_id.range_id, f"the active {key_text(segment_id)} has other replicas"
+            yield segment_id.range_id, f"the active {id_text(segment_id)} has other replicas"
 
 
 def uncounted_moves(earlier: Metadata, later: Metadata) -> Found:
@@ -98,7 +98,7 @@ def uncounted_moves(earlier: Metadata, later: Metadata) -> Found:
         least = _moves(before) + (before.replica_set != now.replica_set)
         if _moves(now) < least:
             counts = f"counts {_moves(now)} moves, and has had at least {least}"
-            yield segment_id.range_id, f"segment {key_text(segment_id)} {counts}"
+            yield segment_id.range_id, f"segment {id_text(segment_id)} {counts}"
 
 
 def _moves(segment: Segment) -> int:

@@ -18,9 +18,9 @@ from itertools import chain
 from math import inf
 from typing import Literal, NamedTuple
 
-from malachi_model.checker.model.common.wire_codecs import key_text
 from malachi_model.checker.model.malachi.calls.environment import ReadEffect
 from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.support.wording import id_text
 from malachi_model.extensions.observe.logs.checks import delivery
 from malachi_model.extensions.observe.logs.checks.batch_spans import (
     AcknowledgedSpans,
@@ -649,7 +649,7 @@ class Segments:
 
     def _judge_pages(self, segment_id: SegmentId, facts: SegmentFacts) -> None:
         """Report a page that omits a stored record of a segment, or else the first sign of loss."""
-        report, name = self._report, key_text(segment_id)
+        report, name = self._report, id_text(segment_id)
         losses = signs_of_loss(facts, report.margin)
         signs = [(at, f"in segment {name}, {why}") for at, why in losses]
         # If the registration is not logged, the deletion may not be; `durability` then says so.
@@ -697,7 +697,7 @@ class Segments:
 
 def loss_sentence(segment_id: SegmentId, loss: Loss) -> str:
     """Describe the loss of an acknowledged offset in one sentence."""
-    return f"offset {loss.offset} is acknowledged in segment {key_text(segment_id)}, {loss.why}"
+    return f"offset {loss.offset} is acknowledged in segment {id_text(segment_id)}, {loss.why}"
 
 
 def log_ends_before(last: LogEvent, loss: Loss, margin: float) -> bool:
@@ -727,7 +727,7 @@ def unconfirmed_violation(
     `late` holds the events in which a store gave that answer, but only after `claim` reported it.
     """
     invariant, _, rule_id = NEEDS[claim.sort]
-    name, end = key_text(claim.segment_id), claim.number
+    name, end = id_text(claim.segment_id), claim.number
     answers = {at: place for (at, node), place in facts.latches.items() if node in facts.replicas}
     if claim.sort == "stored":
         answers = dict([facts.stored] if facts.stored else [])

@@ -12,9 +12,9 @@ from collections import OrderedDict
 from typing import NamedTuple
 
 from malachi_model.checker.model.common.terms import MalformedError, count, field, whole
-from malachi_model.checker.model.common.wire_codecs import key_text
 from malachi_model.checker.model.malachi.calls import recorded_calls
 from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.support.wording import id_text
 from malachi_model.extensions.observe.logs.calls.logged_calls import Mismatch
 from malachi_model.extensions.observe.logs.formats.log_format import (
     EventPlace,
@@ -145,7 +145,7 @@ class StoreChecker:
         if after.is_fenced:
             self._report.shown_repairs.add(KEEP_LATCH)
             return
-        said = f"a batch is stored in {key_text(segment_id)}, whose copy this store has dropped"
+        said = f"a batch is stored in {id_text(segment_id)}, whose copy this store has dropped"
         dropped, about = self._dropped.pop(segment_id), frozenset({segment_id})
         self._report.add_impossible(
             LogViolation(event.place, "stores", "REP-18", said, (dropped,), about)

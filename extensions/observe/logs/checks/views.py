@@ -8,7 +8,7 @@ from collections import OrderedDict
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from malachi_model.checker.model.common.wire_codecs import key_text
+from malachi_model.checker.support.wording import id_text
 from malachi_model.extensions.observe.logs.calls.continuity import (
     ALL,
     unexplained_field,
@@ -86,4 +86,4 @@ def view_mismatches(name: RangeId | TopicName, first: Any, other: Any) -> Iterat
     part = unexplained_field(first, other, unlogged_calls(ALL), has_view=True)
     if part := part or ("segments" if first.segments[:1] != other.segments[:1] else None):
         allowed, observed = (stamps.encode_range(name, each)[part] for each in (first, other))
-        yield Mismatch(f"{part} of {key_text(name)}", allowed, observed)
+        yield Mismatch(f"{part} of {id_text(name)}", allowed, observed)

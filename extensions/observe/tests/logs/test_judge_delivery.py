@@ -184,7 +184,7 @@ def test_a_page_is_reported_once_with_the_record_that_it_omits():
 
     assert (harm.place.line, [each.line for each in harm.contradicts]) == (11, [5])
     assert harm.text == (
-        "a consumer is moved from 0 to 3, but offset 1 is acknowledged in segment t.0.0,"
+        "a consumer is moved from 0 to 3, but offset 1 is acknowledged in segment t/r0/s0,"
         " which has not expired"
     )
 
@@ -201,7 +201,7 @@ def test_an_omission_is_found_before_the_bounded_memory_forgets_its_records(monk
     report = log(*WRITTEN, *more[:20], *page, *more[20:], *later, kinds=KINDS)
 
     assert [each.text.split(", ")[1] for each in report.harm] == [
-        "but offset 9 is acknowledged in segment t.0.0"
+        "but offset 9 is acknowledged in segment t/r0/s0"
     ]
 
 

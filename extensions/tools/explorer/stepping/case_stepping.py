@@ -3,6 +3,7 @@
 The user may insert other steps between those of the file.
 """
 
+import sys
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, cast
@@ -13,10 +14,11 @@ from malachi_model.checker.model.cases.case_checker import checked_invariants, t
 from malachi_model.checker.model.cases.case_files import toml_value
 from malachi_model.checker.model.cases.case_types import AnyStep, CallCase, CallStep, MessageStep
 from malachi_model.checker.model.cases.machine import MadeCall
+from malachi_model.checker.model.cases.value_paths import with_stored_ids
 from malachi_model.checker.model.common.terms import MalformedError, Term
 from malachi_model.checker.model.malachi.invariants.bindings import all_invariants
 from malachi_model.checker.report.malachi.runs.notation import segment_text
-from malachi_model.checker.support.wording import in_brief
+from malachi_model.checker.support.wording import id_text, in_brief
 from malachi_model.extensions.tools.explorer.stepping.stages import (
     BROKERS,
     FAULTS,
@@ -136,6 +138,12 @@ class CallStepper:
         return self._kept[visit].cluster
 
     def values(self, visit: Visit) -> dict[str, str]:
+        """Return a visited state's fields as the checksum in a link has them."""
+        shown = self._kept[visit].shown
+        whole = {name: in_brief(term, sys.maxsize) for name, term in shown.items()}
+        return {name: in_brief(with_stored_ids(text), 4000) for name, text in whole.items()}
+
+    def printed_values(self, visit: Visit) -> dict[str, str]:
         """Return a visited state's fields as brief phrases, each cut to 4,000 characters."""
         return {name: in_brief(term, 4000) for name, term in self._kept[visit].shown.items()}
 
@@ -167,7 +175,8 @@ class CallStepper:
             for words, call in offered_calls(name, front, f"x{len(path)}"):
                 group = FAULTS if call.call == "restart" else f"Frontend {name}"
                 if call.call != "refresh" or self.case.plane.mode != "memory":
-                    yield Choice(slug(f"{name} {words}"), f"{name} {words}", group), call
+                    label = f"{name} {words}"
+                    yield Choice(slug(with_stored_ids(label)), label, group), call
 
     def _handled_replies(self, before: Visit, step: AnyStep, made: MadeCall | None) -> Heard:
         """Return the replies in flight that the case has passed to frontends by calls, so far."""
@@ -240,7 +249,7 @@ def offered_calls(name: str, front: Frontend, fresh: str) -> Iterator[tuple[str,
         yield f"sends a record to {topic}", CallStep(name, "produce_plan", args, keep=fresh)
     heads = {each.range_id for each, one in listed.segments.items() if one.state is State.ACTIVE}
     for each in sorted(listed.ranges):
-        args, said = {"range": [each.topic, each.seq]}, f"{each.topic}.{each.seq}"
+        args, said = {"range": [each.topic, each.seq]}, id_text(each)
         if each in heads:
             yield f"fences the head of {said}", CallStep(name, "active_roll", args, keep=fresh)
         page = args | {"cursor": "start", "max": 10}

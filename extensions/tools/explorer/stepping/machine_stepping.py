@@ -4,6 +4,7 @@ A choice is an action under its name, the action's docstring explains the step, 
 violation is what the invariant returns.
 """
 
+import re
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from inspect import getdoc
@@ -56,6 +57,7 @@ MARKS = {
     "new_consumer_catches_up": ("acknowledged", 1, Mark.UNREAD),
 }
 """For an invariant about records: their variable, how many entries violate it, and their mark."""
+DEFAULT_FUNCTIONS = re.compile(r"position_fun=\w+, rank_fun=\w+(?:\(primaries=\d+\))?")
 
 
 class MachineStepper(ModelStepper):
@@ -111,6 +113,13 @@ class MachineStepper(ModelStepper):
         for action in self.model.bounds:
             cluster.facts[LEFT][action] = str(visit.variables[f"{action} left"])
         return cluster
+
+    def values(self, visit: Visit) -> dict[str, str]:
+        """Return a state for a link's checksum, which has the released names of two functions."""
+        return {
+            name: DEFAULT_FUNCTIONS.sub("position_fun=_position_of, rank_fun=_rank_of", text)
+            for name, text in super().values(visit).items()
+        }
 
     def meaning(self, visit: Visit) -> str:
         """Return what the action that has led to a state says of itself."""

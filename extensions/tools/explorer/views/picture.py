@@ -255,7 +255,7 @@ class ClusterDrawing:
             for each, offset in sorted(front.offsets.items())
         )
         # `rolling` has the pending rolls, and `fencing` the fences that await their replies.
-        owed = sorted(detail.segment_name(each.segment_id) for each in front.rolling.values())
+        pending = sorted(detail.segment_name(each.segment_id) for each in front.rolling.values())
         awaited = sorted(
             detail.segment_name(each.segment_id)
             + " (overdue)" * (now is not None and each.sent_at < now)
@@ -263,7 +263,7 @@ class ClusterDrawing:
         )
         yield from fact_box("writes to", heads, "none")
         yield from fact_box("counter", counters, "none")
-        yield from fact_box("owes", (f"a fence of {each}" for each in owed))
+        yield from fact_box("pending roll", pending)
         yield from fact_box("awaits", (f"the end of {each}" for each in awaited))
         yield from fact_box("unrecovered", map(detail.range_name, sorted(front.unrecovered)))
         yield from fact_box("journal", map(detail.describe_command, front.journal or ()))

@@ -435,7 +435,7 @@ def _fencecore_cluster(variables: Mapping[str, Any]) -> DrawnCluster:
         offsets: Map[RangeId, Offset] = Map({state_types.RANGE: variables[f"next {name}"]})
         opened = Map((state_types.RANGE, each) for each in heads)
         cluster.frontends[name] = Frontend(Options(ONE_REPLICA), view, offsets, opened)
-        cluster.facts[name] |= {} if owed is None else {"owes": f"a fence of s{owed}"}
+        cluster.facts[name] |= {} if owed is None else {"pending roll": f"s{owed}"}
     for seq, listed in enumerate(variables["cp"]):
         each, store = state_types.segment_of(seq), variables[f"store s{seq}"]
         end = listed.start + store.appended

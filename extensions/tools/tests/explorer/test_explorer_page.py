@@ -258,6 +258,6 @@ def test_a_refused_log_opens_by_a_short_address_and_stays_text(page, server):
     page.goto(server.register_url(str(link)), wait_until="commit")
     page.click("text=It contradicts step 4")
 
-    assert "<i>b</i> closes t.0.0 at 3" in text(page, "#now")
+    assert "<i>b</i> closes t/r0/s0 at 3" in text(page, "#now")
     assert link.log in page.url
     assert not page.is_visible("#save")
