@@ -62,7 +62,12 @@ def with_frontend(frontend: ForeignFrontend, rules: Rules, *, is_today: bool) ->
     )
     if is_today:
         own = _TodaysServer(frontend).put_into(own)
-    return replace(own, around=tuple((name, _rebound(it, own)) for name, it in own.around))
+    if own.keep_sets_full is not None:
+        own = replace(own, keep_sets_full=partial(_without_ranking, own.keep_sets_full))
+    around = tuple((name, _rebound(change, own)) for name, change in own.around)
+    if "no-replay" in rules.repairs:  # the frontend may keep the topic of each command that it gets
+        around = (("install", partial(_replay_since_the_read, own)), *around)
+    return replace(own, around=around)
 
 
 def _newest(newest: View, _held: View, _request: Command, _reply: CommandReply) -> View:
@@ -121,8 +126,18 @@ def _rebound(change: Function, rules: Rules) -> Function:
 def _replay_since_the_read(
     rules: Rules, _install: Function, front: Frontend, read: PendingRead
 ) -> Frontend:
+    if not read.since:  # a server takes the journal when its read begins, too
+        _, front = rules.take_journal(front)
     calls = replace(rules, replay_journal=lambda it, _: rules.replay_journal(it, read.since))
     return calling.install(front, read, calls)
+
+
+def _without_ranking(
+    keep_sets_full: Function, set_brokers: Function, front: Frontend, live: tuple[Broker, ...]
+) -> object:
+    """No call tells a frontend which of its brokers to rank last (REP-25), so it gets the list."""
+    told = keep_sets_full(set_brokers, front, live)
+    return set_brokers(front, told.options.brokers) if isinstance(told, Frontend) else told
 
 
 @dataclass(frozen=True)
