@@ -49,6 +49,8 @@ if TYPE_CHECKING:
     from malachi_model.checker.search.progress import Lasso
 
 FIRST_ARCS = 1 << 12
+FIRST_LOOK = 200_000
+"""From so many states on, each doubling of the graph is searched for a fair component."""
 
 
 def conditions_of(model: Model) -> list[object]:
@@ -123,11 +125,15 @@ class TracedGraph:
         trees.add_table(k.NODES, self._nodes)
         passes.tracer.put_start()
         trees.call("add_first_node", {k.RESULT: passes.budget.initial})
-        header[g.SOURCE], layer_end = 1, 0
+        header[g.SOURCE], layer_end, next_look = 1, 0, FIRST_LOOK
         while header[g.SOURCE] <= self._nodes.count:
             if header[g.SOURCE] > layer_end:
                 if len(self._layers) == most_steps:
                     return 0
+                if layer_end > next_look and most_steps is None:
+                    if any(map(self._is_violated, self.model.progress)):
+                        return 0
+                    next_look = 2 * layer_end
                 self._layers.append(layer_end)
                 layer_end = self._nodes.count
             if limit := passes.limit_passed(self._nodes.count):
@@ -244,6 +250,10 @@ class TracedGraph:
         self._trees.call("find_fair_components", {})
         return work
 
+    def _is_violated(self, goal: ProgressGoal) -> bool:
+        self._find_components(goal.owed, goal.reached)
+        return self._header[g.FAIR_COMPONENTS] > 0
+
     def goal_report(self, goal: Goal) -> GoalReport:
         """Return how many states meet the condition of a goal."""
         self._find_components(goal.reached, goal.reached)  # this only counts
@@ -251,13 +261,17 @@ class TracedGraph:
         return GoalReport(goal.name, states > 0, states, self.is_whole)
 
     def liveness(self) -> Iterator[GoalResult]:
-        """Yield the result of each liveness property, until a limit is passed."""
+        """Yield the result of each liveness property, until a limit is passed.
+
+        A part of the graph can show a violation, but not that there is none.
+        """
         try:
             for goal in self.model.progress:
                 if limit := self._passes.limit_passed(0):
                     self._passes.stopped_by = limit
                     return
-                yield self._result_of(goal)
+                if self.is_whole or self._is_violated(goal):
+                    yield self._result_of(goal)
         except OutOfTimeError:
             self._passes.stopped_by = "max_seconds"
 

@@ -100,12 +100,13 @@ def _with_properties(passes: Passes, trace: Trace | None) -> Report:
     graph, results = TracedGraph(passes), []
     try:
         # An action property may fail before the step at which the search has ended.
-        if model.step_laws or not (trace or report.stopped_by):
+        if model.step_laws or not trace:
             found = graph.build(len(trace.moves) - 1 if trace else None)
             results = [GoalResult(found.law, found)] if found else []
         if graph.is_whole and not trace:
             titles = ((it.name, it.clause, it.sentence) for it in model.step_laws)
             results = [GoalResult(InvariantReport(*it, "holds"), None) for it in titles]
+        if not (trace or any(it.trace for it in results)):
             results += graph.liveness()
     except MemoryError:
         passes.stopped_by = "memory"
@@ -114,6 +115,8 @@ def _with_properties(passes: Passes, trace: Trace | None) -> Report:
     except UnfollowedError:
         passes.discard_checkpoint()
         raise
+    if any(it.trace for it in results):
+        passes.stopped_by = None
     checked = {it.invariant.name: it.invariant for it in results}
     laws = (
         checked.get(it.name, InvariantReport(it.name, it.clause, it.sentence, "unfinished"))

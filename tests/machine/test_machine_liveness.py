@@ -8,6 +8,7 @@ import pytest
 
 from malachi_model import check
 from malachi_model.checker.commands.main import run
+from malachi_model.checker.machine import traced_graph
 from malachi_model.checker.machine.budgets import ANY, BOUNDED, BUDGETED
 from malachi_model.checker.machine.liveness import built_in_pairs, with_built_in
 from malachi_model.checker.machine.model import machine_model
@@ -127,6 +128,17 @@ def test_a_finite_search_that_is_stopped_blames_no_variable():
 
     assert (report.verdict, report.growth) == ("unfinished", "")
     assert "holds" not in {it.verdict for it in report.laws}
+
+
+def test_a_part_of_the_graph_can_show_a_violation(monkeypatch):
+    model = replace(scope_named("machine-owed:defects=D144").build(), laws=())
+    limited = traced(model, max_states=8_000)
+    monkeypatch.setattr(traced_graph, "FIRST_LOOK", 10)
+
+    for report in limited, traced(model):
+        assert (broken_in(report), report.stopped_by) == ({"owed_roll_ends"}, None)
+        assert "holds" not in {it.verdict for it in report.laws}
+    assert traced(scope_named("machine-timers").build()).verdict == "holds"
 
 
 def test_a_timer_that_never_fires_is_undecided():

@@ -240,7 +240,8 @@ def lower_link(work: int, index: int) -> None:
 
 
 def visit_from(context: int, node: int) -> None:
-    """Search depth first from a state, through the states that lack the outcome."""
+    """Search depth first from a state, through the expanded states that lack the outcome."""
+    expanded = load(load(context, GRAPH), SOURCE)
     discover(context, node, 0)
     while node:
         work = work_of(context, node)
@@ -254,7 +255,7 @@ def visit_from(context: int, node: int) -> None:
             store_half(work, NEXT_ARC, arc + 1)
             target = load_half(load(context, ARCS), 2 * arc)
             index = load_half(work_of(context, target), INDEX)
-            if index == 0 and meets(context, target, OUTCOME) == 0:
+            if index == 0 and target < expanded and meets(context, target, OUTCOME) == 0:
                 discover(context, target, node)
                 node = target
             elif index and load_half(work_of(context, target), COMPONENT) == 0:
