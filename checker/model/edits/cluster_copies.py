@@ -20,6 +20,7 @@ from malachi_model.checker.model.malachi.guarantees.facts import Fact
 from malachi_model.checker.model.malachi.random.player import Begun
 from malachi_model.checker.versions.rule_copies import RuleCopy
 from malachi_model.reference.frontend import Frontend, RankFun
+from malachi_model.reference.repairs import LiveFirst
 from malachi_model.spec.values import replace
 
 OF_TASKS = sorted({function.__module__ for function in registry.TASKS.values()})
@@ -91,10 +92,16 @@ class ClusterCopy:
         )
 
 
+def _around(rank: RankFun, front: Frontend) -> RankFun:
+    """Return `rank`, but with those brokers last that the frontend ranks last (REP-25)."""
+    old = front.options.rank_fun
+    return LiveFirst(rank, old.down) if isinstance(old, LiveFirst) else rank
+
+
 def _with_rank(variables: Sequence[Any], rank: RankFun) -> list[Any]:
     """Return a state in which each frontend ranks brokers for placement with `rank`."""
     return [
-        replace(variable, options=replace(variable.options, rank_fun=rank))
+        replace(variable, options=replace(variable.options, rank_fun=_around(rank, variable)))
         if isinstance(variable, Frontend) and variable.options.rank_fun is not rank
         else variable
         for variable in variables

@@ -59,7 +59,7 @@ def _fixes_in(settings: MachineSettings) -> Iterator[Fix]:
     for bug in BUGS.values():
         # The documented protocol has this bug too, although it is meant to behave that way.
         if bug.model_run and not rules.repairs.issuperset(bug.repairs):
-            unrepaired[bug.name] = bug.repairs
+            unrepaired[bug.name] = tuple(bug.repairs)
     for name in dict.fromkeys((*BUGS, *unrepaired)):
         # Today's code has a part of some repairs, so its bugs may be open all the same.
         if (name in ABSENT_BUGS) if is_today else (name not in unrepaired):
