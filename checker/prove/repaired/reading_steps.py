@@ -5,13 +5,15 @@ goals (`claim`, `conclude`, `require`). `ascending(a, b, c)` is the formula a <=
 an active range with all keys, and a `Horizon` is a frontend's newest segment and durable offset.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from functools import partial
 from typing import Any, cast
 
 from malachi_model.checker.model.malachi.invariants import abstract_log
 from malachi_model.checker.model.malachi.invariants.abstract_log import Horizon
 from malachi_model.checker.model.malachi.mechanisms.variables import TOPIC
+from malachi_model.checker.prove.engine.edited_branches import edited_probes
+from malachi_model.checker.prove.engine.loops import note_loop
 from malachi_model.checker.prove.repaired import invariant
 from malachi_model.checker.prove.repaired.scenes import (
     OTHER,
@@ -49,6 +51,10 @@ from malachi_model.spec.vocabulary import (
     State,
 )
 
+_CACHE_IGNORES = ("edited_probes",)  # the key of a cached proof has them already
+
+SERVED_COUNTS = (0, 1, 2, 3, 8)
+"""How many records the store that serves a read may hold."""
 MARKS = ("offsets", "durable")
 """The fields of a frontend that limit a read."""
 
@@ -68,11 +74,27 @@ def recovery_decides(scene: Scene) -> None:
         scene.claim(invariant.a_recovered_end_is_committed_or_sealed, segment_id, end)
 
 
+class _FewRecords(tuple[Record, ...]):
+    """Single records that stand for a log of any length.
+
+    The store's own loop counts what it has found, so it cannot go through runs. That it treats a
+    long log like a short one is an assumption, which an edit of the loop does not inherit.
+    """
+
+    __slots__ = ()
+
+    def __iter__(self) -> Iterator[Record]:
+        edited = {probe.function for probe in edited_probes() if probe.path == "reference/store.py"}
+        if edited & {"read", "serve"}:
+            note_loop(splits_runs=True)
+        return super().__iter__()
+
+
 def broker_serves(scene: Scene) -> None:
     """Prove that a broker answers a read with its own records, within the offsets asked for."""
     start, at, most = (any_integer(each) for each in ("start", "offset", "budget"))
-    count, replicas = scene.pick("its records", *range(4)), scene.brokers("replica")
-    records = tuple(Record(None, b"", offset=start + place) for place in range(count))
+    count, replicas = scene.pick("its records", *SERVED_COUNTS), scene.brokers("replica")
+    records = _FewRecords(Record(None, b"", offset=start + place) for place in range(count))
     copies = Map({replicas[0]: Log(start, records)} if scene.may("it has a copy") else {})
     reply = scene.rules.serve(copies, replicas, replicas[0], at, most)
     for each in reply.records if isinstance(reply, Records) else ():

@@ -15,6 +15,7 @@ from malachi_model.spec.vocabulary import Record
 from testbed.checkouts import ROOT, Checkout
 
 COUNT = 5
+STORE = "reference/store.py"
 GROUPING = """
 groups = {}
 for it in records:
@@ -106,17 +107,39 @@ print(json.dumps(results))
 """
 
 
-@pytest.mark.slow
-def test_no_proof_passes_a_store_that_gives_all_records_of_a_batch_one_offset(tmp_path):
-    copy, path = Checkout(tmp_path), "reference/store.py"
-    text = (ROOT / path).read_text("utf-8").replace("Offset(log.end + place)", "log.end")
-
-    with copy.edited(path, text):
-        shown = subprocess.check_output(
-            [sys.executable, "-c", STEPS], env=os.environ | copy.variables, cwd=copy.root
+def results_after(old, new, script, folder):
+    """Return what a script prints about the proofs after an edit of the store."""
+    copy, text = Checkout(folder), (ROOT / STORE).read_text("utf-8")
+    assert text.count(old) == 1
+    with copy.edited(STORE, text.replace(old, new)):
+        command = [sys.executable, "-c", script]
+        return json.loads(
+            subprocess.check_output(command, env=os.environ | copy.variables, cwd=copy.root)
         )
 
-    repaired, *others = json.loads(shown)
+
+@pytest.mark.slow
+def test_no_proof_passes_a_store_that_gives_all_records_of_a_batch_one_offset(tmp_path):
+    repaired, *others = results_after("Offset(log.end + place)", "log.end", STEPS, tmp_path)
+
     refuted = [law["law"] for law in repaired["laws"] if law["refuted"]]
     assert refuted == ["a_copy_holds_what_the_primary_wrote"]
-    assert [result["unknown"].partition(":")[0] for result in others] == [path, path]
+    assert [result["unknown"].partition(":")[0] for result in others] == [STORE, STORE]
+
+
+READ = """
+import json
+from malachi_model.checker.prove.repaired.proof import prove_step, rules_with
+from malachi_model.reference.repair_table import REPAIRS
+print(json.dumps(prove_step("a broker serves a read", rules_with(REPAIRS), 1)))
+"""
+
+
+@pytest.mark.slow
+def test_an_edited_read_loop_is_doubted_and_refuted_if_its_pages_have_holes(tmp_path):
+    kept = "found.append(record)"
+
+    result = results_after(kept, f"{kept}; offset += len(found)", READ, tmp_path)
+
+    assert result["unknown"].startswith(STORE)
+    assert any(law["refuted"] for law in result["laws"])
