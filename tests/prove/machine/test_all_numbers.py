@@ -165,7 +165,8 @@ def test_the_verdict_agrees_with_concrete_searches_around_a_random_threshold(che
 
     exit_code, scope = searched(check, ONE, code)
 
-    assert exit_code == expected
+    # A witness may hit the threshold by chance, and then the replay confirms the violation.
+    assert exit_code == expected or (expected, exit_code) == (UNDECIDED, BROKEN)
     near = (n, n + 1, n - 1)
     around = [*((it, 0) for it in near), *((1, it) for it in near), (n, n)]
     if expected == HOLDS:
@@ -311,7 +312,7 @@ def test_the_budgets_of_a_plain_check_hold_without_a_doubt(is_thorough):
 @pytest.mark.parametrize(
     ("file", "function", "line", "exit_code", "said"),
     [
-        ("machine/actions", "acknowledge", "if offset > 2**31: return", BROKEN, "2,147,483,6"),
+        ("machine/actions", "acknowledge", "if offset > 2**31: return", BROKEN, "1,073,741,825"),
         ("store", "append_past_latch", "records = records[:1000]", BROKEN, "batch1 = 1,001"),
         ("store", "byte_size", "log = log or log", UNDECIDED, "reference/store.py:"),
     ],

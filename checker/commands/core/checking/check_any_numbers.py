@@ -80,12 +80,17 @@ class SymbolicBudget:
         if report.trace is not None:
             # The reports take the steps of the counterexample again.
             self._constants |= self.outcome.settings
+            report = replace(report, trace=replace(report.trace, remark=self._remark()))
             click.get_current_context().with_resource(sized_batches())
         return search_verdicts.with_milder_verdict(self.scope, report)
 
     def _numbers(self) -> str:
         names, values = self.outcome.unknowns.names, self.outcome.numbers
         return ", ".join(f"{name} = {values[name]:,}" for name in names) or "the budget's numbers"
+
+    def _remark(self) -> str:
+        many = "" if self.outcome.is_real else " Each record above stands for many."
+        return f"This run has {self._numbers()}.{many}"
 
     def lines(self, report: Report) -> Iterator[str]:
         """Yield the result, with the unknowns and the number of cases."""
@@ -99,7 +104,9 @@ class SymbolicBudget:
             f" {report.seconds:.1f} s"
         )
         if report.trace is not None:
-            yield f"  The smallest numbers with this violation are {self._numbers()}."
+            # A case with a doubt may hide a violation with smaller numbers.
+            which = "found with" if outcome.doubts else "with"
+            yield f"  The smallest numbers {which} a violation are {self._numbers()}."
             yield f"  {REAL if outcome.is_real else NOT_REAL}"
         elif report.doubts:
             yield from (f"  {doubt}" for doubt in report.doubts[:MOST_NAMED])
