@@ -73,17 +73,20 @@ def raise_slip_after(model: Model, path: Sequence[Parts]) -> None:
                 _try_invariants(model, move.parts)
                 moves.pop()
     except ModelError as error:
-        steps_by_name = {step.name: step for step in model.steps}
-        befores = (model.initial, *(move.parts for move in moves))
-        labels = [
-            move_text(steps_by_name[move.step], before, move.label)
-            for move, before in zip(moves, befores, strict=False)
-        ]
+        labels = move_texts(model, moves)
         if error.step == SETTLING and (steps := steps_to_error_at_rest(start_in(model), state)):
             *before, error.step = (_text_of_failing(*taken) for taken in steps)
             labels += SETTLING, *before
         error.run = failed_run(model, labels, error)
         raise
+
+
+def move_texts(model: Model, moves: Sequence[Move]) -> list[str]:
+    """Return the steps of a run for people."""
+    steps = {step.name: step for step in model.steps}
+    states = (model.initial, *(move.parts for move in moves))
+    pairs = zip(states, moves, strict=False)
+    return [move_text(steps[move.step], before, move.label) for before, move in pairs]
 
 
 def _end_of(model: Model, moves: Sequence[Move]) -> Parts:

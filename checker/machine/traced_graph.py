@@ -11,7 +11,7 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING
 
-from malachi_model.checker.machine.confirming import moves_through, raise_slip_after
+from malachi_model.checker.machine.confirming import move_texts, moves_through, raise_slip_after
 from malachi_model.checker.machine.moves import FAILED, Acting, Asking, Stepping, harm_in
 from malachi_model.checker.machine.numbering import Task
 from malachi_model.checker.machine.passes import BATCH, Passes
@@ -228,7 +228,7 @@ class TracedGraph:
                         call_model_function(who, law.holds, step, state, move.parts)
                     moves.pop()
         except ModelError as error:
-            error.run = traces.failed_run(model, (move.label for move in moves), error)
+            error.run = traces.failed_run(model, move_texts(model, moves), error)
             raise
         raise_slip_after(model, path)
 
