@@ -11,7 +11,6 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.machine import traced_graph
 from malachi_model.checker.machine.budgets import ANY, BOUNDED, BUDGETED
 from malachi_model.checker.machine.liveness import built_in_pairs, with_built_in
-from malachi_model.checker.machine.model import machine_model
 from malachi_model.checker.machine.optional_modules import optional_modules
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.scopes.added_invariants import with_leads_to, with_own_invariants
@@ -20,8 +19,8 @@ from malachi_model.checker.model.scopes.scopes import MACHINE_SCOPES, no_such_sc
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.machine import actions, invariants
-from malachi_model.reference.machine.state import B1, ROOT
 from tests.support.machine.fair_cycles import FairGraph
+from tests.support.machine.owed_roll import model_after_expiry
 
 pytestmark = pytest.mark.slow
 
@@ -88,21 +87,9 @@ def test_liveness_finds_a_defect_that_the_test_of_recovery_misses():
 
 
 @pytest.mark.parametrize("protocol", PROTOCOLS)
-def test_a_roll_stays_owed_if_its_primary_stops_and_its_segment_expires(protocol):
-    """[ROL-38] The repairs keep a range's last segment, so f2 has to write another first."""
-    state = start_of(scope_named(protocol.format("produce=1")).machine)
-    for action, *arguments in (actions.produce, b"0"), (actions.stop, B1), (actions.roll,):
-        state = invariants.run(state, ("f1",), action, *arguments)
-    for action, *arguments in (
-        *((actions.fail_over, B1), (actions.notice,), (actions.produce, b"0")),
-        *((actions.split, ROOT), (actions.expire,)),
-    ):
-        state = invariants.run(state, ("f2",), action, *arguments)
-    timers = dict.fromkeys(("send_fences", "refresh", "notice", "fail_over", "heal"), ANY)
-
-    report = traced(replace(machine_model("late", state, timers), laws=()))
-
-    assert broken_in(report) == {"owed_roll_ends"}
+def test_a_roll_stays_owed(protocol):
+    """[ROL-38] Its primary has stopped, and its segment has expired."""
+    assert broken_in(traced(model_after_expiry(protocol))) == {"owed_roll_ends"}
 
 
 def test_a_loop_that_needs_strong_fairness_says_so():

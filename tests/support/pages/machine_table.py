@@ -9,6 +9,9 @@ from tests.support.pages.machine_verdicts import INVARIANTS, SCOPE_NAMES, budget
 HERE = Path(__file__).parent
 PAGE = "docs/reference/verdicts.md"
 TABLE = re.compile(r"(?m)^\| invariant .*\n(?:\|.*\n)+")
+REPLACED = ("consumer_catches_up", "produce_succeeds", "owed_roll_blocks_nothing")
+"""The invariants at rest that only the page has. In the README, liveness takes their place."""
+ROWS = [name for name in INVARIANTS if name not in REPLACED]
 
 
 def sentence_of(invariant):
@@ -24,7 +27,7 @@ def cell_text(verdict):
 def readme():
     """Return the text of the README, with the table as the results are now."""
     rows = [["invariant", *SCOPE_NAMES], ["---"] * (len(SCOPE_NAMES) + 1)]
-    for name in INVARIANTS:
+    for name in ROWS:
         cells = (cell_text(verdict_on(name, protocol, budgets())) for protocol in SCOPE_NAMES)
         rows.append([f"{sentence_of(name)} ([commands]({PAGE}#{name}))", *cells])
     table = "".join(f"| {' | '.join(row)} |\n" for row in rows)

@@ -9,14 +9,18 @@ from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 
+from malachi_model.checker.machine.liveness import built_in_pairs, names_due_in
 from malachi_model.checker.model.common.scopes_file import listed_entries
 from malachi_model.checker.model.malachi.defects.seeding import build_skipping
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search.explore import search
 from malachi_model.reference.machine.invariants import ALWAYS, AT_REST
+from tests.support.machine.owed_roll import model_after_expiry
 
 LISTED = tomllib.loads(Path(__file__).with_name("machine_budgets.toml").read_text("utf-8"))
-INVARIANTS = {invariant.__name__: invariant for invariant in (*ALWAYS, *AT_REST)}
+LIVENESS = {name: outcome for name, (_, outcome) in built_in_pairs().items()}
+INVARIANTS = {invariant.__name__: invariant for invariant in (*ALWAYS, *AT_REST)} | LIVENESS
+SCRIPTED = "pytest tests/machine/test_machine_liveness.py -k test_a_roll_stays_owed"
 SCOPE_NAMES = {
     "documented": "machine:{}",
     "today": "machine:{},callers=today",
@@ -32,10 +36,13 @@ class Search:
     without: tuple[str, ...]
     violated: tuple[str, ...]
     states: int
+    is_scripted: bool = False
 
     @property
     def command(self):
         """The command that repeats it."""
+        if self.is_scripted:
+            return SCRIPTED
         return " --without ".join((f"malachi-model check {self.scope}", *self.without))
 
 
@@ -79,12 +86,26 @@ def deciding_search(scope, invariant):
     return found
 
 
+def is_judged_in(scope, invariant):
+    """Whether a scope checks a property. Today, one with a stop needs two frontends."""
+    if "=any" not in scope:
+        return invariant not in LIVENESS
+    found = scope_named(scope)
+    return found is not None and (
+        invariant not in LIVENESS or invariant in names_due_in(found.machine.budget)
+    )
+
+
 def verdict_on(invariant, protocol, listed):
     """Return what the listed budgets say about an invariant."""
     for scope in map(SCOPE_NAMES[protocol].format, listed):
-        if (found := deciding_search(scope, invariant)).violated:
+        if is_judged_in(scope, invariant) and (found := deciding_search(scope, invariant)).violated:
             return Verdict(found)
-    shown = SCOPE_NAMES[protocol].format(LISTED["shown"])
+    if invariant == "owed_roll_ends":
+        report = search(model_after_expiry(SCOPE_NAMES[protocol]))
+        if report.trace is not None:
+            return Verdict(Search(report.model, (), (invariant,), report.states, is_scripted=True))
+    shown = SCOPE_NAMES[protocol].format(LISTED["fair" if invariant in LIVENESS else "shown"])
     defect = LISTED["defects"].get(invariant)
     seeded = defect and deciding_search(f"{shown},defects={defect}", invariant)
     assert seeded and seeded.violated, f"machine_budgets.toml needs a defect against {invariant}"  # noqa: PT018 - one advice

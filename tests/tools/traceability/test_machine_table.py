@@ -7,9 +7,8 @@ import pytest
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.support.exits import Exit
 from tests.support.pages.files import ROOT, SEARCHED_FILES
-from tests.support.pages.machine_table import PAGE, TABLE, cell_text, sentence_of
+from tests.support.pages.machine_table import PAGE, ROWS, TABLE, cell_text, sentence_of
 from tests.support.pages.machine_verdicts import (
-    INVARIANTS,
     LISTED,
     SCOPE_NAMES,
     budgets,
@@ -22,7 +21,7 @@ TEXT = (ROOT / PAGE).read_text("utf-8")
 COMMANDS = [
     (section.split()[0], *row)
     for section in TEXT.split("\n### ")[1:]
-    for row in re.findall(r"(?m)^\| (\w+) \| (.+) \| `malachi-model (.+)` \|$", section)
+    for row in re.findall(r"(?m)^\| (\w+) \| (.+) \| `(?:malachi-model|pytest) (.+)` \|$", section)
 ]
 """The page's rows: the invariant, the protocol, the result, and the command's arguments."""
 SAMPLED = "consumer_catches_up"
@@ -41,8 +40,8 @@ def test_the_page_lists_each_budget():
 def test_the_readme_has_each_invariant_in_its_own_words_with_the_results_of_its_commands():
     rows = TABLE.search((ROOT / "README.md").read_text("utf-8"))[0].splitlines()[2:]
 
-    assert len(rows) == len(INVARIANTS), ADVICE
-    for invariant, row in zip(INVARIANTS, rows, strict=True):
+    assert len(rows) == len(ROWS), ADVICE
+    for invariant, row in zip(ROWS, rows, strict=True):
         words, *cells = row.strip("| ").split(" | ")
         assert words.startswith(sentence_of(invariant)), ADVICE
         for protocol, cell in zip(SCOPE_NAMES, cells, strict=True):
@@ -67,6 +66,7 @@ def test_the_readme_has_each_invariant_in_its_own_words_with_the_results_of_its_
             marks=pytest.mark.slow if invariant == SAMPLED else pytest.mark.long,
         )
         for invariant, protocol, result, arguments in COMMANDS
+        if arguments.startswith("check")
     ],
 )
 def test_a_command_gives_the_result_beside_it(invariant, result, arguments, capsys):
