@@ -5,6 +5,7 @@ from functools import cache
 from typing import Any, Literal, NamedTuple
 
 from malachi_model.checker.machine.lists import messages_of, spontaneous_of
+from malachi_model.checker.machine.value_keys import ValueKeys
 from malachi_model.checker.machine.variables import fields_of
 from malachi_model.checker.search.compiled import tree_kernels as k
 from malachi_model.checker.search.compiled.tree_tables import Trees
@@ -83,6 +84,7 @@ class Numbering:
         """For each value, the id of its mirror image."""
         self._ids: dict[object, dict[Hashable, int]] = {}
         """For each variable and each helper, the ids of its values."""
+        self._keys = ValueKeys()
         self._by_identity: dict[tuple[object, int], int] = {}
         self.tasks: list[Task] = []
         self._task_ids: dict[Hashable, int] = {}
@@ -113,7 +115,7 @@ class Numbering:
         if number := self._by_identity.get((owner, id(value))):
             return number
         ids = self._ids.setdefault(owner, {})
-        key = Typed((value,))
+        key = self._keys.of(value)
         if not is_variable and key not in ids and not self._is_constant(value):
             raise ModelError("a helper's result is not constant")
         number = ids.setdefault(key, len(self.values))
@@ -125,6 +127,7 @@ class Numbering:
                 raise
             self._by_identity[owner, id(value)] = number
             self.values.append(value)
+            self._keys.keep_parts_of(value)
             self.twins.append(number)
             if is_variable:
                 self.twins[number] = self.value_id(owner, mirror_image(value))

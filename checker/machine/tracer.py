@@ -9,6 +9,7 @@ draws a random number is an error too.
 """
 
 import random
+from array import array
 from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -109,8 +110,7 @@ class Tracer:
         """Run a step on the state in a register, and add the trace to its tree."""
         self.calls += 1
         trees, task = self.trees, self.numbering.tasks[step]
-        for at, number in enumerate(before, frame):
-            trees.halves[at] = number
+        trees.halves[frame : frame + len(before)] = array("I", before)
         recording = Recording(trees, self.numbering, frame)
         try:
             result, register = self._run(task, self._traced(recording))

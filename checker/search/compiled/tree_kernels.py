@@ -26,6 +26,7 @@ There are three reductions. The loop ends with a status as soon as one of them d
 
 from malachi_model.checker.search.compiled.memory import (
     copy_words,
+    fetch,
     load,
     load_half,
     product,
@@ -51,7 +52,12 @@ FREE = 45
 """The prices that are paid back at once, so that their choices never run out."""
 NODES, ARCS, GRAPH = range(46, 49)
 """The addresses of what `graph_kernels` fills."""
-CONTEXT_WORDS = 49
+WAITING, WAITING_COUNT = range(49, 51)
+"""The successors that are still to be visited."""
+EDITS = 51
+"""The address of a cache of `edited`. An entry has two words."""
+CONTEXT_WORDS = 52
+EDIT_BITS = 15
 
 # The status with which a loop ends early.
 FULL, MISSED, RAISED, NOT_SYMMETRIC, NOT_ABSORBING = range(1, 6)
@@ -84,7 +90,15 @@ STEP_MASK, WHO_MASK = (1 << WHO_SHIFT) - 1, 7
 MOST_KINDS = 31
 
 # What is known of a vector.
-IS_SAFE, RECOVERS, IS_RECOVERED = 1, 2, 4
+IS_SAFE, RECOVERS, IS_RECOVERED, ARE_BOTH_SAFE = 1, 2, 4, 8
+NOTE_WORDS, TRIED, TRIED_COUNT = 4, 2, 6
+"""From the half `TRIED` on, its notes have the last messages that `is_absorbed` has tried."""
+HAS_NO_EFFECT = 1 << 31
+"""Marks such a message."""
+
+# The words of a waiting successor. Its register follows them.
+ITS_BUDGET, ITS_HASH, ITS_IDLE, ITS_KEY, ITS_TWIN, ITS_WORDS = range(6)
+MOST_WAITING = 16
 
 # The halves of a stored state. Its budget is the third word.
 AT_VECTOR, AT_MAIL, AT_IDLE, AT_PARENT, BUDGET = 0, 1, 2, 3, 2
@@ -141,9 +155,9 @@ def add_row(context: int, table: int, slot: int, hashed: int) -> int:
     return number
 
 
-def intern(context: int, table: int, key: int, words: int) -> int:
-    """Return the number of the row with the key at this address, which is added if it is new."""
-    slots, mask, hashed = load(table, SLOTS), load(table, MASK), hash_of(key, words)
+def intern_hashed(context: int, table: int, key: int, words: int, hashed: int) -> int:
+    """Do what `intern` does, given the key's hash."""
+    slots, mask = load(table, SLOTS), load(table, MASK)
     slot = hashed & mask
     while load_half(slots, 2 * slot):
         number = load_half(slots, 2 * slot)
@@ -156,22 +170,60 @@ def intern(context: int, table: int, key: int, words: int) -> int:
     return number
 
 
+def intern(context: int, table: int, key: int, words: int) -> int:
+    """Return the number of the row with the key at this address, which is added if it is new."""
+    return intern_hashed(context, table, key, words, hash_of(key, words))
+
+
+def fetch_slot(table: int, hashed: int) -> None:
+    """Let the processor load the slot where the lookup of a hash begins."""
+    fetch(load(table, SLOTS), hashed & load(table, MASK))
+
+
+def fetch_rows(table: int, hashed: int, words: int) -> None:
+    """Let the processor load so many words of each row that has a hash."""
+    slots, mask = load(table, SLOTS), load(table, MASK)
+    slot = hashed & mask
+    while load(slots, slot):
+        if load_half(slots, 2 * slot + 1) == hashed:
+            fetch_row(table, load_half(slots, 2 * slot), words)
+        slot = (slot + 1) & mask
+
+
+def fetch_row(table: int, number: int, words: int) -> None:
+    """Let the processor load the first and the last of so many words of a row."""
+    fetch(row_of(table, number), 0)
+    fetch(row_of(table, number), words - 1)
+
+
 def intern_pair(context: int, table: int, first: int, second: int) -> int:
     """Return the number of the row whose key is two ids."""
     store(table, KEY, second << 32 | first)
     return intern(context, table, table + 8 * KEY, 1)
 
 
+def put_slot(table: int, number: int, hashed: int) -> None:
+    """Put a row into the first empty slot for its hash."""
+    slots, mask = load(table, SLOTS), load(table, MASK)
+    slot = hashed & mask
+    while load(slots, slot):
+        slot = (slot + 1) & mask
+    store_half(slots, 2 * slot, number)
+    store_half(slots, 2 * slot + 1, hashed)
+
+
 def reindex(table: int) -> None:
     """Fill a table's empty slots from its rows."""
-    slots, mask = load(table, SLOTS), load(table, MASK)
     for number in range(1, load(table, COUNT) + 1):
-        hashed = hash_of(row_of(table, number), load(table, KEY_WORDS))
-        slot = hashed & mask
-        while load(slots, slot):
-            slot = (slot + 1) & mask
-        store_half(slots, 2 * slot, number)
-        store_half(slots, 2 * slot + 1, hashed)
+        put_slot(table, number, hash_of(row_of(table, number), load(table, KEY_WORDS)))
+
+
+def spread(table: int) -> None:
+    """Fill a table's empty slots from half as many, whose address is in `KEY`."""
+    old = load(table, KEY)
+    for slot in range((load(table, MASK) + 1) >> 1):
+        if load(old, slot):
+            put_slot(table, load_half(old, 2 * slot), load_half(old, 2 * slot + 1))
 
 
 # Mail. A cell has a message, the rest of the list, and its mirror image if that is known.
@@ -209,11 +261,30 @@ def without_messages(context: int, mail: int, first: int, last: int) -> int:
     return intern_pair(context, load(context, CELLS), head_of(context, mail), rest)
 
 
+def edited(context: int, mail: int, first: int, last: int) -> int:
+    """Return a mail without the messages from `first` to `last`; or if that is 0, with `first`."""
+    key = mail << 32 | first
+    entry = load(context, EDITS) + 16 * shifted(product(key, GOLDEN), 64 - EDIT_BITS)
+    if load(entry, 0) != key or load_half(entry, 2) != last:
+        if last:
+            mail = without_messages(context, mail, first, last)
+        else:
+            mail = with_message(context, mail, first)
+        store(entry, 0, 0 if load(context, STATUS) else key)
+        store(entry, 1, mail << 32 | last)
+    return load_half(entry, 3)
+
+
+def put_mail(state: int, mail: int, idle: int) -> None:
+    """Give a register its messages. They are written as one word, as they will be copied."""
+    store(state, MAIL >> 1, idle << 32 | mail)
+
+
 def drop(context: int, state: int, first: int, last: int) -> None:
     """Take the messages from `first` to `last` out of a register."""
-    store_half(state, MAIL, without_messages(context, load_half(state, MAIL), first, last))
-    if load_half(state, IDLE):
-        store_half(state, IDLE, without_messages(context, load_half(state, IDLE), first, last))
+    mail, idle = load_half(state, MAIL), load_half(state, IDLE)
+    mail = mail and edited(context, mail, first, last)
+    put_mail(state, mail, idle and edited(context, idle, first, last))
 
 
 def includes(context: int, mail: int, part: int) -> int:
@@ -225,7 +296,7 @@ def includes(context: int, mail: int, part: int) -> int:
     return part == 0 or mail == part  # noqa: PLR1714 - a kernel has no sets
 
 
-# Decision trees
+# Decision trees. `EDGES` has no rows: a slot has a node, and the word before that node is its key.
 
 
 def copy_state(context: int, target: int, source: int) -> None:
@@ -234,16 +305,23 @@ def copy_state(context: int, target: int, source: int) -> None:
 
 
 def branch_of(context: int, node: int, found: int) -> int:
-    """Return the address of the word that has a tree's next node, after it has found a value."""
-    edges = load(context, EDGES)
-    return row_of(edges, intern_pair(context, edges, node, found)) + 8
+    """Return the address of the slot that has a tree's next node, after it has found a value."""
+    edges, code, key = load(context, EDGES), load(context, CODE), found << 32 | node
+    store(edges, KEY, key)
+    slots, mask, hashed = load(edges, SLOTS), load(edges, MASK), hash_of(edges + 8 * KEY, 1)
+    slot = hashed & mask
+    while load_half(slots, 2 * slot):
+        is_likely = load_half(slots, 2 * slot + 1) == hashed
+        if is_likely and load(code, load_half(slots, 2 * slot) - 1) == key:
+            break
+        slot = (slot + 1) & mask
+    return slots + 8 * slot
 
 
 def next_node(context: int, node: int, last: int, found: int) -> int:
     """Return a tree's next node, or 0. `last` has the branch that this node took the last time."""
     if load_half(last, 0) != found or load_half(last, 1) == 0:
-        store_half(last, 0, found)
-        store_half(last, 1, load(branch_of(context, node, found), 0))
+        store(last, 0, load_half(branch_of(context, node, found), 0) << 32 | found)
     return load_half(last, 1)
 
 
@@ -290,9 +368,8 @@ def execute(context: int, instruction: int, frame: int, top: int) -> int:
     who = load_half(frame, WHO) if place == OWN else place
     move = number | who << WHO_SHIFT
     if operation == SEND:
-        if load_half(state, IDLE):
-            store_half(state, IDLE, without_messages(context, load_half(state, IDLE), move, move))
-        store_half(state, MAIL, with_message(context, load_half(state, MAIL), move))
+        mail, idle = edited(context, load_half(state, MAIL), move, 0), load_half(state, IDLE)
+        put_mail(state, mail, idle and edited(context, idle, move, move))
     elif operation == CANCEL:
         drop(context, state, move, move | STEP_MASK)
     elif operation == COPY:
@@ -367,27 +444,53 @@ def execute_instruction(context: int) -> None:
     store(context, RESULT, execute(context, load(context, INSTRUCTION), frame, top))
 
 
+def add_node(context: int, trace: int, words: int) -> int:
+    """Return a new node. Its key precedes its instructions, and its last branch follows them."""
+    node = load(context, CODE_END) + 1
+    copy_words(load(context, CODE) + 8 * node, trace, words)
+    store(context, CODE_END, node + words + 1)
+    return node
+
+
+def node_words(trace: int) -> int:
+    """Return how many instructions a trace has up to its first branch, or else its end."""
+    words = 1
+    while load(trace, words - 1) & 0xFF < READ:
+        words += 1
+    return words
+
+
+def grown_node(context: int, node: int, found: int, trace: int) -> int:
+    """Return a tree's next node. If there is none, make one from the rest of a trace."""
+    edges, child = load(context, EDGES), load_half(branch_of(context, node, found), 0)
+    if child:
+        return child
+    if load(edges, COUNT) + 1 >= load(edges, ROOM):
+        return stop(context, FULL)
+    child = add_node(context, trace, node_words(trace))
+    key = load(context, CODE) + 8 * (child - 1)
+    store(key, 0, found << 32 | node)
+    put_slot(edges, child, hash_of(key, 1))
+    store(edges, COUNT, load(edges, COUNT) + 1)
+    return child
+
+
 def add_trace(context: int) -> None:
     """Add a trace to its step's tree. If it contradicts an earlier one, the step is an error."""
     trace, code = load(context, TRACE), load(context, CODE)
-    branch = load(context, ROOTS) + 8 * load(context, STEP)
+    roots, step = load(context, ROOTS), load(context, STEP)
+    if load(roots, step) == 0:
+        store(roots, step, add_node(context, trace, node_words(trace)))
+    node = load(roots, step)
     while load(context, STATUS) == 0:
-        words = 1
-        while load(trace, words - 1) & 0xFF < READ:
-            words += 1
-        if load(branch, 0) == 0:
-            store(branch, 0, load(context, CODE_END))
-            copy_words(code + 8 * load(branch, 0), trace, words)
-            store(
-                context, CODE_END, load(context, CODE_END) + words + 1
-            )  # with one for `next_node`
-        if is_same(code + 8 * load(branch, 0), trace, words) == 0:
-            store(code, load(branch, 0), RETURN | ERROR << 32)
+        words = node_words(trace)
+        if is_same(code + 8 * node, trace, words) == 0:
+            store(code, node, RETURN | ERROR << 32)
             return
         if load(trace, words - 1) & 0xFF == RETURN:
             return
-        branch = branch_of(context, load(branch, 0), load(trace, words))
         trace += 8 * (words + 1)
+        node = grown_node(context, node, load(trace, -1), trace)
 
 
 # Vectors. After its variables, a row has its mirror image if that is known, and what else is.
@@ -408,8 +511,7 @@ def notes_of(context: int, vector: int) -> int:
 def fill(context: int, state: int, vector: int, mail: int, idle: int) -> None:
     """Put a state into a register."""
     store(state, WHO, 0)
-    store_half(state, MAIL, mail)
-    store_half(state, IDLE, idle)
+    put_mail(state, mail, idle)
     copy_words(
         state + VECTOR_START, row_of(load(context, VECTORS), vector), load(context, VECTOR_WORDS)
     )
@@ -489,6 +591,18 @@ def is_safe(context: int, vector: int, mail: int, frame: int) -> int:
     return is_kept
 
 
+def are_both_safe(context: int, vector: int, mail: int, twin: int, frame: int) -> int:
+    """Return whether a state is safe, and with symmetry its mirror image too."""
+    if is_known(context, vector, ARE_BOTH_SAFE):
+        return 1
+    is_kept = is_safe(context, vector, mail, frame)
+    if load(context, SYMMETRY):
+        is_kept &= is_safe(context, twin, mirrored_mail(context, mail), frame)
+        if is_known(context, vector, IS_SAFE) and is_known(context, twin, IS_SAFE):
+            note(context, vector, ARE_BOTH_SAFE)
+    return is_kept
+
+
 def recovers(context: int, vector: int, mail: int, frame: int) -> int:
     """Return whether a state at rest keeps the other invariants once it has settled."""
     if mail == 0 and is_known(context, vector, RECOVERS):
@@ -535,21 +649,30 @@ def has_no_effect(context: int, result: int, before: int, after: int) -> int:
     return is_same(before + VECTOR_START, after + VECTOR_START, load(context, VECTOR_WORDS))
 
 
-def absorb(context: int, state: int) -> None:
-    """Make each message of a register idle that could now arrive without any effect."""
+def is_absorbed(context: int, message: int, state: int) -> int:
+    """Return whether a message could arrive in a register without any effect."""
     size = load(context, REGISTER_BYTES)
-    source, after, mail = state + size, state + 2 * size, load_half(state, MAIL)
+    source, after = state + size, state + 2 * size
     copy_state(context, source, state)
-    while mail:
+    store(source, WHO, message >> WHO_SHIFT & WHO_MASK)
+    put_mail(source, 0, 0)
+    store(context, TOUCHED, 0)
+    result = perform(context, message & STEP_MASK, source, after)
+    return has_no_effect(context, result, state, after)
+
+
+def absorb(context: int, state: int, vector: int) -> None:
+    """Make each message of a register idle that could now arrive without any effect."""
+    notes, mail = notes_of(context, vector), load_half(state, MAIL)
+    while mail and load(context, STATUS) == 0:
         message = head_of(context, mail)
-        store(source, WHO, message >> WHO_SHIFT & WHO_MASK)
-        store(source, 1, 0)
-        store(context, TOUCHED, 0)
-        if has_no_effect(
-            context, perform(context, message & STEP_MASK, source, after), state, after
-        ):
-            drop(context, state, message, message)
-            store_half(state, IDLE, with_message(context, load_half(state, IDLE), message))
+        place = TRIED + (shifted(product(message, GOLDEN), 32) * TRIED_COUNT >> 32)
+        if load_half(notes, place) & ~HAS_NO_EFFECT != message:
+            mark = HAS_NO_EFFECT if is_absorbed(context, message, state) else 0
+            store_half(notes, place, 0 if load(context, STATUS) else message | mark)
+        if load_half(notes, place) & HAS_NO_EFFECT:
+            idle = edited(context, load_half(state, IDLE), message, 0)
+            put_mail(state, edited(context, load_half(state, MAIL), message, message), idle)
         mail = tail_of(context, mail)
 
 
@@ -560,21 +683,79 @@ def covers(context: int, row: int, idle: int, budget: int) -> int:
     return (old == budget or is_richer) and includes(context, load_half(row, AT_IDLE), idle)
 
 
-def visit(context: int, state: int, vector: int, budget: int) -> None:
-    """Store the state in a register and check its invariants, unless it is known."""
+def waiting_at(context: int, place: int) -> int:
+    """Return the address of a waiting successor."""
+    return load(context, WAITING) + place * (8 * ITS_WORDS + load(context, REGISTER_BYTES))
+
+
+def visit_later(context: int, state: int, budget: int) -> None:
+    """Let the state in a register wait for its visit."""
+    waiting = waiting_at(context, load(context, WAITING_COUNT))
+    hashed = hash_of(state + VECTOR_START, load(context, VECTOR_WORDS))
+    fetch_slot(load(context, VECTORS), hashed)
+    store(waiting, ITS_HASH, hashed)
+    store(waiting, ITS_BUDGET, budget)
+    copy_state(context, waiting + 8 * ITS_WORDS, state)
+    store(context, WAITING_COUNT, load(context, WAITING_COUNT) + 1)
+    if load(context, WAITING_COUNT) == MOST_WAITING:
+        visit_waiting(context)
+
+
+def visit_waiting(context: int) -> None:
+    """Visit the waiting states in their order.
+
+    The tables are too large for the processor's caches. So each stage handles all of the states,
+    and meanwhile lets the processor load what the next stage needs.
+    """
+    count = 0 if load(context, STATUS) else load(context, WAITING_COUNT)
+    vectors = load(context, VECTORS)
+    store(context, WAITING_COUNT, 0)
+    for place in range(count):
+        hashed = load(waiting_at(context, place), ITS_HASH)
+        fetch_rows(vectors, hashed, load(context, VECTOR_WORDS) + NOTE_WORDS)
+    for place in range(count):
+        find_key(context, waiting_at(context, place))
+    for place in range(count):
+        fetch_rows(load(context, VISITS), load(waiting_at(context, place), ITS_HASH), BUDGET + 1)
+    for place in range(count):
+        if load(context, STATUS) == 0:
+            visit(context, waiting_at(context, place))
+
+
+def find_key(context: int, waiting: int) -> None:
+    """Reduce a waiting state, and note the key under which it is stored."""
+    size, words = load(context, REGISTER_BYTES), load(context, VECTOR_WORDS)
+    state, vectors = load(context, STACK) + 2 * size, load(context, VECTORS)
+    copy_state(context, state, waiting + 8 * ITS_WORDS)
+    vector = intern_hashed(context, vectors, state + VECTOR_START, words, load(waiting, ITS_HASH))
     if load(context, ABSORPTION):
-        absorb(context, state)
-    frame = state + load(context, REGISTER_BYTES)
+        absorb(context, state, vector)
     mail, idle = load_half(state, MAIL), load_half(state, IDLE)
-    key = image = mail << 32 | vector
-    if load(context, SYMMETRY):
-        image = mirrored_mail(context, mail) << 32 | mirrored_vector(context, vector, frame)
-        if image < key or (image == key and mirrored_mail(context, idle) < idle):
-            key, image, idle = image, key, mirrored_mail(context, idle)
-    visits = load(context, VISITS)
-    store(visits, KEY, key)
-    slots, mask, hashed = load(visits, SLOTS), load(visits, MASK), hash_of(visits + 8 * KEY, 1)
-    slot, states = hashed & mask, 1 if image == key else 2
+    twin = mirrored_vector(context, vector, state + size) if load(context, SYMMETRY) else vector
+    if load(context, SYMMETRY) and twin <= vector:
+        image, idle_image = mirrored_mail(context, mail), mirrored_mail(context, idle)
+        if twin < vector or image < mail or (image == mail and idle_image < idle):
+            vector, twin, mail, idle = twin, vector, image, idle_image
+    store(waiting, ITS_KEY, mail << 32 | vector)
+    store(waiting, ITS_TWIN, twin)
+    store(waiting, ITS_IDLE, idle)
+    store(waiting, ITS_HASH, hash_of(waiting + 8 * ITS_KEY, 1))
+    fetch_slot(load(context, VISITS), load(waiting, ITS_HASH))
+
+
+def images_of(context: int, vector: int, mail: int, twin: int) -> int:
+    """Return how many states a stored one stands for, given its vector's mirror image."""
+    is_pair = load(context, SYMMETRY) and (twin != vector or mirrored_mail(context, mail) != mail)
+    return 2 if is_pair else 1
+
+
+def visit(context: int, waiting: int) -> None:
+    """Store a waiting state and check its invariants, unless it is known."""
+    key, twin = load(waiting, ITS_KEY), load(waiting, ITS_TWIN)
+    idle, budget = load(waiting, ITS_IDLE), load(waiting, ITS_BUDGET)
+    visits, frame = load(context, VISITS), load(context, STACK) + 2 * load(context, REGISTER_BYTES)
+    slots, mask, hashed = load(visits, SLOTS), load(visits, MASK), load(waiting, ITS_HASH)
+    slot, states = hashed & mask, images_of(context, key & LOW, key >> 32, twin)
     while load_half(slots, 2 * slot):
         row = row_of(visits, load_half(slots, 2 * slot))
         if load_half(slots, 2 * slot + 1) == hashed and load(row, 0) == key:
@@ -583,8 +764,7 @@ def visit(context: int, state: int, vector: int, budget: int) -> None:
             if load(row, BUDGET) == budget:
                 states = 0  # the two differ only in idle messages, and so overlap
         slot = (slot + 1) & mask
-    is_kept = is_safe(context, key & LOW, key >> 32, frame)
-    is_kept &= is_safe(context, image & LOW, image >> 32, frame)
+    is_kept = are_both_safe(context, key & LOW, key >> 32, twin, frame)
     number = add_row(context, visits, slot, hashed)
     if number:
         store(row_of(visits, number), 0, key)
@@ -604,7 +784,7 @@ def count_states(context: int, states: int, budget: int) -> None:
             store(goals, 2 * goal + 1, load(goals, 2 * goal + 1) + states)
 
 
-def require_mirrored(context: int, move: int, result: int, after: int, vector: int) -> None:
+def require_mirrored(context: int, move: int, result: int, after: int) -> None:
     """End a search with symmetry, unless a move does the same in the state's mirror image."""
     size, row = load(context, REGISTER_BYTES), row_of(load(context, VISITS), load(context, NEXT))
     image, image_after = after + size, after + 3 * size
@@ -613,8 +793,10 @@ def require_mirrored(context: int, move: int, result: int, after: int, vector: i
     fill(context, image, mirrored_vector(context, load_half(row, AT_VECTOR), image), mail, idle)
     is_alike = take(context, mirrored_move(move), image, image + size) == result
     if is_alike and result == DONE:
+        twin = mirrored_vector(context, vector_in(context, after), image)
+        wanted = row_of(load(context, VECTORS), twin)
         is_alike = (
-            vector_in(context, image_after) == mirrored_vector(context, vector, image)
+            is_same(image_after + VECTOR_START, wanted, load(context, VECTOR_WORDS))
             and load_half(image_after, MAIL) == mirrored_mail(context, load_half(after, MAIL))
             and load_half(image_after, IDLE) == mirrored_mail(context, load_half(after, IDLE))
         )
@@ -644,11 +826,8 @@ def follow(context: int, move: int, budget: int) -> int:
     if result == ERROR:
         return stop(context, RAISED)
     is_idle = has_no_effect(context, result, state, after)
-    vector = load_half(row_of(load(context, VISITS), load(context, NEXT)), AT_VECTOR)
-    if result == DONE and is_idle == 0:
-        vector = vector_in(context, after)
     if load(context, SYMMETRY) and load(context, TOUCHED) & NAMED:
-        require_mirrored(context, move, result, after, vector)
+        require_mirrored(context, move, result, after)
     if load(context, TOUCHED) & NETWORK or (kind and result == DISABLED):
         forbid_absorption(context)
     is_current = kind and load(context, TOUCHED) & CURRENT
@@ -666,7 +845,7 @@ def follow(context: int, move: int, budget: int) -> int:
     store(context, MOVES, load(context, MOVES) + 1)
     # With absorption, the state itself stands for the one after an idle message.
     if (kind and is_idle and load(context, ABSORPTION)) == 0:
-        visit(context, after, vector, budget)
+        visit_later(context, after, budget)
     return 1
 
 
@@ -679,7 +858,20 @@ def deliver_each(context: int, mail: int, budget: int) -> int:
     return can_arrive
 
 
-def lose_each(context: int, vector: int, mail: int, budget: int) -> None:
+def deliver_idle(context: int, idle: int, budget: int) -> None:
+    """Do the same for idle messages. Most still have no effect, and need only be counted."""
+    while idle and load(context, STATUS) == 0:
+        message = head_of(context, idle)
+        is_noted = load(context, ARRIVED) >> (message >> KIND_SHIFT) & 1
+        is_plain = is_noted and is_absorbed(context, message, load(context, STACK))
+        if is_plain and load(context, TOUCHED) & NAMED == 0:
+            store(context, MOVES, load(context, MOVES) + 1)
+        else:
+            follow(context, message, budget)
+        idle = tail_of(context, idle)
+
+
+def lose_each(context: int, mail: int, budget: int) -> None:
     """Visit the state after the loss of each message of a mail."""
     state = load(context, STACK)
     after = state + load(context, REGISTER_BYTES)
@@ -687,7 +879,7 @@ def lose_each(context: int, vector: int, mail: int, budget: int) -> None:
         copy_state(context, after, state)
         drop(context, after, head_of(context, mail), head_of(context, mail))
         store(context, MOVES, load(context, MOVES) + 1)
-        visit(context, after, vector, budget)
+        visit_later(context, after, budget)
         mail = tail_of(context, mail)
 
 
@@ -705,28 +897,26 @@ def expand(context: int, row: int) -> None:
             if is_taken and load(context, STATUS) == 0:
                 store(context, PAID, load(context, PAID) | price)
     can_arrive = deliver_each(context, mail, budget)
-    deliver_each(context, idle, budget)
+    deliver_idle(context, idle, budget)
     price = load(context, LOSS_PRICE)
     if price and (mail or idle) and affords(context, budget, price):
         store(context, PAID, load(context, PAID) | price)
-        lose_each(context, vector, mail, budget - price)
-        lose_each(context, vector, idle, budget - price)
-    other_vector, other_mail = vector, mail
-    if load(context, SYMMETRY) and load(context, STATUS) == 0:
-        other_vector, other_mail = (
-            mirrored_vector(context, vector, state),
-            mirrored_mail(context, mail),
-        )
+        lose_each(context, mail, budget - price)
+        lose_each(context, idle, budget - price)
+    visit_waiting(context)
+    if load(context, STATUS):
+        return
+    twin = mirrored_vector(context, vector, state) if load(context, SYMMETRY) else vector
+    images = images_of(context, vector, mail, twin)
     is_recovering = can_arrive or (
         load(context, STATUS) == 0
         and recovers(context, vector, mail, state)
-        and recovers(context, other_vector, other_mail, state)
+        and (images == 1 or recovers(context, twin, mirrored_mail(context, mail), state))
     )
     if load(context, STATUS):
         return
     if is_recovering == 0:
         note_failure_at_rest(context)
-    images = 1 if other_vector == vector and other_mail == mail else 2
     store(context, TRANSITIONS, load(context, TRANSITIONS) + images * load(context, MOVES))
 
 
@@ -741,13 +931,24 @@ def note_failure_at_rest(context: int) -> None:
 
 def visit_first(context: int) -> None:
     """Visit the state in the first register, with the budget that `RESULT` has."""
-    state = load(context, STACK)
-    visit(context, state, vector_in(context, state), load(context, RESULT))
+    visit_later(context, load(context, STACK), load(context, RESULT))
+    visit_waiting(context)
+
+
+def fetch_state(context: int, number: int) -> None:
+    """Let the processor load the parts of a stored state, if there is one of this number."""
+    row, cells = row_of(load(context, VISITS), number), load(context, CELLS)
+    if number <= load(load(context, VISITS), COUNT):
+        words = load(context, VECTOR_WORDS) + 1
+        fetch_row(load(context, VECTORS), load_half(row, AT_VECTOR), words)
+        fetch(row_of(cells, load_half(row, AT_MAIL)), 0)
+        fetch(row_of(cells, load_half(row, AT_IDLE)), 0)
 
 
 def expand_states(context: int) -> None:
     """Expand the stored states from `NEXT` up to `END`."""
     while load(context, NEXT) < load(context, END):
+        fetch_state(context, load(context, NEXT) + 2)
         expand(context, row_of(load(context, VISITS), load(context, NEXT)))
         if load(context, STATUS):
             return
@@ -755,8 +956,8 @@ def expand_states(context: int) -> None:
 
 
 CALLED = (
-    *(reindex, execute_instruction, add_trace, visit_first, expand_states),
+    *(reindex, spread, execute_instruction, add_trace, visit_first, expand_states),
     *(with_message, without_messages, mirrored_mail, mirrored_vector, perform, run, call),
-    *(is_safe, recovers, visit, follow),
+    *(is_safe, recovers, visit_waiting, follow),
 )
 """The functions that Python calls, and then those that are recursive or too large to inline."""

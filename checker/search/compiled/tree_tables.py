@@ -67,6 +67,12 @@ class Table:
         fields[k.SLOTS], fields[k.MASK], fields[k.ROOM] = self.slots.address, slots - 1, room
         reindex(self.header.address)
 
+    def grow(self, spread: Callable[[int], None]) -> None:
+        """Double the slots, without reading the rows."""
+        old = self.slots
+        self.header.view[k.KEY] = old.address
+        self.resize(2 * old.words, spread)
+
     def restore(self, rows: bytes, count: int, reindex: Callable[[int], None]) -> None:
         """Replace all rows."""
         self.rows.ensure_size(len(rows) // WORD)
@@ -103,9 +109,11 @@ class Trees:
         )
         self.fields[k.VARIABLES], self.fields[k.CODE_END] = variables, 1
         self.tables: dict[int, Table] = {}
-        self.add_table(k.VECTORS, Table(vector_words, vector_words + 1, folder))
+        self.add_table(k.VECTORS, Table(vector_words, vector_words + k.NOTE_WORDS, folder))
         self.add_table(k.CELLS, Table(1, 2, folder))
-        self.add_table(k.EDGES, Table(1, 2))
+        self.add_table(k.EDGES, Table(1, 0))
+        self.words_at(k.WAITING, k.MOST_WAITING * (k.ITS_WORDS + self.register_bytes // WORD))
+        self.words_at(k.EDITS, 2 << k.EDIT_BITS)
         self.passes = 0
         self.forget_states()
         self.misses: array[int] | None = None
@@ -150,8 +158,7 @@ class Trees:
 
     def put(self, field: int, words: Sequence[int]) -> None:
         """Write some words at the start of an array."""
-        self.words_at(field, len(words))
-        self._arrays[field].put(0, words)
+        self.words_at(field, len(words))[: len(words)] = array("Q", words)
 
     def address_of(self, frame: int) -> int:
         """Return the address of a frame."""
@@ -217,14 +224,14 @@ class Trees:
     def add_trace(self, step: int, trace: Sequence[int]) -> None:
         """Add a trace to a step's tree."""
         self.put(k.TRACE, trace)
-        self.words_at(k.CODE, self.fields[k.CODE_END] + len(trace) + 1)
+        self.words_at(k.CODE, self.fields[k.CODE_END] + 2 * len(trace) + 1)
         self.call("add_trace", {k.STEP: step})
         self.note(trace)
 
     def _make_room(self) -> None:
         for table in self.tables.values():
             if table.count + 1 >= table.header.view[k.ROOM]:
-                table.resize(2 * table.slots.words, self.kernels.reindex)
+                table.grow(self.kernels.spread)
 
     def release_ram(self) -> None:
         """Free the RAM of the tables that are in files."""
