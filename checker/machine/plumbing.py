@@ -16,22 +16,27 @@ from malachi_model.checker.support.rule_loader import plain_function
 from malachi_model.reference.machine import actions, invariants, state
 
 PLUMBING = {
-    "Step": (state, "2637f6a9"),
-    "State": (state, "21114b8d"),
-    "lose": (actions, "3ca37fc4"),
-    "ACTIONS": (actions, "2cb623c5"),
-    "successors": (actions, "354b0eef"),
-    "outcomes": (actions, "8c8bd288"),
-    "take": (actions, "d5111c4c"),
-    "is_at_rest": (invariants, "b3d2febf"),
-    "run": (invariants, "c35d88b6"),
-    "_after_next_message": (invariants, "bc06643d"),
+    "Step": (state, "98c81a46"),
+    "State": (state, "cb73d2af"),
+    "lose": (actions, "7fe1c132"),
+    "ACTIONS": (actions, "b5468346"),
+    "successors": (actions, "e2efa6f9"),
+    "outcomes": (actions, "8bb45f76"),
+    "take": (actions, "6c2d4c6d"),
+    "is_at_rest": (invariants, "febcf2a8"),
+    "run": (invariants, "3cc5c539"),
+    "_after_next_message": (invariants, "39c960ff"),
 }
 """Each definition with its module and hash. Renew a hash only when the search follows the edit."""
 OF_STATE = ("begin", "front", "send", "cancel")
 """The methods of `State` that count, beside special ones. Its fields and other methods do not."""
-HARMLESS = ("__repr__", "__str__", "__post_init__", "__annotate_func__")
-"""The special methods that a traced state inherits, or that only make a new state."""
+SHOWING = ("__repr__", "__str__", "__format__", "__rich__", "__rich_repr__", "__doc__")
+HARMLESS = (
+    *SHOWING,
+    *("__getitem__", "__contains__", "__iter__", "__match_args__"),
+    *("__post_init__", "__annotate_func__"),
+)
+"""The special members that a traced state inherits, or that only make a new state."""
 
 
 @cache
@@ -42,7 +47,7 @@ def edited_plumbing() -> tuple[str, ...]:
 
 
 def hashes() -> dict[str, str]:
-    """Return the present hash of each definition. Comments and docstrings do not count."""
+    """Return the present hash of each definition. What cannot change its effect does not count."""
     bodies = {it: _statements_of(it) for it in (state, actions, invariants)}
     found = {}
     for name, (module, _) in PLUMBING.items():
@@ -104,7 +109,38 @@ def _names_bound_by(statement: ast.stmt) -> Iterator[str]:
 def _code_of(statement: ast.stmt) -> str:
     if isinstance(statement, ast.ClassDef) and statement.name == "State":
         statement.body = [it for it in statement.body if any(map(_counts, _names_bound_by(it)))]
+    elif isinstance(statement, ast.ClassDef):
+        statement.body = [it for it in statement.body if not _is_harmless_method(it)]
+    for node in ast.walk(statement):
+        match node:
+            case ast.FunctionDef():
+                node.returns = None
+                _number_locals(node)
+            case ast.arg():
+                node.annotation = None
+            case ast.AnnAssign():
+                node.annotation = ast.Name("object")
+            case ast.Call(ast.Name("dataclass")):
+                node.keywords = [it for it in node.keywords if it.arg != "repr"]
+            case _:
+                pass
     return code_without_docstrings(statement)
+
+
+def _is_harmless_method(member: ast.stmt) -> bool:
+    """Whether a member of `Step` is a method that leaves it an ordinary named tuple."""
+    is_method = isinstance(member, ast.FunctionDef)
+    return is_method and all(it in SHOWING or it[0] != "_" for it in _names_bound_by(member))
+
+
+def _number_locals(function: ast.FunctionDef) -> None:
+    """Replace the names of a function's local variables by their order."""
+    names = [it for it in ast.walk(function) if isinstance(it, ast.Name)]
+    given = {it.arg for it in ast.walk(function) if isinstance(it, ast.arg)}
+    stored = (it.id for it in names if isinstance(it.ctx, ast.Store) and it.id not in given)
+    numbers = {name: f"<{place}>" for place, name in enumerate(dict.fromkeys(stored))}
+    for name in names:
+        name.id = numbers.get(name.id, name.id)
 
 
 def code_without_docstrings(statement: ast.stmt) -> str:

@@ -2,7 +2,7 @@
 
 It finds what a plain search of the model's steps finds. `tracer` runs the machine's code, and
 `passes` searches breadth first with the results. The plain machine replays each counterexample.
-If it does not agree, or some code cannot be traced, the model's own steps are searched instead.
+If it does not agree, or some code cannot be traced, `plain_search` takes over.
 """
 
 import random
@@ -17,6 +17,7 @@ from malachi_model.checker.machine.confirming import confirmed_trace
 from malachi_model.checker.machine.lists import messages_of
 from malachi_model.checker.machine.moves import Arriving, Asking, Holding
 from malachi_model.checker.machine.passes import REDUCTIONS, Passes
+from malachi_model.checker.machine.plain_search import PlainSearch
 from malachi_model.checker.machine.traced_graph import (
     TracedGraph,
     conditions_of,
@@ -65,7 +66,10 @@ class TracedSearch:
         except UnfollowedError as error:
             if options.warn is not None:
                 options.warn(f"{error}, so each step gets the whole state, which is much slower")
+        has_properties = model.step_laws or conditions_of(model)
+        if has_properties or options.checkpoint or options.spill or options.memory:
             return None
+        return PlainSearch(model, limits).report()
 
     def _search(self, model: Model, limits: Limits, options: Options) -> Report:
         seed = random.getstate()

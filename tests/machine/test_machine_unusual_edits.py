@@ -213,6 +213,33 @@ def test_a_generator_that_a_helper_returns_is_new_each_time(sources, check):
 # Edits of the plumbing
 
 
+def test_harmless_edits_keep_the_trees(sources, check):
+    sources.add_member("def __repr__(self):\n    return f'<{self.produced} produced>'")
+    sources.add_member("def __getitem__(self, name):\n    return getattr(self, name)")
+    sources.replace("state", "@dataclass(slots=True)", "@dataclass(slots=True, repr=False)")
+    method = "    def name(self):\n        return self.action.__name__\n\n\nclass Ack("
+    sources.replace("state", "\nclass Ack(", method)
+    sources.replace("state", "cancel(self, action: Action) -> None:", "cancel(self, action):")
+    sources.texts["actions"] = sources.texts["actions"].replace("under_way", "own_messages")
+
+    assert check(PRODUCE).report.verdict == "holds"
+
+
+@pytest.mark.parametrize("harm", ["pass", "extras.erase(state)"], ids=["holds", "violated"])
+def test_the_search_without_trees_reports_what_the_ordinary_one_does(sources, tmp_path, harm):
+    sources.begin_with("actions.take", "assert step")
+    sources.begin_with("actions.acknowledge", harm)
+
+    with sources.imported(tmp_path) as machine:
+        model = machine.model_of({"produce": 1, "lose": 1})
+        found, ordinary = searched(model), searched(model, engine="plain").report
+
+    assert len(found.fallbacks) == 1
+    assert found.report.rule_calls < ordinary.rule_calls
+    for name in ("verdict", "states", "transitions", "layers", "laws", "trace", "fired"):
+        assert getattr(found.report, name) == getattr(ordinary, name)
+
+
 def test_a_message_that_may_arrive_without_being_under_way_is_searched(sources, check):
     sources.add_message("echo", "if state.acknowledged:\n    extras.erase(state)")
     steps = "if action is echo:\n    yield take(state, Step(echo, (), frontend, 0))"
