@@ -20,8 +20,8 @@ from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.support.wording import listed
 from malachi_model.checker.versions.probed_invariants import noting_calls
 from malachi_model.reference.machine import actions, invariants, optional
-from malachi_model.reference.machine.additions import Additions
 from malachi_model.reference.machine.state import Action, State
+from malachi_model.spec.additions import Additions
 
 
 @dataclass(eq=False)

@@ -6,8 +6,8 @@ from functools import cache, partial, wraps
 from typing import Any, NamedTuple
 
 from malachi_model.checker.versions.evidence import note
-from malachi_model.reference.machine.additions import Additions
 from malachi_model.reference.machine.state import State
+from malachi_model.spec.additions import Additions
 
 Function = Callable[..., Any]
 

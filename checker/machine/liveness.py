@@ -95,7 +95,7 @@ def why_fair(model: Model, trace: Trace) -> Iterator[str]:
     timers = fair_actions(model)
     if not loop:
         idle = f", and {listed(timers)} would change nothing" if timers else ""
-        yield f"That is fair: no message can arrive{idle}."
+        yield f"That is fair: no message can arrive that changes the state{idle}."
     else:
         taken = [*dict.fromkeys(move.step for move in loop)]
         yield f"The loop is fair: it takes {listed(taken)}."

@@ -7,23 +7,27 @@ model, experiment and report runs it. So whoever builds a protocol's rules passe
 
 from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager
+from dataclasses import dataclass, field
 from typing import Any
 
 from malachi_model.checker.versions.patching import Patch, replaced
 
 
+def _unchanged(rules: Any) -> Any:  # noqa: ANN401 - the models define `Rules`
+    return rules
+
+
+@dataclass
 class OwnRules:
     """What is in force. `library/rule_files.py` patches the attributes."""
 
     files: tuple[str, ...] = ()
     edits: tuple[Any, ...] = ()
     """An `Edit` with the place of each function that replaces a rule."""
-    undone: Mapping[str, Callable[..., Any]] = {}
+    undone: Mapping[str, Callable[..., Any]] = field(default_factory=dict)
     """What runs in the place of those functions while a report looks at the old code."""
-
-    def apply(self, rules: Any) -> Any:  # noqa: ANN401 - the models define `Rules`
-        """Return a protocol's rules with the user's functions."""
-        return rules
+    apply: Callable[[Any], Any] = _unchanged
+    """Returns a protocol's rules with the user's functions."""
 
     @property
     def options(self) -> list[str]:
@@ -36,4 +40,4 @@ OWN = OwnRules()
 
 def without_own_rules() -> AbstractContextManager[None]:
     """Return a block in which rules are built without the user's functions."""
-    return replaced([Patch(OWN, "apply", OwnRules().apply)])
+    return replaced([Patch(OWN, "apply", _unchanged)])

@@ -21,7 +21,6 @@ from malachi_model.spec.replies import (
     Appended,
     CommandReply,
     InvalidArgument,
-    NoSuchTopic,
     Planned,
     Produced,
     ReadFun,
@@ -38,12 +37,9 @@ from malachi_model.spec.vocabulary import (
     ConsumeCursor,
     Count,
     Dispatch,
-    Group,
-    HistoryPage,
     Millis,
     Offset,
     Page,
-    PolicyName,
     RangeId,
     Record,
     Roll,
@@ -75,13 +71,13 @@ class Rules(Protocol):
     # The same files, for the optional modules
     produce: Callable[..., tuple[Frontend, Produced | Refusal]]
     read: Callable[[Frontend, RangeId, Offset, Count, ReadFun], ReadReply]
-    stream_history: Callable[..., HistoryPage | Refusal]
+    stream_history: Callable[..., object]
     read_history: Callable[[Frontend, RangeId, ReadFun], Records | Refusal]
-    commit_offset: Callable[[Frontend, Group, TopicName, Positions, CommandFun], Commanded]
-    committed_offsets: Callable[[Frontend, Group, TopicName], Positions]
-    bind_topic_policy: Callable[[Frontend, TopicName, PolicyName | None, CommandFun], Commanded]
-    topic_policy_name: Callable[[Frontend, TopicName], PolicyName | NoSuchTopic | None]
-    topics_bound_to: Callable[[Frontend, PolicyName], tuple[TopicName, ...]]
+    commit_offset: Callable[..., Commanded]
+    committed_offsets: Callable[..., Positions]
+    bind_topic_policy: Callable[..., Commanded]
+    topic_policy_name: Callable[..., object]
+    topics_bound_to: Callable[..., tuple[TopicName, ...]]
 
     # rolling.py
     active_roll: Callable[[Frontend, RangeId], Roll | None]

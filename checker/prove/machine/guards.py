@@ -94,7 +94,7 @@ class Guards:
             return value
 
         def refused(*_: object) -> None:  # the code may catch the error
-            doubt("calculates with an unknown number in a way that is not linear")
+            doubt("does more with an unknown number than +, -, and *, // or % by a whole constant")
 
         yield Patch(Number, "stands_for", int)
         yield Patch(Number, "__hash__", hashed)

@@ -35,7 +35,7 @@ REVIEWED = {
     "machine.actions._remove_segments": "4fd2edc4",
     "machine.actions.consume": "ab115fa2",
     "machine.actions.read_page": "e2cd2ce1",
-    "machine.optional.requests.write": "bae5b659",
+    "machine.optional.requests.write": "3fbba87c",
     # They stop at an offset, and `batches.STOPS` sees to it that a run ends there.
     "store.read": "160f2b43",
     "store.cut": "fa299e01",

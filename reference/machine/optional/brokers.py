@@ -51,8 +51,5 @@ def settled(original: Callable[[State], State], state: WithPauses) -> State:
     return original(invariants.run(state, anybody, resume, *sorted(state.paused)))
 
 
-SPONTANEOUS = {
-    pause: [(B1,), (B2,), (B3,)],
-    resume: [(B1,), (B2,), (B3,)],
-    wipe: [(B1,), (B2,)],
-}
+FIRST_THREE = [(B1,), (B2,), (B3,)]
+SPONTANEOUS = {pause: FIRST_THREE, resume: FIRST_THREE, wipe: [(B1,), (B2,)]}

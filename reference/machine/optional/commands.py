@@ -20,7 +20,6 @@ from malachi_model.spec.replies import CommandReply, Failed
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import VnodeId
 
-TIMEOUT = Failed("timeout")
 ANSWERED, LOST, LATE = "answered", "lost", "late"
 
 
@@ -40,7 +39,7 @@ class WithTimeouts(State):
         if fate == LATE:
             self.send(land, command, repairs.version_for(self.versions, command))
         if fate != ANSWERED:
-            return view, TIMEOUT
+            return view, Failed("timeout")
         view, reply = super().tell(view, command)
         _count(self, command, reply)
         return view, reply

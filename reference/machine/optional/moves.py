@@ -4,7 +4,7 @@ from malachi_model.reference import calling, repairs
 from malachi_model.reference.calling import Healing
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.machine import actions, variants
-from malachi_model.reference.machine.state import DisabledError, State, require
+from malachi_model.reference.machine.state import State, require
 from malachi_model.spec.commands import SetSegmentReplicas
 from malachi_model.spec.vocabulary import Broker, Segment, SegmentId
 
@@ -24,19 +24,13 @@ def _sealed(metadata: Metadata, place: int) -> SegmentId:
 def move(state: State, place: int, spare: int) -> None:
     """The scrubber copies a segment, to replace its primary. Its frontend has not refreshed."""
     segment_id = _sealed(state.metadata, place)
-    segment, copies = state.metadata.segments[segment_id], state.copies(segment_id)
+    segment = state.metadata.segments[segment_id]
     primary = segment.replica_set[0]
     in_turn = sorted(state.live, key=lambda broker: broker < primary)
     spares = [broker for broker in in_turn if broker not in segment.replica_set]
     require(spare < len(spares))
     plan = calling.begin_healing(segment_id, segment, primary, spares[spare])
-    sources = {it: copies.get(it) for it in segment.replica_set if it in state.live}
-    found = calling.copy_for_spare(state.rules.whole_copies, state.rules.cut, plan, sources)
-    if found is None:
-        raise DisabledError
-    holders, log = found
-    state.store(segment_id, plan.spare, variants.numbered_copy(state, plan, segment, log))
-    state.send(name_copy, calling.after_copying(plan, holders), segment)
+    require(actions.copy_to_spare(state, plan, segment, name_copy))
 
 
 def name_copy(state: State, plan: Healing, seen: Segment) -> None:
@@ -55,9 +49,6 @@ def clear(state: State, segment_id: SegmentId, broker: Broker, number: int) -> N
         state.store(segment_id, broker, state.rules.remove(log))
 
 
-SPONTANEOUS = {
-    drop: [(0,), (1,)],
-    move: [(0, 0), (0, 1), (1, 0)],
-}
+SPONTANEOUS = {drop: [(0,), (1,)], move: [(0, 0), (0, 1), (1, 0)]}
 TO_BROKERS = (clear,)
 TO_FRONTENDS = (name_copy,)

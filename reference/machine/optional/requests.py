@@ -6,14 +6,7 @@ from malachi_model.reference.machine import actions, variants
 from malachi_model.reference.machine.state import RIGHT, TOPIC, DisabledError, State, require
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command
-from malachi_model.spec.replies import (
-    CommandReply,
-    Failed,
-    Produced,
-    Refusal,
-    ReplicateReply,
-    Sealed,
-)
+from malachi_model.spec.replies import CommandReply, Failed, Refusal, ReplicateReply, Sealed
 from malachi_model.spec.vocabulary import Dispatch, Record, SegmentId
 
 
@@ -46,27 +39,24 @@ def write(state: WithFailures, key: bytes | None) -> None:
         return
     is_excused = may_fail(state)
     call = Call(state, records)
-    # A batch for two ranges is not retried, since the first may have stored its part.
-    if isinstance(call.reply, Sealed) and len({record.key for record in records}) == 1:
+    if isinstance(call.reply, Sealed):
         refused = call.sent[-1].segment_id
         segment = state.metadata.segments.get(refused)
-        if not _is_taken_again(state, records[0]):
+        is_sealed = segment is not None and segment.length is not None
+        if len({record.key for record in records}) > 1:
+            # It is not retried, since one of its ranges may have stored its part. Whatever its
+            # view, a frontend may have cached a segment that is sealed or gone.
+            is_excused |= is_sealed or segment is None
+        elif _is_taken_again(state, records[0]):
+            call = Call(state, records)
+            if is_sealed and not call.has_timed_out:
+                state.repeated |= {it.segment_id for it in call.sent if it.segment_id == refused}
+        else:
             return
-        call = Call(state, records)
-        if segment and segment.length is not None and not call.has_timed_out:
-            state.repeated |= {it.segment_id for it in call.sent if it.segment_id == refused}
-    elif isinstance(call.reply, Sealed):
-        is_excused |= _is_over(state, call.sent[-1].segment_id)
     if isinstance(call.reply, Refusal) and not (is_excused or call.has_timed_out):
         state.needless |= {call.reply}
     for head in state.rules.due_rolls(state.front):
         actions._seal_head(state, head.range_id)
-
-
-def _is_over(state: State, segment_id: SegmentId) -> bool:
-    """Whether a segment is sealed or gone. A frontend may still cache it, whatever its view."""
-    segment = state.metadata.segments.get(segment_id)
-    return segment is None or segment.length is not None
 
 
 def _is_taken_again(state: State, record: Record) -> bool:
@@ -86,8 +76,7 @@ class Call:
         self.has_timed_out = False
         given = TOPIC, records, self._replicate, self._tell
         state.front, self.reply = state.rules.produce(state.front, *given)
-        placements = self.reply.placements if isinstance(self.reply, Produced) else ()
-        for placed in placements:
+        for placed in getattr(self.reply, "placements", ()):  # a refusal has none
             batch = [it for it in self.sent if it.range_id == placed.range_id][-1]
             actions.tell_producer(state, batch, placed.last)
 

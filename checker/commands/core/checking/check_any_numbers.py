@@ -103,6 +103,8 @@ class SymbolicBudget:
             f"  {counted(outcome.cases, 'case')} from Z3, {counted(report.states, 'state')} in all,"
             f" {report.seconds:.1f} s"
         )
+        if outcome.unknowns.batches:
+            yield "  Each record has the size of rec-1, and each batch has one key."
         if report.trace is not None:
             # A case with a doubt may hide a violation with smaller numbers.
             which = "found with" if outcome.doubts else "with"

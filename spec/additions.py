@@ -1,6 +1,6 @@
 """What a user's file adds to the machine, which has it as `state.constants.added`.
 
-A file has the lists of `actions.py` and `invariants.py`, and the checker joins them to this value.
+A file has lists like the machine's own, and the checker joins them to this value.
 """
 
 from collections.abc import Callable, Mapping
