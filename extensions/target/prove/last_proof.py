@@ -56,7 +56,8 @@ RULES, TYPES, PROVER = "reference/", "spec/", "checker/"
 _FILES = {
     TYPES: (
         *(f"spec/{name}.py" for name in ("__init__", "commands", "maps", "premises", "replies")),
-        *("spec/values.py", "spec/vocabulary.py", "reference/**/__init__.py"),
+        *("spec/values.py", "spec/vocabulary.py"),
+        *("reference/__init__.py", "reference/target/**/__init__.py"),
     ),
     PROVER: (
         "extensions/target/prove/**/*.py",
