@@ -16,7 +16,6 @@ PHRASES = {
     "README.md": (
         "[{bugs} bugs]",
         "We reproduced {every[run]} bugs",
-        "another {every[read]} by reading the source, and {every[modelled]} ",
     ),
     "docs/reference/holes.md": (
         "the {bugs} bugs",
