@@ -1,0 +1,229 @@
+"""`check --adapter` judges a user's frontend by harm, and passes it only on evidence."""
+
+import json
+import sys
+from pathlib import Path
+
+import pytest
+
+from malachi_model import check
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.conform.searching.search import AdapterSearch, configured
+from malachi_model.checker.conform.searching.selection import select
+from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.support.verdicts import Failed, Passed
+from testbed.javascript_port import port_command
+from tests.support.adapters import searched_frontends
+from tests.support.adapters.javascript_port import needs_node
+
+pytestmark = pytest.mark.slow
+
+SMALL = "machine:produce=1,roll=1"
+WITH_A_BUG = "machine:produce=2,roll=1"
+WITH_A_FAULT = "machine:produce=1,fail_over=1"
+CONFIG = Path("malachi-conform.toml")
+
+
+@pytest.fixture(autouse=True)
+def _in_an_empty_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+@pytest.fixture
+def checked(capsys):
+    """Run `check --adapter`, and return its exit code and all that it has said."""
+
+    def call(*arguments):
+        code = run(["check", *arguments, "--adapter"])
+        said = capsys.readouterr()
+        return code, said.out + said.err
+
+    return call
+
+
+def configure(*quirks, program=None, **settings):
+    program = program or (sys.executable, searched_frontends.__file__, *quirks)
+    settings = {"program": program, "start_ms": 120_000, "turn_ms": 60_000, **settings}
+    CONFIG.write_text("".join(f"{key} = {json.dumps(it)}\n" for key, it in settings.items()))
+
+
+@pytest.mark.parametrize("quirks", [(), ("no-fork",), ("opaque",), ("L1",), ("own-hash",)])
+def test_our_frontend_has_the_states_of_the_reference(quirks):
+    configure(*quirks)
+
+    found = check(WITH_A_FAULT, adapter=CONFIG)
+
+    assert (found.verdict, found.states) == ("holds", check(WITH_A_FAULT).states), str(found)
+
+
+def test_a_pass_says_what_it_covers(checked):
+    configure()
+
+    code, said = checked(SMALL, "--junit", "a.xml", "--markdown", "a.md")
+
+    assert code == Exit.OK
+    (unused,) = (it for it in said.splitlines() if it.startswith("functions that never ran"))
+    assert ("merge_ranges" in unused, "record_fence" in unused) == (True, False)
+    assert all("different calls" in it for it in (said, Path("a.md").read_text("utf-8")))
+    assert SMALL in Path("a.xml").read_text("utf-8")
+
+
+def test_a_counterexample_names_the_call_and_becomes_a_regression_test(checked):
+    configure("harmful")
+    code, said = checked(SMALL, "--out", "runs")
+    (saved,) = map(str, Path("runs").iterdir())
+
+    assert code == Exit.BROKEN
+    assert "A new process of your adapter has played this run." in said
+    assert "The first call that differs from the reference is record_fence" in said
+    assert checked(saved)[0] == Exit.BROKEN
+    configure()
+    assert checked(saved)[0] == Exit.OK
+
+
+def test_a_named_budget_fails_for_a_known_bug_in_a_shortest_run():
+    configure()
+
+    found, ours = check(WITH_A_BUG, adapter=CONFIG), check(WITH_A_BUG)
+
+    assert found.verdict == "broken"
+    assert len(found.run) == len(ours.run) > 1
+
+
+@pytest.mark.parametrize(("quirks", "kind"), [((), Passed), (("harmful",), Failed)])
+def test_a_default_budget_excuses_only_the_harms_of_the_reference(quirks, kind):
+    configure(*quirks)
+    selection = select(configured(CONFIG), [WITH_A_BUG], None, ())
+
+    with AdapterSearch(selection.setup) as engine:
+        result = engine.search(selection.budgets[0]._replace(excused="the reference's harms"))
+
+    assert isinstance(result.item, kind)
+    assert result.has_known_bugs == (kind is Passed)
+
+
+@pytest.mark.parametrize(
+    ("quirks", "expected", "words"),
+    [
+        (("no-digest",), Exit.UNDETERMINED, 'answer["digest"] ='),
+        (("no-digest", "harmful"), Exit.BROKEN, "A new process"),
+        (("hidden",), Exit.UNDETERMINED, "fences_to_send"),
+        (("missing",), Exit.UNDETERMINED, "record_fence: the adapter does not have this call"),
+        (("crash",), Exit.BROKEN, "record_fence: it crashed (other): no clause"),
+        (("exit",), Exit.BROKEN, "record_fence: the adapter"),
+    ],
+)
+def test_what_keeps_a_frontend_from_passing_is_named(checked, quirks, expected, words):
+    configure(*quirks)
+
+    code, said = checked(SMALL)
+
+    assert (code, words in said) == (expected, True), said
+
+
+@pytest.mark.long
+def test_a_hang_fails(checked):
+    configure("hang", turn_ms=3_000)
+
+    code, said = checked(SMALL)
+
+    assert (code, "record_fence: the adapter" in said) == (Exit.BROKEN, True), said
+
+
+def test_a_search_that_is_cut_short_does_not_pass(checked):
+    configure()
+
+    assert checked(WITH_A_FAULT, "--max-states", "5")[0] == Exit.UNFINISHED
+
+
+QUESTIONS = '''
+def never_sealed(state):
+    """No segment is sealed."""
+    return not sealed(state)
+
+def sealed(state):
+    """A segment is sealed."""
+    return any(it.state.value == "sealed" for it in state.metadata.segments.values())
+'''
+
+
+def test_questions_are_asked_of_the_users_frontend(checked):
+    configure()
+    Path("mine.py").write_text(QUESTIONS)
+
+    assert checked(SMALL, "--invariant", "mine.py:never_sealed")[0] == Exit.BROKEN
+    assert checked(SMALL, "--reach", "mine.py:sealed")[0] == Exit.OK
+    assert checked("machine:produce=1", "--reach", "mine.py:sealed")[0] == Exit.BROKEN
+
+
+def test_json_has_the_counterexample(checked):
+    configure("harmful")
+
+    code, said = checked(SMALL, "--format", "json")
+
+    (budget,) = json.loads(said)["adapter"]["budgets"]
+    assert (code, budget["name"], bool(budget["trace"])) == (Exit.BROKEN, SMALL, True)
+
+
+@pytest.mark.parametrize("is_fixed", [False, True])
+def test_the_budget_of_a_fixed_bug_has_to_hold(is_fixed):
+    bug = "counter-off-edge"
+    configure("today", *[bug] * is_fixed, protocol="today", fixed=[bug])
+    selection = select(configured(CONFIG), ["machine"], None, ())
+
+    with AdapterSearch(selection.setup) as engine:
+        result = engine.search(selection.budgets[0])
+
+    assert result.budget.bug == bug
+    assert isinstance(result.item, Passed if is_fixed else Failed)
+
+
+@pytest.mark.parametrize(
+    ("quirks", "expected", "is_exhaustive"),
+    [((), Exit.OK, True), (("no-digest",), Exit.OK, False), (("harmful",), Exit.BROKEN, True)],
+)
+def test_the_strict_verdict_compares_the_calls_of_a_search(capsys, quirks, expected, is_exhaustive):
+    configure(*quirks)
+
+    code = run(["conform", "run", "--exhaustive", SMALL, "--only", "local-*", "--no-shrink"])
+
+    said = capsys.readouterr().out
+    assert (code, "not exhaustive" not in said) == (expected, is_exhaustive), said
+
+
+@needs_node
+def test_a_frontend_in_another_language_holds(checked):
+    configure(program=port_command())
+
+    assert checked(SMALL, WITH_A_FAULT)[0] == Exit.OK
+
+
+def test_only_the_option_starts_the_users_program(checked):
+    configure(program=(sys.executable, "-c", "open('started', 'w')"))
+
+    assert run(["check", SMALL]) == Exit.OK
+    assert not Path("started").exists()
+    assert checked(SMALL)[0] != Exit.OK
+    assert Path("started").exists()
+
+
+@pytest.mark.parametrize(
+    ("arguments", "words"),
+    [
+        (["roll"], "an adapter needs the machine"),
+        ([SMALL, "--record"], "--record does not go with --adapter"),
+        ([SMALL, "--config", "absent.toml"], "absent.toml"),
+    ],
+)
+def test_bad_input_is_refused(checked, arguments, words):
+    configure()
+
+    code, said = checked(*arguments)
+
+    assert (code, words in said) == (Exit.USAGE, True), said
+
+
+def test_a_missing_configuration_is_explained(checked):
+    code, said = checked(SMALL)
+
+    assert (code, "conform init" in said) == (Exit.USAGE, True)

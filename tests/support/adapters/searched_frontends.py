@@ -1,0 +1,100 @@
+"""Our frontend as a user's program, with the quirks that its arguments name."""
+
+import hashlib
+import os
+import sys
+import time
+from dataclasses import replace
+from pathlib import Path
+
+from malachi_model.checker.conform.frontend.checking import session
+from malachi_model.checker.conform.frontend.checking.todays_calls import Today
+from malachi_model.checker.conform.frontend.checking.variants import local_fixes_of
+from malachi_model.checker.conform.frontend.stand_ins.serving import (
+    reference_adapter,
+    serve_process,
+    todays_adapter,
+)
+from malachi_model.checker.conform.transport import messages
+from malachi_model.checker.model.malachi.calls.operations import OPERATIONS, operation_with
+from malachi_model.checker.model.malachi.fixes.declared_fixes import read_fixes
+
+CAPABILITIES = {
+    "no-fork": {"fork": False, "brokers": 3},
+    "opaque": {"opaque": ["view", "rolling", "journal"]},
+    "own-hash": {"placement": "oracle", "position": "oracle"},
+}
+
+
+def hashed(*values):
+    """A hash that is not Erlang's."""
+    return int.from_bytes(hashlib.sha256(repr(values).encode()).digest()[:4])
+
+
+def position_of(key, size):
+    """The position of a key, by that hash."""
+    return hashed(key) % size
+
+
+def seal_too_short(original, front, roll, end, *given):
+    """Seal a segment before its last record."""
+    return original(front, roll, max(roll.start_offset, end - 1), *given)
+
+
+class Quirky:
+    """An adapter of the reference."""
+
+    def __init__(self, quirks):
+        self.quirks, self.fences = quirks, 0
+        operations = dict(OPERATIONS)
+        if "harmful" in quirks:
+            operations["record_fence"] = operation_with("record_fence", seal_too_short)
+        if "missing" in quirks:
+            del operations["record_fence"]
+        self.adapter = reference_adapter(operations)
+        if "today" in quirks:  # the other quirks are the bugs that it has fixed
+            fixed = read_fixes([it for it in quirks if it != "today"], Path())
+            self.adapter = todays_adapter(Today(), fixed.repairs, local_fixes_of(fixed))
+        if "own-hash" in quirks:
+            options = replace(self.adapter.blank.options, rank_fun=hashed, position_fun=position_of)
+            self.adapter.blank = replace(self.adapter.blank, options=options)
+
+    def handle(self, message, effect):
+        """Answer a message."""
+        op = message.get("op")
+        if op in {"rank", "position"}:
+            return messages.reply_message(message["id"], self._hash(op, message["args"]))
+        if op == "record_fence" and "exit" in self.quirks:
+            os._exit(1)
+        if op == "record_fence" and "hang" in self.quirks:
+            time.sleep(60)
+        if op == "record_fence" and "crash" in self.quirks:
+            return {"type": "crash", "id": message["id"], "kind": "other", "message": "no clause"}
+        if "no-digest" in self.quirks:
+            message.pop("digest", None)
+        answer = self.adapter.handle(message, effect)
+        if message["type"] == "hello":
+            self._declare(answer)
+        if op == "fences_to_send" and "hidden" in self.quirks and answer["value"]:
+            self.fences += 1  # which no frontend holds
+            answer["value"] = answer["value"] if self.fences == 1 else []
+        return answer
+
+    def _declare(self, welcome):
+        for quirk in self.quirks:
+            welcome["capabilities"] |= CAPABILITIES.get(quirk, {})
+        if "own-hash" in self.quirks:
+            welcome["ops"] += ["rank", "position"]
+        if "L1" in self.quirks:
+            welcome["level"] = "L1"
+            welcome["capabilities"] |= {"show": False, "load": False}
+
+    def _hash(self, op, args):
+        if op == "position":
+            return position_of(session.KEY.decode(args["key"], "key"), args["size"])
+        segment = session.SEGMENT.decode(args["segment"], "segment")
+        return sorted(args["brokers"], key=lambda it: hashed(segment, it), reverse=True)
+
+
+if __name__ == "__main__":
+    serve_process(Quirky(sys.argv[1:]), tcp=False)
