@@ -27,9 +27,9 @@ from malachi_model.checker.model.malachi.calls.serving_calls import WIRE_OPERATI
 from malachi_model.reference import vnodes
 from malachi_model.spec.commands import CreateTopic
 from malachi_model.spec.replies import Ok
+from testbed import elixir
 from testbed.javascript_port import port_command
 from tests.conform.adapters.test_conform_adapters import SAMPLE, changed
-from tests.support.adapters import elixir
 from tests.support.adapters.conformance import PATIENT, created, judged, opened
 
 pytestmark = pytest.mark.slow

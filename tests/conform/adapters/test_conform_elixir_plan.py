@@ -14,7 +14,7 @@ from malachi_model.checker.model.malachi.bugs.plan import FIX_ORDER
 from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.repair_table import REPAIRS
-from tests.support.adapters.elixir import (
+from testbed.elixir import (
     ELIXIRC,
     compiled,
     compiled_with_adapter,

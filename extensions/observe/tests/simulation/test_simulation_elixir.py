@@ -9,9 +9,9 @@ import pytest
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.support.exits import Exit
 from malachi_model.extensions.observe.logs.formats.log_format import RECOMMENDED
+from testbed.elixir import ADAPTER, ELIXIRC, compiled
 from testbed.histories.cluster_logs import judged
 from tests.conform.adapters.test_conform_elixir import BROKER, TODAY
-from tests.support.adapters.elixir import ADAPTER, ELIXIRC, compiled
 
 pytestmark = [
     pytest.mark.slow,

@@ -20,8 +20,8 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.support.exits import Exit
 from malachi_model.extensions.observe.logs.formats.log_format import RECOMMENDED
 from malachi_model.extensions.observe.tracer import attaching
+from testbed.elixir import sources_of
 from testbed.histories.cluster_logs import judged
-from tests.support.adapters.elixir import sources_of
 
 ELIXIR = Path(__file__).parents[4] / "tests" / "elixir"
 COOKIE = "TheCookieOfTheTests"

@@ -11,7 +11,7 @@ from pathlib import Path
 import malachi_model.checker.conform.adapters
 from malachi_model.checker.commands.main import run
 
-ELIXIR = Path(__file__).parents[2] / "elixir"
+ELIXIR = Path(__file__).parents[1] / "tests" / "elixir"
 ADAPTER = Path(malachi_model.checker.conform.adapters.__file__).parent / "malachi.exs"
 ELIXIRC = shutil.which("elixirc")
 PATIENT = ("--start-ms", "120000", "--turn-ms", "60000")
@@ -19,7 +19,7 @@ STARTING = ("checkout = Conform.Checkout.look()", "Conform.Serve.run(checkout)")
 """The lines of the adapter that define no module."""
 
 
-def sources_of(*folders):
+def sources_of(*folders: str) -> list[Path]:
     """Return the source files of these folders. A later file replaces one of the same name."""
     files = (file for folder in folders for file in sorted((ELIXIR / folder).glob("*.ex")))
     return list({file.name: file for file in files}.values())
@@ -48,9 +48,12 @@ def program_of(modules: Path) -> list[str]:
     return ["elixir", "--erl", "-noinput", "-pa", str(modules), str(ADAPTER)]
 
 
+def compiled_program_of(modules: Path) -> list[str]:
+    """The same for a folder of `compiled_with_adapter`."""
+    return [*program_of(modules)[:-1], "-pa", str(modules / "adapter"), "-e", "; ".join(STARTING)]
+
+
 def judged(modules: Path, *options: str, is_script: bool = False) -> int:
     """Run scenarios against the adapter on these modules."""
-    program = program_of(modules)
-    if not is_script:
-        program[-1:] = "-pa", str(modules / "adapter"), "-e", "; ".join(STARTING)
+    program = program_of(modules) if is_script else compiled_program_of(modules)
     return run(["conform", "run", *PATIENT, *options, "--", *program])
