@@ -20,7 +20,7 @@ pytestmark = pytest.mark.slow
 
 SMALL = "machine:produce=1,roll=1"
 WITH_A_BUG = "machine:produce=2,roll=1"
-WITH_A_FAULT = "machine:produce=1,fail_over=1"
+WITH_A_FAULT = "machine-stop"
 CONFIG = Path("malachi-conform.toml")
 
 
@@ -81,10 +81,12 @@ def test_a_counterexample_names_the_call_and_becomes_a_regression_test(checked):
     assert checked(saved)[0] == Exit.OK
 
 
-def test_a_named_budget_fails_for_a_known_bug_in_a_shortest_run():
-    configure()
+@pytest.mark.parametrize("quirks", [(), ("own-hash",)])
+def test_a_fault_hits_the_primary_and_a_named_budget_fails_for_a_known_bug(quirks):
+    configure(*quirks)
+    budget = "machine:produce=1,fail_over=1"
 
-    found, ours = check(WITH_A_BUG, adapter=CONFIG), check(WITH_A_BUG)
+    found, ours = check(budget, adapter=CONFIG), check(budget)
 
     assert found.verdict == "broken"
     assert len(found.run) == len(ours.run) > 1
