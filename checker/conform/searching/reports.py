@@ -96,7 +96,8 @@ def _advice(engine: AdapterSearch, results: Sequence[Result], items: Sequence[It
     if any(isinstance(it, Untested) and it.kind == "hidden state" for it in items):
         return (
             "Let the digest cover all that a frontend holds, and let a fork share nothing. A"
-            " function must not depend on chance, the clock or the order of a hash map."
+            " function must not depend on chance, the clock or the order of a hash map. Leave out"
+            " of the digest any cache that a query fills."
         )
     return ""
 
