@@ -5,7 +5,7 @@ import time
 from collections.abc import Mapping
 from dataclasses import fields
 from operator import attrgetter
-from typing import Self
+from typing import Any, Self
 
 from malachi_model.checker.machine.model import machine_model
 from malachi_model.checker.model.malachi.calls.todays_rules import rules_for_callers
@@ -48,7 +48,8 @@ def walk(start: State, budget: Mapping[str, int]) -> int:
 
 def seconds_of_both(budget: Mapping[str, int]) -> tuple[int, float, float]:
     """Return the states of a budget, and the CPU time of the search and of the walk."""
-    plain = initial(rules_for_callers("documented", frozenset(REPAIRS)))
+    rules: Any = rules_for_callers("documented", frozenset(REPAIRS))
+    plain = initial(rules)
     start = Edited(**{name: getattr(plain, name) for name in NAMES})
     warnings: list[str] = []
     began = time.process_time()

@@ -11,7 +11,7 @@ from collections.abc import Hashable, Iterator, Sequence
 from functools import cache
 from itertools import pairwise
 from operator import attrgetter, not_
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, cast
 
 from malachi_model.checker.machine.confirming import confirmed_trace
 from malachi_model.checker.machine.lists import always_of, messages_of
@@ -93,7 +93,7 @@ class Values:
             return frozenset((name, self._keys.of(front)) for name, front in value.items())
         is_set = place == NETWORK and type(value) is frozenset
         if is_set and all(type(it) is Step and type(it.arguments) is Typed for it in value):
-            return value
+            return frozenset(value)
         return self._keys.of(value)
 
     def _add(self, place: int, value: Any) -> None:  # noqa: ANN401 - a variable of any type
@@ -142,7 +142,8 @@ class PlainSearch:
         }
         """The goals of the kinds of message that have not arrived yet."""
         self._reached: set[str] = set()
-        first = Node(self._values.first, tuple(model.initial[name] for name in self._budgets))
+        left = tuple(cast("int", model.initial[name]) for name in self._budgets)
+        first = Node(self._values.first, left)
         self._parents: dict[Node, Node | None] = {first: None}
         self._nodes = [first]
         self._starts = [0]
@@ -317,7 +318,7 @@ class PlainSearch:
     def _goal_report(self, goal: Goal) -> GoalReport:
         if goal.reached is not not_:
             return GoalReport(goal.name, goal.name in self._reached)
-        place = self._budgets.index(*goal.reads)
+        place = self._budgets.index(goal.reads[0])
         states = sum(not node.left[place] for node in self._nodes)
         return GoalReport(goal.name, states > 0, states)
 
