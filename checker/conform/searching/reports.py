@@ -20,9 +20,10 @@ LIMIT = (
     "This checks your frontend inside our model of its callers, stores and control plane."
     " Larger clusters were not tried."
 )
+PARTIAL_FIX = " A partial fix can pass, since a bug's budget shows only one form of that bug."
 ADD_A_DIGEST = (
-    "Let each reply to a call with `digest` identify all that the frontend holds. In Go, add"
-    ' answer["digest"] = fmt.Sprint(*broker); `conform init` writes such a line for each language.'
+    "Let each reply to a call with `digest` identify all that the frontend holds. `conform init`"
+    ' writes that line for your language; in Go it is answer["digest"] = fmt.Sprint(*broker).'
 )
 
 
@@ -45,7 +46,10 @@ def result_lines(result: Result) -> Iterator[str]:
         model = scope.build()
         harm = f"{harm_at_end(model, result.trace) or result.trace.law.sentence.rstrip('.')}."
         told = story_of(scope, model, result.trace)
-        yield from ("", *told.lines(harm, heading_line(scope, result.trace), is_whole=False), "")
+        heading = heading_line(scope, result.trace)
+        if result.budget.saved:
+            heading = f"The saved run, in {scope.name}:"
+        yield from ("", *told.lines(harm, heading, is_whole=False), "")
         yield from broken_lines(scope, result.trace.law, harm)
         yield "A new process of your adapter has played this run."
     elif isinstance(item, Passed):
@@ -77,9 +81,8 @@ def checklist(
     elif any(isinstance(it, Passed) for it in items):
         items = [*items, Passed("the calls", engine.calls, "different call")]
     has_failed = any(isinstance(it, Failed) for it in items)
-    return Checklist(
-        selection.title, claim, items, "" if has_failed else LIMIT, _advice(engine, results, items)
-    )
+    limits = "" if has_failed else LIMIT + PARTIAL_FIX * bool(selection.setup.adapter.fixed)
+    return Checklist(selection.title, claim, items, limits, _advice(engine, results, items))
 
 
 def _advice(engine: AdapterSearch, results: Sequence[Result], items: Sequence[Item]) -> str:
