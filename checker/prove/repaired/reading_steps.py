@@ -6,7 +6,7 @@ an active range with all keys, and a `Horizon` is a frontend's newest segment an
 """
 
 from collections.abc import Iterable, Iterator, Mapping
-from functools import partial
+from functools import cache, partial
 from typing import Any, cast
 
 from malachi_model.checker.model.malachi.invariants import abstract_log
@@ -83,9 +83,15 @@ class _FewRecords(tuple[Record, ...]):
 
     __slots__ = ()
 
-    def __iter__(self) -> Iterator[Record]:
+    @staticmethod
+    @cache  # in a class, because symbolic execution bypasses the caches of a module
+    def is_loop_edited() -> bool:
+        """Whether the store's read differs from the recorded one."""
         edited = {probe.function for probe in edited_probes() if probe.path == "reference/store.py"}
-        if edited & {"read", "serve"}:
+        return bool(edited & {"read", "serve"})
+
+    def __iter__(self) -> Iterator[Record]:
+        if self.is_loop_edited():
             note_loop(splits_runs=True)
         return super().__iter__()
 
