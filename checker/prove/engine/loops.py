@@ -171,7 +171,7 @@ class _Forms:
                 return False
         if not (self._becomes_a_tuple(node) and self._are_alike(conditions, record, place)):
             return False
-        match element:
+        match element:  # type: ignore[exhaustive-match] # no other is uniform
             case ast.Name(kept):
                 return kept == record
             case ast.Call(ast.Name("replace"), [ast.Name(kept)], [ast.keyword("offset", offset)]):
