@@ -33,7 +33,7 @@ def built_in_pairs() -> dict[str, Pair]:
 
 def timers_of(name: str, actions: Collection[str] = ()) -> list[str]:
     """Return the actions that have to be fair for a built-in property, in a budget with others."""
-    timers = invariants.LEADS_TO[built_in_pairs()[name]]
+    timers = next(some for pair, some in invariants.LEADS_TO.items() if pair[1].__name__ == name)
     further = () if STOPPING.isdisjoint(actions) else invariants.AFTER_A_STOP
     return [timer.__name__ for timer in (*timers, *further)]
 

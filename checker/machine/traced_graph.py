@@ -108,6 +108,7 @@ class TracedGraph:
             numbering.add_task(Task("question", partial(_is_met, condition)))
         header[g.FIRST_CHECK] = len(numbering.tasks)
         for law in self.model.step_laws:
+            assert isinstance(law.holds, Stepping), "`has_only_known_properties` has accepted it"
             numbering.add_task(Task("question", partial(self._is_kept, law.holds)))
         header[g.CHECKS_END] = len(numbering.tasks)
 

@@ -28,7 +28,7 @@ from malachi_model.checker.machine.variables import values_of, variables_of
 from malachi_model.checker.search.compiled import tree_kernels as k
 from malachi_model.checker.search.evaluation import with_verdict
 from malachi_model.checker.search.explore.options import Options
-from malachi_model.checker.search.model import Goal, Model, Step
+from malachi_model.checker.search.model import Goal, Model, ProgressGoal, Step, StepLaw
 from malachi_model.checker.search.report import (
     BoundReport,
     GoalReport,
@@ -122,9 +122,10 @@ def _with_properties(passes: Passes, trace: Trace | None) -> Report:
     if any(it.trace for it in results):
         passes.stopped_by = None
     checked = {it.invariant.name: it.invariant for it in results}
+    properties: list[StepLaw | ProgressGoal] = [*model.step_laws, *model.progress]
     laws = (
         checked.get(it.name, InvariantReport(it.name, it.clause, it.sentence, "unfinished"))
-        for it in (*model.step_laws, *model.progress)
+        for it in properties
     )
     asked = (graph.goal_report(it) for it in model.goals if isinstance(it.reached, Asking))
     report = replace(
