@@ -11,6 +11,7 @@ import pytest
 from malachi_model import check
 from malachi_model.checker.commands.core.checking.check_selection import scopes_named, with_repairs
 from malachi_model.checker.commands.core.shared.protocols import protocol_of
+from malachi_model.checker.machine.budgets import ANY
 from malachi_model.checker.machine.moves import harm_in
 from malachi_model.checker.machine.variables import values_of
 from malachi_model.checker.model.common.scope_levels import Level
@@ -71,7 +72,7 @@ def test_the_search_visits_as_many_states_as_a_plain_walk_over_successors(name):
 @pytest.mark.slow
 @pytest.mark.parametrize("protocol", ["documented", "today", "repaired"])
 def test_the_default_budgets_of_a_protocol_hold_and_take_every_action(protocol):
-    """As documented, one produce and one failover already fail, so no such budget can hold."""
+    """As documented, one produce and one failover already fail, unless there is one frontend."""
     untaken = {action.__name__ for action in actions.ACTIONS}
     for scope in DEFAULT:
         if protocol_of(scope).name == protocol:
@@ -80,9 +81,11 @@ def test_the_default_budgets_of_a_protocol_hold_and_take_every_action(protocol):
             # The goals are to use up each budget, and for each kind of message to arrive.
             reached = " ".join(goal.name for goal in report.goals if goal.reached)
             untaken -= {*re.findall(r"(\w+)(?:=\d| that was sent arrives)", reached)}
+            timers = {action for action, times in scope.machine.budget.items() if times == ANY}
+            untaken -= timers.difference(report.dead_rules)
 
     expected = {
-        "documented": {"copy_tail", "fail_over", "fence_next", "seal_highest"},
+        "documented": {"copy_tail"},
         "today": {"copy_tail"},
         "repaired": set(),
     }
