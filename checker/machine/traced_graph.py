@@ -107,9 +107,9 @@ class TracedGraph:
         for condition in self._conditions:
             numbering.add_task(Task("question", partial(_is_met, condition)))
         header[g.FIRST_CHECK] = len(numbering.tasks)
-        for law in self.model.step_laws:
-            assert isinstance(law.holds, Stepping), "`has_only_known_properties` has accepted it"
-            numbering.add_task(Task("question", partial(self._is_kept, law.holds)))
+        for invariant in self.model.step_laws:
+            assert isinstance(invariant.holds, Stepping), "it is a known kind of property"
+            numbering.add_task(Task("question", partial(self._is_kept, invariant.holds)))
         header[g.CHECKS_END] = len(numbering.tasks)
 
     def _is_kept(self, check: Stepping, after: State) -> int:
@@ -203,12 +203,12 @@ class TracedGraph:
         graph = self._state_graph()
         return [self._parts_of(graph.targets[edge]) for edge in graph.path_to(state)]
 
-    def _confirmed(self, law: StepLaw, path: Sequence[Parts]) -> Trace:
+    def _confirmed(self, invariant: StepLaw, path: Sequence[Parts]) -> Trace:
         moves = moves_through(self.model, path)
-        broken = InvariantReport(law.name, law.clause, law.sentence, "broken")
+        broken = InvariantReport(invariant.name, invariant.clause, invariant.sentence, "broken")
         trace = Trace(dict(self.model.initial), tuple(moves), broken)
         with suppress(InternalError):
-            traces.confirm_violation(self.model, trace, law)
+            traces.confirm_violation(self.model, trace, invariant)
             return trace
         raise UnfollowedError("the plain machine does not confirm a counterexample")
 
@@ -224,9 +224,9 @@ class TracedGraph:
             for step in model.steps[:-1]:
                 for move in traces.moves_of(step, state):
                     moves.append(move)
-                    for law in model.step_laws:
-                        who = f"the invariant {law.name}"
-                        call_model_function(who, law.holds, step, state, move.parts)
+                    for invariant in model.step_laws:
+                        who = f"the invariant {invariant.name}"
+                        call_model_function(who, invariant.holds, step, state, move.parts)
                     moves.pop()
         except ModelError as error:
             error.run = traces.failed_run(model, move_texts(model, moves), error)

@@ -123,7 +123,7 @@ def _with_properties(passes: Passes, trace: Trace | None) -> Report:
         passes.stopped_by = None
     checked = {it.invariant.name: it.invariant for it in results}
     properties: list[StepLaw | ProgressGoal] = [*model.step_laws, *model.progress]
-    laws = (
+    invariants = (
         checked.get(it.name, InvariantReport(it.name, it.clause, it.sentence, "unfinished"))
         for it in properties
     )
@@ -132,7 +132,7 @@ def _with_properties(passes: Passes, trace: Trace | None) -> Report:
         report,
         verdict="holds" if passes.stopped_by is None else "unfinished",
         seconds=passes.limits.seconds(),
-        laws=(*report.laws, *laws),
+        laws=(*report.laws, *invariants),
         goals=(*report.goals, *asked),
         rule_calls=passes.tracer.calls,
         stopped_by=passes.stopped_by,

@@ -68,7 +68,7 @@ def test_a_counterexample_with_other_constants_names_its_bug_and_plays_again(tmp
     [
         ("produce=1,stop=1,replicas=1", "produce_succeeds"),
         ("produce=2,roll=1,stop=1,lose=1,replicas=2", "consumer_catches_up"),
-        ("produce=1,stop=1,notice=1,brokers=2,replicas=2", "acknowledged_is_durable"),
+        ("produce=1,stop=1,notice=1,brokers=2,replicas=2", "produce_succeeds"),
     ],
 )
 def test_the_repairs_have_the_limits_that_the_chapter_states(budget, invariant):

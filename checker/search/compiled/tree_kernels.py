@@ -791,7 +791,7 @@ def require_mirrored(context: int, move: int, result: int, after: int) -> None:
     mail = mirrored_mail(context, load_half(row, AT_MAIL))
     idle = mirrored_mail(context, load_half(row, AT_IDLE))
     fill(context, image, mirrored_vector(context, load_half(row, AT_VECTOR), image), mail, idle)
-    is_alike = take(context, mirrored_move(move), image, image + size) == result
+    is_alike: int = take(context, mirrored_move(move), image, image + size) == result
     if is_alike and result == DONE:
         twin = mirrored_vector(context, vector_in(context, after), image)
         wanted = row_of(load(context, VECTORS), twin)

@@ -113,9 +113,10 @@ def test_toml_that_is_nested_too_deep_is_refused_however_it_is_written(nested, d
 @pytest.mark.parametrize("key", configuration.EXAMPLES)
 def test_one_string_in_a_configuration_is_a_list_of_one(key, tmp_path):
     path = tmp_path / "settings.toml"
-    path.write_text(f'{key} = "stale-head"')
+    needed = 'fixed = ["stale-head"]\n' * (key == "outside")
+    path.write_text(f'{needed}{key} = "stale-head"')
     from_a_string = configuration.read_configuration(path)
-    path.write_text(f'{key} = ["stale-head"]')
+    path.write_text(f'{needed}{key} = ["stale-head"]')
 
     # A declared fix is equal only to itself.
     assert repr(from_a_string) == repr(configuration.read_configuration(path))
