@@ -22,14 +22,14 @@ def played(model: Model, steps: Steps, expected: Trace | None = None) -> tuple[T
     settles. With `expected`, only a violation of that counterexample's invariant counts.
     """
     moves: list[Move] = []
-    laws = [it for it in model.laws if expected is None or it.name == expected.law.name]
+    invariants = [it for it in model.laws if expected is None or it.name == expected.law.name]
     before = model.initial
     for move in chain([None], _to_rest(model, steps)):
         if move is not None:
             moves.append(move)
         state = move.parts if move else before
         broken: list[Law | StepLaw]
-        broken = [it for it in laws if not it.holds(*(state[name] for name in it.reads))]
+        broken = [it for it in invariants if not it.holds(*(state[name] for name in it.reads))]
         if move is not None:
             step = next(it for it in model.steps if it.name == move.step)
             broken += (it for it in model.step_laws if not it.holds(step, before, state))

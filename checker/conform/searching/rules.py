@@ -1,5 +1,6 @@
 """The machine's rules with a user's frontend. Its callers, stores and control plane stay ours."""
 
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import partial
 
@@ -21,7 +22,7 @@ from malachi_model.reference.controlplane import active_segment
 from malachi_model.reference.frontend import CommandFun, Frontend
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command
-from malachi_model.spec.replies import CommandReply, Refusal
+from malachi_model.spec.replies import CommandReply, InvalidArgument, Refusal
 from malachi_model.spec.truth import Listing
 from malachi_model.spec.vocabulary import (
     Broker,
@@ -34,6 +35,8 @@ from malachi_model.spec.vocabulary import (
     Record,
     TopicName,
 )
+
+SetBrokers = Callable[..., Frontend | InvalidArgument]
 
 
 def with_frontend(frontend: ForeignFrontend, rules: Rules, *, is_today: bool) -> Rules:
@@ -133,8 +136,8 @@ def _replay_since_the_read(
 
 
 def _without_ranking(
-    keep_sets_full: Function, set_brokers: Function, front: Frontend, live: tuple[Broker, ...]
-) -> object:
+    keep_sets_full: SetBrokers, set_brokers: SetBrokers, front: Frontend, live: tuple[Broker, ...]
+) -> Frontend | InvalidArgument:
     """No call tells a frontend which of its brokers to rank last (REP-25), so it gets the list."""
     told = keep_sets_full(set_brokers, front, live)
     return set_brokers(front, told.options.brokers) if isinstance(told, Frontend) else told
