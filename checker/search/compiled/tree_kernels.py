@@ -791,12 +791,12 @@ def require_mirrored(context: int, move: int, result: int, after: int) -> None:
     mail = mirrored_mail(context, load_half(row, AT_MAIL))
     idle = mirrored_mail(context, load_half(row, AT_IDLE))
     fill(context, image, mirrored_vector(context, load_half(row, AT_VECTOR), image), mail, idle)
-    is_alike: int = take(context, mirrored_move(move), image, image + size) == result
+    is_alike = take(context, mirrored_move(move), image, image + size) == result
     if is_alike and result == DONE:
         twin = mirrored_vector(context, vector_in(context, after), image)
         wanted = row_of(load(context, VECTORS), twin)
         is_alike = (
-            is_same(image_after + VECTOR_START, wanted, load(context, VECTOR_WORDS))
+            is_same(image_after + VECTOR_START, wanted, load(context, VECTOR_WORDS)) != 0
             and load_half(image_after, MAIL) == mirrored_mail(context, load_half(after, MAIL))
             and load_half(image_after, IDLE) == mirrored_mail(context, load_half(after, IDLE))
         )
