@@ -122,7 +122,7 @@ def results_after(old, new, script, folder):
 def test_no_proof_passes_a_store_that_gives_all_records_of_a_batch_one_offset(tmp_path):
     repaired, *others = results_after("Offset(log.end + place)", "log.end", STEPS, tmp_path)
 
-    refuted = [law["law"] for law in repaired["laws"] if law["refuted"]]
+    refuted = [it["law"] for it in repaired["laws"] if it["refuted"]]
     assert refuted == ["a_copy_holds_what_the_primary_wrote"]
     assert [result["unknown"].partition(":")[0] for result in others] == [STORE, STORE]
 
@@ -142,4 +142,4 @@ def test_an_edited_read_loop_is_doubted_and_refuted_if_its_pages_have_holes(tmp_
     result = results_after(kept, f"{kept}; offset += len(found)", READ, tmp_path)
 
     assert result["unknown"].startswith(STORE)
-    assert any(law["refuted"] for law in result["laws"])
+    assert any(it["refuted"] for it in result["laws"])
