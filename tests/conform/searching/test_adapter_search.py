@@ -158,6 +158,31 @@ def test_questions_are_asked_of_the_users_frontend(checked):
     assert checked("machine:produce=1", "--reach", "mine.py:sealed")[0] == Exit.BROKEN
 
 
+def test_a_file_changes_the_machine_around_the_users_frontend(checked):
+    configure()
+    Path("mine.py").write_text(
+        "def append(original, log, new):\n    return log, original(log, new)[1]\n"
+    )
+
+    code, said = checked(SMALL, "--with", "mine.py")
+
+    assert code == Exit.BROKEN
+    assert "broken: acknowledged_is_durable" in said
+
+
+@pytest.mark.parametrize(("budget", "expected"), [("", Exit.OK), (",lose=2", Exit.BROKEN)])
+def test_liveness_is_asked_of_the_users_frontend(checked, budget, expected):
+    configure()
+    Path("q.py").write_text(
+        "def sent(state): return state.produced > 0\n"
+        "def acked(state): return bool(state.acknowledged)\n"
+    )
+
+    code, said = checked(f"machine:produce=1{budget}", "--leads-to", "q.py:sent", "q.py:acked")
+
+    assert code == expected, said
+
+
 def test_json_has_the_counterexample(checked):
     configure("harmful")
 

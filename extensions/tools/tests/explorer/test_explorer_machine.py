@@ -1,11 +1,13 @@
 """The explorer steps through the machine: a budget, a saved case, or what a program has checked."""
 
 import io
+import json
 import os
 import random
 import re
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 
@@ -22,6 +24,7 @@ from malachi_model.extensions.tools.explorer.stepping.subjects import PROGRAMS
 from malachi_model.extensions.tools.explorer.views.links import ExplorerError
 from malachi_model.reference.machine import actions, invariants
 from testbed.checkouts import ROOT, Checkout
+from tests.support.adapters import searched_frontends
 from tests.support.machine.sources import Sources
 
 LOSS = "rec-1 was acknowledged, but the log has it on 0 of 3 replicas."
@@ -302,3 +305,16 @@ def test_a_program_may_check_an_action_property(race):
     screen = look(link_to(str(race)), at=END)
 
     assert [it.sentence for it in screen.sides[0].violations] == ["A disk has changed."]
+
+
+@pytest.mark.slow
+def test_a_run_of_a_users_frontend_opens(explore, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    program = [sys.executable, searched_frontends.__file__, "harmful"]
+    Path("malachi-conform.toml").write_text(f"program = {json.dumps(program)}\n")
+    assert main(["check", "machine:produce=1,roll=1", "--adapter", "--out", "runs"]) == Exit.BROKEN
+
+    code, printed = explore(*Path("runs").glob("*.toml"), "--adapter")
+
+    assert code == Exit.OK
+    assert printed.count(LOSS) > 1, "the explorer shows the harm that the check has printed"
