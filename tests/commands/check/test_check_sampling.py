@@ -85,10 +85,11 @@ def test_a_plain_check_samples_only_the_slow_scopes_and_the_runs_of_malachi(plan
     assert runs_of_malachi(check) == [27] * 3, "run `make record`"
     skipped = {scope.name for scope in left_out(check) if not scope.is_target}
     assert skipped == set(check.unsampled_scopes)
-    assert all(name.startswith(("open-", "client-five")) for name in skipped)
-    for family in ("open-", "client-five"):
-        assert any(name.startswith(family) for name in skipped)
-        assert any(scope.name.startswith(family) for scope in check.scopes)
+    for scope in map(scope_named, skipped):
+        assert not scope.machine
+        assert scope.name.startswith("open-") or scope.size.states > check_sampling.MANY_STATES
+    assert any(name.startswith("open-") for name in skipped)
+    assert any(scope.name.startswith("open-") for scope in check.scopes)
 
 
 def test_new_seeds_are_all_played(plan):

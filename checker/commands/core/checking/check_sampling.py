@@ -12,8 +12,8 @@ STRIDE = 10
 """A sample has one in so many seeded defects or scopes. The first seed says which."""
 SAMPLED_RUNS = 100
 """How many random runs a sample of the target has."""
-COSTLY_SCOPES = ("open-", "client-five")
-"""How the names of Malachi's slowest scopes begin. A sample has at least one of each family."""
+MANY_STATES = 10_000
+"""A scope of the older models is slow if it has so many states, or if it is an open one."""
 SHARE_OF_RUNS, FEWEST_RUNS = 0.25, 25
 """How many of the random runs of each of Malachi's protocols a sample has."""
 
@@ -58,11 +58,13 @@ def _sample_extension(run: CheckState, protocol: Protocol) -> None:
 
 def _sample_slow_scopes(run: CheckState) -> None:
     # A scope without a recorded size is new, so no earlier check vouches for it.
-    recorded = [scope.name for scope in run.scopes if scope.size]
-    for family in COSTLY_SCOPES:
-        names = [name for name in recorded if name.startswith(family)]
-        if names:
-            run.unsampled_scopes += sorted(_left_out(run, names, min(STRIDE, len(names))))
+    slow = [
+        scope.name
+        for scope in run.scopes
+        if scope.size and not (scope.machine or scope.is_target)
+        if scope.size.states > MANY_STATES or scope.name.startswith("open-")
+    ]
+    run.unsampled_scopes += sorted(_left_out(run, slow))
     run.scopes = [scope for scope in run.scopes if scope.name not in run.unsampled_scopes]
 
 

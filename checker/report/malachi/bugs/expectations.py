@@ -4,7 +4,7 @@ and compares each result with the recorded one.
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from functools import partial
+from functools import cached_property, partial
 from pathlib import Path
 from typing import TypeVar
 
@@ -132,7 +132,7 @@ def expectation_of(each: Defect | KnownCounterexample | Assumption) -> ExpectedS
             )
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class RecordResult:
     """The result of searching one defect, known counterexample or assumption."""
 
@@ -161,7 +161,7 @@ class RecordResult:
             else f"no invariant falls in {self.states:,} states"
         )
 
-    @property
+    @cached_property  # naming a bug replays the run with each fix
     def problem(self) -> str | None:
         """How the result differs from the recorded one, or None if they agree."""
         record = self.record
