@@ -36,7 +36,22 @@ from malachi_model.reference.today_table import CODE_BUGS, OF_TODAY
 from malachi_model.reference.vnodes import View, merged
 
 Answer = TypeVar("Answer")
+NEW_IDS = "new-range-ids"
 RANGE_NAME = re.compile(r"\br(?P<number>\d+)\b(?=(?:\.s\d+)?(?: of (?P<topic>\w)\b)?)")
+
+
+class Variation(NamedTuple):
+    """How to play a run again."""
+
+    is_traced: bool = False
+    """Whether the invariants of the rules are checked too."""
+    fixes: frozenset[str] = frozenset()
+    """Further repairs and local fixes, which the rules lacked when the run was first played."""
+    keeps_to_offers: bool = False
+    """Whether to leave out an act that makes sense only without the fixes.
+
+    For example, a move of an active segment destroys a segment that a fix has let be sealed.
+    """
 
 
 class Replay(NamedTuple):
@@ -46,37 +61,42 @@ class Replay(NamedTuple):
     repairs: frozenset[str]
     """With today's callers, the repairs that Malachi has not adopted, and the local fixes."""
     is_traced: bool
-    """Whether the invariants of the rules are checked too."""
-    fixes: frozenset[str] = frozenset()
-    """Further repairs and local fixes, which the rules lacked when the script was written."""
-    keeps_to_offers: bool = False
-    """Whether to leave out an act that makes sense only without the fixes.
-
-    For example, a move of an active segment destroys a segment that a fix has let be sealed.
-    """
 
     def play(self) -> Player:
         """Play the whole run, whatever it violates, on the rules that this process has."""
-        rules = rules_for_callers(self.script.callers, self.repairs | self.fixes)
-        player_type = TracedPlayer if self.is_traced else Player
-        player = player_type(self.script, rules, without=all_invariants())
-        unfixed = Player(self.script, rules_for_callers(self.script.callers, self.repairs))
-        has_new_ids = "new-range-ids" in self.fixes - self.repairs
-        for step in map(parse_step, self.script.steps):
-            player.requests.setdefault(step.act, step.line)
-            own = _with_new_ids(step, player.control) if has_new_ids else step
-            if self.keeps_to_offers:
-                player.used = unfixed.used
-                was_offered = step.line and is_offered(step.line, unfixed.situation())
-                unfixed.play(step)
-                if was_offered and not is_offered(own.line, player.situation()):
-                    continue
-            player.play(own)
-        player.finish()
-        return player
+        return play_varied(self.script, self._rules_with, Variation(self.is_traced))
+
+    def rerun(self, variation: Variation) -> dict[Violation, frozenset[str]]:
+        """Return the violations of a variation of the run."""
+        return play_varied(self.script, self._rules_with, variation).violations
+
+    def _rules_with(self, fixes: frozenset[str]) -> Rules:
+        return rules_for_callers(self.script.callers, self.repairs | fixes)
 
 
-def _with_new_ids(step: RunStep, control: View) -> RunStep:
+def play_varied(
+    script: Script, rules_with: Callable[[frozenset[str]], Rules], variation: Variation
+) -> Player:
+    """Play a whole run, whatever it violates. `rules_with` adds fixes to the run's own rules."""
+    player_type = TracedPlayer if variation.is_traced else Player
+    player = player_type(script, rules_with(variation.fixes), without=all_invariants())
+    unfixed = Player(script, rules_with(frozenset()))
+    has_new_ids = NEW_IDS in player.rules.repairs - unfixed.rules.repairs
+    for step in map(parse_step, script.steps):
+        player.requests.setdefault(step.act, step.line)
+        own = with_new_ids(step, player.control) if has_new_ids else step
+        if variation.keeps_to_offers:
+            player.used = unfixed.used
+            was_offered = step.line and is_offered(step.line, unfixed.situation())
+            unfixed.play(step)
+            if was_offered and not is_offered(own.line, player.situation()):
+                continue
+        player.play(own)
+    player.finish()
+    return player
+
+
+def with_new_ids(step: RunStep, control: View) -> RunStep:
     """[REP-11] Count a step's ranges from their topic's first, which is no longer always r0."""
 
     def renamed(found: re.Match[str]) -> str:
