@@ -4,7 +4,7 @@ Dropping the excuses of the fixed bugs is not enough, because another known bug 
 in the same run. So a harmful run is also played on other rules. It counts against the fixes if:
 
 1. it does harm that it does not do today;
-2. no bug that is left explains its violation;
+2. no bug that is left explains its violation, by the experiment of `experiments`;
 3. it meets a bug that a maintainer's file fixes, and does harm that our fix of that bug ends; or
 4. such a file makes it violate the invariant of a repair, which shows harm before a client does.
 
@@ -13,7 +13,7 @@ fails that today misses a record in silence. A cost is only reported, unless a m
 it in a run in which our fix does not.
 """
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from functools import partial
@@ -42,9 +42,13 @@ from malachi_model.checker.model.malachi.fixes.paired_runs import Damage, HarmPl
 from malachi_model.checker.model.malachi.fixes.paired_search import prefixes_of
 from malachi_model.checker.model.malachi.fixes.varied_cases import after_a_split, variations_of
 from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
+from malachi_model.checker.model.malachi.guarantees.violations import Violation
+from malachi_model.checker.model.malachi.invariants import UNLISTED
 from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS
+from malachi_model.checker.model.malachi.random.experiments import Causes, causes_by_fixes
 from malachi_model.checker.model.malachi.random.paths import script_of_tasks
-from malachi_model.checker.model.malachi.random.player import Player
+from malachi_model.checker.model.malachi.random.player import AUDIT, Player
+from malachi_model.checker.model.malachi.random.replaying import play_varied
 from malachi_model.checker.model.malachi.random.shrinking import PathShrinker, script_of
 from malachi_model.checker.model.malachi.scopes.building import tolerance_for
 from malachi_model.checker.model.scopes.excused_runs import harmful_paths
@@ -168,9 +172,7 @@ class FixTrial(Comparison):
             return Objection(_worst(harms), ADDED)
         self.costs.update(damage.harm for damage in added)
 
-        unexplained = player.harms & UNSAFE and _unexplained(run, self.after, self.fixed.bugs)
-        # Not every bug has a detector, so a run can lack an explanation today as well.
-        if unexplained and not _unexplained(run, TODAY, ()):
+        if player.harms & UNSAFE and (unexplained := _unexplained(run, self.fixed)):
             return Objection(_worst(unexplained), UNEXPLAINED)
 
         if beyond_ours:
@@ -238,13 +240,42 @@ def _broken_repairs(run: Script, rules: Rules) -> frozenset[str]:
     return player.play_script().broken
 
 
-def _unexplained(run: Script, rules: Rules, fixed: Iterable[str]) -> frozenset[Harm]:
-    """Return the harm of a run's first violation, unless it is a cost or that of an open bug."""
-    tolerance = tolerance_for(set(bugs_left_in(rules)).difference(fixed), rules, is_today=True)
-    player = Player(run, rules).play_script()
-    broken = [
-        violation.invariant
-        for violation, bugs in player.violations.items()
-        if not tolerance.protocol_bug_of(violation.invariant, bugs)
-    ]
-    return harms_of(broken, is_audit=player.is_audited) & UNSAFE
+def _unexplained(run: Script, fixed: DeclaredFixes) -> frozenset[Harm]:
+    """Return the harm that known bugs explain in a run today, but no open bug does any more."""
+    causes = _causes_in(run, fixed)
+    doubtful = [violation for violation, bug in causes.items() if bug in {None, UNLISTED}]
+    if not doubtful:
+        return frozenset()
+    today = defaultdict[object, set[str | None]](set)
+    for violation, bug in _causes_in(run, DeclaredFixes()).items():
+        today[_unsafe_harms(violation), violation.record].add(bug)
+
+    unexplained = frozenset[Harm]()
+    for violation in doubtful:
+        harms = _unsafe_harms(violation)
+        blamed_today = today[harms, violation.record]
+        has_lost_its_cure = causes[violation] is None and blamed_today and None not in blamed_today
+        # All fixes together are no excuse here, since they may also replace a faulty fix.
+        is_of_a_fixed_bug = not blamed_today.isdisjoint(fixed.bugs)
+        if has_lost_its_cure or is_of_a_fixed_bug:
+            unexplained |= harms
+    return unexplained
+
+
+def _causes_in(run: Script, fixed: DeclaredFixes) -> Causes:
+    """Return the cause of each unsafe violation of a run, among the bugs that are still open."""
+    rules = fixed.rules()
+    open_bugs = set(bugs_left_in(rules)).difference(fixed.bugs)
+    tolerance = tolerance_for(open_bugs, rules, is_today=True)._replace(has_all=True)
+    player = Player(run, rules, OF_REPAIRS, tolerance).play_script()
+    suspects = {it: bugs for it, bugs in player.excused.items() if _unsafe_harms(it)}
+    return causes_by_fixes(
+        suspects,
+        tolerance,
+        fixed.changes,
+        lambda variation: play_varied(run, fixed.rules, variation).violations,
+    )
+
+
+def _unsafe_harms(violation: Violation) -> frozenset[Harm]:
+    return harms_of([violation.invariant], is_audit=violation.request.startswith(AUDIT)) & UNSAFE
