@@ -24,6 +24,8 @@ WORKFLOW = ROOT / ".github" / "workflows" / "ci.yml"
 STUB = """#!/bin/sh
 line="$(basename "$0") $*"
 printf '%s\\n' "$line" >> called
+times=$(printf '%s\\n' "$line" | sed -n 's/.*--list-times=\\([^ ]*\\).*/\\1/p')
+[ -z "$times" ] || printf '2.5 tests/a/test_a.py::b\\n0.5 tests/a/c/test_c.py::d\\n' > "$times"
 if printf '%s\\n' "$line" | grep -qFf faults; then
     file=$(printf '%s\\n' "$line" | sed -n 's/.*--list-failures=\\([^ ]*\\).*/\\1/p')
     [ -z "$file" ] || echo tests/test_a.py::test_b > "$file"
@@ -74,6 +76,7 @@ def test_without_arguments_every_listed_part_runs_with_the_commands_of_the_readm
     targets = Counter(line.split()[1] for line in done.called if line.startswith("make "))
     assert [targets[each] for each in ("lint", "test", "check")] == [1, 1, 1]
     assert targets.keys().isdisjoint({"test-long", "mutants"})
+    assert f"{3 * sum('--list-times' in line for line in done.called)} s  tests/a\n" in done.stdout
 
 
 @pytest.mark.slow
@@ -297,17 +300,21 @@ def test_every_test_is_in_exactly_one_part_even_in_a_new_folder(marks, ci):
 
 
 @pytest.mark.slow
-def test_pytest_lists_its_failures_so_that_a_shell_can_repeat_them(pytester, monkeypatch):
+def test_pytest_lists_its_failures_for_a_shell_and_the_time_of_each_test(pytester, monkeypatch):
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
     pytester.makepyfile(
         test_a="import pytest\n@pytest.mark.parametrize('it', ['', 'a - $b'])\n"
         "def test_fails(it): assert not it\ndef test_errs(missing): pass"
     )
 
-    pytester.runpytest("-p", "tests.support.harness.ci_options", "--list-failures=failed")
+    lists = ("--list-failures=failed", "--list-times=times")
+    pytester.runpytest("-p", "tests.support.harness.ci_options", *lists)
 
     listed = shlex.split((pytester.path / "failed").read_text())
     assert listed == ["test_a.py::test_errs", "test_a.py::test_fails[a - $b]"]
+    times = [line.split(" ", 1) for line in (pytester.path / "times").read_text().splitlines()]
+    assert {test for _, test in times} == {*listed, "test_a.py::test_fails[]"}
+    assert all(float(seconds) >= 0 for seconds, _ in times)
 
 
 @pytest.mark.parametrize("which", ["", "long", "longest"])

@@ -2,6 +2,8 @@
 
 import os
 import shlex
+from collections import Counter
+from itertools import chain
 from pathlib import Path
 
 import pytest
@@ -24,6 +26,12 @@ def pytest_addoption(parser):
         metavar="FILE",
         type=Path,
         help="Write the id of each failed test to FILE, quoted for a shell.",
+    )
+    parser.addoption(
+        "--list-times",
+        metavar="FILE",
+        type=Path,
+        help="Write the seconds and the id of each test to FILE, the slowest first.",
     )
     parser.addoption(
         "--shared",
@@ -52,13 +60,20 @@ def pytest_collection_finish(session):
 
 
 def pytest_terminal_summary(terminalreporter, config):
-    """Write the file of `--list-failures`."""
-    file = config.getoption("list_failures")
-    # Only an xdist worker has `workerinput`, and it has seen only some of the tests.
-    if file is not None and not hasattr(config, "workerinput"):
-        stats = terminalreporter.stats
+    """Write the files of `--list-failures` and `--list-times`."""
+    if hasattr(config, "workerinput"):  # an xdist worker has seen only some of the tests
+        return
+    stats = terminalreporter.stats
+    if file := config.getoption("list_failures"):
         failed = {each.nodeid for kind in ("failed", "error") for each in stats.get(kind, ())}
         file.write_text("".join(f"{shlex.quote(each)}\n" for each in sorted(failed)), "utf-8")
+    if file := config.getoption("list_times"):
+        seconds = Counter()
+        for report in chain.from_iterable(stats.values()):
+            if isinstance(report, pytest.TestReport):  # one each for setup, call and teardown
+                seconds[report.nodeid] += report.duration
+        lines = [f"{taken:.3f} {test}\n" for test, taken in seconds.most_common()]
+        file.write_text("".join(lines), "utf-8")
 
 
 @pytest.fixture(scope="session", autouse=True)
