@@ -12,6 +12,7 @@ if TYPE_CHECKING:
     from importlib.machinery import ModuleSpec
 
 SHORT_NAMES = ("spec", "reference", "checker")
+_WITH_OLD_PATHS = ("malachi_model.checker.", "malachi_model.extensions.")
 
 
 class LastFinder:
@@ -24,7 +25,7 @@ class LastFinder:
         first = name.partition(".")[0]
         # Python takes any folder for a package without a file, even a `spec/` of Markdown.
         is_short = first in SHORT_NAMES and not getattr(sys.modules.get(first), "__file__", None)
-        if not (is_short or name.startswith("malachi_model.checker.")):
+        if not (is_short or name.startswith(_WITH_OLD_PATHS)):
             return None
         from malachi_model.old_names import MOVED, SHORT  # noqa: PLC0415 - only now is it needed
 
