@@ -123,45 +123,6 @@ def test_a_tier_is_its_listed_parts_and_only_the_last_has_the_deep_check_and_the
         assert (command in done.called) == (tier == "longest")
 
 
-def deferred_in(done):
-    return re.findall(r"--defer=(\w+)", " ".join(done.called))
-
-
-@pytest.mark.slow
-def test_an_extension_is_deferred_only_while_its_files_are_those_that_passed(ci, tmp_path):
-    names = ["target", "observe", "tools"]
-    for folder in ("checker", *(f"extensions/{name}/tests" for name in names)):
-        (tmp_path / folder).mkdir(parents=True)
-    commit_all(tmp_path)
-
-    assert deferred_in(ci("slow", faults=["test-slow"])) == deferred_in(ci("slow")) == []
-    again = ci("slow")
-    assert (deferred_in(again), again.stdout.count("Left out")) == (names, 3)
-
-    (tmp_path / "extensions/observe/new.py").touch()
-    assert deferred_in(ci("slow")) == ["target", "tools"]
-    (tmp_path / "checker/registry.py").touch()
-    assert deferred_in(ci("long-1")) == names  # there, the deferred tests are those that run
-    assert deferred_in(ci("slow")) == []
-
-
-@pytest.mark.slow
-def test_deferring_makes_only_the_slow_tests_of_that_extension_long(pytester, monkeypatch):
-    """The test itself must not see the mark, or it would do other work than in the first tier."""
-    monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
-    pytester.makeini("[pytest]\nmarkers =\n slow\n long\n guard")
-    text = (
-        "from pytest import mark\ndef test_quick(): pass\n"
-        "@mark.slow\ndef test_slow(request): assert not request.node.get_closest_marker('long')\n"
-        "@mark.slow\n@mark.guard\ndef test_guard(): pass"
-    )
-    pytester.makepyfile(**{"extensions/a/test_a": text, "extensions/b/test_b": text})
-
-    done = pytester.inline_run("-p", "tests.support.harness.ci_options", "--defer=a", "-m", "long")
-
-    assert [it.nodeid for it in done.listoutcomes()[0]] == ["extensions/a/test_a.py::test_slow"]
-
-
 def long_parts_in(done):
     """The values of `--part` with which a run has started pytest."""
     return re.findall(r"--part=(\S+)", " ".join(done.called))

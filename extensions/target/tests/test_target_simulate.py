@@ -193,7 +193,6 @@ def test_incompatible_options_of_simulate_are_refused(arguments, capsys):
     assert capsys.readouterr().err.count("\n") == 1
 
 
-@pytest.mark.guard
 @pytest.mark.slow
 def test_the_tally_of_a_batch_is_cached(tmp_path, monkeypatch, capsys):
     """The result of two runs is in the cache afterwards, but not for the same seeds of another

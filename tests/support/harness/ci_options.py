@@ -10,17 +10,8 @@ import pytest
 
 from tests.support.harness import sharing
 
-DEFERRED = pytest.mark.long(deferred=True)
-
 
 def pytest_addoption(parser):
-    parser.addoption(
-        "--defer",
-        metavar="EXTENSION",
-        action="append",
-        default=[],
-        help="Treat the slow tests of this extension as long ones, unless they are marked guard.",
-    )
     parser.addoption(
         "--list-failures",
         metavar="FILE",
@@ -43,20 +34,9 @@ def pytest_addoption(parser):
 
 
 def pytest_itemcollected(item):
-    """Apply `--defer`, and refuse the mark `after_check` where `.ci/run` does not look for it."""
-    marks = {mark.name for mark in item.iter_markers()}
-    folders = tuple(f"extensions/{name}/" for name in item.config.getoption("defer"))
-    if item.nodeid.startswith(folders) and "slow" in marks and "guard" not in marks:
-        item.add_marker(DEFERRED)
-    if "after_check" in marks and item.path.parent.name != "project":
+    """Refuse the mark `after_check` where `.ci/run` does not look for it."""
+    if item.get_closest_marker("after_check") and item.path.parent.name != "project":
         pytest.fail(f"{item.nodeid}: only tests in tests/project can be marked after_check")
-
-
-def pytest_collection_finish(session):
-    """Let `--defer` only select tests: some try a larger workload if they have the mark `long`."""
-    for item in session.items:
-        if DEFERRED.mark in item.own_markers:
-            item.own_markers.remove(DEFERRED.mark)
 
 
 def pytest_terminal_summary(terminalreporter, config):

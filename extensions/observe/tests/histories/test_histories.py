@@ -385,7 +385,6 @@ def test_an_unknown_cursor_excuses_only_records_sent_before_its_read() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.guard
 def test_random_histories_get_the_same_verdict_as_a_brute_force_search() -> None:
     found = [compared(seed) for seed in range(1_500)]
 
@@ -402,7 +401,6 @@ def test_random_histories_get_the_same_verdict_as_a_brute_force_search() -> None
 
 @pytest.mark.slow
 @sample_and_sweep("seeds", range(300), range(2_000))
-@pytest.mark.guard
 def test_redelivery_after_a_split_passes_and_a_real_loss_does_not(seeds) -> None:
     for seed in seeds:
         lines, is_lost = SplitTopic(seed).history()

@@ -425,7 +425,6 @@ def test_a_file_that_is_given_twice_is_refused(
     golden("conform history", capsys.readouterr().err)
 
 
-@pytest.mark.guard
 @pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize(
     "text",
@@ -477,7 +476,6 @@ def test_damaged_files_are_judged_or_refused_in_one_line(
             assert error.count("\n") == (1 if code == Exit.USAGE else 0), text
 
 
-@pytest.mark.guard
 @pytest.mark.slow
 @pytest.mark.parametrize("gone", [0, 1, 2])
 @sample_and_sweep("seeds", range(25), range(150))
@@ -497,7 +495,6 @@ def test_concurrent_processes_fail_the_check_exactly_if_records_were_lost(
 @pytest.mark.slow
 @pytest.mark.parametrize("gone", [0, 1, 2])
 @sample_and_sweep("seeds", range(25), range(150))
-@pytest.mark.guard
 def test_a_rebalanced_group_fails_the_check_exactly_if_records_were_lost(
     seeds, tmp_path: Path, gone: int, capsys: pytest.CaptureFixture[str]
 ) -> None:

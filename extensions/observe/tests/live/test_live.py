@@ -345,7 +345,6 @@ def is_marker(records):
 
 
 @pytest.mark.slow
-@pytest.mark.guard
 def test_without_an_acknowledged_marker_no_run_passes(against, monkeypatch, tmp_path, golden):
     produce_with(monkeypatch, lambda records: "no_quorum" * is_marker(records))
     with demo() as cluster:
@@ -356,7 +355,6 @@ def test_without_an_acknowledged_marker_no_run_passes(against, monkeypatch, tmp_
     assert not any(each.get("final") for each in history_in(tmp_path))
 
 
-@pytest.mark.guard
 @pytest.mark.slow
 def test_a_reader_that_is_refused_to_the_end_names_the_error(against, monkeypatch, golden):
     def unreadable(*_):
@@ -523,7 +521,6 @@ def test_a_fault_whose_turn_never_came_leaves_the_run_undecided(against, tmp_pat
         "[kill]\ndo = 'true'\nundo = 'touch undone; false'",
     ],
 )
-@pytest.mark.guard
 def test_a_command_that_fails_is_still_undone_and_fails_the_run(
     tables, against, tmp_path, monkeypatch, golden
 ):
@@ -541,7 +538,6 @@ def test_a_command_that_fails_is_still_undone_and_fails_the_run(
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("undo", "wanted"), [("test ! -e half", 2), ("rm -f half", 0)])
-@pytest.mark.guard
 def test_a_half_done_fault_passes_only_if_it_is_undone(
     undo, wanted, against, tmp_path, monkeypatch
 ):
@@ -582,7 +578,6 @@ def test_a_wrong_fault_file_gets_one_line(text, capsys, tmp_path, golden):
     golden("conform live", ended[2])
 
 
-@pytest.mark.guard
 @pytest.mark.long_except("SIGQUIT SIGUSR1 SIGUSR2 SIGALRM SIGXCPU SIGABRT")
 @pytest.mark.slow
 @pytest.mark.parametrize("names", ["SIGINT", "SIGQUIT SIGUSR1 SIGUSR2 SIGALRM SIGXCPU SIGABRT"])

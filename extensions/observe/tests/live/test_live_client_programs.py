@@ -93,7 +93,6 @@ def test_a_stored_record_with_an_unknown_result_is_no_anomaly(against):
 @pytest.mark.parametrize(
     ("quirk", "anomaly"), [("drops", "lost"), ("repeats", "duplicated"), ("fail", "phantom")]
 )
-@pytest.mark.guard
 def test_one_wrong_record_fails_the_run(against, quirk, anomaly):
     code, out, _ = against(quirk=quirk)
 
@@ -122,7 +121,6 @@ def test_the_records_of_a_forgotten_topic_are_lost(against):
     ],
     ids=["verified", "refuted"],
 )
-@pytest.mark.guard
 def test_a_run_passes_only_if_its_fault_happened(against, fault, expected, words):
     code, out, _ = against(fault=fault)
 

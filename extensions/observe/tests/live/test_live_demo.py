@@ -74,7 +74,6 @@ def test_the_demo_passes_under_every_fault(generation, capsys, tmp_path):
         ("D75", "G1", "lost"),
     ],
 )
-@pytest.mark.guard
 def test_a_defect_fails_the_run(defect, generation, kind, capsys, tmp_path):
     given = ("--wrong", defect, "--generation", generation, "--seconds", "2", "--patience", "0.5")
     code, report = demo(capsys, tmp_path, *given)

@@ -127,7 +127,6 @@ def test_a_fault_that_ends_before_the_failover_is_named(
     ],
     ids=["known by name", "known by address"],
 )
-@pytest.mark.guard
 def test_another_fault_does_not_hide_the_nodes_that_one_spares(nodes, options, left_out, against):
     more = f"nodes = ['n1']\n[pause]\n{COMMANDS}\nnodes = {NAMES}"
 

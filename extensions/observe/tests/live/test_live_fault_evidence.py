@@ -84,7 +84,6 @@ class _NeedsEveryNode(_Paused):
 
 
 @pytest.mark.parametrize("kind", [_Paused, _PausedLeader, _NeedsEveryNode])
-@pytest.mark.guard
 def test_writes_that_are_lost_after_a_failover_fail_the_run(kind, against):
     class Forgetful(kind):
         async def call(self, request):
@@ -256,7 +255,6 @@ def test_a_fault_that_stands_out_or_is_verified_passes(kind, fault, against):
         pytest.param(Broker, "do = '0'", id="one-time action"),
     ],
 )
-@pytest.mark.guard
 def test_a_fault_without_disturbances_of_its_own_is_untested(kind, fault, against):
     code, report = against(kind(), fault)
 
@@ -271,7 +269,6 @@ def test_a_one_time_action_with_weak_evidence_passes_and_the_verdict_names_it(ag
     assert "Not tested: the fault it" in report["conclusion"]["lines"][0]
 
 
-@pytest.mark.guard
 def test_a_fault_before_the_first_record_is_untested(against):
     class Empty(Broker):
         async def call(self, request):
@@ -297,7 +294,6 @@ def test_random_errors_hardly_ever_confirm_a_fault(share):
     assert confirmed <= 1
 
 
-@pytest.mark.guard
 def test_the_end_markers_alone_do_not_pass(against):
     class Late(Broker):
         async def call(self, request):

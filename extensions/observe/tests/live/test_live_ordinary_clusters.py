@@ -78,7 +78,6 @@ def test_only_a_line_that_announces_a_shutdown_is_taken_for_one(line, said, caps
     ("declared", "code", "is_pointed"),
     [((), 1, True), (("--retention", "0.3"), 0, False), (("--retention", "60"), 1, False)],
 )
-@pytest.mark.guard
 def test_expired_records_pass_only_if_their_age_limit_is_declared(
     declared, code, is_pointed, capsys, tmp_path
 ):
@@ -105,7 +104,6 @@ def test_pages_of_the_newest_protocol_report_expiry_themselves(capsys, tmp_path)
 @pytest.mark.long_except("declared1")
 @pytest.mark.slow
 @pytest.mark.parametrize("declared", [(), ("--retention", "0.5")])
-@pytest.mark.guard
 def test_a_real_loss_fails_and_is_not_blamed_on_retention(declared, capsys, tmp_path):
     given = ("--demo", "--generation", "G1", "--wrong", "D75", "--seconds", "2", *declared)
     with simulated_time():

@@ -215,7 +215,6 @@ def test_the_scenario_of_the_manual_is_played(on_demo, tmp_path):
         ("expired = true", "still gets records"),
     ],
 )
-@pytest.mark.guard
 def test_a_step_without_its_effect_leaves_the_scenario_undecided(step, said, written, on_demo):
     path = written(f'{step}, only = "trial"')
     code, report = on_demo(path, patience=0.5)
@@ -339,7 +338,6 @@ def test_an_error_replaces_the_page_of_an_earlier_run(written, on_demo, capsys, 
         ('"lose-messages"', '"lose-messages", node = 2', "already loses"),
     ],
 )
-@pytest.mark.guard
 def test_a_fault_that_has_no_effect_after_an_earlier_one_is_undecided(
     first, second, said, written, on_demo
 ):

@@ -206,7 +206,6 @@ def test_an_omission_is_found_before_the_bounded_memory_forgets_its_records(monk
 
 
 @pytest.mark.slow
-@pytest.mark.guard
 def test_no_run_in_which_a_consumer_misses_a_record_passes():
     runs = map(run_of, range(2015, 2065))
     of_copies = "no_acknowledged_record_is_lost"  # a record may be listed again before it is read

@@ -80,7 +80,6 @@ def judge(tmp_path, capsys):
     return judge
 
 
-@pytest.mark.guard
 @pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize(
     ("change", "code"),

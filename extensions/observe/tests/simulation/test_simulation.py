@@ -621,7 +621,6 @@ def test_a_wrong_command_line_gets_one_line(given, capsys, golden):
 
 
 @pytest.mark.slow
-@pytest.mark.guard
 def test_a_violation_passes_only_if_a_known_bug_explains_it(capsys, monkeypatch):
     """In this run, f1 writes to the primary that its refused registration has proposed."""
     invariant = "an_acknowledged_record_stands_where_it_was_placed"

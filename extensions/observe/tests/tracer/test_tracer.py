@@ -230,7 +230,6 @@ def test_a_seal_below_the_fence_is_found_in_the_log(node, environment):
 
 
 @pytest.mark.slow
-@pytest.mark.guard
 def test_a_timed_run_ends_by_itself_and_an_idle_node_is_no_evidence(node, environment):
     node.wait_until_clean()
 
@@ -275,7 +274,6 @@ def test_the_tracer_detaches_when_the_command_is_killed(node, environment, tmp_p
     node.wait_until_clean()
 
 
-@pytest.mark.guard
 @pytest.mark.slow
 def test_a_full_queue_ends_the_log_with_a_gap(node, environment, tmp_path, golden):
     path = tmp_path / "events.jsonl"

@@ -103,7 +103,6 @@ def reported(capsys, *options, command=CHECK):
     return code, report["edit"]
 
 
-@pytest.mark.guard
 def test_a_change_is_shown_by_one_step_until_it_is_recorded(record_fences, capsys, tmp_path):
     """The old code did not fence the primary, and today's does.
 
@@ -166,7 +165,6 @@ def test_a_refactoring_passes_if_the_proof_is_undecided(record_fences, capsys, m
     assert edit["functions"]["compared"][0]["inputs"] > 100
 
 
-@pytest.mark.guard
 def test_a_difference_on_a_mutated_input_is_undecided_until_it_is_recorded(
     record_fences, capsys, monkeypatch, tmp_path
 ):
@@ -197,7 +195,6 @@ def test_a_difference_on_a_mutated_input_is_undecided_until_it_is_recorded(
         assert "malachi-model check --record" in report
 
 
-@pytest.mark.guard
 def test_a_comparison_that_fails_gives_no_pass(record_fences, capsys, monkeypatch):
     record_fences(SAME_FENCES)
     monkeypatch.setattr(check_functions, "make_calls", sys.exit)
@@ -215,7 +212,6 @@ def refuted(monkeypatch):
 
 
 @pytest.mark.usefixtures("refuted")
-@pytest.mark.guard
 def test_an_edit_that_refutes_the_proof_is_undecided(record_fences, capsys):
     record_fences(SAME_FENCES)
 
@@ -223,7 +219,6 @@ def test_an_edit_that_refutes_the_proof_is_undecided(record_fences, capsys):
     assert "may still be correct" in verdict_block(capsys.readouterr().out).splitlines()[0]
 
 
-@pytest.mark.guard
 @pytest.mark.usefixtures("refuted")
 def test_a_refuted_edit_is_recorded_only_on_request_and_is_remembered_until_it_is_proved(
     record_fences, capsys, monkeypatch, tmp_path
@@ -244,7 +239,6 @@ def test_a_refuted_edit_is_recorded_only_on_request_and_is_remembered_until_it_i
     assert not recorded_rules.lack_a_proof()
 
 
-@pytest.mark.guard
 def test_what_never_ran_is_named_and_not_recorded(record_fences, capsys, monkeypatch):
     """The edit removes a branch for over 1,000 replica moves, which no run reaches."""
     record_fences(RARE_GUARD)

@@ -55,7 +55,6 @@ def after_losing(*brokers):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("brokers", [("b3", "b4"), ("b3", "b4", "b1")])
-@pytest.mark.guard
 def test_a_run_that_loses_most_copies_is_not_shown_as_a_success(brokers):
     lost = after_losing(*brokers)
 
@@ -72,7 +71,6 @@ def test_a_run_that_loses_most_copies_is_not_shown_as_a_success(brokers):
         assert "not guaranteed" in invariant
 
 
-@pytest.mark.guard
 @pytest.mark.slow
 @pytest.mark.parametrize(("brokers", "is_told"), [(("b3",), False), (("b3", "b4", "b1"), True)])
 def test_a_saved_run_says_if_it_has_lost_most_copies(brokers, is_told, tmp_path, capsys):

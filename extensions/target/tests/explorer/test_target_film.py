@@ -59,7 +59,6 @@ def test_a_released_link_opens_at_the_same_step(old):
 @pytest.mark.slow
 @pytest.mark.long_except(every=10)
 @pytest.mark.parametrize("name", sorted(defects_in(1).keys() - {"T35", "T48"}))
-@pytest.mark.guard
 def test_the_stored_run_of_a_released_defect_breaks_at_its_last_step(name):
     """T35 has no stored run, and the released run of T48 breaks no promise."""
     steps = len(old_run(name, 1).steps)
@@ -68,7 +67,6 @@ def test_the_stored_run_of_a_released_defect_breaks_at_its_last_step(name):
 
 
 @pytest.mark.slow
-@pytest.mark.guard
 def test_a_released_link_follows_the_stored_run_of_its_release():
     """Today's run of T136 lacks this step. The link that the screen offers has to keep it too."""
     screen = ask("open=T136&revision=4&rule=T136&version=ada09b03&at=1&steps=next")

@@ -137,7 +137,6 @@ class FailsOnAProbe:
         return store.step(node, event)
 
 
-@pytest.mark.guard
 @pytest.mark.slow
 def test_the_bug_of_a_function_that_knows_revision_2_is_not_hidden(tmp_path):
     scope = scope_of(tmp_path, [], "p1 asks f1 to produce a")
@@ -146,7 +145,6 @@ def test_the_bug_of_a_function_that_knows_revision_2_is_not_hidden(tmp_path):
         check(scope, roles=Roles(store=FailsOnAProbe()))
 
 
-@pytest.mark.guard
 @pytest.mark.slow
 @pytest.mark.parametrize(("rule", "kind"), [("store.step", "Probe"), ("vnode.step", "Present")])
 def test_a_search_says_where_the_reference_has_answered(rule, kind, tmp_path):
@@ -158,7 +156,6 @@ def test_a_search_says_where_the_reference_has_answered(rule, kind, tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("rule", ["store.append", "store.count_follower", "frontend.hear_reply"])
-@pytest.mark.guard
 def test_a_rule_holds_with_its_released_body(rule, tmp_path):
     scope = scope_of(tmp_path, ["p0 asks f1 to produce a"], "p1 asks f1 to produce a")
 
@@ -169,7 +166,6 @@ def test_a_rule_holds_with_its_released_body(rule, tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.guard
 def test_a_released_body_that_breaks_a_new_promise_is_told_what_it_lacks(tmp_path):
     """Since revision 2, a consumer is told when a split range ends. The old rule does not do so."""
     scope = scope_of(tmp_path, ["o1 asks f1 to split t/r0"], "r1 asks f1 to consume t/r0")

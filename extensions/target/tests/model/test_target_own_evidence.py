@@ -171,7 +171,6 @@ def acknowledging_alone(copy):
 
 
 @pytest.mark.slow
-@pytest.mark.guard
 def test_random_runs_are_undecided_if_an_invariant_never_applied(copy):
     with copy.edited(FILE, NEVER_APPLIES):
         done = copy.run(*SIMULATE, "1")
@@ -180,7 +179,6 @@ def test_random_runs_are_undecided_if_an_invariant_never_applied(copy):
     assert f"a_commit_is_kept: {FILE}:5: " in verdict_block(done.stdout)
 
 
-@pytest.mark.guard
 @pytest.mark.slow
 def test_a_named_scope_says_what_it_overruled_and_left_out_also_from_the_cache(copy, tiny):
     with copy.edited(FILE, NEVER_APPLIES + FORGETS_BUILT_IN), acknowledging_alone(copy):
@@ -197,7 +195,6 @@ def test_a_named_scope_says_what_it_overruled_and_left_out_also_from_the_cache(c
 
 
 @pytest.mark.slow
-@pytest.mark.guard
 def test_a_scope_of_malachi_checks_the_invariant_as_it_is_now(copy):
     def checked(most):
         with copy.edited(FILE, f"def few(metadata):\n    return len(metadata.segments) <= {most}"):
@@ -213,7 +210,6 @@ def test_a_scope_of_malachi_checks_the_invariant_as_it_is_now(copy):
 
 
 @pytest.mark.slow
-@pytest.mark.guard
 def test_an_invariant_of_malachi_is_read_and_reported_without_the_target(copy):
     program = """
 import sys
@@ -239,7 +235,6 @@ def test_the_file_may_import_the_types_of_the_targets_subjects(copy):
 
 
 @pytest.mark.slow
-@pytest.mark.guard
 def test_a_scope_of_malachi_refuses_a_function_that_no_protocol_would_check(copy):
     with copy.edited(FILE, "def few(segments):\n    return False"):
         done = copy.run("check", "client-today-routing", "--jobs", "1")

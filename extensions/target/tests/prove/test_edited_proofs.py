@@ -43,7 +43,6 @@ def news_after_edit(copy):
     return json.loads(subprocess.check_output([sys.executable, "-c", program], env=variables))
 
 
-@pytest.mark.guard
 def test_an_edit_that_loses_records_is_refuted(copy):
     with patched(copy, LOSSY_EDITS / "leader-only-field.patch"):
         verdict, reason = verdict_of(copy.run(*PROVE, "--edited"))
@@ -90,7 +89,6 @@ def test_a_harmless_edit_is_still_proved_by_the_obligations_that_run_it(copy):
     assert (result["verdict"], result["held"]) == ("proved", ["a store gets Locate"])
 
 
-@pytest.mark.guard
 def test_a_branch_that_no_path_takes_and_a_new_use_of_a_bound_leave_the_proof_undecided(copy):
     """The new line gives the proof two reasons for doubt, and both are reported.
 

@@ -112,7 +112,6 @@ def test_runs_whose_time_is_used_up_decide_nothing():
 
 
 @pytest.mark.slow
-@pytest.mark.guard
 def test_the_command_stays_undecided_if_no_run_breaks_the_theorem(capsys):
     """The tiny time limit leaves the step unproved, so the command falls back on large runs."""
     part = ["prove", "--protocol", "target", "store", "Append", "--timeout", "0.001"]

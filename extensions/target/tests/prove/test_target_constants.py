@@ -10,7 +10,6 @@ from malachi_model.reference.target.store import SMALL_TAIL_BYTES
 from testbed.defects.target_edits import edited
 
 
-@pytest.mark.guard
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("kept", "number"),

@@ -55,7 +55,6 @@ def test_the_report_names_the_function_of_a_branch_that_it_does_not_show(report_
 @pytest.mark.parametrize(
     ("functions", "expected"), [([UNPATCHED], "proved"), ([UNPATCHED, PATCHED], "unknown")]
 )
-@pytest.mark.guard
 def test_an_untaken_branch_of_a_pinned_patch_cannot_hide_behind_others(
     report_without, functions, expected
 ):

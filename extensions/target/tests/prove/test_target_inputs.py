@@ -213,7 +213,6 @@ def test_an_edit_of_a_replaced_function_is_reported(module, name, monkeypatch):
 
 
 @pytest.mark.slow
-@pytest.mark.guard
 def test_an_output_outside_the_modelled_inputs_leaves_the_induction_undecided():
     """The vnode now sends `CheckDisk(None)`, but no receiver was proved for that value."""
     with edited("vnode", "Send(broker, CheckDisk(disk))", "Send(broker, CheckDisk(None))"):
@@ -272,12 +271,10 @@ def test_the_number_of_paths_does_not_depend_on_the_hash_seed(monkeypatch):
 
 
 @pytest.mark.slow
-@pytest.mark.guard
 def test_the_recorded_proof_is_about_the_code_as_it_is():
     assert not last_proof.LastProof().edited, "run `malachi-model prove --protocol target --record`"
 
 
-@pytest.mark.guard
 @pytest.mark.slow
 def test_without_a_recorded_proof_a_timeout_lists_all_remaining_obligations_as_untried(
     monkeypatch, tmp_path

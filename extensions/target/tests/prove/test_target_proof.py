@@ -107,7 +107,6 @@ def test_two_jobs_with_any_operations_can_share_a_closing(monkeypatch):
         for is_large in (False, True)
     ],
 )
-@pytest.mark.guard
 def test_an_edit_that_breaks_the_theorem_is_refuted(name, is_large):
     with seeded(name, is_large=is_large):
         assert refuted_by(prove_obligation(EDITS[name].obligation))
@@ -171,7 +170,6 @@ def test_a_step_whose_time_is_used_up_is_not_proved():
 
 
 @pytest.mark.slow
-@pytest.mark.guard
 def test_a_step_that_needs_the_value_of_an_unknown_is_not_proved():
     """`int(limit)` needs a concrete value, which a symbolic integer does not have."""
     with edited("store", "if limit <= message.start:", "if int(limit) <= message.start:"):
@@ -182,7 +180,6 @@ def test_a_step_that_needs_the_value_of_an_unknown_is_not_proved():
 
 @pytest.mark.slow
 @pytest.mark.parametrize("line", ["assert False", "{}['x']", "closing.ends['x']"])
-@pytest.mark.guard
 def test_a_rule_that_crashes_on_every_path_is_not_proved(line, monkeypatch):
     """A line that always raises is put into `is_agreed`. The error names that place."""
     name = "a coordinator gets Fenced"
@@ -226,7 +223,6 @@ def _without_the_premise(scene):
         scene.require(invariant.a_durable_record_stays_stored, it, scene.integer("end"))
 
 
-@pytest.mark.guard
 @pytest.mark.slow
 def test_a_part_of_the_proof_is_neither_the_theorem_nor_a_failure_of_the_solver(capsys):
     """Only the obligation for `Joined` is chosen. It holds, but that does not prove the theorem."""

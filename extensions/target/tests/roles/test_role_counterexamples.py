@@ -57,7 +57,6 @@ def test_a_stored_run_catches_each_mutant_that_it_names(name, mutants):
             assert MutatedRole(mutants[mutant], role).fails(play), mutant
 
 
-@pytest.mark.guard
 @pytest.mark.long_except(every=12)
 @pytest.mark.parametrize("name", case_names())
 def test_the_reference_passes_a_stored_run_in_each_revision_that_plays_it(name):
@@ -79,7 +78,6 @@ def mutants_of_frozen_roles(revision, names, folder):
     return {case_name_of(mutant): mutant for mutant in target_mutants(folder)}
 
 
-@pytest.mark.guard
 def test_a_run_of_a_frozen_revision_catches_the_mutant_of_that_revision(tmp_path):
     """A run stored for an earlier revision still fails on the mutant of that revision's source.
 

@@ -59,7 +59,6 @@ SAMPLE_RUNS = (
 
 @pytest.mark.slow_except(every=10)
 @pytest.mark.parametrize("defect", TARGET_DEFECTS, ids=lambda defect: defect.name)
-@pytest.mark.guard
 def test_a_seeded_defect_fails_a_race_of_the_default_test(defect, tmp_path):
     programs = programs_of(defect.role, tmp_path, getattr(defect.roles, defect.role))
     name = name_of(defect.shown_in)

@@ -70,7 +70,6 @@ def edited(file, folder, *edits):
 
 @pytest.mark.long_except(every=4)
 @pytest.mark.parametrize("race", VARIANTS)
-@pytest.mark.guard
 def test_a_wrong_coordinator_of_revision_1_fails(race, released, tmp_path):
     wrong = edited(released / "programs/coordinator.js", tmp_path, VARIANTS[race])
 
@@ -78,7 +77,6 @@ def test_a_wrong_coordinator_of_revision_1_fails(race, released, tmp_path):
     assert run([*RUN, "--only", race, *program("coordinator", wrong)]) == Exit.BROKEN
 
 
-@pytest.mark.guard
 def test_a_coordinator_that_rotates_its_healing_sources_passes_with_a_note(
     released, tmp_path, capsys
 ):
@@ -105,7 +103,6 @@ def test_an_example_passes_the_runs_that_are_stored_for_mutants(role, file):
     assert run([*RUN, "--only", "mutant-*", *program(role, file)]) == Exit.OK
 
 
-@pytest.mark.guard
 def test_revisions_are_not_mixed(released, capsys):
     old = released / "programs/coordinator.js"
 
@@ -213,7 +210,6 @@ def test_a_cluster_refuses_wrong_programs(programs):
 
 
 @pytest.mark.parametrize("release", ["b518dc47", "8c3ac871"], ids=["revision-2", "revision-3"])
-@pytest.mark.guard
 def test_a_cluster_with_a_program_of_an_earlier_revision_runs_that_revision(release, tmp_path):
     unpack(DATA / release / "files.tgz", tmp_path)
     programs = {"coordinator": ["node", tmp_path / "programs/coordinator.js"]}

@@ -87,7 +87,6 @@ def edited_store(tmp_path, old, new):
 
 @pytest.mark.slow
 @needs_node
-@pytest.mark.guard
 def test_two_good_replicas_do_not_hide_a_store_that_saves_nothing(live, tmp_path, monkeypatch):
     keep_only_the_faults(["kill-all"], monkeypatch)
     command = shlex.join(edited_store(tmp_path, SAVES, ""))

@@ -225,7 +225,6 @@ def test_each_of_several_changes_is_told_once_with_its_function(copy, compared, 
 
 
 @pytest.mark.slow
-@pytest.mark.guard
 def test_what_was_not_compared_is_listed_and_is_no_success(copy, compared):
     # Edits that show in no run: a branch that is never taken, a new field, a weaker invariant, a
     # step's label, a new rule, and the counterexamples that a scope tolerates.

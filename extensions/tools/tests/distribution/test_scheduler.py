@@ -204,7 +204,6 @@ def test_a_worker_searches_the_machine_as_the_caller_would(dask, copy):
     assert [scope["verdict"] for scope in report["scopes"]] == ["holds", "broken"]
 
 
-@pytest.mark.guard
 def test_a_search_whose_process_is_always_killed_is_missing_and_does_not_hold(dask, copy, golden):
     with dask.with_accident("process") as option:
         done = copy.run("check", BROKEN, *option, "--junit", "missing.xml")
@@ -339,7 +338,6 @@ def test_what_workers_cannot_do_is_refused_in_one_line(arguments, capsys, monkey
     golden(arguments.split(), line)
 
 
-@pytest.mark.guard
 def test_an_edit_that_the_workers_would_not_get_is_refused(copy, capsys, monkeypatch, golden):
     """The installed command is run inside the edited copy, but would not send its edit."""
     monkeypatch.setitem(sys.modules, "dask", None)

@@ -66,7 +66,6 @@ def moves_in(model):
     return found
 
 
-@pytest.mark.guard
 @pytest.mark.slow
 @pytest.mark.parametrize("acts", [1, 2])
 def test_the_parts_together_make_every_move_of_the_whole_and_no_other(acts):
@@ -133,7 +132,6 @@ def test_parts_show_the_bugs_of_the_whole_and_a_listed_bug_has_to_occur_in_one(c
 
 
 @pytest.mark.slow
-@pytest.mark.guard
 def test_a_search_with_a_missing_or_an_unfinished_part_does_not_hold(capsys, monkeypatch):
     """First both parts hit a limit on states.
 
@@ -156,7 +154,6 @@ def test_a_search_with_a_missing_or_an_unfinished_part_does_not_hold(capsys, mon
 
 @pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("total", [1, 3, 20])
-@pytest.mark.guard
 def test_each_scope_part_defect_and_counterexample_is_in_exactly_one_shard(total):
     """Only `LARGE`, with its four acts, is split into parts. None stands for a whole scope."""
     scopes, dealt = (*check_selection.scopes_named([]), scope_named(LARGE)), Counter()
@@ -180,7 +177,6 @@ def test_a_worker_finds_a_defect_by_its_name():
 
 
 @pytest.mark.slow
-@pytest.mark.guard
 def test_the_shards_of_a_check_give_the_verdicts_of_the_whole(capsys, monkeypatch):
     """`strict` is rebuilt to tolerate no known bug, so the one shard that gets it fails."""
     strict = "open-rolled:acts=2,faults=0"

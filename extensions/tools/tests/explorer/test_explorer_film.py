@@ -168,7 +168,6 @@ def test_the_keyboard_asks_holds_drops_and_moves_through_the_run(page, server):
     assert "return" in text(page, "#text mark >> nth=-1")
 
 
-@pytest.mark.guard
 def test_only_a_cluster_that_keeps_its_promises_gets_a_green_verdict(page, server):
     """One lost disk is healed, and the verdict is green.
 

@@ -209,7 +209,6 @@ def test_what_the_type_checker_refuses_is_no_mutant(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.guard
 def test_a_complaint_about_the_unchanged_reference_is_no_verdict(tmp_path: Path, golden) -> None:
     """The source has a type error before any mutation, so mypy cannot sort out the mutants."""
     made = mutants_of(page(tmp_path, "def f(a: int) -> str:\n    return a + 1\n").path.parent)

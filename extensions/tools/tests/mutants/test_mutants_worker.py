@@ -158,7 +158,6 @@ def test_a_test_that_judges_kills_a_mutant(pool: Pool) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.guard
 def test_a_mutant_that_only_raises_is_not_killed(pool: Pool) -> None:
     mutant = mutant_named("rolling:_clear_fencing:guard_dropped:1")
     raising = replace(mutant, edit=replace(mutant.edit, text="raise KeyError"))
@@ -180,7 +179,6 @@ def endless_mutant_tried(pool: Pool, seconds: float) -> Answer:
 
 
 @pytest.mark.slow
-@pytest.mark.guard
 def test_a_mutant_that_never_ends_is_not_killed(pool: Pool) -> None:
     answer = endless_mutant_tried(pool, 0.2)
 
@@ -188,7 +186,6 @@ def test_a_mutant_that_never_ends_is_not_killed(pool: Pool) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.guard
 def test_a_timeout_that_interrupts_pytest_itself_kills_no_mutant(pool: Pool) -> None:
     """The limit of 2 ms is so short that it can expire in pytest's own code, outside the test."""
     assert endless_mutant_tried(pool, 0.002)["verdict"] == "raised"
@@ -255,7 +252,6 @@ def test_same_code(): assert rolling._is_open.__code__ is CODE
     assert result["by"].startswith(FENCES)
 
 
-@pytest.mark.guard
 @pytest.mark.slow
 def test_a_test_that_always_fails_stops_the_run(monkeypatch, tmp_path):
     with pytest.raises(CommandError, match="test_wrong fails without any mutant"):

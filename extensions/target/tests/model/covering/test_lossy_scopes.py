@@ -247,7 +247,6 @@ def with_count(kind, node, count):
     return kind(**{it.name: getattr(node, it.name) for it in fields(node)} | {"count": count})
 
 
-@pytest.mark.guard
 def test_a_counter_without_a_bound_is_named_and_decides_nothing():
     def counting(node, event):
         after, sends = store.step(node, event)
@@ -293,7 +292,6 @@ def test_a_mistake_that_needs_the_reports_on_two_segments_is_found():
     assert report.trace.law.name == "no_record_expires_before_its_time"
 
 
-@pytest.mark.guard
 def test_a_coordinator_that_does_not_fit_the_round_abstraction_is_undecided():
     """This coordinator reacts to a second inventory from one broker, which no round contains."""
 
@@ -344,7 +342,6 @@ class _ResentfulCoordinator(coordinator.Coordinator):
     down: frozenset = frozenset()
 
 
-@pytest.mark.guard
 def test_a_coordinator_whose_suspicions_add_up_does_not_pass():
     """The bug needs two brokers that were suspected at different ticks, which no round has.
 
@@ -501,7 +498,6 @@ USES = {
 }
 
 
-@pytest.mark.guard
 @pytest.mark.parametrize("use", USES)
 def test_a_placeholder_raises_on_an_unsupported_read_and_sets_its_tripwire(use):
     """The tripwire is a flag that tells the search of the read, even if a role
@@ -544,7 +540,6 @@ def no_produce_begins_after_the_seal(_truth, call):
     ],
     ids=["copies", "history"],
 )
-@pytest.mark.guard
 def test_a_checker_that_reads_what_a_slim_search_leaves_out_is_noticed(more):
     """The slim search raises at such an invariant. The full search then finds its violation."""
     invariants = replace(SAFETY, **more)
@@ -672,7 +667,6 @@ LOSSY = "repeats = true\nmost_segments = 1\n"
         (f'repeats = true\nmost_segments = 0\nfirst = ["{WRITTEN[0]}"]', Exit.USAGE, "too low"),
     ],
 )
-@pytest.mark.guard
 def test_a_scope_in_a_file_passes_only_on_evidence(capsys, tmp_path, settings, code, said):
     (tmp_path / "mine.toml").write_text(OWN + settings)
 
@@ -714,7 +708,6 @@ def test_a_scope_that_is_like_a_plain_one_may_be_larger():
     assert bounds_of("mine", entries).most_states is None
 
 
-@pytest.mark.guard
 def test_a_limit_stops_the_search_and_the_report_says_what_was_sampled(capsys):
     command = ["check", "target-uncut-roll", "--no-cache", "--format", "json"]
     assert run([*command, "--max-states", "10"]) == Exit.UNFINISHED

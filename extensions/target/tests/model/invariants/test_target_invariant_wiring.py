@@ -42,7 +42,6 @@ def called(monkeypatch):
     return found
 
 
-@pytest.mark.guard
 def test_each_safety_invariant_is_called_and_reads_nothing_that_a_search_leaves_out(called):
     for seed in range(RUNS):
         assert not play_seed(seed).broken
@@ -59,7 +58,6 @@ def test_each_safety_invariant_is_called_and_reads_nothing_that_a_search_leaves_
         ("OF_ANSWERS", "stores"),
     ],
 )
-@pytest.mark.guard
 def test_an_invariant_that_reads_what_a_search_leaves_out_is_noticed(monkeypatch, kind, field):
     def reads_too_much(truth, _subject):
         list(getattr(truth, field))
@@ -75,7 +73,6 @@ def test_an_invariant_that_reads_what_a_search_leaves_out_is_noticed(monkeypatch
     ("kind", "field"),
     [("of_segments", "calls"), ("of_changes", "stores"), ("of_answers", "stores")],
 )
-@pytest.mark.guard
 def test_a_search_stops_at_an_invariant_that_reads_what_it_leaves_out(kind, field, is_lossy):
     def reads_too_much(truth, _subject):
         list(getattr(truth, field))

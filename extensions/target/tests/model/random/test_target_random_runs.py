@@ -76,7 +76,6 @@ def test_the_checker_of_client_histories_notices_a_record_that_is_taken_from_a_r
 
 @pytest.mark.slow
 @sample_and_sweep("count", 12, 300)
-@pytest.mark.guard
 def test_a_run_of_revision_1_sends_only_what_that_revision_has(count):
     for seed in range(count):
         network = play_seed(seed, roles_in(FIRST), FIRST).player.network

@@ -82,7 +82,6 @@ def test_the_shards_share_the_targets_random_runs(capsys):
 
 
 @pytest.mark.usefixtures("small_check")
-@pytest.mark.guard
 def test_a_defect_that_is_no_longer_caught_fails_the_check(capsys, monkeypatch, tmp_path):
     harmless = replace(TARGET_DEFECTS[0], mistake=lambda _node, _event: None)
     monkeypatch.setattr(catalogue, "TARGET_DEFECTS", [harmless])

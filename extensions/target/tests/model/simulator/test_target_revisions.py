@@ -91,7 +91,6 @@ def hash_of_what_is_sent(recorded, revision, seen):
 
 @pytest.mark.slow
 @each_frozen_revision
-@pytest.mark.guard
 def test_the_frozen_roles_and_defects_send_what_the_release_sent(revision):
     """Each release has stored some runs, with a hash of all messages that they sent.
 
@@ -120,7 +119,6 @@ def test_no_archive_is_ever_edited():
 
 @pytest.mark.slow
 @each_frozen_revision
-@pytest.mark.guard
 def test_a_frozen_revision_calls_no_function_or_method_of_todays_rules(revision):
     """A profiler notes the file of each function called in the first 200 steps of a stored run.
 
@@ -150,7 +148,6 @@ def test_a_frozen_revision_calls_no_function_or_method_of_todays_rules(revision)
 
 
 @pytest.mark.slow
-@pytest.mark.guard
 def test_released_cases_play_after_todays_helpers_are_renamed_and_its_roles_are_changed(tmp_path):
     """In a copy of the project, today's private helpers are renamed and its store is wrecked.
 

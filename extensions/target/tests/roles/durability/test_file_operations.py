@@ -163,7 +163,6 @@ def test_a_kill_leaves_the_real_folder_and_a_power_loss_only_what_is_synced(name
 @needs_strace
 @pytest.mark.slow
 @pytest.mark.parametrize("reason", UNSEEN)
-@pytest.mark.guard
 def test_writes_that_the_trace_cannot_show_are_refused(reason, tmp_path):
     with pytest.raises(UnseenError, match=reason):
         translated(UNSEEN[reason], tmp_path)

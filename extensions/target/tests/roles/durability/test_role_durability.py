@@ -112,7 +112,6 @@ def edited_store(tmp_path, *edits):
         pytest.param("sqlite-wal-off", POWER, "was not synced", marks=pytest.mark.long),
     ],
 )
-@pytest.mark.guard
 def test_a_store_that_loses_data_fails_and_the_operation_is_named(
     name, only, fault, conform, request, monkeypatch
 ):
@@ -151,7 +150,6 @@ def test_a_crash_in_a_repair_or_a_cleanup_is_tried(name, fault, conform, monkeyp
 
 @pytest.mark.long_except("lmdb", "lmdb-unsynced")
 @pytest.mark.parametrize("name", ["unnamed-draft", "sqlite-wal-full", "lmdb", "lmdb-unsynced"])
-@pytest.mark.guard
 def test_a_store_on_an_engine_passes_only_if_the_engine_syncs(name, conform, monkeypatch):
     """The store runs three steps and restarts.
 
@@ -391,7 +389,6 @@ def test_the_reference_survives_all_faults(role, revision, conform):
 
 
 @pytest.mark.usefixtures("first_steps")
-@pytest.mark.guard
 def test_an_earlier_revision_gets_a_warning_unless_durability_is_required(conform):
     argv = ("env", "REVISION=2", *with_log("no-fsync").argv)
 
@@ -405,7 +402,6 @@ def test_an_earlier_revision_gets_a_warning_unless_durability_is_required(confor
 
 @pytest.mark.usefixtures("first_steps")
 @pytest.mark.parametrize("only", [POWER, KILLS])
-@pytest.mark.guard
 def test_answering_before_writing_fails_in_an_earlier_revision_too(only, conform):
     argv = ("env", "REVISION=2", "FLUSH_MS=60000", *with_log("ack-before-write").argv)
 
@@ -468,7 +464,6 @@ def test_a_program_has_to_finish_at_a_flush(conform, tmp_path):
     assert conform(argv, "plain-requests")[0] == Exit.BROKEN
 
 
-@pytest.mark.guard
 def test_without_strace_the_report_says_so(conform, tmp_path, monkeypatch):
     shorten(monkeypatch, 2)
     argv = (shutil.which("node"), STORE[1])
@@ -484,7 +479,6 @@ def test_without_strace_the_report_says_so(conform, tmp_path, monkeypatch):
 
 
 @pytest.mark.usefixtures("first_steps")
-@pytest.mark.guard
 def test_a_run_that_is_tested_only_in_part_is_no_pass_if_durability_is_required(conform, tmp_path):
     """The trace of a restart cannot follow a draft that this store moves out of its folder."""
     moves = """const left = path.join(root, "draft");
@@ -514,13 +508,11 @@ def test_a_store_passes_over_tcp_without_a_test_of_power_losses(conform):
     assert re.search("Not tested: .* against power losses .* over TCP", said)
 
 
-@pytest.mark.guard
 def test_a_program_that_never_connects_is_not_tested(conform):
     assert conform(["true"], "plain-requests", options=["--tcp"])[0] == Exit.USAGE
 
 
 @pytest.mark.usefixtures("first_steps")
-@pytest.mark.guard
 def test_a_store_with_files_elsewhere_is_not_tested(conform, tmp_path):
     elsewhere = f"fs.mkdirSync(`{tmp_path}/${{hashOf(body.folder)}}`, {{ recursive: true }})"
     folder = f"({elsewhere}, `{tmp_path}/${{hashOf(body.folder)}}`)"
