@@ -21,7 +21,7 @@ A step `report`s *facts* to the observer, which judges what clients see. It `emi
 which show internals, to the detectors of bugs and the monitors of repairs.
 """
 
-from collections.abc import Hashable, Sequence
+from collections.abc import Collection, Hashable, Sequence
 
 from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.cluster.control_plane import ControlPlane
@@ -32,6 +32,7 @@ from malachi_model.checker.model.malachi.cluster.state import Request, Setup, Ta
 from malachi_model.checker.model.malachi.guarantees import facts
 from malachi_model.checker.model.malachi.guarantees.internal_events import Happening, Unanswered
 from malachi_model.reference import calling
+from malachi_model.spec.vocabulary import Broker, SegmentId
 
 
 class Cluster(ControlPlane):
@@ -79,6 +80,12 @@ class Cluster(ControlPlane):
         """Make the named frontend run the rest of the current step."""
         self.name, self._own = name, self.setup.frontends.index(name)
         self.report(facts.Acting(name))
+
+    def choose(
+        self, _role: str, _segment_id: SegmentId, own: Broker, _allowed: Collection[Broker]
+    ) -> Broker:
+        """Return the broker that the rules have chosen. A replay may take another allowed one."""
+        return own
 
     def emit(self, happening: Happening) -> None:
         """Pass a happening to the bug detectors and the monitors, and report what they find."""

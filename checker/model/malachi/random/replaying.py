@@ -27,6 +27,7 @@ from malachi_model.checker.model.malachi.guarantees.violations import Violation
 from malachi_model.checker.model.malachi.invariants.bindings import all_invariants
 from malachi_model.checker.model.malachi.random.arguments import is_offered
 from malachi_model.checker.model.malachi.random.footprints import PartialProduces, partial_produces
+from malachi_model.checker.model.malachi.random.free_choices import FreeChoices, choices_in
 from malachi_model.checker.model.malachi.random.player import Player
 from malachi_model.checker.model.malachi.random.rule_invariants import TracedPlayer
 from malachi_model.checker.support.output import complain
@@ -52,6 +53,8 @@ class Variation(NamedTuple):
 
     For example, a move of an active segment destroys a segment that a fix has let be sealed.
     """
+    choices: FreeChoices | None = None
+    """The brokers to prefer."""
 
 
 class Replay(NamedTuple):
@@ -61,10 +64,18 @@ class Replay(NamedTuple):
     repairs: frozenset[str]
     """With today's callers, the repairs that Malachi has not adopted, and the local fixes."""
     is_traced: bool
+    choices: FreeChoices | None = None
 
     def play(self) -> Player:
         """Play the whole run, whatever it violates, on the rules that this process has."""
-        return play_varied(self.script, self._rules_with, Variation(self.is_traced))
+        variation = Variation(self.is_traced, choices=self.choices)
+        return play_varied(self.script, self._rules_with, variation)
+
+    def own_choices(self) -> FreeChoices | None:
+        """Return the brokers that this process's rules prefer; None if they cannot play the run."""
+        with suppress(Exception):  # the replay goes on after a violation, where a rule may raise
+            return choices_in(self.play())
+        return None
 
     def rerun(self, variation: Variation) -> dict[Violation, frozenset[str]]:
         """Return the violations of a variation of the run."""
@@ -80,6 +91,8 @@ def play_varied(
     """Play a whole run, whatever it violates. `rules_with` adds fixes to the run's own rules."""
     player_type = TracedPlayer if variation.is_traced else Player
     player = player_type(script, rules_with(variation.fixes), without=all_invariants())
+    if variation.choices is not None:
+        variation.choices.impose_on(player)
     unfixed = Player(script, rules_with(frozenset()))
     has_new_ids = NEW_IDS in player.rules.repairs - unfixed.rules.repairs
     for step in map(parse_step, script.steps):

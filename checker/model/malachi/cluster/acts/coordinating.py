@@ -7,7 +7,7 @@ now. `F` stands for a frontend, and `now.either(a, b)` is `a` in a search and `b
 `@message` is a later step of an act. A *tail* is the end at which a segment is to be sealed.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 from malachi_model.checker.model.malachi.cluster.acts.refreshing import refresh_quietly
 from malachi_model.checker.model.malachi.cluster.acts.tails import Tail, may_seal, write_back
@@ -25,7 +25,7 @@ from malachi_model.reference import calling, ranges
 from malachi_model.reference.calling import FenceAnswers, Unfenced
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.coordinating import FenceAnswer
-from malachi_model.spec.commands import Command, SealSegment
+from malachi_model.spec.commands import Command, SealSegment, SetSegmentReplicas
 from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import Broker, ByteSize, Offset, Segment, SegmentId
 
@@ -192,6 +192,7 @@ def decide_failover(cluster: Cluster, live: tuple[Broker, ...], heard: FenceAnsw
             strays = (FenceAnswer(each, segment.start_offset, ByteSize(0)) for each in others)
             answers[segment_id] += [*answers[segment_id], *strays]
     plan = cluster.rules.failover_plan(metadata, live, answers, cluster.now, damaged)
+    plan = tuple(_with_chosen_primary(cluster, command, metadata, answers) for command in plan)
     sealed = [each.segment_id for each in plan if isinstance(each, SealSegment)]
     cluster.emit(FailingOver(metadata, live, damaged, sealed, heard))
     highest = {one: calling.highest_answer(its) for one, its in answers.items() if its}
@@ -203,6 +204,24 @@ def decide_failover(cluster: Cluster, live: tuple[Broker, ...], heard: FenceAnsw
     # Copy the last records to replicas that lack them, if the rules ask for it. Then call
     # `send_failover` with the remaining arguments.
     write_back(cluster, tails, send_failover, plan, tails, tuple(answers))
+
+
+def _with_chosen_primary(
+    cluster: Cluster,
+    command: Command,
+    metadata: Metadata,
+    answers: Mapping[SegmentId, list[FenceAnswer]],
+) -> Command:
+    """Let the cluster choose a failover's primary among the replicas that are equally long."""
+    if not (isinstance(command, SetSegmentReplicas) and command.replica_set):
+        return command
+    segment_id, own = command.segment_id, command.replica_set[0]
+    ends = {answer.broker: answer.end_offset for answer in answers.get(segment_id, ())}
+    equals = [it for it in command.replica_set if it in ends and ends[it] == ends.get(own)]
+    if (primary := cluster.choose("primary", segment_id, own, equals)) == own:
+        return command
+    rest = (it for it in metadata.segments[segment_id].replica_set if it != primary)
+    return SetSegmentReplicas(segment_id, (primary, *rest))
 
 
 @message
