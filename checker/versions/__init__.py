@@ -15,7 +15,8 @@ that were last accepted, and has that code run? Each question has one answer, in
   `tracing` watches code that has no probes.
 - The patcher: `patching` changes loaded functions for a while, and clears the caches around that.
 - The fuzzer: `function_comparison` calls both versions of a function, with arguments from
-  `real_calls` and `mutated_values`. `step_counts` limits each call.
+  `real_calls` and `mutated_values`. `step_counts` limits each call, and `shared_guards` tries
+  the side of a condition that no input takes in either version.
 
 `rule_edits` puts these together for the check of an edit, and is the best place to begin. `edits`
 names the edited definitions in the report of a failure.

@@ -33,6 +33,7 @@ from malachi_model.checker.versions.mutated_values import (
     with_members,
 )
 from malachi_model.checker.versions.real_calls import Outcome, RealCalls
+from malachi_model.checker.versions.shared_guards import Run
 
 WORK_OF_AN_INPUT, WORK_OF_A_NODE = 150, 6
 """What it costs to build an input, and to list one of its nodes, in steps of the rules."""
@@ -50,6 +51,8 @@ NAMED_FACTOR = 6
 """A field is mutated so many times more often if the edited code names it."""
 KEPT_WITH_EFFECT, KEPT_WITHOUT_EFFECT = 0.1, 0.01
 """The share of the mutants that are mutated further, although they took no new path."""
+TURNED_INPUTS = 100
+"""On how many real inputs, and as many mutants, `shared_guards` tries a guard's other side."""
 MOST_CHANGES = 4
 """How many differing parts of two values are reported."""
 
@@ -105,6 +108,9 @@ def compare_functions(calls: RealCalls, work: int, seed: int, names: Names) -> C
         seen.update(waiting)
     compared = [search.run(work // min(len(searches), MOST_SHARES)) for search in searches.values()]
     taken = {label for result in compared for label in result.taken}
+    if compared and not any(result.difference for result in compared):
+        runs = [run for search in searches.values() for run in search.agreeing_runs()]
+        compared[0].taken |= edit.guards.confirmed(taken, runs)
     reached = {(probe.path, probe.function) for probe in edit.probes if probe.name in taken}
     indirect = [function for name, function in edited.items() if name not in searches]
     return Comparison(
@@ -154,6 +160,7 @@ class _Search:
         """The first differing input of each strangeness."""
         self._usual: set[Hashable] | None = None
         self.real: list[_Input] = []
+        self._mutants: list[_Input] = []
         make_class: Callable[..., Value] = namedtuple  # noqa: PYI024 - `rename` allows `_copy`
         call_class = make_class("Call", parameters, rename=True)
         for arguments in islice(calls.calls_of(name), MOST_REAL_CALLS):
@@ -178,6 +185,16 @@ class _Search:
         if self._found:
             self._result.difference = self._described(self._found[min(self._found)])
         return self._result
+
+    def agreeing_runs(self) -> list[Run]:
+        """Return functions that compare the versions again, on some of the tried inputs."""
+        inputs = self.real[:TURNED_INPUTS] + self._mutants[:TURNED_INPUTS]
+        return [partial(self._agrees_on, tried.call) for tried in inputs]
+
+    def _agrees_on(self, call: Value) -> bool | None:
+        if (outcomes := self._calls.outcomes(self._name, call)) is None:
+            return None
+        return outcomes[0] == outcomes[1] or not self._changes(call)
 
     def _nodes_in(self, call: Value) -> list[Node]:
         nodes = self._mutator.nodes_in(call)
@@ -261,6 +278,7 @@ class _Search:
                     kinds.add(kind)
                     if not self._found or self._strangeness(call) < min(self._found):
                         corpus.append(mutant)
+                        self._mutants.append(mutant)
 
     def _strangeness(self, call: Value) -> int:
         """Count the facts about an input that are true of no real one."""

@@ -69,6 +69,7 @@ class RealCalls:
         self._kept: dict[str, dict[Hashable, list[Sequence[Value]]]] = defaultdict(dict)
         self._counts: Counter[Hashable] = Counter()
         self._modules: dict[str, str] = {}
+        edit.guards.attach(edit.recorded, edit.current)
         self._decorate(edit.recorded, self._note_recorded)
         self._decorate(edit.current, self._note_current)
         if isinstance(edit, OwnEdit):

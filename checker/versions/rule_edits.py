@@ -43,6 +43,7 @@ from malachi_model.checker.versions.recorded_rules import (
     recorded_sources,
 )
 from malachi_model.checker.versions.rule_copies import RuleCopy, module_of
+from malachi_model.checker.versions.shared_guards import SharedGuards
 
 RULE_ID = re.compile(r"[A-Z]{3}-\d+")
 
@@ -139,6 +140,7 @@ class RuleEdit:
         """The probes of both copies. `_probed_copy` fills this list and `current_probes`."""
         self.current_probes: dict[tuple[str, str], dict[int, Probe]] = {}
         """For the path and name of each edited function, its probes by their branches' numbers."""
+        self.guards = SharedGuards(self.taken)
         self.current = self._probed_copy(self._new, self._old)
         self.recorded = self._probed_copy(self._old, self._new)
 
@@ -310,6 +312,7 @@ class RuleEdit:
         branches = edited_branches(stripped, counterpart.node if counterpart else None)
         # A branch that only raises is for cases that must not happen, so no run has to take it.
         probes = probes_for([each for each in branches if not each.is_failure], call)
+        self.guards.add(node, probes)
         insert_probes(node, {number: probe.name for number, probe in probes.items()})
         self.probes += probes.values()
         if not is_recorded:
