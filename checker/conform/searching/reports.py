@@ -10,6 +10,7 @@ from malachi_model.checker.model.cases.case_files import case_to_toml
 from malachi_model.checker.model.cases.case_types import Setup
 from malachi_model.checker.model.cases.scope_cases import case_of
 from malachi_model.checker.model.malachi.defects.seeding import build_without_invariants
+from malachi_model.checker.model.scopes.missing_repairs import missing_repairs
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.common.failures import broken_lines, heading_line
 from malachi_model.checker.report.malachi.runs.malachi_stories import story_of
@@ -80,6 +81,7 @@ def checklist(
         claim = "the saved run violates no invariant"
     elif any(isinstance(it, Passed) for it in items):
         items = [*items, Passed("the calls", engine.calls, "different call")]
+    items = [*items, *missing_repairs(budget.scope for budget in selection.budgets)]
     has_failed = any(isinstance(it, Failed) for it in items)
     limits = "" if has_failed else LIMIT + PARTIAL_FIX * bool(selection.setup.adapter.fixed)
     return Checklist(selection.title, claim, items, limits, _advice(engine, results, items))

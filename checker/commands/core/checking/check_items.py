@@ -12,6 +12,7 @@ from malachi_model.checker.commands.core.shared.protocols import all_protocols, 
 from malachi_model.checker.machine.moves import actions_without_effect
 from malachi_model.checker.model.common.own_design import own_items
 from malachi_model.checker.model.malachi.scopes.name_parts import RUN, parse_name
+from malachi_model.checker.model.scopes.missing_repairs import missing_repairs
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.exits import Exit
@@ -43,6 +44,7 @@ def items_of(run: CheckState) -> Iterator[Item]:
         if not run.records():
             return
     yield from _violations(run)
+    yield from missing_repairs(run.scopes if run.is_named else ())
     yield from run.unrecorded
     if run.edit_check is not None:
         yield from run.edit_check.items()

@@ -14,6 +14,7 @@ from malachi_model.checker.commands.core.checking.check_state import CheckState
 from malachi_model.checker.commands.core.checking.check_verdict import json_verdict
 from malachi_model.checker.commands.core.shared.protocols import protocol_of
 from malachi_model.checker.library.reaching import ReachResult, negated, result_of
+from malachi_model.checker.model.scopes.missing_repairs import missing_repairs
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.malachi.runs.counterexamples import (
     safe_file_stem,
@@ -47,7 +48,7 @@ def answer(
 ) -> Exit:
     """Search each scope for each condition of `--reach`, and write and print the reports."""
     functions = questions.conditions_in(values)
-    items: list[Item] = [*questions.left_out()]
+    items: list[Item] = [*questions.left_out(), *missing_repairs(scopes)]
     answers = []
     texts = []
     for scope, name in product(scopes, functions):
