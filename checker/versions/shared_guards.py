@@ -217,6 +217,8 @@ def _bound_in(code: ast.AST) -> set[str]:
         match node:
             case ast.arg(name) | ast.Name(name, ast.Store()) | ast.MatchAs(_, str(name)):
                 names.add(name)
+            case _:
+                pass
     return names
 
 
