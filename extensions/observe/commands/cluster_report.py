@@ -3,6 +3,8 @@
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+from malachi_model.checker.model.malachi.invariants import UNLISTED
+from malachi_model.checker.report.malachi.runs.known_causes import UNLISTED_HARM
 from malachi_model.checker.report.malachi.runs.protocol_titles import protocol_with
 from malachi_model.checker.support.exits import PROGRAM, Exit
 from malachi_model.checker.support.shards import Shard
@@ -73,7 +75,9 @@ def failure_lines(failure: Report, command: str) -> Iterator[str]:
     if counterexample := failure.get("finding"):
         its_id = counterexample.partition(" ")[0]
         yield f"  This is {counterexample}: see `{PROGRAM} findings {its_id}`"
-    if bugs := failure.get("holes"):
+    if UNLISTED in failure.get("holes", ()):
+        yield f"  This is {UNLISTED_HARM}."
+    elif bugs := failure.get("holes"):
         named = ", or ".join(f"{name} (repair: {', '.join(its)})" for name, its in bugs.items())
         yield (
             f"  It is caused by the known bug {named}: see `{PROGRAM} findings {next(iter(bugs))}`"
@@ -135,6 +139,8 @@ def _claim(report: Report) -> str:
         claim += f", apart from {counted(len(report['known']), 'known failure')}"
     if report["holes"]:
         claim += f", but {counted(report['runs_with_holes'], 'run')} hit a bug in the protocol"
+    if any(UNLISTED in failure["holes"] for failure in report["holes"]):
+        claim += f", and a run has {UNLISTED_HARM}"
     return claim
 
 

@@ -21,6 +21,7 @@ from malachi_model.checker.conform.frontend.stand_ins.defective import FaultyBro
 from malachi_model.checker.model.malachi.invariants.bindings import all_invariants
 from malachi_model.checker.model.malachi.random.dice import Dice
 from malachi_model.checker.support.wording import counted
+from malachi_model.extensions.observe.simulation.causes import name_causes
 from malachi_model.extensions.observe.simulation.client_history import Clients
 from malachi_model.extensions.observe.simulation.coverage import ReferenceCoverage
 from malachi_model.extensions.observe.simulation.implementations import Crashed, LocalMember, Member
@@ -313,13 +314,14 @@ class Campaign:
                 self.mismatches[cause] = max(known, found, key=lambda each: each.damage)
         elif run.reported and not run.known:
             self.runs_with_bugs += 1
+            name_causes(run, self.members)
             for kind, harm in run.reported.items():
                 self._add_bug(kind, SeedFailure(run, harm))
 
     def _add_bug(self, kind: str, found: SeedFailure) -> None:
         """Count a kind of harm. Keep its first run, but prefer one that no known bug explains."""
         first = self.bugs.get(kind, SeedFailure(found.run, found.harm, 0))
-        kept = min(first, found, key=lambda failure: bool(failure.harm and failure.harm.holes))
+        kept = min(first, found, key=lambda it: it.harm.familiarity if it.harm else 0)
         self.bugs[kind] = SeedFailure(kept.run, kept.harm, first.seeds + found.seeds)
 
     def add(self, later: "Campaign") -> None:
@@ -376,9 +378,11 @@ class Campaign:
         if run.mismatch is None:
             if wanted.kind in all_invariants():
                 check_invariants(run, self.members)
+            if wanted.kind in harm_kinds(run):
+                name_causes(run, self.members)
             harm = run.reported.get(wanted.kind)
-            # Harm that no known bug explains must not shrink to harm that one does explain.
-            if harm and (harm.invariant != wanted.invariant or (harm.holes and not wanted.holes)):
+            # The harm of one bug must not shrink to that of another.
+            if harm and not harm.is_like(wanted):
                 return None
         elif wanted.kind == WORSE_SERVICE:
             harm = worse_service(run, replay_with(run, LocalMember(repairs=schedule.shape.repairs)))

@@ -3,17 +3,21 @@
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from enum import IntEnum
 from typing import Any, NamedTuple
 
 from malachi_model.checker.model.malachi.calls.calls import Arguments
 from malachi_model.checker.model.malachi.calls.environment import Backend, Effect
 from malachi_model.checker.model.malachi.cluster.steps.events import Happened
 from malachi_model.checker.model.malachi.guarantees.facts import Fact
+from malachi_model.checker.model.malachi.guarantees.violations import Violation
+from malachi_model.checker.model.malachi.invariants import UNLISTED
 from malachi_model.extensions.observe.logs.calls.logged_calls import Mismatch
-from malachi_model.extensions.observe.simulation.schedule import Schedule
+from malachi_model.extensions.observe.simulation.schedule import Action, Schedule
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.store import Log
 from malachi_model.reference.vnodes import View
+from malachi_model.spec.answers import Answer
 from malachi_model.spec.commands import Command
 from malachi_model.spec.replies import CommandReply
 from malachi_model.spec.vocabulary import Broker, Record, SegmentId, VnodeId
@@ -101,6 +105,15 @@ class RunMismatch(NamedTuple):
     mismatch: Mismatch
 
 
+class Familiarity(IntEnum):
+    """How well we know the cause of a harm."""
+
+    NEW = 0
+    UNLISTED = 1
+    """No triggered bug causes it, but all our fixes together remove it."""
+    KNOWN = 2
+
+
 class ClientHarm(NamedTuple):
     """A violation of a guarantee to clients."""
 
@@ -113,7 +126,19 @@ class ClientHarm(NamedTuple):
     It is empty if the harm is a crash, or a request with a worse outcome than with the reference.
     """
     holes: tuple[str, ...] = ()
-    """The known bugs of the protocol that the run had triggered, and that explain this harm."""
+    """The known bugs of the protocol that cause this harm, or `UNLISTED`. See `name_causes`."""
+
+    @property
+    def familiarity(self) -> Familiarity:
+        """How well we know the harm's cause."""
+        if UNLISTED in self.holes:
+            return Familiarity.UNLISTED
+        return Familiarity.KNOWN if self.holes else Familiarity.NEW
+
+    def is_like(self, other: "ClientHarm") -> bool:
+        """Return whether two harms violate one invariant, and share a cause or both have none."""
+        causes, others = {*self.holes} or {None}, {*other.holes} or {None}
+        return self.invariant == other.invariant and not causes.isdisjoint(others)
 
 
 class ClientFacts(NamedTuple):
@@ -170,6 +195,14 @@ class SeedRun:
     """The violations other than `isolated`, in order. The first may be the cause of the others."""
     isolated: list[ClientHarm] = field(default_factory=list)
     """The violations that are explained by known bugs which break no other invariant."""
+    unfamiliar: list[ClientHarm] = field(default_factory=list)
+    """The least familiar violation of the run, unless known bugs cause them all."""
+    violations: dict[Violation, frozenset[str]] = field(default_factory=dict)
+    """All violations of guarantees, each with the bugs that had touched its topic when it came."""
+    sightings: dict[Violation, tuple[Answer, str]] = field(default_factory=dict)
+    """For each of those, the first answer that shows it, and that answer's step in words."""
+    lines: dict[Action, str] = field(default_factory=dict)
+    """The script line of each action that could begin."""
     known: set[tuple[str, str]] = field(default_factory=set)
     """The known failures that this run showed, each as its call and the field that differs."""
     unjudged: set[str] = field(default_factory=set)
@@ -180,5 +213,5 @@ class SeedRun:
 
     @property
     def reported(self) -> dict[str, ClientHarm]:
-        """The violations to report, by kind: the isolated ones, and the first of the others."""
-        return {each.kind: each for each in (*self.isolated, *self.harm[:1])}
+        """The violations to report, by kind. Most of `harm` only follows from its first."""
+        return {each.kind: each for each in (*self.isolated, *self.harm[:1], *self.unfamiliar)}

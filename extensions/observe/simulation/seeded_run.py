@@ -45,11 +45,16 @@ def play(
     """
     is_detailed = needs_steps or any(each.own for each in members)
     cluster = (DetailedSimulation if is_detailed else Simulation)(schedule, members, coverage)
+    play_actions(cluster, until_mismatch=until_mismatch)
+    return cluster.run
+
+
+def play_actions(cluster: Simulation, *, until_mismatch: bool = False) -> None:
+    """Play a new cluster's schedule. If a rule raises, raise an error that names the run."""
     begun: list[Action] = []
-    with blaming_rules(lambda: _failed_run(schedule.seed, begun)):
+    with blaming_rules(lambda: _failed_run(cluster.run.schedule.seed, begun)):
         _play_actions(cluster, begun, until_mismatch=until_mismatch)
     cluster.close_down()
-    return cluster.run
 
 
 def _failed_run(seed: str, begun: Sequence[Action]) -> FailedRun:

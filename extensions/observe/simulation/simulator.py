@@ -11,7 +11,7 @@ checked on them after each step.
 import heapq
 import re
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
 from itertools import count
 from typing import NamedTuple
@@ -21,7 +21,7 @@ from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.calls.calls import Answered, Arguments, Call
 from malachi_model.checker.model.malachi.calls.environment import new_backend
 from malachi_model.checker.model.malachi.calls.events import Callbacks, run_call
-from malachi_model.checker.model.malachi.calls.rules import RAFT, REFERENCE
+from malachi_model.checker.model.malachi.calls.rules import RAFT, REFERENCE, Rules
 from malachi_model.checker.model.malachi.cluster.acts import producing
 from malachi_model.checker.model.malachi.cluster.acts.scripts import parse_task
 from malachi_model.checker.model.malachi.cluster.monitors import FOR_DURABILITY, Monitors
@@ -44,10 +44,10 @@ from malachi_model.checker.model.malachi.guarantees.facts import (
     Consuming,
     Fact,
 )
-from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS, broken_invariants
+from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
 from malachi_model.checker.model.malachi.guarantees.internal_events import Applied
 from malachi_model.checker.model.malachi.guarantees.notes import bugs_in
-from malachi_model.checker.model.malachi.guarantees.observer import Observer
+from malachi_model.checker.model.malachi.guarantees.violations import Violation, violations_of
 from malachi_model.checker.model.malachi.invariants.known_counterexamples import Tolerance
 from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS, repair_verdicts
 from malachi_model.checker.model.malachi.random.dice import Dice
@@ -56,11 +56,12 @@ from malachi_model.checker.report.malachi.runs.answer_harm import describe_answe
 from malachi_model.extensions.observe.simulation.coverage import ReferenceCoverage
 from malachi_model.extensions.observe.simulation.implementations import BROKERS, Member
 from malachi_model.extensions.observe.simulation.run_types import ClientFacts, ClientHarm, SeedRun
-from malachi_model.extensions.observe.simulation.schedule import Action, Schedule
+from malachi_model.extensions.observe.simulation.schedule import Action, Schedule, Shape
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.variants import add_repairs
 from malachi_model.reference.vnodes import View
+from malachi_model.spec.answers import Answer
 from malachi_model.spec.commands import EndMigration
 from malachi_model.spec.premises import clause_cited, in_words
 from malachi_model.spec.replies import Ok
@@ -114,7 +115,7 @@ KINDS: Mapping[str, str] = {
 }
 """Maps each guarantee to clients to the short name of its violation, such as `lost`."""
 KNOWN = Tolerance(tuple((each.name, each.breaks) for each in PROTOCOL_BUGS))
-"""All known bugs of the protocol."""
+"""All known bugs of the protocol, to tell which harms can lead to others."""
 
 
 class QueueEntry(NamedTuple):
@@ -161,6 +162,21 @@ def setup_of(schedule: Schedule, blank: Frontend) -> Setup:
     )
 
 
+def rules_of(shape: Shape) -> Rules:
+    """Return the rules of the reference in a simulated cluster."""
+    # No call of an adapter can ask a frontend to rank some brokers last, as `full-sets` does.
+    repairs = FOR_DURABILITY.intersection(shape.repairs)
+    return add_repairs(RAFT if shape.mode == "raft" else REFERENCE, repairs)
+
+
+def harm_of(run: SeedRun, violation: Violation) -> ClientHarm:
+    """Put a violation of a run into words."""
+    invariant, (answer, step) = violation.invariant, run.sightings[violation]
+    text = describe_answer(answer, invariant) + (step and f' (in the step "{step}")')
+    kind = KINDS.get(invariant, "wrong answer")
+    return ClientHarm(kind, clause_cited(INVARIANTS[invariant]), text, invariant)
+
+
 class Simulation(ObservedCluster, Traced):
     """The simulated cluster during one run: its clock, its message queue and its faults.
 
@@ -172,13 +188,11 @@ class Simulation(ObservedCluster, Traced):
         schedule: Schedule,
         members: Sequence[Member],
         coverage: ReferenceCoverage | None = None,
+        fixes: Collection[str] = (),
     ) -> None:
         blank = next((each.blank for each in members if each.blank is not BLANK), BLANK)
         setup, mode = setup_of(schedule, blank), schedule.shape.mode
-        # No call of an adapter can ask a frontend to rank some brokers last, as `full-sets` does.
-        repairs = FOR_DURABILITY.intersection(schedule.shape.repairs)
-        rules = add_repairs(RAFT if mode == "raft" else REFERENCE, repairs)
-        super().__init__(setup, rules)
+        super().__init__(setup, add_repairs(rules_of(schedule.shape), fixes))
         if any(each.own for each in members):  # it may keep a repair with another state
             self.monitors = Monitors(frozenset())
         self.run = SeedRun(schedule, new_backend(mode, setup.ring, POLICIES), blank)
@@ -187,6 +201,8 @@ class Simulation(ObservedCluster, Traced):
         self.is_final = False
         """Whether the run is in its final phase, after all faults and writes."""
         self._action: Action | None = None
+        self._request = ""
+        """The line of the act that the current step belongs to."""
         self._dice, self._coverage = Dice(0), coverage
         """The dice of the action that the current step belongs to."""
         self._queue: list[QueueEntry] = []
@@ -211,16 +227,22 @@ class Simulation(ObservedCluster, Traced):
     def begin(self, action: Action) -> None:
         """Begin a scheduled action with arguments drawn from its seed, if it is possible now."""
         self._dice, now = Dice(action.seed), self.situation()
-        offered = ACTS[action.name].offers(now) if self._may_begin(action.name, now) else ()
         is_defensive = action.name == "move_segment" and self.run.schedule.shape.is_defensive
         if is_defensive and self._dice.flip(0.5):
             self._refresh_without_replicas(action.frontend, now)
-        elif lines := [each for each in offered if not LEFT_OUT.search(each)]:
-            # In an offered line, "F" stands for the frontend that acts.
-            line = self._dice.pick(lines).replace("F", self.setup.frontends[action.frontend])
+        elif line := self.draw_line(action, now):
+            self.run.lines[action] = line
             task = parse_task(line, is_atomic=False)
             self.used = self.used.after(task, self.setup.frontends)
             self.step(task, action)
+
+    def draw_line(self, action: Action, now: Situation) -> str:
+        """Return one of the lines with which an action could begin; none if it cannot."""
+        offered = ACTS[action.name].offers(now) if self._may_begin(action.name, now) else ()
+        lines = [each for each in offered if not LEFT_OUT.search(each)]
+        # In an offered line, "F" stands for the frontend that acts.
+        frontend = self.setup.frontends[action.frontend]
+        return self._dice.pick(lines).replace("F", frontend) if lines else ""
 
     def _refresh_without_replicas(self, frontend: int, now: Situation) -> None:
         """Let a frontend refresh while a segment briefly has no replicas, to test that it copes.
@@ -276,6 +298,7 @@ class Simulation(ObservedCluster, Traced):
     def step(self, task: Task, action: Action | None = None) -> None:
         """Run one task, check what clients saw during it, and schedule its messages."""
         self._action = action
+        self._request = self.run.lines.get(action, "") if action else task.words
         before, first_event = self.control, len(self.events)
         if self.time != self.surroundings.now:
             self.set_surroundings(now=Millis(self.time))
@@ -413,15 +436,21 @@ class Simulation(ObservedCluster, Traced):
             ClientFacts(facts, self.time, action, len(self.run.steps), self.is_final)
         )
         observer = self.observe(facts, is_wrong=is_wrong)
-        answers, phrases = observer.answers, observer.phrases
+        answers = observer.answers
+        step = ": ".join(filter(None, (words, "; ".join(observer.phrases))))
         for name in sorted(repair_verdicts(facts)[0]):
-            self._add_repair_violation(name, ": ".join(filter(None, (words, "; ".join(phrases)))))
+            self._add_repair_violation(name, step)
         if not answers:
             return
         self.run.judged["answers"] += len(answers)
-        broken = broken_invariants(answers)
-        for name in filter(broken.__contains__, INVARIANTS if broken else ()):
-            self._add_harm(name, observer, ": ".join(filter(None, (words, "; ".join(phrases)))))
+        found = [
+            (violation, answer)
+            for answer, topic in zip(answers, observer.topics, strict=True)
+            for violation in violations_of(answer, topic, self._request)
+        ]
+        for violation, answer in sorted(found, key=lambda it: [*INVARIANTS].index(it[0].invariant)):
+            if violation not in self.run.violations:
+                self._add_harm(violation, answer, step)
 
     def _add_repair_violation(self, name: str, text: str) -> None:
         """Record that an invariant of a repair broke, unless it already did in this run."""
@@ -430,23 +459,12 @@ class Simulation(ObservedCluster, Traced):
             self.run.harm.append(ClientHarm(name, clause_cited(OF_REPAIRS[name]), said, name, ()))
             self.note(f"this breaks {name}")
 
-    def _add_harm(self, invariant: str, observer: Observer, words: str) -> None:
-        """Record the first violation of a guarantee, with the known bugs that explain it.
-
-        One of the observer's answers breaks it, in the step that `words` describes.
-        """
-        wrong = [
-            (answer, bugs_in(self.history.triggers, topic))
-            for answer, topic in zip(observer.answers, observer.topics, strict=True)
-            if invariant in broken_invariants([answer])
-        ]
-        # An answer that no bug of its topic explains comes first.
-        answer, triggered = min(wrong, key=lambda it: bool(KNOWN.protocol_bug_of(invariant, it[1])))
-        harms = self.run.isolated if KNOWN.is_isolated(invariant, triggered) else self.run.harm
+    def _add_harm(self, violation: Violation, answer: Answer, step: str) -> None:
+        """Record a violation of a guarantee by an answer in the step that `step` describes."""
+        invariant, run = violation.invariant, self.run
+        triggered = run.violations[violation] = bugs_in(self.history.triggers, violation.topic)
+        run.sightings[violation] = answer, step
+        harms = run.isolated if KNOWN.is_isolated(invariant, triggered) else run.harm
         if all(each.invariant != invariant for each in harms):
-            kind = KINDS.get(invariant, "wrong answer")
-            rule_id = clause_cited(INVARIANTS[invariant])
-            text = describe_answer(answer, invariant) + (words and f' (in the step "{words}")')
-            bugs = KNOWN.protocol_bugs_of(invariant, triggered)
-            harms.append(ClientHarm(kind, rule_id, text, invariant, bugs))
+            harms.append(harm_of(run, violation))
             self.note(f"this breaks {invariant}")
