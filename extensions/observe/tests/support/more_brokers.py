@@ -1,4 +1,4 @@
-"""Further defective brokers, as `python -m bench.detection.cluster ... --brokers` takes them.
+"""Further defective brokers, beside those that ship.
 
 The fifteen are model-written, after `cluster` and `judge` were finished and without reading their
 code: a held-out set. Do not tune them to what is found.
