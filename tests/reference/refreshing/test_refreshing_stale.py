@@ -34,7 +34,7 @@ from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import DeleteSegment
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Ok
-from malachi_model.spec.vocabulary import ByteSize, Group, Millis, Offset, Sequence, VnodeId
+from malachi_model.spec.vocabulary import ByteSize, Millis, Offset, Sequence, VnodeId
 from tests.support.oracles.values import (
     CREATE,
     LEFT,
@@ -61,9 +61,7 @@ from tests.support.oracles.values import (
 )
 from tests.support.oracles.writers import busy
 
-GROUP = Group("g")
 V0, V1 = VnodeId("v0"), VnodeId("v1")
-RING = vnodes.sharded([(V0, 1 << 31), (V1, (1 << 32) - 1)])
 
 # Dropping what is stale.
 

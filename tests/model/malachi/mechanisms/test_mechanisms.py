@@ -13,12 +13,10 @@ import json
 import os
 import subprocess
 import sys
-from collections.abc import Mapping
 
 import pytest
 
 from malachi_model.checker.model.common.scope_levels import Size
-from malachi_model.checker.model.malachi.mechanisms.formatting import format_one_range
 from malachi_model.checker.model.malachi.mechanisms.settings import FaultKind, ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.variables import Answered, Failed, Held, Reading
 from malachi_model.checker.model.malachi.scopes.building import build_model
@@ -26,32 +24,9 @@ from malachi_model.checker.model.malachi.scopes.naming import settings_named
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search import textbook
 from malachi_model.checker.search.breadth_first import search
-from malachi_model.checker.search.model import Model, Outcome
 from malachi_model.spec.replies import Sealed
 from malachi_model.spec.truth import Acknowledged
-
-
-class Run:
-    """A state of a model, which a test advances by naming the steps to take."""
-
-    def __init__(self, model: Model) -> None:
-        self.variables = dict(model.initial)
-        self.steps = {step.name: step for step in model.steps}
-
-    def outcomes(self, name: str) -> list[Outcome]:
-        """The ways in which a step can end now."""
-        step = self.steps[name]
-        return list(step.rule(*(self.variables[variable] for variable in step.reads)))
-
-    def take(self, *names: str) -> None:
-        """Take steps, each in its only way."""
-        for name in names:
-            (outcome,) = self.outcomes(name)
-            self.variables.update(zip(self.steps[name].writes, outcome.values, strict=True))
-
-    def shown(self) -> Mapping[str, object]:
-        """The state in words."""
-        return format_one_range(self.variables)
+from tests.support.searches.stepping import Run
 
 
 def run(scope: str) -> Run:

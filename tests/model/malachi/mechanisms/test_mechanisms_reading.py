@@ -6,58 +6,30 @@ through the range's ancestors and the range itself. `Left` says what may still h
 """
 
 import re
-from collections.abc import Mapping
 from pathlib import Path
 
 import pytest
 
 from malachi_model.checker.model.common.scope_levels import Size
-from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.mechanisms.formatting import of_reader
 from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
-from malachi_model.checker.model.malachi.mechanisms.variables import Consumer, Left, Troubles
+from malachi_model.checker.model.malachi.mechanisms.variables import Left, Troubles
 from malachi_model.checker.model.malachi.scopes.building import build_model
 from malachi_model.checker.model.malachi.scopes.naming import rules_of, settings_named
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search import textbook
 from malachi_model.checker.search.breadth_first import search
-from malachi_model.checker.search.model import Model, Outcome
 from malachi_model.spec.clauses import clause_of
 from malachi_model.spec.laws import ideal as ideal_invariants
 from malachi_model.spec.laws import reading as reading_invariants
 from malachi_model.spec.replies import Refusal
 from malachi_model.spec.vocabulary import Cursor, Offset, Page
+from tests.support.searches.stepping import Run
 
 
-class Run:
-    """A state of a model, which a test advances by naming the steps to take."""
-
-    def __init__(self, model: Model) -> None:
-        self.variables = dict(model.initial)
-        self.steps = {step.name: step for step in model.steps}
-
-    def outcomes(self, name: str) -> list[Outcome]:
-        """The ways in which a step can end now."""
-        step = self.steps[name]
-        return list(step.rule(*(self.variables[variable] for variable in step.reads)))
-
-    def take(self, *names: str) -> None:
-        """Take steps, each in the first of its ways."""
-        for name in names:
-            outcome = self.outcomes(name)[0]
-            self.variables.update(zip(self.steps[name].writes, outcome.values, strict=True))
-
-    @property
-    def page(self) -> Page | Refusal:
-        """What the consumer has asked for."""
-        consumer = self.variables["c1"]
-        assert isinstance(consumer, Consumer)
-        assert consumer.asked is not None
-        return consumer.asked.answer
-
-    def shown(self) -> Mapping[str, object]:
-        """The state in words."""
-        return of_reader(self.variables)
+def page_of(walk: Run) -> Page | Refusal:
+    """What the consumer has asked for."""
+    return walk.variables["c1"].asked.answer
 
 
 def read(future: Left, **settings: object) -> ScopeSettings:
@@ -69,7 +41,7 @@ def run(scope: str) -> Run:
     """A `Run` in the initial state of the named scope."""
     bounds = settings_named(scope)
     assert bounds is not None
-    return Run(build_model(scope, bounds, rules_of(scope)))
+    return Run(build_model(scope, bounds, rules_of(scope)), of_reader, has_choices=True)
 
 
 def test_a_page_of_a_child_reads_the_parents_records_of_its_slice_first() -> None:
@@ -106,7 +78,7 @@ def test_a_failed_read_leaves_the_consumer_where_it_is() -> None:
 
     _, failed = walk.outcomes("c1 reads 1")
     walk.variables.update(zip(walk.steps["c1 reads 1"].writes, failed.values, strict=True))
-    assert isinstance(walk.page, Refusal)
+    assert isinstance(page_of(walk), Refusal)
     walk.take("c1 takes its page")
 
     assert walk.shown()["c1 reads"] == "r0 at its start"
@@ -137,8 +109,8 @@ def test_a_store_that_holds_more_than_its_edge_is_not_read_above_it() -> None:
     walk.take("c1 reads 2")
 
     assert walk.shown()["logs"] == "r0.s0: 0 short"
-    assert isinstance(walk.page, Page)
-    assert walk.page.cursor == Cursor(0, Offset(1))
+    assert isinstance(page_of(walk), Page)
+    assert page_of(walk).cursor == Cursor(0, Offset(1))
 
 
 def test_a_group_resumes_where_it_committed() -> None:
@@ -196,11 +168,6 @@ def test_a_scope_name_can_encode_other_bounds() -> None:
     assert bounds == read(
         Left(keys=(0, 1), spares=1, shapes=((0,),), expiries=2), troubles=Troubles(restarts=1)
     )
-
-
-MINE = [
-    counterexample for counterexample in COUNTEREXAMPLES if counterexample.scope.startswith("read")
-]
 
 
 @pytest.mark.parametrize("chapter", [reading_invariants, ideal_invariants])

@@ -25,44 +25,10 @@ from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.search import textbook
 from malachi_model.checker.search.breadth_first import search
-from malachi_model.checker.search.model import Model, Outcome
-from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.refreshing import is_unrecovered
-from malachi_model.reference.vnodes import View
 from malachi_model.spec.truth import Expired
 from malachi_model.spec.vocabulary import Offset
-
-
-class Run:
-    """A state of a model, which a test advances by naming the steps to take."""
-
-    def __init__(self, model: Model) -> None:
-        self.variables = dict(model.initial)
-        self.steps = {step.name: step for step in model.steps}
-
-    def outcomes(self, name: str) -> list[Outcome]:
-        """The ways in which a step can end now."""
-        step = self.steps[name]
-        return list(step.rule(*(self.variables[variable] for variable in step.reads)))
-
-    def take(self, *names: str) -> None:
-        """Take steps, each in its only way."""
-        for name in names:
-            (outcome,) = self.outcomes(name)
-            self.variables.update(zip(self.steps[name].writes, outcome.values, strict=True))
-
-    def front(self, name: str) -> Frontend:
-        """A frontend as it is now."""
-        front = self.variables[name]
-        assert isinstance(front, Frontend)
-        return front
-
-    def control(self) -> View:
-        """The control plane as it is now."""
-        view = self.variables["control"]
-        assert isinstance(view, View)
-        return view
-
+from tests.support.searches.stepping import Run
 
 SEAL_S0 = ("f1 sweeps", "f1 fences s0", "f1/s0 closes", "f1/s0 is recorded")
 

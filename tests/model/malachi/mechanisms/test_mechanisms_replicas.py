@@ -8,8 +8,6 @@ A *head* is an active segment, and the *edge* is where a sealed one ends. "Leads
 segment's replicas, the primary first.
 """
 
-from collections.abc import Mapping
-
 import pytest
 
 from malachi_model.checker.model.malachi.mechanisms.formatting import of_copies
@@ -18,36 +16,17 @@ from malachi_model.checker.model.malachi.scopes.building import build_model
 from malachi_model.checker.model.malachi.scopes.naming import model_named, settings_named
 from malachi_model.checker.search import textbook
 from malachi_model.checker.search.explore import search
-from malachi_model.checker.search.model import Outcome
+from tests.support.searches.stepping import Run
 
 
-class Run:
-    """A state of a model, which a test advances by naming the steps to take."""
-
-    def __init__(self, scope: str) -> None:
-        model = model_named(scope)
-        self.variables = dict(model.initial)
-        self.steps = {step.name: step for step in model.steps}
-
-    def outcomes(self, name: str) -> list[Outcome]:
-        """The ways in which a step can end now."""
-        step = self.steps[name]
-        return list(step.rule(*(self.variables[variable] for variable in step.reads)))
-
-    def take(self, *names: str) -> None:
-        """Take steps, each in its first way."""
-        for name in names:
-            outcome = self.outcomes(name)[0]
-            self.variables.update(zip(self.steps[name].writes, outcome.values, strict=True))
-
-    def shown(self) -> Mapping[str, object]:
-        """The state in words."""
-        return of_copies(self.variables)
+def run(scope: str) -> Run:
+    """A `Run` in the initial state of the named scope."""
+    return Run(model_named(scope), of_copies, has_choices=True)
 
 
 def test_a_batch_is_copied_to_the_followers_that_are_up() -> None:
     """[ROL-32] b2 is down, but b3 and b1 are a majority, so the batch is acknowledged."""
-    walk = Run("failover")
+    walk = run("failover")
 
     walk.take("f1.1 opens a segment", "b2 stops", "f1.1 reaches s0", "f1.1 is answered")
 
@@ -58,7 +37,7 @@ def test_a_batch_is_copied_to_the_followers_that_are_up() -> None:
 
 def test_a_batch_that_finds_its_primary_down_fails() -> None:
     """[ROL-34] No follower takes the batch in place of the primary b3."""
-    walk = Run("failover")
+    walk = run("failover")
 
     walk.take("f1.1 opens a segment", "b3 stops", "f1.1 finds b3 down")
 
@@ -70,7 +49,7 @@ def test_a_failover_seals_what_a_majority_answers_and_moves_the_head() -> None:
 
     It seals after the one record, and lists b1, which has that record, before the dead b3.
     """
-    walk = Run("failover")
+    walk = run("failover")
     walk.take("f1.1 opens a segment", "f1.1 reaches s0", "b3 stops", "s0 is to fail over")
 
     walk.take("b1.s0 is fenced")
@@ -83,7 +62,7 @@ def test_a_failover_seals_what_a_majority_answers_and_moves_the_head() -> None:
 
 def test_a_restarted_broker_keeps_its_records_and_its_fence() -> None:
     """[ROL-34] The primary stores a record, is fenced, and restarts."""
-    walk = Run("failover")
+    walk = run("failover")
     walk.take("f1.1 opens a segment", "f1.1 reaches s0", "f1 fences s0", "f1/s0 closes b3.s0")
 
     walk.take("b3 stops", "b3 comes back")
@@ -97,7 +76,7 @@ def test_a_late_batch_lands_above_the_edge_and_is_cut_there() -> None:
     The primary returns and stores a delayed batch, which the fenced followers refuse. The
     coordinator then truncates that copy.
     """
-    walk = Run("failover")
+    walk = run("failover")
     walk.take("f1.1 opens a segment", "b3 stops", "s0 is to fail over", "b1.s0 is fenced")
     walk.take("b2.s0 is fenced", "s0: decide", "b3 comes back", "f1.1 reaches s0")
     assert walk.shown()["s0 at b3"] == "f1.1.1 from 0"
@@ -113,7 +92,7 @@ def test_an_orphaned_fence_is_found_and_sealed() -> None:
 
     The coordinator's probe finds and seals it.
     """
-    walk = Run("failover")
+    walk = run("failover")
     walk.take("f1.1 opens a segment", "f1 fences s0", "f1/s0 closes b3.s0")
 
     walk.take("s0 is probed", "s0: adopt")
@@ -126,7 +105,7 @@ def test_a_new_replica_is_named_behind_one_that_holds_the_segment() -> None:
     it. The coordinator may list ("name") b4 only after copying, and lists it last. b3's copy is
     deleted when it returns.
     """
-    walk = Run("healing")
+    walk = run("healing")
     walk.take("f1.1 opens a segment", "f1 fences s0", "f1.1 reaches s0", "f1/s0 closes b3.s0")
     walk.take("f1/s0 is recorded", "b3 stops", "s0 is short")
     assert not walk.outcomes("s0: name")
@@ -143,7 +122,7 @@ def test_a_command_that_is_lost_leads_to_no_removal() -> None:
 
     The coordinator ends its task there, and does not go on to delete the old copy.
     """
-    walk = Run("healing")
+    walk = run("healing")
     walk.take("f1.1 opens a segment", "f1 fences s0", "f1/s0 closes b3.s0", "f1/s0 is recorded")
     walk.take("b3 stops", "s0 is short", "s0 is copied", "s0: name unheard")
 
@@ -154,7 +133,7 @@ def test_a_repair_reaches_the_head_of_the_frontend_that_it_goes_through() -> Non
     """[HEA-29] The coordinator sends its seal through f2, so f2 drops s0 as its
     cached head at once.
     """
-    walk = Run("unheard")
+    walk = run("unheard")
     walk.take("f2.1 opens a segment", "b3 stops", "s0 is to fail over")
     assert walk.shown()["f2 head"] == "s0"
 
@@ -167,7 +146,7 @@ def test_retention_removes_the_listing_and_then_the_copies() -> None:
     """[HEA-23] No copy can be deleted while s0 is listed, so no reader is sent
     to a missing copy.
     """
-    walk = Run("retention")
+    walk = run("retention")
     walk.take("f1.1 opens a segment", "f1 fences s0", "f1.1 reaches s0", "f1/s0 closes b3.s0")
     walk.take("f1/s0 is recorded", "s0 expires")
     assert not walk.outcomes("b1.s0 is removed")
@@ -185,7 +164,7 @@ def test_a_segment_whose_removal_is_refused_keeps_its_copies() -> None:
 
     One coordinator alone is never refused, so the test empties the control plane by hand.
     """
-    walk = Run("retention")
+    walk = run("retention")
     empty = walk.variables["control"]
     walk.take("f1.1 opens a segment", "f1 fences s0", "f1.1 reaches s0", "f1/s0 closes b3.s0")
     walk.take("f1/s0 is recorded", "s0 expires")
@@ -207,7 +186,7 @@ def test_a_segment_that_a_batch_is_under_way_to_does_not_expire() -> None:
     It may expire only with the setting `late=1`.
     """
     names = ("f1.1 opens a segment", "f1 fences s0", "f1/s0 closes b3.s0", "f1/s0 is recorded")
-    punctual, late = Run("retention"), Run("retention:late=1")
+    punctual, late = run("retention"), run("retention:late=1")
     punctual.take(*names)
     late.take(*names)
 
@@ -220,7 +199,7 @@ def test_a_broken_failover_leaves_a_range_that_nobody_looks_at() -> None:
     A9). The primary is back and unfenced, so the coordinator sees nothing to do, but no batch gets
     a majority.
     """
-    walk = Run("quiet:breaks=1")
+    walk = run("quiet:breaks=1")
     walk.take("f1.1 opens a segment", "b3 stops", "s0 is to fail over", "b3 comes back")
     walk.take("b1.s0 is fenced", "b2.s0 is fenced", "s0 breaks off")
 
@@ -237,7 +216,7 @@ def test_a_consumer_can_read_records_that_only_the_primary_has() -> None:
     The scope "served" serves only what a majority has.
     """
     short = ("f1.1 opens a segment", "f1.1 reaches s0 short")
-    today, served = Run("readers"), Run("served")
+    today, served = run("readers"), run("served")
     today.take(*short)
     served.take(*short)
 

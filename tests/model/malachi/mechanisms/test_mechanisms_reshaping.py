@@ -5,13 +5,11 @@ parent's *head*, its active segment. `f2.work` is its progress, and `Reshaping(0
 left. `f1.1` is the first batch of f1.
 """
 
-from collections.abc import Mapping
 from dataclasses import replace
 
 import pytest
 
 from malachi_model.checker.model.common.scope_levels import Size
-from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
 from malachi_model.checker.model.malachi.defects.seeding import judged_by
 from malachi_model.checker.model.malachi.mechanisms.formatting import of_ranges
@@ -26,43 +24,19 @@ from malachi_model.checker.model.malachi.scopes.naming import (
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search import textbook
 from malachi_model.checker.search.breadth_first import search
-from malachi_model.checker.search.model import Model, Outcome
+from tests.support.searches.stepping import Run
 
 LOST = settings_by_name()["split-lost"]
 SMALL = replace(settings_by_name()["split"], batches=(("0",), ("1",)), refreshes=(0, 1))
-
-
-class Run:
-    """A state of a model, which a test advances by naming the steps to take."""
-
-    def __init__(self, model: Model) -> None:
-        self.variables = dict(model.initial)
-        self.steps = {step.name: step for step in model.steps}
-
-    def outcomes(self, name: str) -> list[Outcome]:
-        """The ways in which a step can end now."""
-        step = self.steps[name]
-        return list(step.rule(*(self.variables[variable] for variable in step.reads)))
-
-    def take(self, *names: str) -> None:
-        """Take steps, each in its only way."""
-        for name in names:
-            (outcome,) = self.outcomes(name)
-            self.variables.update(zip(self.steps[name].writes, outcome.values, strict=True))
-
-    def shown(self) -> Mapping[str, object]:
-        """The state in words."""
-        return of_ranges(self.variables)
 
 
 def run(scope: str) -> Run:
     """A `Run` in the initial state of the named scope."""
     bounds = settings_named(scope)
     assert bounds is not None
-    return Run(build_model(scope, bounds, rules_of(scope)))
+    return Run(build_model(scope, bounds, rules_of(scope)), of_ranges)
 
 
-NO_INVARIANT = "none: the scope is judged on what it comes to"
 SPLITTING = ("f2 begins to read", "f2 refreshes", "f2 looks for a head", "f2's fence arrives")
 
 
@@ -225,8 +199,3 @@ def test_a_scope_name_can_encode_other_bounds() -> None:
     bounds = settings_named("split:faults=2,tries=3,segments=1,refreshes=0+1")
 
     assert bounds == replace(LOST, is_healed=False, faults=2, tries=3, segments=1)
-
-
-MINE = [
-    counterexample for counterexample in COUNTEREXAMPLES if counterexample.name in {"F10", "F11"}
-]

@@ -21,14 +21,14 @@ from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.search import textbook
 from malachi_model.checker.search.breadth_first import search
-from malachi_model.checker.search.model import Model, Outcome
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.ranges import committed_offsets
-from malachi_model.reference.vnodes import View, metadata_of, route
+from malachi_model.reference.vnodes import metadata_of, route
 from malachi_model.spec.commands import CreateTopic
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Failed, Ok
 from malachi_model.spec.vocabulary import Cursor, Group, Offset, PolicyName, VnodeId
+from tests.support.searches.stepping import Run
 
 QUICK = [
     scope
@@ -38,40 +38,9 @@ QUICK = [
 ]
 
 
-class Run:
-    """A state of a model, which a test advances by naming the steps to take."""
-
-    def __init__(self, model: Model) -> None:
-        self.variables = dict(model.initial)
-        self.steps = {step.name: step for step in model.steps}
-
-    def outcomes(self, name: str) -> list[Outcome]:
-        """The ways in which a step can end now."""
-        step = self.steps[name]
-        return list(step.rule(*(self.variables[variable] for variable in step.reads)))
-
-    def take(self, *names: str, way: int = 0) -> None:
-        """Take steps, each in one of its ways."""
-        for name in names:
-            outcome = self.outcomes(name)[way]
-            self.variables.update(zip(self.steps[name].writes, outcome.values, strict=True))
-
-    def front(self, name: str = "f1") -> Frontend:
-        """A frontend as it is now."""
-        front = self.variables[name]
-        assert isinstance(front, Frontend)
-        return front
-
-    def control(self) -> View:
-        """The control plane as it is now."""
-        view = self.variables["control"]
-        assert isinstance(view, View)
-        return view
-
-
 def run(bounds: ScopeSettings) -> Run:
     """A `Run` in the initial state of a model with these bounds."""
-    return Run(build_model("by hand", bounds))
+    return Run(build_model("by hand", bounds), has_choices=True)
 
 
 def test_the_two_topics_live_on_two_vnodes() -> None:
@@ -216,7 +185,7 @@ def test_an_invalid_name_of_a_view_scope_gives_no_settings(name: str) -> None:
 
 def test_a_state_is_shown_in_words() -> None:
     """In this scope, f1 creates u, commits and binds a policy. Here its commit is lost."""
-    walk = Run(built("journal"))
+    walk = Run(built("journal"), has_choices=True)
     walk.take("f1.1 is called", "f1 begins to read", "f1.2 is unheard")
 
     words = of_calls(walk.variables)
