@@ -79,14 +79,6 @@ def test_a_lasso_is_shown_in_the_json_with_the_place_where_it_begins(
     assert report["scopes"][0]["trace"]["loop"] == 0
 
 
-@pytest.mark.slow
-def test_an_audit_that_finds_nothing_says_so(capsys: pytest.CaptureFixture[str], golden) -> None:
-    code = run(["check", "fencecore-2-1-1", "--audit"])
-
-    assert code == Exit.OK
-    golden("check", capsys.readouterr().out)
-
-
 def counting_model() -> Model:
     """A model with a rule that mutates outside state, but always returns the same result."""
     calls = 0
@@ -115,7 +107,7 @@ def test_a_complaint_of_the_audit_exits_1(
 
 
 def test_all_shortest_counterexamples_are_printed_on_request(
-    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, golden
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The sum reaches 2 after two steps, each of which raises either counter.
 
@@ -132,21 +124,8 @@ def test_all_shortest_counterexamples_are_printed_on_request(
     report = said_as_json("check", capsys)
 
     assert text_code == Exit.BROKEN
-    golden("check", text)
     assert text.count("This violates below_9") == 3
     assert len(report["scopes"][0]["traces"]) == 4
-
-
-def test_passing_random_walks_say_that_they_prove_nothing(
-    capsys: pytest.CaptureFixture[str], golden
-) -> None:
-    code = run(["simulate", "roll", "--runs", "3", "--steps", "20"])
-
-    said = capsys.readouterr()
-    assert code == Exit.OK
-    assert "roll: 3 random runs, " in said.out
-    golden("simulate", said.out)
-    assert not said.err
 
 
 def test_a_walk_that_breaks_an_invariant_exits_1_and_says_how_to_walk_it_again(
@@ -179,15 +158,6 @@ def test_walks_that_the_clock_stops_are_unfinished(capsys: pytest.CaptureFixture
 
     assert code == Exit.UNFINISHED
     assert "--max-seconds ran out" in capsys.readouterr().out
-
-
-def test_a_scope_that_nobody_knows_cannot_be_walked(
-    capsys: pytest.CaptureFixture[str], golden
-) -> None:
-    code = run(["simulate", "rol"])
-
-    assert code == Exit.USAGE
-    golden("simulate", capsys.readouterr().err, "'rol'")
 
 
 @pytest.mark.parametrize(

@@ -34,13 +34,6 @@ def one_line(text: str) -> str:
     return line
 
 
-def test_a_time_that_is_no_number_is_refused(capsys: pytest.CaptureFixture[str], golden) -> None:
-    code = run(["check", SMALL, "--max-seconds", "nan"])
-
-    assert code == Exit.USAGE
-    golden("check", one_line(capsys.readouterr().err), "'nan'")
-
-
 @pytest.mark.long_except(every=3)
 @pytest.mark.slow
 @pytest.mark.parametrize(

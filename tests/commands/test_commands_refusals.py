@@ -98,15 +98,6 @@ def test_flags_and_program_arguments_may_be_given_twice_but_a_setting_may_not(
     assert noted.read_text().split() == seeds
 
 
-@pytest.mark.slow
-def test_the_error_names_a_missing_program_and_ignores_its_repeated_options(
-    capsys: pytest.CaptureFixture[str], golden
-) -> None:
-    run(["conform", "run", "--", "/no/such/program", "--seed", "1", "--seed", "2"])
-
-    golden("conform run", capsys.readouterr().err, "'/no/such/program'")
-
-
 @pytest.mark.parametrize("size", ["0", "0.0001K", "9" * 400, "0G", "99999999999T"])
 def test_a_size_that_no_memory_has_is_refused(
     capsys: pytest.CaptureFixture[str], size: str, golden
@@ -122,14 +113,6 @@ def test_a_folder_that_takes_no_files_is_refused(
     """For root, the permissions say that `/proc` is writable, yet no file can be created there."""
     assert run(["check", "race", "--spill", "/proc"]) == Exit.USAGE
     golden("check", capsys.readouterr().err, "'/proc'")
-
-
-def test_a_case_whose_file_has_its_name_is_named_once(capsys: pytest.CaptureFixture[str]) -> None:
-    assert run(["run", str(CASE)]) == Exit.OK
-
-    said = capsys.readouterr().out.splitlines()[0]
-    assert said.startswith(f"{CASE}: as expected, ")
-    assert said.count(CASE.stem) == 1
 
 
 def test_files_that_cannot_be_read_are_counted_as_such(

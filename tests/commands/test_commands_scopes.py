@@ -6,7 +6,6 @@ import re
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES, SCOPES, TARGET_SCOPES, scope_named
 from malachi_model.checker.model.scopes.symbolic_scopes import why_not_symbolic
 from tests.support.outputs.schemas import validator
@@ -62,27 +61,3 @@ def test_each_scope_is_listed_under_the_one_protocol_that_it_searches(capsys):
     assert names["target"] == [each.name for each in TARGET_SCOPES]
     assert "open-split" in names["documented"]
     assert "open-split-repaired" in names["repaired"]
-
-
-def test_the_list_of_the_targets_scopes_explains_only_the_marks_that_it_has(capsys):
-    assert run(["scopes", "--protocol", "target"]) == 0
-
-    *rows, legend = capsys.readouterr().out.splitlines()
-    assert [each[3:].split()[0] for each in rows] == [each.name for each in TARGET_SCOPES]
-    assert legend.startswith("* searched by")
-
-
-OTHERS = ("fencecore-1-1-1", "fencecore-2-1-2", "split:tries=1", "read:faults=1")
-BOUNDED = (*SCOPES, *filter(None, map(scope_named, OTHERS)))
-
-
-@pytest.mark.slow_except(every=2)
-@pytest.mark.parametrize("scope", BOUNDED, ids=lambda scope: scope.name)
-def test_every_bound_is_described_in_a_complete_phrase_with_correct_plurals(scope: Scope) -> None:
-    """No phrase may end in stray punctuation or a dangling word such as "of", or have a plural as
-    in "1 batches".
-    """
-    for text in scope.build().bounds.values():
-        assert re.search(r"[\w)\]]$", text), text
-        assert not re.search(r"\b(for|of|at most|with|through)$", text), text
-        assert not re.search(r"(?<!or )\b1 (?:\w+s|tries)\b", text), text

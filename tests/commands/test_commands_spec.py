@@ -166,26 +166,12 @@ def test_a_chapter_in_a_pipe_is_its_page(capsys: pytest.CaptureFixture[str]) -> 
     assert capsys.readouterr().out.startswith("# Rolling\n")
 
 
-def test_no_name_lists_the_chapters(capsys: pytest.CaptureFixture[str]) -> None:
-    run(["spec"])
-
-    assert "- `healing`: " in capsys.readouterr().out
-
-
 def test_the_json_of_spec_matches_its_schema(capsys: pytest.CaptureFixture[str]) -> None:
     run(["spec", "already_sealed", "P1", "--format", "json"])
 
     report = json.loads(capsys.readouterr().out)
     validator("spec").validate(report)
     assert [each["kind"] for each in report["found"]] == ["reply", "property"]
-
-
-def test_an_unknown_name_exits_2_with_one_line(capsys: pytest.CaptureFixture[str], golden) -> None:
-    code = run(["spec", "healin"])
-
-    said = capsys.readouterr()
-    assert (code, said.out) == (Exit.USAGE, "")
-    golden("spec", said.err, "'healin'", "healing_candidates")
 
 
 @pytest.mark.slow

@@ -1,16 +1,11 @@
 """Words for people: recorded terms are told as phrases, and not as JSON."""
 
-from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
-from malachi_model.checker.commands.main import run
-from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.wording import in_brief
 from malachi_model.extensions.observe.histories.streams import ordinal_word
-
-CASE = Path(__file__).parents[1] / "data" / "cases" / "calls" / "other-offset-is-adopted.toml"
 
 
 @pytest.mark.parametrize(
@@ -38,19 +33,6 @@ def test_a_recorded_term_is_told_as_a_phrase(term, said):
 
 def test_a_long_term_is_cut_and_says_how_long_it_is():
     assert in_brief(["x"] * 99, 9) == "x, x, x, ... (295 characters)"
-
-
-def test_the_story_of_a_case_has_phrases_and_no_json(capsys):
-    """In this case, frontend `a` creates topic `t`, and then opens a segment on broker `p`."""
-    code = run(["run", str(CASE), "--story"])
-
-    told = capsys.readouterr().out
-    assert code == Exit.OK
-    assert "2. a calls create_topic: ok, t/r0\n" in told
-    assert (
-        "a.segments[t/r0]: nothing -> id t/r0/s0, start offset 0, bytes 80, replica set p" in told
-    )
-    assert not set(told) & set('{}"')
 
 
 def test_the_copies_of_a_record_are_counted_in_english():

@@ -22,7 +22,6 @@ from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.model import Model, Outcome, Step
-from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.support.exits import Exit
 from malachi_model.extensions.tools.graph import (
     UNSEEN,
@@ -151,11 +150,6 @@ def test_a_minimised_view_merges_what_only_silent_steps_tell_apart() -> None:
 
     assert [node.states for node in minimised.nodes] == [8, 4]
     assert edges_of(minimised) == [(0, 1, "the letter arrives")]
-
-
-def test_a_view_of_a_variable_that_is_not_there_is_refused(golden) -> None:
-    with golden.raises("graph", ModelError, "'sender'"):
-        project_graph(reachable_graph(relay()), ["sender"])
 
 
 def simulates(

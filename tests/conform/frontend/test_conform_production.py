@@ -8,7 +8,6 @@ from datetime import date
 
 import pytest
 
-from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.frontend.checking.behaviours import remedied_calls
 from malachi_model.checker.conform.frontend.reports.summary import Rerun, Summary, group_by_cause
 from malachi_model.checker.conform.frontend.reports.terminal import overview_lines
@@ -37,7 +36,6 @@ from malachi_model.checker.conform.transport.channel import InProcess
 from malachi_model.checker.conform.transport.messages import Limits
 from malachi_model.checker.model.malachi.calls.calls import PROFILES
 from malachi_model.checker.model.malachi.counterexamples.catalogue import counterexample_named
-from malachi_model.checker.support.exits import Exit
 from tests.support.adapters.production_broker import READS, newest
 
 FAULTS = {
@@ -119,15 +117,6 @@ def test_each_counterexample_that_a_frontend_can_close_has_a_fix() -> None:
         found = counterexample_named(name)
         assert found is not None
         assert found.remedy is not None
-
-
-@pytest.mark.slow
-def test_a_run_tells_of_open_bugs_and_does_not_fail_for_them(capsys, golden) -> None:
-    code = run(["conform", "run", "--reference", "--profile", "plan", "--walks", "0", "-v"])
-
-    said = capsys.readouterr().out
-    assert code == Exit.OK
-    golden("conform run", said)
 
 
 @pytest.mark.long

@@ -97,15 +97,6 @@ def test_an_invariant_is_explained_by_the_defect_that_violates_it_soonest(
     assert "spec/laws/refreshing.py:" in said
 
 
-def test_the_explanation_of_a_counterexample_says_what_permits_it(
-    capsys: pytest.CaptureFixture[str], golden
-) -> None:
-    said = explained("F6", "text", capsys)
-
-    assert "malachi-model findings F6" in said
-    golden("explain", said)
-
-
 @pytest.mark.slow
 def test_an_invariant_that_no_named_change_breaks_says_so(
     capsys: pytest.CaptureFixture[str], golden

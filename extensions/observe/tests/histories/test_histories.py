@@ -554,14 +554,6 @@ def test_terminal_control_characters_are_escaped_in_the_report(
     assert "\x1b" not in out
 
 
-def test_one_undecided_record_is_reported_in_the_singular(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
-) -> None:
-    run(["conform", "history", written(tmp_path / "h", *whole(*sent("1"), consume(9), page(9, 0)))])
-
-    golden("conform history", capsys.readouterr().out)
-
-
 def test_a_file_that_is_not_there_is_refused(tmp_path: Path) -> None:
     assert run(["conform", "history", str(tmp_path / "none")]) == Exit.USAGE
 

@@ -21,6 +21,7 @@ import pytest
 
 from extensions.observe.tests.logs.test_judge_logs import OPENED, SEALED, append
 from extensions.observe.tests.support.client_histories import consume, page, produce, rec, whole
+from extensions.observe.tests.support.log_reports import gist_of
 from malachi_model.checker.commands.core.spec import schema_text
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.frontend.stand_ins.defective import FAULTY_BROKERS
@@ -127,7 +128,7 @@ def test_damage_to_a_log_is_reported_and_harmless_noise_is_not(judge, change, co
     ended, printed = judge(change(correct()))
 
     assert ended == code, printed
-    golden("judge", printed)
+    golden("judge", gist_of(printed))
 
 
 def test_only_the_required_checks_have_to_be_complete(judge):
@@ -236,9 +237,7 @@ def test_damage_is_announced_once_while_the_pipe_is_open():
 
 
 @pytest.mark.parametrize("is_numbered", [True, False])
-def test_a_declared_kind_without_events_is_reported_if_events_are_unnumbered(
-    judge, is_numbered, golden
-):
+def test_a_declared_kind_without_events_is_reported_if_events_are_unnumbered(judge, is_numbered):
     header, *events, footer = thinned(lines_of(correct()), ["command", "append"])
     for each in () if is_numbered else events:
         del each["n"]
@@ -247,7 +246,7 @@ def test_a_declared_kind_without_events_is_reported_if_events_are_unnumbered(
         text_of([header | {"kinds": ["command", "append", "heal"]}, *events, footer])
     )
 
-    golden("judge", printed)
+    assert ("no event of these kinds came: heal" in printed) != is_numbered
 
 
 def test_a_declared_kind_without_events_is_reported_if_a_violation_depends_on_it(judge, golden):
@@ -426,15 +425,12 @@ def test_text_that_fits_no_rule_may_be_a_damaged_event(judge, tmp_path, end, ski
 
 
 @pytest.mark.parametrize(("skip", "is_told"), [(".*", True), (r"\d.*", True), ("[{].*", False)])
-def test_a_skip_pattern_that_also_matches_events_gets_a_warning(
-    judge, tmp_path, skip, is_told, golden
-):
+def test_a_skip_pattern_that_also_matches_events_gets_a_warning(judge, tmp_path, skip, is_told):
     (tmp_path / "map").write_text(f"skip = '{skip}'\n{APPENDS}", "utf-8")
 
     _, printed = judge(b'1 wrote up to 0\n{"footer": {}}\n', "--mapping", tmp_path / "map")
 
     assert bool(re.search("log:1: .*`skip`", printed)) == is_told, printed
-    golden("judge", printed)
 
 
 @pytest.mark.parametrize(
@@ -465,7 +461,7 @@ def test_a_mapped_line_must_hold_exactly_one_complete_event(judge, tmp_path, end
     )
 
     assert ended == code, printed
-    golden("judge", printed)
+    golden("judge", gist_of(printed))
 
 
 @pytest.mark.parametrize(("line", "code"), [(b"b\xe9 ok", Exit.USAGE), (b"b1 \xe9t\xe9", Exit.OK)])

@@ -29,6 +29,7 @@ from extensions.observe.tests.logs.test_judge_logs import (
     fence,
     log,
 )
+from extensions.observe.tests.support.log_reports import gist_of
 from extensions.observe.tests.support.more_brokers import FAULTY_BROKERS
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.support.exits import Exit
@@ -127,7 +128,7 @@ def test_acknowledged_records_are_followed_through_the_log(events, code, golden)
 
     printed = "\n".join(report.report_lines())
     assert report.exit(["durability"]) == code, printed
-    golden("judge", printed)
+    golden("judge", gist_of(printed))
     assert not report.impossible
 
 

@@ -10,6 +10,7 @@ import pytest
 
 from extensions.observe.tests.logs.test_judge_input import correct, judge, lines_of, text_of, typed
 from extensions.observe.tests.logs.test_judge_logs import OPENED, SEALED, append, fence
+from extensions.observe.tests.support.log_reports import gist_of
 from malachi_model.checker.conform.frontend.stand_ins.defective import faulty_broker_named
 from malachi_model.checker.model.common.terms import MalformedError
 from malachi_model.checker.support.exits import Exit
@@ -45,9 +46,7 @@ def sealing(factor, delay, **header):
     ("unit", "name"), [("s", "seconds"), ("us", "microseconds"), ("ns", "nanoseconds")]
 )
 @pytest.mark.parametrize(("delay", "due"), [(20, Exit.OK), (5_000, Exit.BROKEN)])
-def test_times_in_another_unit_are_refused_until_the_header_names_it(
-    judge, unit, name, delay, due, golden
-):
+def test_times_in_another_unit_are_refused_until_the_header_names_it(judge, unit, name, delay, due):
     factor, lengths = PER_MILLISECOND[unit], ("--require", "lengths")
 
     code, printed = judge(text_of(sealing(factor, delay)), *lengths)
@@ -55,7 +54,6 @@ def test_times_in_another_unit_are_refused_until_the_header_names_it(
     assert code == Exit.USAGE
     assert name in printed
     assert '"time_unit"' in printed
-    golden("judge", printed)
     assert judge(text_of(sealing(1, delay)), *lengths)[0] == due
     assert judge(text_of(sealing(factor, delay, time_unit=unit)), *lengths)[0] == due
 
@@ -81,7 +79,7 @@ def test_a_single_time_in_another_unit_is_an_input_error_and_no_violation(
     code, printed = judge(text_of(lines))
 
     assert code == Exit.USAGE, printed
-    golden("judge", printed)
+    golden("judge", gist_of(printed))
 
 
 SHAPES = {

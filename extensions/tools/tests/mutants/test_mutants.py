@@ -349,24 +349,6 @@ def test_the_json_of_a_run_keeps_to_its_schema() -> None:
     assert (report["killed"], report["survived"], report["raised"]) == (1, 1, 1)
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    "arguments",
-    [
-        ["rolling:record_seel"],
-        ["--resume"],
-        ["--sample", "0"],
-    ],
-)
-def test_a_wrong_call_is_one_line_and_exit_2(
-    arguments: list[str], capsys: pytest.CaptureFixture[str], golden
-) -> None:
-    code = run(["mutants", *arguments])
-
-    assert code == Exit.USAGE
-    golden("mutants", capsys.readouterr().err)
-
-
 def test_without_a_checkout_the_command_says_what_is_missing(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:

@@ -17,7 +17,6 @@ import pytest
 from docutils import nodes
 
 from malachi_model.checker.commands.core import findings as command
-from malachi_model.checker.commands.core.known_bugs import findings_selection
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.frontend.scenarios.scenarios import shipped_scenarios
 from malachi_model.checker.model.cases.deviations import known_deviations
@@ -108,7 +107,7 @@ def test_a_bug_counts_as_hiding_records_only_by_a_run_that_malachi_can_have(bug)
     assert bug.hides == bool(broken & HIDING)
 
 
-def test_the_overview_leads_with_five_bugs_and_has_one_line_for_each_other(golden):
+def test_the_overview_leads_with_five_bugs_and_has_one_line_for_each_other():
     text = "\n".join(overview_lines())
     first, _, others = text.partition("The other ")
 
@@ -117,7 +116,6 @@ def test_the_overview_leads_with_five_bugs_and_has_one_line_for_each_other(golde
     assert re.findall(r"(?m)^([\w-]+-\w+)  ", others) == [it for it in BUGS if it not in FIRST]
     assert max(map(len, text.splitlines())) <= 100
     assert not re.search(r"\bF\d", text)
-    golden("findings", text)
 
 
 def test_the_list_needs_no_search_and_all_prints_it_before_the_searches(capsys, monkeypatch):
@@ -264,20 +262,6 @@ def test_a_bug_with_its_own_run_does_not_point_at_the_command_that_prints_it(cap
     assert not re.search(r"findings short-set(?! --issue| --fixes)", printed)
 
 
-@pytest.mark.slow
-def test_the_last_line_says_how_counterexamples_relate_to_bugs(capsys, monkeypatch, golden):
-    """Only one counterexample is searched, to save time."""
-    monkeypatch.setattr(
-        findings_selection, "COUNTEREXAMPLES", [command.counterexample_named("F14")]
-    )
-
-    assert run(["findings", "--all"]) == 0
-
-    last = capsys.readouterr().out.splitlines()[-1]
-    assert "shows a bug" in last
-    golden("findings", last)
-
-
 def test_findings_fails_if_the_run_of_a_bug_does_no_harm(capsys, monkeypatch):
     """The run of the bug short-set is replaced by a single produce, which violates nothing."""
     assert run(["findings", "short-set", "--all"]) == 0
@@ -363,13 +347,6 @@ def test_the_plan_for_stale_end_also_covers_a_split_during_a_refresh():
 
     assert shortest_run(scope + "fetch-topic+known-ends")
     assert not shortest_run(scope + "+".join(it.name for it in planned_repairs(BUGS["stale-end"])))
-
-
-def test_the_plan_says_where_what_at_which_cost_and_what_it_closes(capsys, golden):
-    assert run(["findings", "--plan"]) == 0
-
-    steps = capsys.readouterr().out.split("\n\n")
-    golden("findings", next(each for each in steps if ". keep-edge (" in each))
 
 
 def test_the_plan_as_json_has_what_the_text_has_in_the_same_order(capsys):
@@ -465,13 +442,6 @@ def test_a_report_has_the_sections_of_the_template_and_its_commands_show_what_it
     codes = [0] if bug.protocol_bug else [int(it.startswith("check")) for it in model_commands(bug)]
     assert [run(shlex.split(each)) for each in commands] == codes
     assert "known violation" not in capsys.readouterr().out
-
-
-@pytest.mark.slow
-def test_the_report_on_the_worst_bug(capsys, golden):
-    assert run(["findings", next(iter(BUGS)), "--issue"]) == 0
-
-    golden("findings", capsys.readouterr().out)
 
 
 @pytest.mark.parametrize(

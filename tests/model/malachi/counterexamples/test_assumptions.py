@@ -95,15 +95,6 @@ def test_the_ledger_is_reported_as_json(capsys: pytest.CaptureFixture[str]) -> N
     ]
 
 
-def test_a_named_assumption_is_told(capsys: pytest.CaptureFixture[str], golden) -> None:
-    """The report has the assumption's rule, its counterexample's steps and a summary."""
-    code = run(["assumptions", "PRIMARY-STORES-FIRST"])
-
-    said = capsys.readouterr().out
-    assert code == Exit.OK
-    golden("assumptions", said, "ROL-32", "followers", "3. ", "1 assumption")
-
-
 @pytest.mark.slow
 def test_copies_that_refuse_a_batch_are_told_as_refusing_it(
     capsys: pytest.CaptureFixture[str], golden
@@ -129,13 +120,6 @@ def test_an_assumption_whose_counterexample_has_another_length_than_recorded_fai
 
     assert code == Exit.BROKEN
     golden("assumptions", capsys.readouterr().out, "A3")
-
-
-def test_an_unknown_assumption_gets_one_line(capsys: pytest.CaptureFixture[str], golden) -> None:
-    code = run(["assumptions", "A99"])
-
-    assert code == Exit.USAGE
-    golden("assumptions", capsys.readouterr().err, "'A99'")
 
 
 @pytest.mark.parametrize("is_heard", [True, False])

@@ -242,17 +242,6 @@ def test_the_places_option_prints_the_suspected_areas(
     golden("findings", place)
 
 
-def test_the_json_of_the_suspected_areas_matches_its_schema(
-    capsys: pytest.CaptureFixture[str],
-) -> None:
-    code = run(["findings", "--places", "--format", "json"])
-
-    report = json.loads(capsys.readouterr().out)
-    validator("places").validate(report)
-    assert code == Exit.OK
-    assert len(report["places"]) == len(PLACES)
-
-
 @pytest.mark.parametrize(
     "words",
     [

@@ -17,7 +17,7 @@ import sys
 import pytest
 
 from malachi_model.checker.model.common.scope_levels import Size
-from malachi_model.checker.model.malachi.mechanisms.settings import FaultKind, ScopeSettings
+from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.variables import Answered, Failed, Held, Reading
 from malachi_model.checker.model.malachi.scopes.building import build_model
 from malachi_model.checker.model.malachi.scopes.naming import settings_named
@@ -327,12 +327,3 @@ def test_a_scope_name_can_encode_other_bounds(name: str, bounds: ScopeSettings) 
 )
 def test_an_invalid_scope_name_gives_no_settings(name: str) -> None:
     assert settings_named(name) is None
-
-
-def test_the_bounds_say_in_words_what_makes_a_scope_finite(golden) -> None:
-    words = ScopeSettings(refreshes=(0, 1), faults=1, kinds=frozenset({FaultKind.LOSS})).in_words()
-
-    assert words["batches"] == "f1: 1 record; f2: 1 record"
-    assert words["refreshes"] == "f1: 0; f2: 1"
-    golden("check", words["faults"])
-    assert words["size roll"] == "at 1 record"

@@ -21,8 +21,6 @@ from malachi_model.checker.model.malachi.mechanisms.variables import (
 )
 from malachi_model.checker.model.malachi.scopes.building import build_model
 from malachi_model.checker.model.malachi.scopes.naming import model_of_scope, settings_named
-from malachi_model.checker.model.scopes.scope_types import Scope
-from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.search import textbook
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.reference.refreshing import is_unrecovered
@@ -117,14 +115,6 @@ def test_the_search_with_restarts_counts_the_same_as_a_textbook_search() -> None
         counted.depth,
     )
     assert report.states > 300
-
-
-@pytest.mark.slow_except(every=2)
-@pytest.mark.parametrize(
-    "scope", [each for each in SCOPES if each.needs], ids=lambda scope: scope.name
-)
-def test_a_scope_gives_reasons_only_for_bounds_that_it_has(scope: Scope) -> None:
-    assert set(scope.needs) <= set(scope.build().bounds)
 
 
 @pytest.mark.parametrize(

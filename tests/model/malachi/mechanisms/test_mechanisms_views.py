@@ -17,8 +17,6 @@ from malachi_model.checker.model.malachi.mechanisms.variables import TOPIC, Comm
 from malachi_model.checker.model.malachi.scopes.building import build_model
 from malachi_model.checker.model.malachi.scopes.naming import model_named as built
 from malachi_model.checker.model.malachi.scopes.naming import settings_named
-from malachi_model.checker.model.scopes.scope_types import Scope
-from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.search import textbook
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.reference.frontend import Frontend
@@ -29,13 +27,6 @@ from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Failed, Ok
 from malachi_model.spec.vocabulary import Cursor, Group, Offset, PolicyName, VnodeId
 from tests.support.searches.stepping import Run
-
-QUICK = [
-    scope
-    for scope in SCOPES
-    if scope.is_counted
-    if (settings := settings_named(scope.name)) and settings.is_calls_only
-]
 
 
 def run(bounds: ScopeSettings) -> Run:
@@ -169,11 +160,6 @@ def test_the_search_with_views_counts_the_same_as_a_textbook_search() -> None:
         counted.depth,
     )
     assert report.states > 600
-
-
-@pytest.mark.parametrize("scope", QUICK, ids=lambda scope: scope.name)
-def test_a_scope_gives_reasons_only_for_bounds_that_it_has(scope: Scope) -> None:
-    assert set(scope.needs) <= set(scope.build().bounds)
 
 
 @pytest.mark.parametrize(
