@@ -137,8 +137,8 @@ class ClientHarm(NamedTuple):
 
     def is_like(self, other: "ClientHarm") -> bool:
         """Return whether two harms violate one invariant, and share a cause or both have none."""
-        causes, others = {*self.holes} or {None}, {*other.holes} or {None}
-        return self.invariant == other.invariant and not causes.isdisjoint(others)
+        shares_a_cause = self.holes == other.holes or not set(self.holes).isdisjoint(other.holes)
+        return self.invariant == other.invariant and shares_a_cause
 
 
 class ClientFacts(NamedTuple):
