@@ -310,6 +310,6 @@ def edge_shown(listing: Listing, segment_id: SegmentId) -> Offset | None:
 
 
 def segments_named(seen: Seen) -> list[SegmentId]:
-    """Return the segment that a frontend writes to, and the one whose roll it owes."""
+    """Return the segment that a frontend writes to, and the one whose roll is pending."""
     cached = [seen.head.id] if seen.head else []
     return [*cached, seen.owed.segment_id] if seen.owed else cached

@@ -63,7 +63,7 @@ def no_sealed_head_survives_a_refresh(before: Seen, after: Seen) -> bool:
 @after("a refresh")
 @where("a roll is pending", lambda before, after: before.owed is not None or after.owed is not None)
 def a_roll_is_dropped_exactly_when_it_is_superseded(before: Seen, after: Seen) -> bool:
-    """[RFR-15] A refresh drops an owed roll exactly if the view shows its segment closed. (S22)"""
+    """[RFR-15] A refresh drops a pending roll exactly if its segment is listed closed. (S22)"""
     if before.owed is None:
         return after.owed is None
     head = before.head

@@ -135,7 +135,7 @@ def a_conflict_takes_the_length_on_record(
 @after("an unanswered seal")
 @everywhere
 def a_seal_without_an_answer_changes_nothing(before: Seen, after: Seen) -> bool:
-    """[ROL-5] The head stays cached and the roll stays owed until the seal is known. (S12)"""
+    """[ROL-5] The head stays cached and the roll pending until the seal is known. (S12)"""
     return before == after
 
 
@@ -161,7 +161,7 @@ def an_answer_is_recorded_unless_the_view_says_sealed(
 def an_answer_for_a_sealed_segment_only_clears(before: Seen, closing: Closing, after: Seen) -> bool:
     """[ROL-26] If the view lists the seal, a fence's answer moves no head or counter. (S29)
 
-    It only clears the segment's owed roll and awaited fence.
+    It only clears the segment's pending roll and awaited fence.
     """
     return not calls_sealed(before, closing) or after == cleared(before, closing.segment_id)
 
@@ -172,7 +172,7 @@ def an_answer_for_a_sealed_segment_only_clears(before: Seen, closing: Closing, a
     lambda before, heard, _: is_refusal(heard) and names(before, heard.segment_id),
 )
 def a_refusal_sets_the_counter_to_the_end_it_names(before: Seen, heard: Heard, after: Seen) -> bool:
-    """[ROL-29] A `sealed` refusal drops the cached head and the owed roll of its segment. (S9)
+    """[ROL-29] A `sealed` refusal drops the cached head and the pending roll of its segment. (S9)
 
     If it drops either, it sets the counter to the end that it names, unless a later head is cached.
     """
@@ -191,7 +191,7 @@ def a_refusal_sets_the_counter_to_the_end_it_names(before: Seen, heard: Heard, a
     lambda before, heard, _: is_refusal(heard) and not names(before, heard.segment_id),
 )
 def a_refusal_for_another_segment_changes_nothing(before: Seen, heard: Heard, after: Seen) -> bool:
-    """[ROL-7] A `sealed` refusal is ignored unless it is for the cached head or owed roll. (S10)"""
+    """[ROL-7] A `sealed` refusal counts only for the cached head or the pending roll. (S10)"""
     match heard.reply:
         case Sealed():
             return names(before, heard.segment_id) or before == after
@@ -205,7 +205,7 @@ def a_refusal_for_another_segment_changes_nothing(before: Seen, heard: Heard, af
     lambda before, heard, _: is_refusal(heard) and has_another(before, heard.segment_id),
 )
 def a_refusal_drops_only_what_it_names(before: Seen, heard: Heard, after: Seen) -> bool:
-    """[ROL-30] A `sealed` refusal keeps a cached head or an owed roll of another segment. (S10)
+    """[ROL-30] A `sealed` refusal keeps a cached head or a pending roll of another segment. (S10)
 
     No scope has a refusal for the owed roll's segment while another head is cached: a frontend
     caches a segment until it is closed, and then asks for no roll of it. A test covers that case.
@@ -248,7 +248,7 @@ def a_refresh_moves_the_counter_only_behind_a_sealed_head(before: Seen, after: S
 def a_fence_is_sent_at_once_and_again_only_past_the_window(
     before: Seen, now: Millis, retry_after: Millis
 ) -> bool:
-    """[ROL-17] A fence is sent only for an owed roll, and again only after `retry_after`. (S25)"""
+    """[ROL-17] Only a pending roll gets a fence, and another only after `retry_after`. (S25)"""
     return before.owed is not None and is_due(before.owed.fence_sent_at, now, retry_after)
 
 
@@ -271,7 +271,7 @@ def a_sent_fence_is_marked(after: Seen, now: Millis) -> bool:
 def an_owed_roll_is_due_again_past_its_window(
     seen: Seen, due: bool, now: Millis, retry_after: Millis
 ) -> bool:
-    """[ROL-17] An owed roll's fence is due at once, and `retry_after` after each send. (S25, P7)"""
+    """[ROL-17] A pending roll's fence is due at once, and `retry_after` after a send. (S25, P7)"""
     return due == (seen.owed is not None and is_due(seen.owed.fence_sent_at, now, retry_after))
 
 
@@ -292,7 +292,7 @@ def a_fence_is_awaited_only_inside_its_window(
 def a_failed_fence_stays_owed_and_is_awaited_no_longer(
     before: Seen, segment_id: SegmentId, after: Seen
 ) -> bool:
-    """[ROL-22] When a fence fails, the frontend stops awaiting it but still owes the roll. (S26)"""
+    """[ROL-22] A fence that fails is no longer awaited, but its roll stays pending. (S26)"""
     is_awaited = before.awaited is not None and before.awaited.segment_id == segment_id
     return after == (replace(before, awaited=None) if is_awaited else before)
 
@@ -307,14 +307,14 @@ def a_range_stays_writable_while_it_owes_a_roll(before: Seen, after: Seen) -> bo
 @after("a plan", "a failed plan", "a request to roll")
 @where("a roll was pending before", lambda before, _: before.owed is not None)
 def an_owed_roll_is_kept(before: Seen, after: Seen) -> bool:
-    """[ROL-13] A range owes one roll at a time, and keeps the one it owes. (S28)"""
+    """[ROL-13] A range has one pending roll at a time, and keeps the one it has. (S28)"""
     return before.owed is None or after.owed == before.owed
 
 
 @after("a request to roll")
 @everywhere
 def a_requested_roll_is_owed(after: Seen) -> bool:
-    """[ROL-15] A frontend owes a roll on request, even if it never cached the segment. (S28)"""
+    """[ROL-15] A requested roll is pending, even if the segment was never cached. (S28)"""
     return after.owed is not None
 
 
@@ -397,12 +397,12 @@ def heads_in(listing: Listing) -> list[SegmentId]:
 
 
 def names(seen: Seen, segment_id: SegmentId) -> bool:
-    """Whether a frontend writes to a segment or owes its roll."""
+    """Whether a frontend writes to a segment or has a pending roll of it."""
     return segment_id in segments_named(seen)
 
 
 def has_another(seen: Seen, segment_id: SegmentId) -> bool:
-    """Whether a frontend writes to another segment, or owes the roll of another one."""
+    """Whether a frontend writes to another segment, or has a pending roll of another one."""
     head, owed = seen.head, seen.owed
     return (head is not None and head.id != segment_id) or (
         owed is not None and owed.segment_id != segment_id
@@ -410,7 +410,7 @@ def has_another(seen: Seen, segment_id: SegmentId) -> bool:
 
 
 def cleared(seen: Seen, segment_id: SegmentId) -> Seen:
-    """Return a frontend's state without the owed roll and the awaited fence of this segment."""
+    """Return a frontend's state without this segment's pending roll and awaited fence."""
     owed, awaited = seen.owed, seen.awaited
     return replace(
         seen,

@@ -51,7 +51,7 @@ def a_listing_only_grows(before: Listing, after: Listing) -> bool:
 
 
 def a_frontend_names_segments_where_they_begin(seen: Seen, listing: Listing) -> bool:
-    """[PRD-15] A frontend's head, owed roll and awaited fence all name listed segments.
+    """[PRD-15] A frontend's head, pending roll and awaited fence all name listed segments.
 
     The head and the roll also have the listed start offset.
     """
@@ -149,7 +149,7 @@ def a_plan_tallies_what_it_sends(before: Seen, batch: ByteSize, after: Seen) -> 
 
 
 def a_full_head_owes_a_roll(limit: ByteSize, after: Seen) -> bool:
-    """[ROL-11] A frontend owes a roll once the tally of its head has reached the limit."""
+    """[ROL-11] A roll is pending once the tally of the head has reached the limit."""
     return after.head is None or after.head.bytes < limit or after.owed is not None
 
 

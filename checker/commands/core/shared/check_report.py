@@ -304,7 +304,7 @@ def _liveness_lines(budget: Mapping[str, int], report: Report) -> Iterator[str]:
     checked = [it for it in report.laws if it.name in built_in_pairs()]
     groups = {
         "liveness that holds": [it.name for it in checked if it.met],
-        "liveness that no state owes": [it.name for it in checked if not it.met],
+        "liveness that no run exercises": [it.name for it in checked if not it.met],
         "liveness not checked": [
             f"{name} needs {','.join(lacking)}"
             for name in built_in_pairs()
