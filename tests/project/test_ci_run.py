@@ -236,27 +236,25 @@ def is_selected(selection, file, marks):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("marks", KINDS)
-def test_every_test_is_in_exactly_one_part_even_in_a_new_folder(marks, ci):
-    """For each folder, count the pytest calls that would select a test with these marks.
+def test_every_test_is_in_exactly_one_part_even_in_a_new_folder(ci):
+    """For each folder and kind of test, count the pytest calls that would select it.
 
     The counts are for a plain run, for all listed parts, for `long` and for `longest`. One part
     stands for `long`, since the others differ only in `--part`.
     """
     folders = {each.parent.relative_to(ROOT) for each in files_of_tests(ROOT)}
     folders |= {Path("tests"), Path("tests/new"), Path("tests/model/new"), Path("tests/models")}
-    if "after_check" in marks or "without_extensions" in marks:
-        folders = {Path("tests/project")}  # no other folder has these marks
     ways = [(), ci("--list").stdout.split(), ("long-1",), ("longest",)]
     runs = [list(selections(ci(*words).called)) for words in ways]
-
-    counts = {
-        tuple(sum(is_selected(it, folder, marks) for it in parts) for parts in runs)
-        for folder in folders
-    }
-
     beyond_ci = {"slow long": (0, 0, 1, 0), "slow long longest": (0, 0, 0, 1)}
-    assert counts == {beyond_ci.get(marks, (1, 1, 0, 0))}
+
+    for marks in KINDS:
+        is_only_in_project = "after_check" in marks or "without_extensions" in marks
+        counts = {
+            tuple(sum(is_selected(it, folder, marks) for it in parts) for parts in runs)
+            for folder in ({Path("tests/project")} if is_only_in_project else folders)
+        }
+        assert counts == {beyond_ci.get(marks, (1, 1, 0, 0))}, marks
     assert all((ROOT / path).is_dir() for parts in runs for each in parts for path in each.paths)
 
 

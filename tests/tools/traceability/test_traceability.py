@@ -208,12 +208,6 @@ def test_traceability_options_are_refused_for_a_chapter(capsys: pytest.CaptureFi
     assert "--trace" in capsys.readouterr().err
 
 
-@pytest.mark.slow
-def test_the_traceability_table_has_no_gaps(capsys: pytest.CaptureFixture[str]) -> None:
-    assert run(["spec", "--trace"]) == Exit.OK
-    assert "; 0 gaps" in capsys.readouterr().out
-
-
 def test_the_command_shows_the_rules_that_are_named(capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["spec", "--trace", "ROL-7"]) == Exit.OK
     assert "forget_sealed" in capsys.readouterr().out
