@@ -43,6 +43,8 @@ class Experiment:
     """The public functions and lists that nothing refers to."""
     hidden_state: RuleError | None = None
     """The first line that reads the clock, or changes a global variable."""
+    type_tests: tuple[str, ...] = ()
+    """The lines that ask for the exact type of a value."""
 
     @property
     def options(self) -> tuple[str, ...]:

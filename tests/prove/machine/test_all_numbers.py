@@ -262,6 +262,22 @@ def test_cases_without_end_are_undecided_and_name_their_line(check, monkeypatch)
     assert scope["unknowns"]["doubts"][0]["line"].endswith("own.py:5")
 
 
+@pytest.mark.parametrize(
+    ("condition", "expected"),
+    [
+        ("type(offset) is int and offset > 2**31", UNDECIDED),
+        ("type(offset).__name__ == 'int' and offset > 2**31", UNDECIDED),
+        ("int in map(type, [offset]) and offset > 2**31", UNDECIDED),
+        ("isinstance(offset, int) and offset > 2**31", BROKEN),
+        ("not f'{type(batch).__name__}'", HOLDS),
+    ],
+)
+def test_a_test_of_the_exact_type_of_a_number_does_not_pass(check, condition, expected):
+    exit_code, _ = searched(check, f"{ONE},batch=1", silent(condition))
+
+    assert exit_code == expected
+
+
 def test_an_error_of_the_code_comes_with_its_numbers(check):
     code = silent("offset > 600 and {}[0]")
 

@@ -1,5 +1,6 @@
 """The budgets of the machine that a `check` searches for all batch sizes and offsets."""
 
+import sys
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, field, replace
 
@@ -7,6 +8,7 @@ import click
 
 from malachi_model.checker.commands.core.shared import search_verdicts
 from malachi_model.checker.machine.budgets import with_numbers
+from malachi_model.checker.machine.type_tests import type_tests_in
 from malachi_model.checker.model.scopes.lookup import OF_A_VARIANT
 from malachi_model.checker.model.scopes.machine_scopes import machine_scope
 from malachi_model.checker.model.scopes.scope_types import Scope
@@ -28,6 +30,7 @@ NAMES = {
 }
 REAL = "It was replayed with real records."
 NOT_REAL = "That is too many records to make, so each one in its replay below stands for many."
+TYPE_TEST = "asks for a `type`, which is not `int` for an unknown number: use `isinstance`"
 USUAL = ("produce=1,roll=1,consume=1",)
 """What a plain check searches in each protocol."""
 AFTER_AN_EDIT = {
@@ -38,6 +41,12 @@ AFTER_AN_EDIT = {
     "produce=2,roll=1": ("today", "repaired"),
 }
 """The further budgets, each with protocols in which no known bug breaks it."""
+
+
+def _type_tests_of_the_reference() -> list[str]:
+    names = (name for name in sys.modules if name.startswith("malachi_model.reference."))
+    of_malachi = sorted(name for name in names if ".target" not in name)
+    return list(type_tests_in(sys.modules[name] for name in of_malachi))
 
 
 class SymbolicBudget:
@@ -55,6 +64,8 @@ class SymbolicBudget:
                 f"{plain.name}: --data symbolic checks no liveness: leave out --data"
             )
         self.outcome: Outcome = Outcome(Unknowns.of(plain.machine))
+        own = plain.machine.experiment.type_tests if plain.machine.experiment else ()
+        self.outcome.doubts |= dict.fromkeys((*_type_tests_of_the_reference(), *own), TYPE_TEST)
         self.scope = replace(
             plain,
             build=self._model,
