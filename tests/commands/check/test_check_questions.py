@@ -61,6 +61,13 @@ def test_an_assert_is_a_violation_and_a_none_among_bools_is_refused(check):
     assert "mixes" in check(line, a_py="def few(state):\n return state.disks.get(0) and False")[2]
 
 
+def test_an_invariant_may_be_left_out_twice(check):
+    line = f"{ONE} --invariant offsets_are_unique --without"
+
+    assert check(f"{line} produce_succeeds")[0] == Exit.OK
+    assert check(f"{line} produce_succeed")[0] == Exit.USAGE
+
+
 def test_a_built_in_name_leaves_out_only_the_other_built_in_invariants(check):
     line = f"{ONE},fail_over=1 --invariant"
 

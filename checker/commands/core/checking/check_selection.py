@@ -34,6 +34,7 @@ from malachi_model.checker.support.exits import CommandError, unknown_name
 from malachi_model.checker.support.output import complain
 from malachi_model.checker.support.verdicts import Untested
 from malachi_model.checker.support.wording import counted
+from malachi_model.reference.machine.invariants import ALWAYS, AT_REST
 from malachi_model.reference.repair_table import REPAIRS
 
 
@@ -245,7 +246,8 @@ def without_invariants(invariants: tuple[str, ...], scopes: Sequence[Scope]) -> 
     )
     from malachi_model.checker.model.malachi.invariants.bindings import all_invariants  # noqa: PLC0415 - slow to import
 
-    known = set(all_invariants())
+    # `--invariant` may have taken one of the machine's out of the scopes already.
+    known = {*all_invariants(), *(it.__name__ for it in (*ALWAYS, *AT_REST))}
     if not known.issuperset(invariants):
         known.update(*(invariant_names_of(scope.build()) for scope in scopes))
     for invariant in invariants:
