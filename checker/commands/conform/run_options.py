@@ -115,7 +115,9 @@ def unmet_items(asked: RunOptions, unmet: Iterable[tuple[str, str]]) -> Iterator
         elif setting in asked.configured:
             yield Untested(f"the configured {option}", reason, is_optional=True)
     if not (asked.walks or asked.files) and needs_random_scenarios(asked.only):
-        yield Untested("all walks, both random and stored", "--runs is 0", is_optional=True)
+        is_configured = "walks" in asked.configured and not is_on_command_line("walks")
+        setting = "the setting `walks`" if is_configured else "--runs"
+        yield Untested("all walks, both random and stored", f"{setting} is 0", is_optional=True)
 
 
 def rerun_arguments(given: dict[str, Any], adapter: AdapterSpec) -> Rerun:

@@ -141,7 +141,7 @@ def _loss_result(
 
     reproduced = BUGS.keys() & (bugs_in_runs | {bug for _, bug in violations})
     modelled = sum(not bug.no_run for bug in BUGS.values())
-    return f"loses records: {len(reproduced)} of {modelled} modelled bugs, none new"
+    return f"loses records: met {len(reproduced)} of {modelled} modelled bugs, none new"
 
 
 def table_lines(rows: Sequence[Row]) -> Iterator[str]:
