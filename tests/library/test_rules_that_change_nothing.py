@@ -81,7 +81,7 @@ def called_in(protocol, task):
 )
 @pytest.mark.slow
 @pytest.mark.parametrize("protocol", PROTOCOLS)
-@pytest.mark.parametrize("rule", ALL_RULES)
+@pytest.mark.parametrize("rule", sorted(ALL_RULES))
 def test_one_rule_changes_nothing(rule, protocol):
     for tasks in (scopes_of(protocol), SEEDS):
         calling = [*islice((task for task in tasks if rule in called_in(protocol, task)), TRIED)]
