@@ -10,6 +10,7 @@ from random import Random
 import pytest
 
 from malachi_model.checker.support.exits import Exit
+from malachi_model.reference.repair_table import REPAIRS
 from testbed.checkouts import Checkout
 from testbed.edit_trials import METHODS, run_check
 from testbed.outcomes import outcome_of
@@ -55,6 +56,19 @@ def test_check_finds_the_harm_anew_and_its_run_plays_again(copy, edit, tmp_path)
     validator("check").validate(json.loads(done.stdout))
     # The saved case expects the violation. A known miss leaves no case.
     assert (again.returncode == Exit.OK) == (outcome == "broken"), again.stdout
+
+
+@pytest.mark.long
+def test_random_runs_find_starved_healing_if_a_segment_can_have_a_single_replica(copy):
+    """With `full-sets`, four segments would have to lose all replicas, which the runs miss."""
+    (edit,) = (it for it in listed_edits() if it.name.endswith("/documented-starved-healing"))
+    repairs = ",".join(name for name in REPAIRS if name != "full-sets")
+
+    with edit.applied_to(copy):
+        done = copy.run("simulate", "--repairs", repairs)
+
+    assert done.returncode == Exit.BROKEN
+    assert "violates records_are_kept_where_the_operator_asked" in done.stdout
 
 
 @pytest.mark.long
