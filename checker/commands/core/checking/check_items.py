@@ -214,9 +214,7 @@ def _left_out_items(run: CheckState) -> Iterator[Untested]:
     for scope in run.scopes:
         if scope.machine and (count := len(scope.machine.unchecked)):
             name = f"{counted(count, 'invariant')} in {scope.name}"
-            yield Untested(
-                name, "left out, since an open bug violates them", is_optional=True
-            )
+            yield Untested(name, "left out, since an open bug violates them", is_optional=True)
     if len(run.protocols) == 1:
         yield from refused_repairs(run.protocols[0].repairs, run.scopes)
 

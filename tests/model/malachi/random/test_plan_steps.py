@@ -11,10 +11,13 @@ import pytest
 
 from malachi_model.checker.model.malachi.bugs.plan import PLAN, repairs_after
 from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
+from malachi_model.checker.model.malachi.calls.rules import with_changes
 from malachi_model.checker.model.malachi.cluster.search.ordered import parse_step
 from malachi_model.checker.model.malachi.cluster.settings import Script
+from malachi_model.checker.model.malachi.fixes.fix_check import TODAY, script_named
 from malachi_model.checker.model.malachi.guarantees.violations import Violation
-from malachi_model.checker.model.malachi.random.rule_invariants import exemptions
+from malachi_model.checker.model.malachi.invariants.bindings import all_invariants
+from malachi_model.checker.model.malachi.random.rule_invariants import TracedPlayer, exemptions
 from malachi_model.checker.model.parallel.campaign import ClusterSampler
 from malachi_model.reference import calling, producing, rolling
 from malachi_model.reference.frontend import keep_view
@@ -123,6 +126,30 @@ def test_fetch_topic_does_not_excuse_a_reversed_journal(monkeypatch):
         monkeypatch.setattr(module, "keep_view", newest_first)
 
     assert played(EXPIRED_EDGE, ["fetch-topic"])[1] == {"the_journal_takes_what_changed_the_view"}
+
+
+def test_a_follower_may_serve_what_a_sealed_segments_primary_lacks_but_only_once():
+    """A roll seals at 3, which only b1 has. A late failover then makes b2, with 1, the primary."""
+    script = script_named(
+        "run:brokers=3,replicas=3,frontends=3,callers=today,messages=apart,steps="
+        "1: f1 produces a0 at once; 2: f2 fails over from b1; 2: goes on;"
+        " 3: f1 produces b0 c0 at once; 4: f1 rolls at once; 2: goes on;"
+        " 5: a new consumer reads in pages of 9 through f1 at once"
+    )
+
+    def serve_twice(serve, *given):
+        answer = serve(*given)
+        records = getattr(answer, "records", None)
+        return answer if records is None else replace(answer, records=(records[0], *records))
+
+    def violated(rules):
+        player = TracedPlayer(script, rules, without=all_invariants()).play_script()
+        assert player.situation().sealed[0][1].replica_set[0] == "b2"
+        return {violation.invariant for violation in player.violations}
+
+    between = "a_page_delivers_what_is_stored_between_its_cursors"
+    assert between not in violated(TODAY)
+    assert between in violated(with_changes(TODAY, {"serve": serve_twice}))
 
 
 def test_nothing_is_exempt_with_all_repairs_or_with_none():
