@@ -175,7 +175,9 @@ def say(message: Message) -> None:
 
     Send logs to standard error: only messages may go to standard output.
     """
-    sys.stdout.buffer.write(write_fields(message).encode() + b"\n")
+    rest = write_fields(message).encode() + b"\n"
+    while rest:  # an unbuffered stream may take only a part
+        rest = rest[sys.stdout.buffer.write(rest) :]
     sys.stdout.buffer.flush()
 
 

@@ -7,7 +7,7 @@ import json
 import re
 from codecs import BOM_UTF8
 from collections.abc import Collection
-from typing import TypeAlias
+from typing import BinaryIO, TypeAlias
 
 import orjson
 
@@ -147,6 +147,15 @@ def to_json_bytes(term: Term) -> bytes:
 def to_json_line(message: dict[str, Term]) -> bytes:
     """Serialize a message as one line of JSON."""
     return to_json_bytes(message) + b"\n"
+
+
+def send_json_line(out: BinaryIO, message: dict[str, Term]) -> None:
+    """Write a message as one line of JSON, and flush it."""
+    rest = to_json_line(message)
+    # Under PYTHONUNBUFFERED, standard output takes only a part if the process is paused meanwhile.
+    while rest:
+        rest = rest[out.write(rest) :]
+    out.flush()
 
 
 def parse_json_line(line: bytes) -> dict[str, Term]:

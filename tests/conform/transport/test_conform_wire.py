@@ -1,5 +1,7 @@
 """The adapter's wire format: values, lines, messages and their schema."""
 
+import io
+
 import jsonschema_rs
 import pytest
 
@@ -29,6 +31,7 @@ from malachi_model.checker.model.common.terms import (
     MalformedError,
     Term,
     parse_json_line,
+    send_json_line,
     to_json_line,
 )
 from malachi_model.checker.model.common.wire_codecs import (
@@ -266,3 +269,15 @@ def test_a_view_sent_as_a_command_log_round_trips_and_rebuilds_the_view() -> Non
     term = view_codec.encode(told)
     assert view_codec.decode(term, "view") == told
     assert vnodes.merged(view).migrating == {"t"}
+
+
+def test_a_line_is_sent_whole_to_a_stream_that_takes_only_parts():
+    class Unbuffered(io.BytesIO):
+        def write(self, data):
+            return super().write(data[:5])
+
+    out = Unbuffered()
+
+    send_json_line(out, {"type": "reply", "id": 4})
+
+    assert out.getvalue() == b'{"type":"reply","id":4}\n'

@@ -300,21 +300,16 @@ def todays_adapter(
 def serve(adapter: ReferenceAdapter, incoming: BinaryIO, outgoing: BinaryIO) -> None:
     """Pass each JSON line of `incoming` to the adapter and write its reply, until `bye` or EOF."""
 
-    def send(message: Message) -> None:
-        """Write one message, and flush it."""
-        outgoing.write(terms.to_json_line(message))
-        outgoing.flush()
-
     def ask(effect: Message) -> Message:
         """Send an effect to the harness, and read its answer."""
-        send(effect)
+        terms.send_json_line(outgoing, effect)
         return terms.parse_json_line(incoming.readline())
 
     while line := incoming.readline():
         answer = adapter.handle(terms.parse_json_line(line), ask)
         if answer is None:
             return
-        send(answer)
+        terms.send_json_line(outgoing, answer)
 
 
 def serve_process(adapter: ReferenceAdapter, *, tcp: bool) -> None:

@@ -6,7 +6,7 @@ from typing import IO
 
 from malachi_model.checker.model.common.terms import (
     MalformedError,
-    to_json_line,
+    send_json_line,
 )
 from malachi_model.extensions.target.model.formats.envelopes import (
     RECEIVED,
@@ -105,7 +105,6 @@ def serve_role(server: RoleServer, lines: Iterable[bytes], out: IO[bytes]) -> No
     """Answer each line until the input ends. Raises MalformedError."""
     for number, line in enumerate(lines, 1):
         try:
-            out.write(to_json_line(server.exchange(parse_object(line))))
+            send_json_line(out, server.exchange(parse_object(line)))
         except MalformedError as error:
             raise MalformedError(f"line {number}: {error}") from None
-        out.flush()
