@@ -7,7 +7,7 @@ import json
 import re
 from codecs import BOM_UTF8
 from collections.abc import Collection
-from typing import BinaryIO, TypeAlias
+from typing import IO, TypeAlias
 
 import orjson
 
@@ -149,7 +149,7 @@ def to_json_line(message: dict[str, Term]) -> bytes:
     return to_json_bytes(message) + b"\n"
 
 
-def send_json_line(out: BinaryIO, message: dict[str, Term]) -> None:
+def send_json_line(out: IO[bytes], message: dict[str, Term]) -> None:
     """Write a message as one line of JSON, and flush it."""
     rest = to_json_line(message)
     # Under PYTHONUNBUFFERED, standard output takes only a part if the process is paused meanwhile.
