@@ -4,11 +4,17 @@ import json
 import re
 from dataclasses import replace
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import junitparser
 import pytest
 
-from malachi_model.checker.commands.core.checking import check_sampling, check_selection
+from malachi_model.checker.commands.core.checking import (
+    check_recording,
+    check_sampling,
+    check_selection,
+)
+from malachi_model.checker.commands.core.checking.check_campaigns import Campaigns
 from malachi_model.checker.commands.core.checking.check_selection import scopes_named
 from malachi_model.checker.commands.core.shared.protocols import (
     RUNS,
@@ -174,6 +180,20 @@ def test_an_edited_invariant_keeps_its_protocol_whole_without_git(
     file.write_text("LIMIT = 1\n")
 
     assert is_kept(plan())
+
+
+@pytest.mark.parametrize(("options", "files"), [("", 2), ("race", 0), ("--shard 1/2", 0)])
+def test_only_a_check_of_all_scopes_records_the_invariants(plan, monkeypatch, options, files):
+    """Later checks would sample the scopes in which a stricter invariant was never tried."""
+    check, record = plan(f"{options} --record"), Mock()
+    monkeypatch.setattr(invariant_files.InvariantFiles, "record", record)
+    monkeypatch.setattr(check_recording, "_record", lambda *_, **__: None)
+    monkeypatch.setattr(Campaigns, "has_passed", lambda *_: True)
+
+    check_recording.prepare_records(check)
+    check_recording.accept_rules(check)
+
+    assert record.call_count == files
 
 
 def test_a_sample_still_says_that_todays_protocol_loses_records(monkeypatch, capsys):

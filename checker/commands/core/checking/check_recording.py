@@ -107,7 +107,8 @@ def accept_rules(run: CheckState) -> None:
     elif passed:
         verdicts = [run.proof_verdict_of(it) for it in all_protocols() if not it.is_of_malachi]
         _record(run.snapshot.rules, is_proved="proved" in verdicts)
-        if not any(report.stopped_by for _, report in run.reports):
+        is_part = run.is_named or (run.shard and run.shard.total > 1)
+        if not is_part and not any(report.stopped_by for _, report in run.reports):
             _record_invariants(passed)
         if run.edit_check is not None:
             run.edit_check.is_recorded = True
