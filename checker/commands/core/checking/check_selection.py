@@ -246,8 +246,10 @@ def without_invariants(invariants: tuple[str, ...], scopes: Sequence[Scope]) -> 
     )
     from malachi_model.checker.model.malachi.invariants.bindings import all_invariants  # noqa: PLC0415 - slow to import
 
-    # `--invariant` may have taken one of the machine's out of the scopes already.
-    known = {*all_invariants(), *(it.__name__ for it in (*ALWAYS, *AT_REST))}
+    known = set(all_invariants())
+    if any(scope.machine for scope in scopes):
+        # `--invariant` may have taken one of these out of the scopes already.
+        known.update(it.__name__ for it in (*ALWAYS, *AT_REST))
     if not known.issuperset(invariants):
         known.update(*(invariant_names_of(scope.build()) for scope in scopes))
     for invariant in invariants:
