@@ -6,7 +6,6 @@ does alone. The option `--repairs`, in contrast, adds those that are needed.
 
 from collections.abc import Iterable, Iterator
 
-from malachi_model.checker.model.malachi.bugs.repair_order import in_plan_order, repairs_needed_by
 from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.support.verdicts import Untested
@@ -19,6 +18,13 @@ def missing_repairs(scopes: Iterable[Scope]) -> Iterator[Untested]:
     """Yield an item for each of these scopes that lacks a needed repair."""
     for scope in scopes:
         named = parse_name(scope.full_name or scope.name).repairs.intersection(REPAIRS)
+        if not named:
+            continue
+        from malachi_model.checker.model.malachi.bugs.repair_order import (  # noqa: PLC0415 - slow to import
+            in_plan_order,
+            repairs_needed_by,
+        )
+
         settings = scope.script or scope.machine
         present = named | OF_TODAY if settings and settings.callers == "today" else named
         needs = {repair: {*repairs_needed_by(repair)} - present for repair in in_plan_order(named)}
