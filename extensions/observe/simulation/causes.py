@@ -14,6 +14,7 @@ from malachi_model.checker.model.malachi.cluster.search.ordered import RunStep
 from malachi_model.checker.model.malachi.cluster.situation import Situation
 from malachi_model.checker.model.malachi.cluster.state import Task
 from malachi_model.checker.model.malachi.guarantees.violations import Violation
+from malachi_model.checker.model.malachi.invariants import UNLISTED
 from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.malachi.random.arguments import is_offered
 from malachi_model.checker.model.malachi.random.experiments import (
@@ -86,10 +87,13 @@ class _Replay(Simulation):
 def name_causes(run: SeedRun, members: Sequence[Member]) -> None:
     """Write into a finished run which known bugs cause the harms that it reports."""
     is_reference = not are_rules_edited() and not any(member.own for member in members)
-    named = [
-        (harm := harm_of(run, violation), harm._replace(holes=(bug,) if bug else ()))
-        for violation, bug in causes_in(run, takes_short_cut=is_reference).items()
-    ]
+    reported, named = {*_reported_in(run)}, []
+    for violation, bug in causes_in(run, takes_short_cut=is_reference).items():
+        bugs = [bug] if bug else []
+        if bug and bug != UNLISTED and violation in reported:
+            bugs += _other_causes(run, violation, bug)
+        harm = harm_of(run, violation)
+        named.append((harm, harm._replace(holes=tuple(bugs))))
     # One answer may miss two records for two reasons. The less familiar one counts.
     blamed = dict(sorted(named, key=lambda pair: -pair[1].familiarity))
     run.harm = [blamed.get(harm, harm) for harm in run.harm]
@@ -123,6 +127,21 @@ def causes_in(run: SeedRun, *, takes_short_cut: bool) -> Causes:
     causes = causes_by_fixes(suspects, tolerance, rules.repairs, violations_in)
     of_edit = added_by_edit(causes, partial(_on_recorded_rules, rerun))
     return {**causes, **dict.fromkeys(of_edit)}
+
+
+def _other_causes(run: SeedRun, violation: Violation, first: str) -> Iterator[str]:
+    """Yield the other triggered bugs that can violate the same invariant, if their fix helps too.
+
+    A fix may hide the harm of another bug. With both named, shrinking can drop the innocent one.
+    """
+    rules, rerun = rules_of(run.schedule.shape), Rerun(run.schedule, run.lines, run.blank)
+    tolerance = tolerance_for(bugs_left_in(rules), rules)
+    violations_in = cache(lambda variation: rerun.play(variation).run.violations)
+    for bug in tolerance.protocol_bugs_of(violation.invariant, run.violations[violation]):
+        if bug != first:
+            causes = causes_by_fixes({violation: (bug,)}, tolerance, rules.repairs, violations_in)
+            if causes[violation] == bug:
+                yield bug
 
 
 def _reported_in(run: SeedRun) -> Iterator[Violation]:
