@@ -58,13 +58,26 @@ def test_check_finds_the_harm_anew_and_its_run_plays_again(copy, edit, tmp_path)
     assert (again.returncode == Exit.OK) == (outcome == "broken"), again.stdout
 
 
-@pytest.mark.long
-def test_random_runs_find_starved_healing_if_a_segment_can_have_a_single_replica(copy):
-    """With `full-sets`, four segments would have to lose all replicas, which the runs miss."""
+@pytest.fixture
+def starved_healing():
+    """A patch that does harm only behind four segments that cannot be healed."""
     (edit,) = (it for it in listed_edits() if it.name.endswith("/documented-starved-healing"))
+    return edit
+
+
+@pytest.mark.long
+def test_check_finds_starved_healing_with_its_default_seed(copy, starved_healing):
+    with starved_healing.applied_to(copy):
+        outcome, evidence = outcome_of(run_check(copy, starved_healing))
+
+    assert outcome == "broken", evidence
+
+
+@pytest.mark.long
+def test_simulate_finds_starved_healing_if_a_segment_can_have_one_replica(copy, starved_healing):
     repairs = ",".join(name for name in REPAIRS if name != "full-sets")
 
-    with edit.applied_to(copy):
+    with starved_healing.applied_to(copy):
         done = copy.run("simulate", "--repairs", repairs)
 
     assert done.returncode == Exit.BROKEN

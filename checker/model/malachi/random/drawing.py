@@ -41,7 +41,7 @@ RUN_LENGTHS_IF_LAGGING = (6, 10, 16)  # shorter, because changes of the replicas
 REPLICA_CHANGE_IF_LAGGING = 0.2  # after each act; a short copy does harm only after such a change
 
 # An aged cluster.
-FOUNDED_ON_ONE_BROKER = 0.5  # its oldest segments then have fewer replicas than the later ones
+FOUNDED_ON_ONE_BROKER = 0.5  # its oldest segments can then lose all replicas, unlike later ones
 OLDEST_SEGMENTS = (1, 2, 4, 6)  # some rules go wrong only with a backlog, but each costs time
 RESHAPES_IN_HISTORY = (0, 1, 2, 3)  # a merge needs an earlier split
 RETENTION_IN_HISTORY = 0.5  # otherwise the old segments are left for healing
@@ -223,8 +223,26 @@ class Drawer:
             sealed = self._player.situation().sealed
             for segment_id, _ in sealed[: dice.pick(range(len(sealed) + 1))]:
                 runner.begin(f"f1 drops {segment_name(segment_id)} at once")
-        if script.replicas > 1:
+        if script.replicas == 1:
+            return
+        if is_growing and self._player.situation().has_full_sets:
+            self._heal_without_founders()
+        else:
             self._make_changes("f1", [("stop", "heal")])
+
+    def _heal_without_founders(self) -> None:
+        """Heal while a majority of the oldest segments' replicas is down.
+
+        `full-sets` gives those segments all their replicas, so one stop would leave each healable.
+        """
+        script = self._player.script
+        founders = script.broker_names[: script.replicas // 2 + 1]
+        for broker in founders:
+            self._runner.begin(f"{broker} stops at once")
+        self._make_changes("f1", [("heal",)])
+        # Without a majority, the rest of the run could write nothing.
+        for broker in founders[1:]:
+            self._runner.begin(f"{broker} comes back at once")
 
     def _announce(self, brokers: Sequence[str]) -> None:
         """Tell every frontend which brokers the cluster has."""

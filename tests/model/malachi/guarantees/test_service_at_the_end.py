@@ -1,6 +1,7 @@
 """The end of a run demands service: of redirected clients, of saved cursors, and of healing."""
 
 from dataclasses import replace
+from itertools import pairwise
 
 import pytest
 
@@ -207,6 +208,7 @@ def test_aged_runs_have_a_history_of_steps_that_the_shrinker_accepts(monkeypatch
 
     for words in ("the brokers are b1 at once", "splits", "merges", "drops", "stops", "heals"):
         assert any(words in line for line in lines), words
+    assert ("b1 stops at once", "b2 stops at once") in pairwise(lines)
 
 
 def test_a_saved_audit_matches_one_with_more_steps_only_if_it_fails_alike():
