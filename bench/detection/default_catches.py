@@ -39,12 +39,6 @@ from bench.arguments import new_parser, one_of
 from malachi_model.checker.commands.core.checking.check_campaigns import Campaign, campaigns_for
 from malachi_model.checker.commands.core.checking.check_edit import EditCheck
 from malachi_model.checker.commands.core.checking.check_searches import job_of, recorded_states
-from malachi_model.checker.commands.core.shared.protocols import (
-    DOCUMENTED,
-    REPAIRED,
-    Protocol,
-    protocol_of,
-)
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.malachi.calls.rules import RAFT, Rules, with_changes
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
@@ -53,6 +47,12 @@ from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 from malachi_model.checker.model.parallel.campaign import ClusterSampler, Tally
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES
+from malachi_model.checker.protocols.protocols import (
+    DOCUMENTED,
+    REPAIRED,
+    Protocol,
+    protocol_of,
+)
 from malachi_model.checker.search.report import collector_paused
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.versions.rule_edits import rule_edit

@@ -217,7 +217,7 @@ def run_command(arguments: Sequence[str]) -> Exit:
     except MemoryError:
         pass  # its traceback holds on to all that filled the memory, until this block ends
     except BaseException as error:  # also SystemExit: a rule must not choose the exit code
-        from malachi_model.checker.commands.error_reports import error_report, show_error  # noqa: PLC0415 - slow to import
+        from malachi_model.checker.report.error_reports import error_report, show_error  # noqa: PLC0415 - slow to import
 
         report = error_report(error)
         is_unexpected = report.code is Exit.INTERNAL or report.rule is not None

@@ -16,7 +16,7 @@ SCOPE = "machine-stop:callers=today"
 SMALL_CHECK = f"""
 import sys
 from malachi_model.checker.commands.core.checking import check_selection
-from malachi_model.checker.commands.core.shared import protocols
+from malachi_model.checker.protocols import protocols
 from malachi_model.checker.commands.main import run
 check_selection.SCOPES = [check_selection.scope_named("{SCOPE}")]
 protocols.RUNS[protocols.Level.QUICK] = 1

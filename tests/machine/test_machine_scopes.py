@@ -10,7 +10,6 @@ import pytest
 
 from malachi_model import check
 from malachi_model.checker.commands.core.checking.check_selection import scopes_named, with_repairs
-from malachi_model.checker.commands.core.shared.protocols import protocol_of
 from malachi_model.checker.machine.budgets import ANY
 from malachi_model.checker.machine.moves import harm_in
 from malachi_model.checker.machine.variables import values_of
@@ -21,6 +20,7 @@ from malachi_model.checker.model.malachi.calls.todays_rules import todays_rules_
 from malachi_model.checker.model.malachi.defects.defects import defect_named
 from malachi_model.checker.model.scopes.machine_scopes import model_of, rules_of
 from malachi_model.checker.model.scopes.scopes import MACHINE_SCOPES, no_such_scope, scope_named
+from malachi_model.checker.protocols.protocols import protocol_of
 from malachi_model.checker.report.malachi.bugs.expectations import RecordResult, broken_budgets
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.support.errors import RuleError

@@ -3,7 +3,6 @@
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from malachi_model.checker.commands.core.shared.protocols import protocol_of
 from malachi_model.checker.commands.file_verdicts import joined_protocols
 from malachi_model.checker.model.cases.case_types import (
     CallCase,
@@ -19,6 +18,7 @@ from malachi_model.checker.model.common.own_design import limits_of_own_design
 from malachi_model.checker.model.malachi.calls.repairs import protocol_adjective
 from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.protocols.protocols import protocol_of
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.verdicts import (
     Checklist,

@@ -5,7 +5,6 @@ from collections.abc import Iterator, Sequence
 
 import click
 
-from malachi_model.checker.commands.core.shared.protocols import chosen_protocol, protocol_of
 from malachi_model.checker.commands.options import Format, format_option
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.common.scopes_file import listed_entries
@@ -13,6 +12,7 @@ from malachi_model.checker.model.malachi.bugs.bugs import BUGS
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES
 from malachi_model.checker.model.scopes.symbolic_scopes import why_not_symbolic
+from malachi_model.checker.protocols.protocols import chosen_protocol, protocol_of
 from malachi_model.checker.report.malachi.runs.modes import MEANINGS, mode_in_words
 from malachi_model.checker.support.output import say, write_json
 from malachi_model.checker.support.wording import counted

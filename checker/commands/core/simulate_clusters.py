@@ -9,22 +9,22 @@ from pathlib import Path
 
 from malachi_model.checker.commands.core.checking.check_items import unfinished
 from malachi_model.checker.commands.core.checking.check_summary import pass_claim
-from malachi_model.checker.commands.core.shared import random_runs
-from malachi_model.checker.commands.core.shared.long_runs import abridged
-from malachi_model.checker.commands.core.shared.protocols import Protocol
-from malachi_model.checker.commands.core.shared.random_runs import (
-    Playing,
-    Sampled,
-    ShrunkRun,
-)
 from malachi_model.checker.commands.options import Format
 from malachi_model.checker.model.common.own_design import (
     own_items,
     with_overruled,
 )
 from malachi_model.checker.model.parallel.campaign import Sample, Tally
+from malachi_model.checker.protocols import random_runs
+from malachi_model.checker.protocols.protocols import Protocol
+from malachi_model.checker.protocols.random_runs import (
+    Playing,
+    Sampled,
+    ShrunkRun,
+)
 from malachi_model.checker.registry import OPTIONS
 from malachi_model.checker.report.common.endings import end_with_json, end_with_verdict
+from malachi_model.checker.report.searches.long_runs import abridged
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.output import say
 from malachi_model.checker.support.processes import REQUEST, cores, map_in_workers

@@ -1,8 +1,7 @@
 """The part of a proof that `check` runs after an edit in which it found no harm."""
 
-from typing import Literal, NamedTuple
-
 from malachi_model.checker.commands.proofs.contracts import ContractProof, refutation_in_words
+from malachi_model.checker.protocols.protocols import ProofNews
 from malachi_model.checker.prove.contracts.claims import CLAIMS
 from malachi_model.checker.prove.contracts.record import Record
 from malachi_model.checker.prove.proof_run import ProofSetup
@@ -15,15 +14,6 @@ LIMIT = 60.0
 """After so many CPU seconds, no further obligation is begun. Nor may one alone take longer."""
 MOST_NAMED = 3
 COMMAND = "malachi-model prove --protocol target --edited"
-
-
-class ProofNews(NamedTuple):
-    """What the obligations that an edit touches have come to."""
-
-    verdict: Literal["proved", "refuted", "unknown"]
-    lines: list[str]
-    held: list[str]
-    not_tried: list[str]
 
 
 def unproved_hash() -> str:

@@ -45,7 +45,7 @@ from malachi_model.extensions.observe.logs.reading.mapping import PACKAGE
 from malachi_model.extensions.observe.logs.results.log_report import INVARIANTS
 
 if TYPE_CHECKING:
-    from malachi_model.checker.commands.core.shared.protocols import Protocol
+    from malachi_model.checker.protocols.protocols import Protocol
 
 WORDS: Mapping[Kind, tuple[str, str]] = {
     "case": ("a case", "cases"),
@@ -307,10 +307,10 @@ def refuse_unused_options(options: Mapping[str, Any], groups: Sequence[FileGroup
 
 def protocol_of_case(path: Path) -> "Protocol | None":
     """Return the protocol that a case names. For an invalid one, its run will report the error."""
-    from malachi_model.checker.commands.core.shared import protocols  # noqa: PLC0415 - logs need none
     from malachi_model.checker.model.cases import case_files, case_types  # noqa: PLC0415 - as above
     from malachi_model.checker.model.common.terms import MalformedError  # noqa: PLC0415 - as above
     from malachi_model.checker.model.scopes.scopes import scope_named  # noqa: PLC0415 - as above
+    from malachi_model.checker.protocols import protocols  # noqa: PLC0415 - logs need none
 
     try:
         case = case_files.parse(case_files.read(path))

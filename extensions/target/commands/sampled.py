@@ -3,9 +3,9 @@
 from collections.abc import Iterator
 from pathlib import Path
 
-from malachi_model.checker.commands.core.shared import blame, failure_report
-from malachi_model.checker.commands.core.shared.random_runs import Sampled, ShrunkRun
 from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.protocols.random_runs import Sampled, ShrunkRun
+from malachi_model.checker.report.searches import blame, failure_report
 from malachi_model.checker.support.errors import InternalError
 from malachi_model.extensions.target.model.playing.races import RACES
 from malachi_model.extensions.target.model.random.random_runs import Run

@@ -11,9 +11,9 @@ import pytest
 
 from extensions.target.tests.support.target_stage import Stage
 from malachi_model.checker.commands.core import simulate_clusters
-from malachi_model.checker.commands.core.shared import random_runs
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.parallel.parallel_searches import SWITCH, Searches
+from malachi_model.checker.protocols import random_runs
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.versions import edits
 from malachi_model.extensions.target.commands import sampled

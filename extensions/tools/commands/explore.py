@@ -15,7 +15,6 @@ from typing import TypeVar
 import click
 
 from malachi_model.checker.commands.core.checking.check_selection import with_protocol
-from malachi_model.checker.commands.core.shared.protocols import TODAY, protocol_of
 from malachi_model.checker.commands.options import (
     FILE,
     int_option,
@@ -33,6 +32,7 @@ from malachi_model.checker.model.scopes.lookup import IN_FILE
 from malachi_model.checker.model.scopes.machine_scopes import MACHINE, is_of_machine
 from malachi_model.checker.model.scopes.own_scopes import definitions_in
 from malachi_model.checker.model.scopes.scopes import repaired_scope
+from malachi_model.checker.protocols.protocols import TODAY, protocol_of
 from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.support.exits import PROGRAM, CommandError, Exit
 from malachi_model.checker.support.garbage import infrequent_gc

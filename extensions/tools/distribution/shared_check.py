@@ -10,11 +10,11 @@ import click
 
 from malachi_model.checker.commands.core.checking import check_run, check_searches, check_selection
 from malachi_model.checker.commands.core.checking.check_selection import scopes_named
-from malachi_model.checker.commands.core.shared.random_runs import Playing
 from malachi_model.checker.model.malachi.scopes.naming import settings_named
 from malachi_model.checker.model.parallel.campaign import Sample
 from malachi_model.checker.model.parallel.parallel_searches import group_jobs
 from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.protocols.random_runs import Playing
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.report import Progress, Report, with_evidence
 from malachi_model.checker.support.exits import CommandError, Exit

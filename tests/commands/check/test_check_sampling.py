@@ -16,14 +16,14 @@ from malachi_model.checker.commands.core.checking import (
 )
 from malachi_model.checker.commands.core.checking.check_campaigns import Campaigns
 from malachi_model.checker.commands.core.checking.check_selection import scopes_named
-from malachi_model.checker.commands.core.shared.protocols import (
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.protocols.protocols import (
     RUNS,
     TODAY,
     Level,
     planned_protocol,
 )
-from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report.malachi.bugs import expectations
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.versions import invariant_files

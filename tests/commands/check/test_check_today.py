@@ -13,7 +13,6 @@ from dataclasses import replace
 import pytest
 
 from malachi_model.checker.commands.core.checking import check_selection
-from malachi_model.checker.commands.core.shared.protocols import DOCUMENTED, RUNS, TODAY
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS
@@ -37,6 +36,7 @@ from malachi_model.checker.model.malachi.random.shrinking import script_of
 from malachi_model.checker.model.malachi.scopes.naming import name_of_run
 from malachi_model.checker.model.parallel.campaign import Sample, Tally
 from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.protocols.protocols import DOCUMENTED, RUNS, TODAY
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.vnodes import merged

@@ -14,9 +14,9 @@ from textwrap import dedent
 import pytest
 
 from malachi_model.checker.commands.core.checking import check_selection
-from malachi_model.checker.commands.core.shared import protocols
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.common.scope_levels import Level
+from malachi_model.checker.protocols import protocols
 from malachi_model.checker.report.malachi.bugs import expectations
 from malachi_model.checker.support.exits import Exit
 from tests.support.outputs.junit_files import is_red, schema_errors

@@ -7,10 +7,10 @@ from types import SimpleNamespace
 import pytest
 
 from malachi_model.checker.commands.core.checking import check_ci
-from malachi_model.checker.commands.core.shared.protocols import DOCUMENTED, TODAY
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.parallel.parallel_searches import Searches
 from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.protocols.protocols import DOCUMENTED, TODAY
 from malachi_model.checker.search.explore import search
 
 pytestmark = pytest.mark.slow

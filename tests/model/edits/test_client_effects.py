@@ -8,7 +8,6 @@ import pytest
 from malachi_model.checker.commands.core.checking.check_campaigns import Campaign
 from malachi_model.checker.commands.core.checking.check_edit import EditCheck
 from malachi_model.checker.commands.core.checking.check_effects import Example
-from malachi_model.checker.commands.core.shared.protocols import REPAIRED
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.edits.client_effects import (
     Effect,
@@ -21,6 +20,7 @@ from malachi_model.checker.model.edits.cluster_copies import ClusterCopy
 from malachi_model.checker.model.malachi.random.player import Player
 from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 from malachi_model.checker.model.malachi.scopes.naming import name_of_run, rules_of, settings_named
+from malachi_model.checker.protocols.protocols import REPAIRED
 from malachi_model.checker.versions.recorded_rules import current_sources
 from tests.model.edits.test_cluster_watcher import drawn_run, edit_from
 

@@ -5,7 +5,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from malachi_model.checker.commands.core.shared.protocols import REPAIRED
 from malachi_model.checker.model.edits.near_edit import NearEdit, Observation, Place, Trial
 from malachi_model.checker.model.malachi.cluster.registry import ACTS
 from malachi_model.checker.model.malachi.cluster.search.ordered import RunStep
@@ -14,6 +13,7 @@ from malachi_model.checker.model.malachi.random import mixes
 from malachi_model.checker.model.malachi.random.act_runner import ActRunner
 from malachi_model.checker.model.malachi.random.dice import Dice as ClusterDice
 from malachi_model.checker.model.malachi.random.player import Player
+from malachi_model.checker.protocols.protocols import REPAIRED
 from malachi_model.checker.versions.recorded_rules import current_sources
 from malachi_model.checker.versions.rule_edits import RuleEdit
 from malachi_model.extensions.target.edits.compared_runs import ComparingPlayer, Versions

@@ -218,7 +218,7 @@ def test_a_proof_that_rests_on_the_assumption_says_so_and_so_does_its_record(tmp
 
 SMALL_CHECK = """
 from malachi_model.checker.commands.core.checking import check_selection
-from malachi_model.checker.commands.core.shared import protocols
+from malachi_model.checker.protocols import protocols
 from malachi_model.checker.commands.main import run
 check_selection.SCOPES = [check_selection.scope_named("client-wiping-repaired")]
 protocols.RUNS[protocols.Level.QUICK] = protocols.GUIDED_FACTOR = 1

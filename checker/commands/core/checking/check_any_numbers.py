@@ -6,12 +6,12 @@ from dataclasses import dataclass, field, replace
 
 import click
 
-from malachi_model.checker.commands.core.shared import search_verdicts
 from malachi_model.checker.machine.budgets import with_numbers
 from malachi_model.checker.machine.type_tests import type_tests_in
 from malachi_model.checker.model.scopes.lookup import OF_A_VARIANT
 from malachi_model.checker.model.scopes.machine_scopes import machine_scope
 from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.report.searches import search_verdicts
 from malachi_model.checker.search.explore import Options
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Limits, Report, with_evidence

@@ -9,14 +9,14 @@ from itertools import zip_longest
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from malachi_model.checker.commands.core.shared.protocols import TODAY, Protocol, planned_protocol
 from malachi_model.checker.model.common.scope_levels import Level
+from malachi_model.checker.protocols.protocols import TODAY, Protocol, planned_protocol
 from malachi_model.checker.support.processes import REQUEST
 from malachi_model.checker.support.shards import Shard
 
 if TYPE_CHECKING:
-    from malachi_model.checker.commands.core.shared.random_runs import Playing, Sampled, ShrunkRun
     from malachi_model.checker.model.parallel.campaign import Sample, Tally
+    from malachi_model.checker.protocols.random_runs import Playing, Sampled, ShrunkRun
 
 
 @dataclass(slots=True)
@@ -44,7 +44,7 @@ class Campaign:
 
     def samples(self) -> "list[Sample]":
         """Return the runs in batches."""
-        from malachi_model.checker.commands.core.shared import random_runs  # noqa: PLC0415 - slow to import
+        from malachi_model.checker.protocols import random_runs  # noqa: PLC0415 - slow to import
 
         sampler = self.protocol.sampler()
         batches = random_runs.make_samples(sampler, self.seeds)
@@ -60,7 +60,7 @@ class Campaign:
 
     def index_of(self, sample: "Sample") -> int:
         """Return the position of a batch in `samples`."""
-        from malachi_model.checker.commands.core.shared.random_runs import SAMPLE  # noqa: PLC0415 - slow to import
+        from malachi_model.checker.protocols.random_runs import SAMPLE  # noqa: PLC0415 - slow to import
 
         if sample.has_both_sorts:
             return self.seeds.index(sample.seeds[0]) // SAMPLE
@@ -137,7 +137,7 @@ class Campaigns:
 
         The caller has applied `Tally.after_experiments`.
         """
-        from malachi_model.checker.commands.core.shared import random_runs  # noqa: PLC0415 - slow to import
+        from malachi_model.checker.protocols import random_runs  # noqa: PLC0415 - slow to import
 
         campaign = self._owner_of(sample)
         campaign.tallies[campaign.index_of(sample)] = tally
@@ -147,7 +147,7 @@ class Campaigns:
 
     def finish(self, playing: "Playing | None") -> None:
         """Judge each campaign that has no result yet. With `playing`, play its runs first."""
-        from malachi_model.checker.commands.core.shared import random_runs  # noqa: PLC0415 - slow to import
+        from malachi_model.checker.protocols import random_runs  # noqa: PLC0415 - slow to import
 
         for campaign in self.campaigns:
             if campaign.sampled is not None:

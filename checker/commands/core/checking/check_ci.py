@@ -14,13 +14,6 @@ from malachi_model.checker.commands.core.checking.check_summary import (
     undecided_lines,
 )
 from malachi_model.checker.commands.core.checking.check_verdict import conclusion_of
-from malachi_model.checker.commands.core.shared import (
-    blame,
-    check_report,
-    failure_report,
-    search_verdicts,
-)
-from malachi_model.checker.commands.core.shared.search_verdicts import Searched, change_messages
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.common.failures import rule_sentence
 from malachi_model.checker.report.common.narrators import narrator_of
@@ -28,6 +21,13 @@ from malachi_model.checker.report.lookup.citations import implementers, place_of
 from malachi_model.checker.report.malachi.runs.known_causes import bugs_behind, causes_text
 from malachi_model.checker.report.malachi.runs.messages import replay_steps
 from malachi_model.checker.report.run_harm import describe_harm
+from malachi_model.checker.report.searches import (
+    blame,
+    check_report,
+    failure_report,
+    search_verdicts,
+)
+from malachi_model.checker.report.searches.search_verdicts import Searched, change_messages
 from malachi_model.checker.search.report import InvariantReport, Report, Trace
 from malachi_model.checker.support import ci_formats
 from malachi_model.checker.support.ci_formats import ANNOTATIONS, Case, Failure, code_block, escape

@@ -5,11 +5,11 @@ from collections.abc import Iterator, Sequence
 from math import inf
 from typing import NamedTuple
 
-from malachi_model.checker.commands.core.shared.protocols import Protocol
 from malachi_model.checker.model.edits.client_effects import UNNOTICED, WORSE, Effect, Noticed
 from malachi_model.checker.model.edits.cluster_watcher import ClusterWatcher
 from malachi_model.checker.model.edits.near_edit import NearEdit
 from malachi_model.checker.model.malachi.scopes.naming import name_of_run
+from malachi_model.checker.protocols.protocols import Protocol
 from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.shrinking import ALLOWANCE
 from malachi_model.checker.support.wording import counted

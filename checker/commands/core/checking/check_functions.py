@@ -13,11 +13,11 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from malachi_model.checker.commands.core.shared.protocols import Protocol
 from malachi_model.checker.library.experimenting import TriedChange
 from malachi_model.checker.library.rule_files import RuleFiles
 from malachi_model.checker.model.edits.cluster_watcher import NAMES
 from malachi_model.checker.model.edits.near_edit import Trial
+from malachi_model.checker.protocols.protocols import Protocol
 from malachi_model.checker.search.report import collector_paused
 from malachi_model.checker.support.errors import InternalError
 from malachi_model.checker.support.pool import NewPython, Pool, make_calls

@@ -7,13 +7,13 @@ an interrupt or a lost worker has prevented is untested, wherever the check stop
 from collections.abc import Iterator, Sequence
 
 from malachi_model.checker.commands.core.checking.check_state import CheckState
-from malachi_model.checker.commands.core.shared import blame, search_verdicts
-from malachi_model.checker.commands.core.shared.protocols import all_protocols, protocol_of
 from malachi_model.checker.machine.moves import actions_without_effect
 from malachi_model.checker.model.common.own_design import own_items
 from malachi_model.checker.model.malachi.scopes.name_parts import RUN, parse_name
 from malachi_model.checker.model.scopes.missing_repairs import missing_repairs
 from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.protocols.protocols import all_protocols, protocol_of
+from malachi_model.checker.report.searches import blame, search_verdicts
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.verdicts import Failed, Item, Passed, Untested, the_protocol

@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING
 from malachi_model.checker.commands.core.checking import check_table
 from malachi_model.checker.commands.core.checking.check_searches import job_of
 from malachi_model.checker.commands.core.checking.check_state import CheckState
-from malachi_model.checker.commands.core.shared.protocols import (
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.protocols.protocols import (
     Protocol,
 )
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.report import Report, making_lasting_objects
 from malachi_model.checker.support import output
 from malachi_model.checker.support.progress import METER

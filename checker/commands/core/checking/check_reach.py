@@ -12,10 +12,10 @@ from malachi_model.checker.commands.core.checking.check_searches import (
 )
 from malachi_model.checker.commands.core.checking.check_state import CheckState
 from malachi_model.checker.commands.core.checking.check_verdict import json_verdict
-from malachi_model.checker.commands.core.shared.protocols import protocol_of
 from malachi_model.checker.library.reaching import ReachResult, negated, result_of
 from malachi_model.checker.model.scopes.missing_repairs import missing_repairs
 from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.protocols.protocols import protocol_of
 from malachi_model.checker.report.malachi.runs.counterexamples import (
     safe_file_stem,
     save_diagram,

@@ -6,11 +6,11 @@ from contextlib import suppress
 from malachi_model.checker.commands.core.checking import check_summary
 from malachi_model.checker.commands.core.checking.check_items import short_name
 from malachi_model.checker.commands.core.checking.check_state import CheckState
-from malachi_model.checker.commands.core.shared.protocols import (
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.protocols.protocols import (
     Protocol,
     all_protocols,
 )
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.registry import ADDED_PROTOCOLS, not_installed
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.checkouts import CHECKED

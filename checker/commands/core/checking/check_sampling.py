@@ -3,8 +3,8 @@
 from math import ceil
 
 from malachi_model.checker.commands.core.checking.check_state import CheckState
-from malachi_model.checker.commands.core.shared.protocols import Protocol
 from malachi_model.checker.model.common.own_design import has_own_invariants
+from malachi_model.checker.protocols.protocols import Protocol
 from malachi_model.checker.versions.edits import edited_definitions
 from malachi_model.checker.versions.invariant_files import MALACHI_INVARIANTS
 

@@ -4,13 +4,6 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 
-from malachi_model.checker.commands.core.shared.protocols import (
-    DOCUMENTED,
-    TODAY,
-    Protocol,
-    all_protocols,
-    protocol_of,
-)
 from malachi_model.checker.machine.budgets import with_numbers
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.common.scopes_file import listed_entries, read_entries_of
@@ -29,6 +22,13 @@ from malachi_model.checker.model.scopes.machine_scopes import (
     why_left_out,
 )
 from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.protocols.protocols import (
+    DOCUMENTED,
+    TODAY,
+    Protocol,
+    all_protocols,
+    protocol_of,
+)
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.support.exits import CommandError, unknown_name
 from malachi_model.checker.support.output import complain

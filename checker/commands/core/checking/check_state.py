@@ -8,19 +8,19 @@ from typing import TYPE_CHECKING, Any, ClassVar
 from malachi_model.checker.commands.core.checking.check_any_numbers import CheckedNumbers
 from malachi_model.checker.commands.core.checking.check_campaigns import Campaigns
 from malachi_model.checker.commands.core.checking.check_walks import CheckedWalks
-from malachi_model.checker.commands.core.shared import (
+from malachi_model.checker.commands.options import Format
+from malachi_model.checker.model.parallel.parallel_searches import Searches
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.protocols.protocols import DOCUMENTED, Protocol, all_protocols
+from malachi_model.checker.report.common.played_defects import (
+    PlayedDefect,
+)
+from malachi_model.checker.report.error_reports import ErrorReport, error_report
+from malachi_model.checker.report.searches import (
     blame,
     check_report,
     failure_report,
     search_verdicts,
-)
-from malachi_model.checker.commands.core.shared.protocols import DOCUMENTED, Protocol, all_protocols
-from malachi_model.checker.commands.error_reports import ErrorReport, error_report
-from malachi_model.checker.commands.options import Format
-from malachi_model.checker.model.parallel.parallel_searches import Searches
-from malachi_model.checker.model.scopes.scope_types import Scope
-from malachi_model.checker.report.common.played_defects import (
-    PlayedDefect,
 )
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.shards import Shard

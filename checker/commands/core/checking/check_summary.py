@@ -4,14 +4,14 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from malachi_model.checker.commands.core.shared.failure_report import names_line
-from malachi_model.checker.commands.core.shared.protocols import TODAY, protocol_of
-from malachi_model.checker.commands.core.shared.search_verdicts import Searched, why_undetermined
 from malachi_model.checker.model.malachi.invariants import UNLISTED
 from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 from malachi_model.checker.model.scopes.counts import added_harm
+from malachi_model.checker.protocols.protocols import TODAY, protocol_of
 from malachi_model.checker.report.common.failures import MOST
 from malachi_model.checker.report.malachi.runs.known_causes import UNLISTED_HARM
+from malachi_model.checker.report.searches.failure_report import names_line
+from malachi_model.checker.report.searches.search_verdicts import Searched, why_undetermined
 from malachi_model.checker.search.report import SAMPLED_COORDINATOR
 from malachi_model.checker.support.wording import counted
 from malachi_model.reference.repair_table import REPAIRS

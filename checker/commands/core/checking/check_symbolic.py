@@ -4,19 +4,31 @@ from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from itertools import chain
 from types import MappingProxyType
+from typing import TYPE_CHECKING
 
 from malachi_model.checker.commands.core.checking.check_any_numbers import SymbolicBudget
 from malachi_model.checker.commands.core.checking.check_run import CheckRun
 from malachi_model.checker.commands.core.checking.check_searches import show_progress
-from malachi_model.checker.commands.core.shared import check_report, search_verdicts
 from malachi_model.checker.model.malachi.scopes.naming import tolerated_counterexamples
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.symbolic_scopes import why_not_symbolic
+from malachi_model.checker.report.malachi.runs.known_causes import causes_text
+from malachi_model.checker.report.searches import check_report, search_verdicts
+from malachi_model.checker.report.searches.check_report import (
+    INCOMPLETE,
+    bound_lines,
+    invariant_lines,
+    summary_lines,
+)
+from malachi_model.checker.report.searches.search_verdicts import verdict_of
 from malachi_model.checker.search.explore import Options
 from malachi_model.checker.search.report import Limits, Report
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.verdicts import Conclusion, Untested
 from malachi_model.checker.support.wording import counted
+
+if TYPE_CHECKING:
+    from malachi_model.checker.prove.documented.symbolic_search import SymbolicResult
 
 
 class SymbolicRun(CheckRun):
@@ -64,13 +76,20 @@ class SymbolicRun(CheckRun):
         limits = Limits(self.max_states, self.max_seconds, partial(show_progress, scope))
         if budget := self.budgets.get(scope.name):
             report = budget.search(limits, Options(memory=self.given["memory"]))
-            self.seen[scope.name] = check_report.ExtraAnalyses(unknowns=budget.as_json())
+            self.seen[scope.name] = check_report.ExtraAnalyses(
+                fields={"unknowns": budget.as_json()}
+            )
             return report
         from malachi_model.checker.prove.documented.symbolic_search import search_all_integers  # noqa: PLC0415 - slow to import
 
         found = search_all_integers(scope.build(), limits, self.given["memory"])
-        self.seen[scope.name] = check_report.ExtraAnalyses(symbolic=found)
-        return search_verdicts.with_milder_verdict(scope, found.report)
+        report = search_verdicts.with_milder_verdict(scope, found.report)
+        names = ("shapes", "covered", "regions", "questions")
+        numbers = {"numbers": dict(found.numbers)} if found.numbers else {}
+        fields = {"symbolic": {name: getattr(found, name) for name in names} | numbers}
+        text = symbolic_lines(scope, report, found, is_whole=self.is_verbose or self.is_named)
+        self.seen[scope.name] = check_report.ExtraAnalyses(fields=fields, text=tuple(text))
+        return report
 
     @property
     def may_hide_known_bugs(self) -> bool:
@@ -86,8 +105,7 @@ class SymbolicRun(CheckRun):
         if budget := self.budgets.get(scope.name):
             details = check_report.invariant_lines(scope, report) if self.is_verbose else ()
             return chain(budget.lines(report), (f"  {line}" for line in details))
-        is_whole = self.is_verbose or self.is_named
-        return check_report.symbolic_lines(scope, report, self.seen[scope.name], is_whole=is_whole)
+        return iter(self.seen[scope.name].text)
 
     def extra_json(self) -> dict[str, object]:
         """Return the additional fields of the JSON report."""
@@ -106,3 +124,40 @@ class SymbolicRun(CheckRun):
 
 def _why_left_out(scope: Scope) -> str | None:
     return "a budget is searched only if you name it" if scope.machine else why_not_symbolic(scope)
+
+
+def symbolic_lines(
+    scope: Scope, report: Report, result: "SymbolicResult", *, is_whole: bool
+) -> Iterator[str]:
+    """Yield the text report of one symbolic search."""
+    from malachi_model.checker.report.malachi.runs.counterexamples import (  # noqa: PLC0415 - slow to import
+        steps_without_messages,
+        trace_report,
+    )
+
+    verdict, let_pass = verdict_of(report), ""
+    # This search tolerates the known violations without noting which of them occur.
+    if known := tolerated_counterexamples(scope.name):
+        verdict = "no new violation" if verdict == "holds" else verdict
+        let_pass = f", tolerating any of {causes_text(known)}"
+    yield (
+        f"{scope.name}: {verdict} for all batches and bytes{let_pass},"
+        f" {counted(report.states, 'symbolic state')}, {counted(report.transitions, 'step')},"
+        f" depth {report.depth}, {report.seconds:.1f} s"
+    )
+    yield (
+        f"  {counted(result.shapes, 'shape')}; {counted(result.covered, 'state')} covered by"
+        f" others; {counted(result.regions, 'set')} of integers told apart, by"
+        f" {counted(result.questions, 'question')} to the solver"
+    )
+    for line in invariant_lines(scope, report) if is_whole else summary_lines(scope, report):
+        yield f"  {line}"
+    if known:
+        yield "  an invariant that only those known bugs violate is counted as holding here"
+    if report.stopped_by is not None:
+        yield f"  stopped by {report.stopped_by}: {INCOMPLETE}"
+    yield from (f"  {line}" for line in bound_lines(report))
+    if report.trace is not None:
+        yield f"with {', '.join(f'{name} = {value:,}' for name, value in result.numbers.items())}:"
+        again = f"malachi-model check --data symbolic {scope.name}"
+        yield trace_report(scope, report.trace, again, steps_without_messages(report.trace))

@@ -5,8 +5,9 @@ from typing import NamedTuple
 
 from malachi_model.checker.commands.core.checking import check_summary
 from malachi_model.checker.commands.core.checking.check_state import CheckState
-from malachi_model.checker.commands.core.shared import search_verdicts
-from malachi_model.checker.commands.core.shared.protocols import (
+from malachi_model.checker.model.malachi.invariants import UNLISTED
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.protocols.protocols import (
     DOCUMENTED,
     REPAIRED,
     TODAY,
@@ -14,9 +15,8 @@ from malachi_model.checker.commands.core.shared.protocols import (
     all_protocols,
     protocol_of,
 )
-from malachi_model.checker.commands.core.shared.search_verdicts import Searched
-from malachi_model.checker.model.malachi.invariants import UNLISTED
-from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.report.searches import search_verdicts
+from malachi_model.checker.report.searches.search_verdicts import Searched
 from malachi_model.checker.support.wording import counted
 
 VIOLATED, CHANGED, UNFINISHED = "VIOLATES an invariant", "differs from the baseline", "unfinished"

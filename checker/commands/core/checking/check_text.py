@@ -6,14 +6,14 @@ from collections.abc import Iterator, Sequence
 from malachi_model.checker.commands.core.checking import check_summary, check_table
 from malachi_model.checker.commands.core.checking.check_state import CheckState
 from malachi_model.checker.commands.core.checking.check_verdict import is_only_changed
-from malachi_model.checker.commands.core.shared import check_report, failure_report, search_verdicts
-from malachi_model.checker.commands.core.shared.check_report import (
+from malachi_model.checker.model.scopes.counts import count_problem
+from malachi_model.checker.report.malachi.runs.modes import mode_in_words
+from malachi_model.checker.report.searches import check_report, failure_report, search_verdicts
+from malachi_model.checker.report.searches.check_report import (
     detail_lines,
     recorded_change_lines,
 )
-from malachi_model.checker.commands.core.shared.long_runs import abridged
-from malachi_model.checker.model.scopes.counts import count_problem
-from malachi_model.checker.report.malachi.runs.modes import mode_in_words
+from malachi_model.checker.report.searches.long_runs import abridged
 from malachi_model.checker.support.job_logs import is_on_github
 from malachi_model.checker.support.verdicts import Conclusion
 from malachi_model.checker.support.wording import counted

@@ -5,15 +5,15 @@ from collections.abc import Iterator, Sequence
 from malachi_model.checker.commands.core.checking import check_summary, check_table
 from malachi_model.checker.commands.core.checking.check_items import items_of
 from malachi_model.checker.commands.core.checking.check_state import CheckState
-from malachi_model.checker.commands.core.shared import blame, search_verdicts
-from malachi_model.checker.commands.core.shared.protocols import (
+from malachi_model.checker.machine.model import ARRIVES, ONLY_THE_MACHINE, limit_of_liveness
+from malachi_model.checker.model.common.own_design import with_overruled
+from malachi_model.checker.model.scopes.counts import count_problem
+from malachi_model.checker.protocols.protocols import (
     Protocol,
     all_protocols,
     protocol_of,
 )
-from malachi_model.checker.machine.model import ARRIVES, ONLY_THE_MACHINE, limit_of_liveness
-from malachi_model.checker.model.common.own_design import with_overruled
-from malachi_model.checker.model.scopes.counts import count_problem
+from malachi_model.checker.report.searches import blame, search_verdicts
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.shrinking import limits_of_shrinking
 from malachi_model.checker.support.verdicts import (

@@ -14,16 +14,16 @@ from malachi_model.checker.commands.core.checking import check_selection, check_
 from malachi_model.checker.commands.core.checking.check_edit import EditCheck, probe_text
 from malachi_model.checker.commands.core.checking.check_questions import Questions
 from malachi_model.checker.commands.core.checking.check_run import CheckRun
-from malachi_model.checker.commands.core.shared.failure_report import names_line
-from malachi_model.checker.commands.core.shared.protocols import protocol_of
-from malachi_model.checker.commands.core.shared.search_verdicts import difference_from_record
-from malachi_model.checker.commands.error_reports import error_report
 from malachi_model.checker.library.rule_files import RuleFiles
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.malachi.calls.todays_rules import protocol_rules
 from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.protocols.protocols import protocol_of
 from malachi_model.checker.report.common.failures import wrap_sentence
+from malachi_model.checker.report.error_reports import error_report
 from malachi_model.checker.report.malachi.runs.known_causes import bugs_behind
+from malachi_model.checker.report.searches.failure_report import names_line
+from malachi_model.checker.report.searches.search_verdicts import difference_from_record
 from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.verdicts import Conclusion, Item, Untested, the_protocol

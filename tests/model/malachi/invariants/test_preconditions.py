@@ -17,8 +17,6 @@ from types import FrameType
 
 import pytest
 
-from malachi_model.checker.commands.core.shared.check_report import invariant_lines
-from malachi_model.checker.commands.core.shared.search_verdicts import recorded_mismatch
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.malachi.defects.seeding import all_checks
 from malachi_model.checker.model.scopes.counts import is_claimed
@@ -30,6 +28,8 @@ from malachi_model.checker.model.scopes.vacuity import (
     why_never_met,
     why_vacuous,
 )
+from malachi_model.checker.report.searches.check_report import invariant_lines
+from malachi_model.checker.report.searches.search_verdicts import recorded_mismatch
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Law, StepLaw
 from malachi_model.checker.search.report import Report

@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 
 from malachi_model.checker.commands.core.checking.check_campaigns import Campaign
-from malachi_model.checker.commands.core.shared.protocols import DOCUMENTED, REPAIRED
 from malachi_model.checker.model.malachi import cluster
 from malachi_model.checker.model.malachi.cluster.registry import ACTS
 from malachi_model.checker.model.malachi.cluster.search.ordered import parse_step
@@ -34,6 +33,7 @@ from malachi_model.checker.model.malachi.scopes.naming import (
     settings_named,
 )
 from malachi_model.checker.model.parallel.campaign import ClusterSampler
+from malachi_model.checker.protocols.protocols import DOCUMENTED, REPAIRED
 from malachi_model.checker.search.explore import search
 
 KIND_NAMES = {kind.name for kind in KINDS}

@@ -2,38 +2,36 @@
 
 from collections import Counter
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from textwrap import shorten
 from typing import TYPE_CHECKING
 
-from malachi_model.checker.commands.core.shared.failure_report import (
-    LONGEST,
-    names_line,
-    run_report,
-)
-from malachi_model.checker.commands.core.shared.search_json import shown_json
-from malachi_model.checker.commands.core.shared.search_verdicts import (
-    Searched,
-    applied_invariants,
-    change_messages,
-    display_verdict,
-    verdict_of,
-    why_idle,
-    why_undetermined,
-)
 from malachi_model.checker.machine.budgets import ANY, BUDGETED
 from malachi_model.checker.machine.liveness import built_in_pairs, lacking_in
 from malachi_model.checker.machine.model import is_only_at_rest
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.common.failures import MOST, wrap_sentence
 from malachi_model.checker.report.common.narrators import narrator_of
-from malachi_model.checker.report.malachi.runs.known_causes import causes_text, with_counterexamples
+from malachi_model.checker.report.malachi.runs.known_causes import with_counterexamples
+from malachi_model.checker.report.searches.failure_report import (
+    LONGEST,
+    names_line,
+    run_report,
+)
+from malachi_model.checker.report.searches.search_json import shown_json
+from malachi_model.checker.report.searches.search_verdicts import (
+    Searched,
+    applied_invariants,
+    change_messages,
+    display_verdict,
+    why_idle,
+    why_undetermined,
+)
 from malachi_model.checker.search.audit import AuditError
 from malachi_model.checker.search.report import GoalReport, InvariantReport, Report, Trace
 from malachi_model.checker.support.wording import counted
 
 if TYPE_CHECKING:
-    from malachi_model.checker.prove.documented.symbolic_search import SymbolicResult
     from malachi_model.checker.report.malachi.bugs.expectations import ResultsByKind
 
 INCOMPLETE = "no violation found in the states checked, but the search is incomplete"
@@ -148,14 +146,14 @@ class ExtraAnalyses:
     """The problems that `--audit` found in the model; None if no audit was requested."""
     traces: tuple[Trace, ...] = ()
     """The shortest counterexamples, if more than one was requested."""
-    symbolic: "SymbolicResult | None" = None
-    """The additional results of a symbolic search."""
     difference: tuple[str, ...] = ()
     """Lines that show the first new and the first missing state, if the scope's size changed."""
     parts: tuple[tuple[int, ...], int] | None = None
     """If the search was split with `--parts`: which parts were searched, and how many there are."""
-    unknowns: dict[str, object] | None = None
-    """What a symbolic search of the machine adds to the JSON report."""
+    fields: Mapping[str, object] = field(default_factory=dict)
+    """What a symbolic search adds to the JSON report."""
+    text: tuple[str, ...] = ()
+    """The report of a symbolic search, which takes the place of the usual one."""
 
     def as_json(self, scope: Scope) -> dict[str, object]:
         """Return the fields that optional analyses, such as `--audit`, add to the JSON report."""
@@ -168,13 +166,7 @@ class ExtraAnalyses:
             added["difference"] = list(self.difference)
         if self.parts is not None:
             added["parts"] = {"searched": list(self.parts[0]), "total": self.parts[1]}
-        if self.unknowns is not None:
-            added["unknowns"] = self.unknowns
-        if self.symbolic is not None:
-            names = ("shapes", "covered", "regions", "questions")
-            numbers = {"numbers": dict(self.symbolic.numbers)} if self.symbolic.numbers else {}
-            added["symbolic"] = {name: getattr(self.symbolic, name) for name in names} | numbers
-        return added
+        return added | {**self.fields}
 
     def lines(self, scope: Scope) -> Iterator[str]:
         """Yield the lines that the optional analyses, such as `--audit`, add to the text report."""
@@ -314,43 +306,3 @@ def _liveness_lines(budget: Mapping[str, int], report: Report) -> Iterator[str]:
     for title, names in groups.items():
         if names:
             yield wrap_sentence(f"{title}: {'; '.join(names)}", "  ")
-
-
-def symbolic_lines(
-    scope: Scope, report: Report, seen: ExtraAnalyses, *, is_whole: bool
-) -> Iterator[str]:
-    """Yield the text report of one symbolic search."""
-    from malachi_model.checker.model.malachi.scopes.naming import tolerated_counterexamples  # noqa: PLC0415 - slow to import
-    from malachi_model.checker.report.malachi.runs.counterexamples import (  # noqa: PLC0415 - as above
-        steps_without_messages,
-        trace_report,
-    )
-
-    result = seen.symbolic
-    assert result is not None, f"{scope.name} was searched with unknown integers"
-    verdict, let_pass = verdict_of(report), ""
-    # This search tolerates the known violations without noting which of them occur.
-    if known := tolerated_counterexamples(scope.name):
-        verdict = "no new violation" if verdict == "holds" else verdict
-        let_pass = f", tolerating any of {causes_text(known)}"
-    yield (
-        f"{scope.name}: {verdict} for all batches and bytes{let_pass},"
-        f" {counted(report.states, 'symbolic state')}, {counted(report.transitions, 'step')},"
-        f" depth {report.depth}, {report.seconds:.1f} s"
-    )
-    yield (
-        f"  {counted(result.shapes, 'shape')}; {counted(result.covered, 'state')} covered by"
-        f" others; {counted(result.regions, 'set')} of integers told apart, by"
-        f" {counted(result.questions, 'question')} to the solver"
-    )
-    for line in invariant_lines(scope, report) if is_whole else summary_lines(scope, report):
-        yield f"  {line}"
-    if known:
-        yield "  an invariant that only those known bugs violate is counted as holding here"
-    if report.stopped_by is not None:
-        yield f"  stopped by {report.stopped_by}: {INCOMPLETE}"
-    yield from (f"  {line}" for line in bound_lines(report))
-    if report.trace is not None:
-        yield f"with {', '.join(f'{name} = {value:,}' for name, value in result.numbers.items())}:"
-        again = f"malachi-model check --data symbolic {scope.name}"
-        yield trace_report(scope, report.trace, again, steps_without_messages(report.trace))

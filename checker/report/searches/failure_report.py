@@ -3,13 +3,6 @@
 from collections.abc import Collection, Iterator, Sequence
 from textwrap import shorten
 
-from malachi_model.checker.commands.core.shared.blame import (
-    BrokenInvariant,
-    broken_invariants,
-    edits_to_blame,
-    is_inherited,
-)
-from malachi_model.checker.commands.core.shared.search_verdicts import Searched
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.common.failures import (
     MOST,
@@ -26,6 +19,13 @@ from malachi_model.checker.report.malachi.runs.known_causes import (
     may_be_known,
     triggered_causes,
 )
+from malachi_model.checker.report.searches.blame import (
+    BrokenInvariant,
+    broken_invariants,
+    edits_to_blame,
+    is_inherited,
+)
+from malachi_model.checker.report.searches.search_verdicts import Searched
 from malachi_model.checker.search.report import Report, Trace
 from malachi_model.checker.support.output import complain
 from malachi_model.checker.support.shrinking import ALLOWANCE

@@ -2,11 +2,11 @@
 
 from dataclasses import dataclass, replace
 
-from malachi_model.checker.commands.core.shared.search_verdicts import Searched
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.common.narrators import narrator_of
 from malachi_model.checker.report.common.severity import severity_of
 from malachi_model.checker.report.malachi.runs.known_causes import first_changed_step
+from malachi_model.checker.report.searches.search_verdicts import Searched
 from malachi_model.checker.search.report import InvariantReport, Report, Trace
 from malachi_model.checker.versions import edits
 from malachi_model.checker.versions.edits import Edit

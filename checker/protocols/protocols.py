@@ -10,7 +10,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.malachi.calls.repairs import protocol_adjective
@@ -29,12 +29,11 @@ from malachi_model.checker.versions.invariant_files import MALACHI_INVARIANTS, I
 from malachi_model.reference.repair_table import REPAIRS
 
 if TYPE_CHECKING:
-    from malachi_model.checker.commands.core.shared.random_runs import Sampled
-    from malachi_model.checker.commands.proofs.after_edit import ProofNews
     from malachi_model.checker.model.edits.near_edit import Watcher
     from malachi_model.checker.model.malachi.defects.seeding import Defect
     from malachi_model.checker.model.parallel.campaign import ClusterSampler, Sampler, Tally
     from malachi_model.checker.model.parallel.parallel_searches import Searches
+    from malachi_model.checker.protocols.random_runs import Sampled
     from malachi_model.checker.report.malachi.bugs.expectations import ExpectedSearch
     from malachi_model.checker.versions.probes import Probe
     from malachi_model.checker.versions.rule_edits import RuleEdit
@@ -46,6 +45,15 @@ and leaves the rest to the edit-guided runs: see `bench/detection/default_catche
 GUIDED_FACTOR, ENOUGH_GUIDED = 9, 960
 """After an edit, each form of Malachi's protocol gets so many edit-guided runs for
 each fixed run, until they have enough."""
+
+
+class ProofNews(NamedTuple):
+    """What the obligations that an edit touches have come to."""
+
+    verdict: Literal["proved", "refuted", "unknown"]
+    lines: list[str]
+    held: list[str]
+    not_tried: list[str]
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -142,8 +150,8 @@ class Protocol(ABC):
         """Return the bugs that are seeded in its rules on purpose."""
         return ()
 
-    def prove_edit(self, _workers: int, /) -> "ProofNews | None":
-        """Repeat the part of its proof that an edit touches; None if it has no such proof."""
+    def prove_edit(self, _workers: int, /) -> ProofNews | None:
+        """Repeat what an edit touches of a proof that an extension has; None if there is none."""
         return None
 
     def expected_searches(self) -> "list[ExpectedSearch]":
@@ -211,7 +219,7 @@ class _OfCalls(Protocol):
         return ClusterSampler(frozenset(self.repairs), self.callers)
 
     def sampled(self, tally: "Tally", *, is_complete: bool) -> "Sampled":
-        from malachi_model.checker.commands.core.shared.random_runs import ClusterSampled
+        from malachi_model.checker.protocols.random_runs import ClusterSampled
 
         return ClusterSampled(
             self.adjective, self.options, tally, is_complete, self.repairs, callers=self.callers
@@ -238,13 +246,6 @@ class _OfCalls(Protocol):
         from malachi_model.checker.report.malachi.bugs.expectations import expected_records
 
         return [search for search in expected_records() if search.protocol == self.name]
-
-    def prove_edit(self, workers: int, /) -> "ProofNews | None":
-        if not self.proves_edits:
-            return None
-        from malachi_model.checker.commands.proofs.after_edit import contracts_after_edit
-
-        return contracts_after_edit(self.name, self.repairs, workers)
 
 
 class _Documented(_OfCalls):

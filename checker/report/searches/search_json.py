@@ -2,14 +2,14 @@
 
 from dataclasses import asdict
 
-from malachi_model.checker.commands.core.shared.search_verdicts import (
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.report.malachi.runs.known_causes import bugs_behind
+from malachi_model.checker.report.searches.search_verdicts import (
     display_verdict,
     recorded_mismatch,
     verdict_of,
     why_idle,
 )
-from malachi_model.checker.model.scopes.scope_types import Scope
-from malachi_model.checker.report.malachi.runs.known_causes import bugs_behind
 from malachi_model.checker.search.report import GoalReport, InvariantReport, Report, Trace
 
 

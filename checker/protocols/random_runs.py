@@ -11,7 +11,6 @@ from itertools import count, takewhile
 from pathlib import Path
 from typing import Any, ClassVar, NamedTuple
 
-from malachi_model.checker.commands.core.shared import blame, failure_report
 from malachi_model.checker.model.malachi.cluster.registry import ACTS
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.scopes.name_parts import RUN
@@ -30,6 +29,7 @@ from malachi_model.checker.report.malachi.runs.counterexamples import (
     trace_json,
 )
 from malachi_model.checker.report.malachi.runs.known_causes import UNLISTED_HARM
+from malachi_model.checker.report.searches import blame, failure_report
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.report import Report, Trace
 from malachi_model.checker.support.errors import InternalError

@@ -1,0 +1,1 @@
+"""The protocols behind one interface, and their random runs."""

@@ -1,0 +1,1 @@
+"""The results of searches as text and JSON, for `check` and `simulate`."""
