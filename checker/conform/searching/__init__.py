@@ -7,6 +7,7 @@ calls of it. So each is made once, through the adapter. In the order in which th
     names.py       chooses names of brokers and keys that suit the frontend's own hash
     frontend.py    turns that into a function of immutable values, with a cache
     rules.py       gives the machine that function in the place of our frontend's
+    unmerged.py    tests the digest, with a small search that merges no states
     open_bugs.py   excuses the harms that the reference has too
     replays.py     plays the steps of a counterexample again
     strict.py      turns the calls of a search into scenarios of `conform run`

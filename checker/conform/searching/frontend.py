@@ -8,7 +8,7 @@ for each call in each state. Even a cached call makes its requests, since they c
 import re
 from collections.abc import Callable, Hashable, Iterator
 from dataclasses import dataclass, field, replace
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, Protocol
 
 import orjson
 
@@ -74,15 +74,25 @@ class Done(NamedTuple):
     reply: Any
 
 
-Node = Asking | Done | FrontendError
-
-
 class Made(NamedTuple):
     """A call that the search has made, with the states around it."""
 
     before: Frontend
     call: Call
     done: Done
+
+
+Node = Asking | Made | FrontendError
+
+
+class CalledFrontend(Protocol):
+    """What the machine's rules need of a `ForeignFrontend`."""
+
+    def note_command(self, before: View, command: Command, after: View) -> None:
+        """Remember how the control plane came to a state."""
+
+    def call(self, front: Frontend, op: str, args: Arguments, perform: Perform) -> Done:
+        """Return the frontend after a call, and the reply."""
 
 
 @dataclass
@@ -114,6 +124,10 @@ class ForeignFrontend:
 
     def call(self, front: Frontend, op: str, args: Arguments, perform: Perform) -> Done:
         """Return the frontend after a call, and the reply. Raises FrontendError."""
+        return self.made_once(front, op, args, perform).done
+
+    def made_once(self, front: Frontend, op: str, args: Arguments, perform: Perform) -> Made:
+        """Return a call from the cache, or else make it. Raises FrontendError."""
         root = front.options if op == "open" else front, op, *args.values()
         node, known = self._trees.get(root), list[Exchange]()
         branches: dict[Any, Node] = self._trees
@@ -152,7 +166,7 @@ class ForeignFrontend:
         args: Arguments,
         known: tuple[Exchange, ...],
         serve: Callable[[Request], Term],
-    ) -> Done:
+    ) -> Made:
         before = None if op == "open" else self._homes.get(front)
         if before is None and op != "open":
             reason = "a rule has assigned to a field of your frontend: let it call a function"
@@ -168,7 +182,7 @@ class ForeignFrontend:
         elif self._homes.setdefault(done.after, call) is not call:
             self._rivals.append((done.after, call))
             self.process.release(call)
-        return done
+        return self.made[-1]
 
     def _outcome(self, front: Frontend, answered: Answered, brokers: Any = None) -> Done:  # noqa: ANN401 - an argument
         call, operation = answered.call, WIRE_OPERATIONS[answered.call.op]
@@ -275,16 +289,21 @@ class ForeignFrontend:
         process.reset()
         forks, process.forks = process.forks, False
         try:
-            for way, (before, call, done) in repeats:
-                again = process.call(way, call.op, call.args, call.exchanges, None)
-                found = self._outcome(before, again, done.after.options.brokers)
-                process.release(again.call)
-                if found != done:
-                    what = "another reply" if found.reply != done.reply else "another state"
-                    process.varying.setdefault(call.op, what)
+            for way, made in repeats:
+                process.release(self.repeat(way, made))
         finally:
             process.forks = forks
         return len(repeats)
+
+    def repeat(self, way: Call | None, made: Made) -> Call:
+        """Make a call again after `way`, noting in `varying` what differs. Raises FrontendError."""
+        before, call, done = made
+        again = self.process.call(way, call.op, call.args, call.exchanges, None)
+        found = self._outcome(before, again, done.after.options.brokers)
+        if found != done:
+            what = "another reply" if found.reply != done.reply else "another state"
+            self.process.varying.setdefault(call.op, what)
+        return again.call
 
     def _sample(self) -> Iterator[tuple[Call | None, Made]]:
         """Yield calls of each kind, spread over the search, each with a way to its state."""

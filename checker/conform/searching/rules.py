@@ -4,7 +4,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import partial
 
-from malachi_model.checker.conform.searching.frontend import Done, Foreign, ForeignFrontend
+from malachi_model.checker.conform.searching.frontend import CalledFrontend, Done, Foreign
 from malachi_model.checker.conform.searching.names import Names
 from malachi_model.checker.model.malachi.calls import events
 from malachi_model.checker.model.malachi.calls.calls import Answered, Arguments, Call, plain_options
@@ -39,7 +39,7 @@ from malachi_model.spec.vocabulary import (
 SetBrokers = Callable[..., Frontend | InvalidArgument]
 
 
-def with_frontend(frontend: ForeignFrontend, rules: Rules, *, is_today: bool) -> Rules:
+def with_frontend(frontend: CalledFrontend, rules: Rules, *, is_today: bool) -> Rules:
     """Return a protocol's rules, in which each function of a frontend is the user's."""
     seeds_counter = is_today and not rules.has_our_horizon
 
@@ -107,7 +107,7 @@ class _Requests:
 
 
 def _ask(
-    frontend: ForeignFrontend,
+    frontend: CalledFrontend,
     front: Frontend,
     op: str,
     tell: CommandFun | None = None,
@@ -147,7 +147,7 @@ def _without_ranking(
 class _TodaysServer:
     """The rules of `today.py` that read and assign fields, as the calls of Malachi's server."""
 
-    frontend: ForeignFrontend
+    frontend: CalledFrontend
 
     def put_into(self, rules: Rules) -> Rules:
         # Whether a range keeps waiting after a seal is now up to the frontend and its server.

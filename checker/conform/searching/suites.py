@@ -69,7 +69,7 @@ def _gaps(results: list[Result]) -> Iterator[Untested]:
         name, item = f"the rest of {result.budget.scope.name}", result.item
         if isinstance(item, Failed):
             yield Untested(name, f"{item.name}: {item.reason}")
-        elif isinstance(item, Untested):
+        elif isinstance(item, Untested) and item.kind != "hidden state":  # `doubts` has that
             yield replace(item, name=name, reason=f"{item.name}: {item.reason}")
 
 

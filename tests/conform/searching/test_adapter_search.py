@@ -11,7 +11,7 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.searching.search import AdapterSearch, configured
 from malachi_model.checker.conform.searching.selection import select
 from malachi_model.checker.support.exits import Exit
-from malachi_model.checker.support.verdicts import Failed, Passed
+from malachi_model.checker.support.verdicts import Failed, Passed, Untested
 from testbed.javascript_port import port_command
 from tests.support.adapters import searched_frontends
 from tests.support.adapters.javascript_port import needs_node
@@ -121,6 +121,36 @@ def test_what_keeps_a_frontend_from_passing_is_named(checked, quirks, expected, 
     code, said = checked(SMALL)
 
     assert (code, words in said) == (expected, True), said
+
+
+FORGETFUL = ("forgetful", "adopt_offsets", "fences_to_send")
+
+
+def test_a_field_that_the_digest_forgets_is_undecided_and_names_the_function(checked):
+    configure(*FORGETFUL)
+
+    code, said = checked(SMALL)
+
+    assert (code, "one digest, record_fence gave" in said) == (Exit.UNDETERMINED, True), said
+    assert check(SMALL, adapter=CONFIG).verdict == "undecided"
+
+
+def test_a_default_budget_tests_the_digest_too():
+    configure(*FORGETFUL)
+    selection = select(configured(CONFIG), ["machine"], None, ())
+    (budget,) = (it for it in selection.budgets if it.scope.name == "machine-wait")
+
+    with AdapterSearch(selection.setup) as engine:
+        item = engine.search(budget).item
+
+    assert (type(item), item.kind) == (Untested, "hidden state")
+
+
+def test_a_state_is_not_called_unreachable_on_the_word_of_a_wrong_digest(checked):
+    configure(*FORGETFUL)
+    Path("mine.py").write_text("def never(state):\n    return state.produced > 1\n")
+
+    assert checked(SMALL, "--reach", "mine.py:never")[0] == Exit.UNDETERMINED
 
 
 @pytest.mark.long

@@ -46,6 +46,7 @@ class Quirky:
 
     def __init__(self, quirks):
         self.quirks, self.fences = quirks, 0
+        self.progress = {}
         operations = dict(OPERATIONS)
         if "harmful" in quirks:
             operations["record_fence"] = operation_with("record_fence", seal_too_short)
@@ -72,6 +73,8 @@ class Quirky:
             return {"type": "crash", "id": message["id"], "kind": "other", "message": "no clause"}
         if "no-digest" in self.quirks:
             message.pop("digest", None)
+        if "forgetful" in self.quirks:
+            self._go_wrong_after(self.quirks[1:], message)
         answer = self.adapter.handle(message, effect)
         if message["type"] == "hello":
             self._declare(answer)
@@ -79,6 +82,18 @@ class Quirky:
             self.fences += 1  # which no frontend holds
             answer["value"] = answer["value"] if self.fences == 1 else []
         return answer
+
+    def _go_wrong_after(self, ops, message):
+        """Seal segments as empty after some calls, which a field outside the digest counts."""
+        op, name = message.get("op"), message.get("broker")
+        if message["type"] == "fork":
+            self.progress[name] = self.progress[message["from"]]
+        elif op == "open":
+            self.progress[name] = ops
+        elif awaited := self.progress.get(name):
+            self.progress[name] = awaited[1:] if op == awaited[0] else awaited
+        elif op == "record_fence":
+            message["args"]["end_offset"] = 0
 
     def _declare(self, welcome):
         for quirk in self.quirks:
