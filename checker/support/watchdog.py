@@ -2,6 +2,9 @@
 
 A timer samples the stacks of this process. A rule normally returns within microseconds, so one
 call that is seen in sample after sample will never end. The rules themselves pay nothing.
+
+A call is judged by the CPU time that it has used, since on a busy computer any call may take long.
+A rule that sleeps or blocks uses none, so there is also a much longer limit by the clock.
 """
 
 import signal
@@ -9,6 +12,7 @@ import sys
 import threading
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
+from time import process_time
 from types import FrameType
 
 from malachi_model.checker.support.errors import EndlessRuleError
@@ -17,7 +21,9 @@ from malachi_model.checker.support.rule_errors import rule_frames
 INTERVAL = 0.1
 """The seconds between two samples."""
 PATIENCE = 10.0
-"""The seconds after which a call of a rule counts as endless."""
+"""The CPU seconds after which a call of a rule counts as endless."""
+LONGEST_WAIT = 300.0
+"""The same in seconds of the clock."""
 LEAST_PATIENCE = 1.0
 """The same after a request to stop, and the lower bound for a time limit's effect."""
 
@@ -30,16 +36,33 @@ def _stack(frame: FrameType | None) -> Iterator[FrameType]:
 
 
 @dataclass(slots=True)
+class _Call:
+    """A call of a rule, since the first sample that saw it."""
+
+    frame: FrameType
+    """The outermost frame of the rule."""
+    samples: int = 0
+    cpu_seconds: float = 0
+
+    @property
+    def clock_seconds(self) -> float:
+        """How long it has lasted, without any time for which the computer was suspended."""
+        return self.samples * INTERVAL
+
+
+@dataclass(slots=True)
 class Watchdog:
     """Watches the calls of rules in all threads of this process."""
 
     patience: float = PATIENCE
+    longest_wait: float = LONGEST_WAIT
     is_stopping: Callable[[], bool] | None = None
     """Returns whether the process was asked to stop. None while the watchdog is off."""
     on_sample: Callable[[], None] | None = None
     """Called with each sample, for whoever else needs a timer: a process has only one."""
-    _calls: dict[int, tuple[FrameType, int]] = field(default_factory=dict)
-    """For each thread, the outermost frame of its current rule, and how often it was seen."""
+    _calls: dict[int, _Call] = field(default_factory=dict)
+    """The current call of each thread."""
+    _cpu_at_sample: float = 0
 
     def start(self, is_stopping: Callable[[], bool]) -> None:
         """Begin to watch. Only the main thread may call this."""
@@ -62,11 +85,12 @@ class Watchdog:
         """Let no call of a rule outlast a command's time limit, if it has one."""
         if seconds is not None:
             self.patience = max(LEAST_PATIENCE, min(self.patience, seconds))
+            self.longest_wait = max(LEAST_PATIENCE, min(self.longest_wait, seconds))
 
     def is_rule_stuck(self) -> bool:
         """Return whether the main thread has been in one call of a rule for suspiciously long."""
-        _, samples = self._calls.get(threading.main_thread().ident or 0, (None, 0))
-        return samples * INTERVAL >= LEAST_PATIENCE
+        call = self._calls.get(threading.main_thread().ident or 0)
+        return call is not None and call.clock_seconds >= LEAST_PATIENCE
 
     def sample(self, _number: int, interrupted: FrameType | None) -> None:
         """Count the running call of each thread, and end one that has lasted too long."""
@@ -75,35 +99,41 @@ class Watchdog:
         main = threading.get_ident()
         tops = {**sys._current_frames(), main: interrupted}  # noqa: SLF001 - documented
         is_stopping = self.is_stopping is not None and self.is_stopping()
+        longest_wait = LEAST_PATIENCE if is_stopping else self.longest_wait
+        before, self._cpu_at_sample = self._cpu_at_sample, process_time()
+        cpu_seconds = max(0, self._cpu_at_sample - before)  # a fork's CPU time begins at 0 again
         for thread, top in tops.items():
-            samples = self._count(thread, list(_stack(top)))
-            if samples * INTERVAL < (LEAST_PATIENCE if is_stopping else self.patience):
+            call = self._count(thread, list(_stack(top)), cpu_seconds)
+            if call is None:
+                continue
+            if call.cpu_seconds < self.patience and call.clock_seconds < longest_wait:
                 continue
             # The call may be repeated to find the run that leads to it.
-            self.patience = LEAST_PATIENCE
+            self.limit(LEAST_PATIENCE)
             if thread == main:
                 raise EndlessRuleError
             _raise_in_thread(thread)
 
-    def _count(self, thread: int, stack: list[FrameType]) -> int:
-        """Return how often a thread's running rule has been seen; 0 if no rule is running.
+    def _count(self, thread: int, stack: list[FrameType], cpu_seconds: float) -> _Call | None:
+        """Add a sample to a thread's running call, and return that; None if no rule is running.
 
         A sample does not count while the rule waits for the checker, as for an answer from the
         network or the solver, or while somebody steps through it in a debugger.
         """
-        call, samples = self._calls.pop(thread, (None, 0))
-        if call is not None and call in stack:
-            self._calls[thread] = call, samples
+        call = self._calls.pop(thread, None)
+        if call is not None and call.frame in stack:
+            self._calls[thread] = call
         running = rule_frames(stack)
         if not running or any(each.f_globals.get("__name__") == "bdb" for each in stack):
-            return 0
-        if call not in running:
+            return None
+        if call is not None and call.frame in running:
+            call.cpu_seconds += cpu_seconds
+        else:
             # An import includes the imports in it, so only the innermost one is timed.
             imports = (each for each in running if each.f_code.co_name == "<module>")
-            call, samples = next(imports, running[-1]), 0
-        assert call is not None
-        self._calls[thread] = call, samples + 1
-        return samples + 1
+            call = self._calls[thread] = _Call(next(imports, running[-1]))
+        call.samples += 1
+        return call
 
 
 def _raise_in_thread(thread: int) -> None:

@@ -180,6 +180,23 @@ def suppressing(rule):
         rule()
 
 
+@pytest.mark.parametrize(("cpu_share", "samples"), [(1, 101), (0.0625, 1_601), (0, 3_000)])
+def test_a_call_is_endless_after_ten_cpu_seconds_or_five_minutes(
+    load, monkeypatch, cpu_share, samples
+):
+    rule, dog, taken = load("def rule(look):\n    while True: look()\n").rule, Watchdog(), []
+    monkeypatch.setattr(watchdog, "process_time", lambda: len(taken) * cpu_share / 10)
+
+    def sample():
+        taken.append(None)
+        dog.sample(signal.SIGALRM, sys._getframe(1))  # noqa: SLF001 - the frame of the rule
+
+    with pytest.raises(EndlessRuleError):
+        rule(sample)
+
+    assert len(taken) == pytest.approx(samples, abs=1)
+
+
 def test_many_calls_of_a_rule_are_not_one_endless_call(load):
     rule, dog = load("def rule(look):\n    look()\n").rule, Watchdog(patience=1)
 
