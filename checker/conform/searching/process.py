@@ -21,6 +21,8 @@ from malachi_model.checker.model.common.terms import MalformedError, Term, text,
 from malachi_model.checker.model.malachi.calls.environment import ANSWERS, CommandAnswer
 from malachi_model.checker.model.malachi.calls.serving_calls import WIRE_OPERATIONS
 from malachi_model.checker.model.malachi.calls.wire_values import INVALID_ARGUMENT
+from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.support.processes import REQUEST
 from malachi_model.checker.support.verdicts import Failed, Untested
 
 ATTEMPTS = 60
@@ -147,6 +149,7 @@ class Process:
 
     def ask_hash(self, op: str, args: dict[str, Term]) -> Term:
         """Make the call `rank` or `position`."""
+        require_no_interrupt()
         with self._talking(op):
             return self._exchange(messages.call_message(next(self._ids), "", op, args, 0))["value"]
 
@@ -263,6 +266,7 @@ class Process:
         is_shown: bool,
     ) -> tuple[Message, tuple[Exchange, ...]] | None:
         """Return the reply and the requests of one call; None if it leaves the known way."""
+        require_no_interrupt()
         made: list[Exchange] = []
         has_left = False
 
@@ -315,6 +319,14 @@ class Process:
         assert isinstance(sent["id"], int), "we have numbered it"
         check_message_id(heard, sent["id"])
         return heard
+
+
+def require_no_interrupt() -> None:
+    """Raise FrontendError if a signal has asked us to stop. An adapter's calls may be slow."""
+    if REQUEST.is_made:
+        raise FrontendError(
+            Untested("further calls", "it was interrupted", Exit.UNFINISHED, "unfinished")
+        )
 
 
 def malformed(op: str, error: MalformedError) -> FrontendError:

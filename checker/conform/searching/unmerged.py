@@ -12,7 +12,11 @@ then makes the last call of each, and has to answer as it did before.
 from dataclasses import dataclass, field, replace
 
 from malachi_model.checker.conform.searching.frontend import Done, ForeignFrontend, Made, Perform
-from malachi_model.checker.conform.searching.process import Call, FrontendError
+from malachi_model.checker.conform.searching.process import (
+    Call,
+    FrontendError,
+    require_no_interrupt,
+)
 from malachi_model.checker.model.malachi.calls.calls import Arguments
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.search.model import Model
@@ -93,6 +97,7 @@ class UnmergedFrontend:
         """
         safety = replace(model, progress=(), review=None)
         search(safety, max_states=most_calls, options=Options(workers=1))
+        require_no_interrupt()
         untested, self._untested = [*self._untested][:most_calls], {}
         varying = self.merged.process.varying
         for history in untested:

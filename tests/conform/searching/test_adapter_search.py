@@ -11,6 +11,7 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.searching.search import AdapterSearch, configured
 from malachi_model.checker.conform.searching.selection import select
 from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.support.processes import REQUEST
 from malachi_model.checker.support.verdicts import Failed, Passed, Untested
 from testbed.javascript_port import port_command
 from tests.support.adapters import searched_frontends
@@ -166,6 +167,18 @@ def test_a_search_that_is_cut_short_does_not_pass(checked):
     configure()
 
     assert checked(WITH_A_FAULT, "--max-states", "5")[0] == Exit.UNFINISHED
+
+
+def test_a_request_to_stop_ends_the_audit_of_the_calls(monkeypatch):
+    configure()
+    selection = select(configured(CONFIG), [SMALL], None, ())
+
+    with AdapterSearch(selection.setup) as engine:
+        engine.search(selection.budgets[0])
+        monkeypatch.setattr(REQUEST, "is_made", True)
+        (doubt,) = engine.doubts()
+
+    assert doubt.kind == "unfinished"
 
 
 QUESTIONS = '''
