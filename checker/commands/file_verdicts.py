@@ -1,4 +1,4 @@
-"""The result of judging files, in the form that `judge` and related commands print."""
+"""The result of judging files, in the form that `judge` prints."""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace

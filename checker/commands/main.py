@@ -48,8 +48,7 @@ PLACES = {
     "explain": "tools.explain:explain",
     "assumptions": "core.assumptions:assumptions",
     "simulate": "core.simulate:simulate_command",
-    "run": "core.run_and_replay:run_command",
-    "replay": "core.run_and_replay:replay",
+    "judge": "core.judge:judge",
     "spec": "core.spec:spec_command",
     "schema": "core.spec:schema",
     "prove": "proofs.prove:prove",
@@ -95,7 +94,7 @@ GROUPS = MappingProxyType(
         },
     }
 )
-"""The commands as the help groups and describes them. The aliases of `judge` are left out."""
+"""The commands as the help groups and describes them."""
 COMMON = frozenset(
     {"explore", "explain", "spec", "findings", "check", "compare", "prove"}
     | {"conform", "serve", "cluster", "judge"}

@@ -6,24 +6,22 @@ without such a line is read to its end; it may then be a case or the log of anot
 """
 
 import io
-import os
 import re
 from collections.abc import Mapping
-from contextlib import ExitStack, suppress
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, replace
 from itertools import chain
 from pathlib import Path
-from typing import Literal
 
 import orjson
 
+from malachi_model.checker.commands.core.judging.inputs import BY_FORMAT, NAMED_FORMAT, Input, Kind
 from malachi_model.checker.model.common.terms import MalformedError
 from malachi_model.checker.support import inputs
 from malachi_model.checker.support.inputs import FILE_BYTES, encoding_of, read_batches
 from malachi_model.extensions.observe.histories import formats, history_files
 from malachi_model.extensions.observe.histories.history_files import HEAD, WHOLE_BYTES, HistoryFile
 from malachi_model.extensions.observe.inputs.json_documents import one_object_per_line
-from malachi_model.extensions.observe.inputs.pipes import STANDARD_INPUT, Pipe, open_pipe
 from malachi_model.extensions.observe.logs.formats.log_format import Line, contains_event
 from malachi_model.extensions.observe.logs.reading.lines import (
     COLOUR,
@@ -31,15 +29,6 @@ from malachi_model.extensions.observe.logs.reading.lines import (
     known_event_name,
 )
 
-Kind = Literal["case", "recording", "history", "events", "kafka", "jepsen"]
-
-BY_FORMAT: Mapping[str, Kind] = {
-    "case": "case",
-    "trace": "recording",
-    "history": "history",
-    "events": "events",
-}
-"""Maps the `NAME` in a format name `malachi-NAME` to the kind of file."""
 BY_TOOL: Mapping[formats.Kind, Kind] = {
     formats.Kind.VERIFIABLE: "kafka",
     formats.Kind.JEPSEN_EDN: "jepsen",
@@ -60,8 +49,6 @@ TAKEN = (
 CLUE = re.compile(rb'malachi-|"event"|"resourceLogs"|\\u00[2-7]')
 """Matches each line that may be an event or a header; the others need not be parsed."""
 FORMAT_NAME = re.compile(r"malachi-(\w+)")
-NAMED_FORMAT = re.compile(r"""\b(?:format|schema)["']?\s*[:=]\s*["']+malachi-(\w+)""")
-"""Matches the name of one of our formats in JSON or TOML, also if the file is damaged."""
 HEADERLESS: tuple[tuple[re.Pattern[str], Kind], ...] = (
     (re.compile(r"(?m)^[ \t]*\[\[[ \t]*steps[ \t]*\]\]"), "case"),
     (re.compile(r'(?m)^(?=.*"frontend"\s*:)(?=.*"call"\s*:)\{'), "recording"),
@@ -78,59 +65,17 @@ A file with more such lines is not treated as a case.
 """
 
 
-@dataclass(frozen=True, slots=True)
-class Input:
-    """A file or a pipe that was given to `judge`, with its kind."""
-
-    path: Path
-    kind: Kind | None
-    refusal: str = ""
-    """The error message, if the kind is unknown."""
-    pipe: Pipe | None = None
-    """The open pipe, if the input is one. It is already read to its end, unless it has events."""
-
-    @property
-    def name(self) -> str:
-        """The name by which messages refer to this input."""
-        return "standard input" if self.path == STANDARD_INPUT else str(self.path)
-
-    @property
-    def content_path(self) -> Path:
-        """The path of a regular file that holds this input's content."""
-        return self.pipe.copy if self.pipe else self.path
-
-
-def is_regular_file(path: Path) -> bool:
-    """Return whether a path names a regular file, which can be read more than once."""
-    # On macOS, opening a descriptor's path again does not go back to the start of its file.
-    is_descriptor = path == STANDARD_INPUT or str(path).startswith(("/dev/stdin", "/dev/fd/"))
-    return not is_descriptor and os.path.isfile(path)  # noqa: PTH113 - Path raises where access is denied
-
-
-def detect_input(path: Path, stack: ExitStack, kind: Kind | None = None) -> Input:
-    """Return the `Input` for a file or pipe, detecting its kind; a pipe is opened and read.
-
-    `stack` closes the pipe and removes its copy.
-    """
-    if kind == "events" or (kind and is_regular_file(path)):
-        return Input(path, kind)
-    pipe = None
-    try:
-        pipe = None if is_regular_file(path) else stack.enter_context(open_pipe(path))
-        hint = KindHint(kind) if kind else read_kind_hint(pipe.copying_stream() if pipe else path)
-        if pipe and not hint.must_stop_reading:
-            pipe.copy_the_rest()
-    except inputs.UnreadableError as error:
-        return Input(path, None, f"{Input(path, None).name} cannot be read: {error}", pipe)
-    found = Input(path, hint.kind, pipe=pipe)
+def detect_kind(file: Input) -> Input:
+    """Return an input with its kind, or with a refusal. Raises UnreadableError."""
+    hint = read_kind_hint(file.pipe.copying_stream() if file.pipe else file.path)
+    if file.pipe and not hint.must_stop_reading:
+        file.pipe.copy_the_rest()
     if hint.kind and not hint.is_quoted:
-        return found
+        return replace(file, kind=hint.kind)
     try:
-        return Input(
-            path, kind_of_content(HistoryFile(found.content_path, found.name), hint), pipe=pipe
-        )
+        return replace(file, kind=kind_of_content(HistoryFile(file.content_path, file.name), hint))
     except history_files.HistoryError as error:
-        return Input(path, None, str(error), pipe)
+        return replace(file, refusal=str(error))
 
 
 @dataclass(frozen=True, slots=True)

@@ -187,7 +187,7 @@ def outside_the_log(run: SeedRun) -> tuple[set[bytes], set[bytes]]:
 
 
 def anomalies_in(run: SeedRun) -> list[Anomaly]:
-    """Return what `conform history` finds in the client history of a run."""
+    """Return what `judge` finds in the client history of a run."""
     return judge_history(native.parse_events(enumerate(client_history_lines(run), 1))).anomalies
 
 

@@ -45,7 +45,7 @@ def one_line(text: str) -> str:
         ("site /proc/x", Exit.USAGE),
         ("draw --graphs /proc/x", Exit.USAGE),
         ("site spec", Exit.USAGE),
-        ("run ''", Exit.USAGE),
+        ("judge ''", Exit.USAGE),
         ("check nothing 2>/dev/full", Exit.USAGE),
         ("check nothing 2>&-", Exit.USAGE),
     ],

@@ -25,8 +25,8 @@ CASE = Path(suites.__file__).parent / "core-a-keyspace-has-1-to-32-bits.toml"
         ("check", LONG),
         ("explain", LONG),
         ("schema", LONG),
-        ("run", LONG),
-        ("replay", LONG),
+        ("judge", "--kind=case", LONG),
+        ("judge", "--kind=recording", LONG),
         ("prove", LONG),
         ("graph", LONG),
         ("simulate", LONG),
@@ -121,9 +121,9 @@ def test_files_that_cannot_be_read_are_counted_as_such(
     bad = tmp_path / "bad.toml"
     bad.write_text("x = ")
 
-    assert run(["run", str(bad)]) == Exit.USAGE
+    assert run(["judge", str(bad)]) == Exit.USAGE
     assert capsys.readouterr().out.startswith("ran 0 cases\n\nUNDECIDED: ")
-    assert run(["run", str(bad), str(CASE)]) == Exit.USAGE
+    assert run(["judge", str(bad), str(CASE)]) == Exit.USAGE
     assert "\nran 1 case (" in capsys.readouterr().out
 
 

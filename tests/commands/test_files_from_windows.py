@@ -28,12 +28,12 @@ EVENTS = [
     {"event": "footer", "results": 1, "claim": "L1 core"},
 ]
 FILES: dict[str, tuple[list[str], str]] = {
-    "recording": (["replay"], path_of("189").read_text("utf-8")),
+    "recording": (["judge"], path_of("189").read_text("utf-8")),
     "history": (
-        ["conform", "history"],
+        ["judge"],
         (OBSERVED / "histories" / "tail-lost-after-it-was-read.jsonl").read_text("utf-8"),
     ),
-    "case": (["run"], (DATA / "cases" / "calls" / "other-offset-is-adopted.toml").read_text()),
+    "case": (["judge"], (DATA / "cases" / "calls" / "other-offset-is-adopted.toml").read_text()),
     "known failures": (["conform", "known"], KNOWN),
     "events": (["conform", "diff"], "".join(json.dumps(line) + "\n" for line in EVENTS)),
 }
@@ -56,7 +56,7 @@ def test_a_file_says_the_same_however_it_was_saved(
     Its exit code and output must be equal, and not just because it refuses both.
     """
     command, text = FILES[kind]
-    path = tmp_path / ("it.toml" if command[-1] in {"run", "known"} else "it.jsonl")
+    path = tmp_path / ("it.toml" if kind in {"case", "known failures"} else "it.jsonl")
     paths = [str(path)] * (2 if command[-1] == "diff" else 1)
     told = []
     for content in (text.encode(), SPELLINGS[spelling](text)):

@@ -31,7 +31,7 @@ def test_a_case_from_before_the_repair_plays_as_recorded_but_a_wrong_one_fails(c
     old = path.read_text("utf-8").replace(",without=full-sets", "")
 
     path.write_text(old, "utf-8")
-    assert run(["run", str(path)]) == Exit.OK
+    assert run(["judge", str(path)]) == Exit.OK
 
     path.write_text(old.replace("acknowledged_is_durable", "offsets_are_unique"), "utf-8")
-    assert run(["run", str(path)]) != Exit.OK
+    assert run(["judge", str(path)]) != Exit.OK

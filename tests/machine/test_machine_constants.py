@@ -59,7 +59,7 @@ def test_a_counterexample_with_other_constants_names_its_bug_and_plays_again(tmp
 
     assert run(["check", name, "--jobs", "1", "--out", str(tmp_path)]) == 1
     assert "refused-command" in capsys.readouterr().out
-    assert run(["run", *map(str, tmp_path.glob("*.toml"))]) == 0
+    assert run(["judge", *map(str, tmp_path.glob("*.toml"))]) == 0
 
 
 @pytest.mark.slow

@@ -178,7 +178,7 @@ def test_the_wheel_has_the_frozen_revisions(there, tmp_path):
     """
     unpack(DATA / "0434f99f" / "files.tgz", tmp_path)
 
-    done = there(PLAIN, "malachi-model", "run", "one-record.toml", "target-defects/T05.toml")
+    done = there(PLAIN, "malachi-model", "judge", "one-record.toml", "target-defects/T05.toml")
 
     assert done.returncode == Exit.OK, done
 

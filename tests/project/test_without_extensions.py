@@ -50,6 +50,10 @@ def core(tmp_path_factory):
     for name, text in FILES.items():
         (copy.root / name).write_text(text)
     shutil.copy(ROOT / "tests/data/cases/defects/D02.toml", copy.root)
+    shutil.copy(ROOT / "tests/data/traces/random/random-001.jsonl", copy.root / "recording.jsonl")
+    observed = ROOT / "extensions/observe/tests/data"
+    shutil.copy(observed / "logs/seal-without-fence.jsonl", copy.root / "events.jsonl")
+    shutil.copy(observed / "other-tools/history.edn", copy.root)
     cases = ROOT / "extensions/target/generated/role_cases"
     shutil.copy(min(cases.iterdir()), copy.root / "of-target.toml")
     return copy
@@ -71,9 +75,8 @@ def core(tmp_path_factory):
         ("findings", "refused-command"),
         ("findings F1", "F1 "),
         ("explain record_seal/5", "ROL-3"),
-        ("run D02.toml", "PASS"),
-        ("run --help", "Run saved cases"),
-        ("replay --help", "Check the recorded calls"),
+        ("judge D02.toml", "PASS"),
+        ("judge D02.toml recording.jsonl", "every call agrees"),
         ("defects D02", "PASS"),
         ("scopes", "race"),
         ("--help-all", "conform run"),
@@ -125,7 +128,10 @@ def test_the_library_exports_the_names_of_the_core_and_says_what_the_rest_needs(
         "simulate --protocol target",
         "prove --protocol target",
         "conform run --role store --reference",
-        "run of-target.toml",
+        "judge of-target.toml",
+        "judge events.jsonl",
+        "judge history.edn",
+        "judge --recorder",
     ],
 )
 def test_what_needs_an_extension_is_refused_in_one_line(core, line):

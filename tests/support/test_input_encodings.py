@@ -138,7 +138,7 @@ def test_what_is_no_json_is_named_with_its_line(
         list(read_json_lines(put(tmp_path, content), longest=198))
 
     assert error.value.line == line
-    golden("run", error.value)
+    golden("judge", error.value)
 
 
 @pytest.mark.parametrize(
@@ -156,7 +156,7 @@ def test_what_is_no_toml_is_named_with_its_line(tmp_path: Path, content: bytes, 
     with pytest.raises(UnreadableError) as error:
         read_toml(path)
 
-    golden("run", error.value.with_location(path), path)
+    golden("judge", error.value.with_location(path), path)
 
 
 @anywhere
@@ -183,7 +183,7 @@ def test_damaged_utf_16_is_read_up_to_its_line_and_byte(tmp_path, good, golden):
     before = ("text\r\n" * good + "a").encode("utf-16")
     path, read = put(tmp_path, before + b"\0\xdc" + "b\r\n".encode("utf-16-le")), []
 
-    with golden.raises("run", UnreadableError, "UTF-16") as error:
+    with golden.raises("judge", UnreadableError, "UTF-16") as error:
         read.extend(read_lines(path))
 
     assert (read, error.value.line) == (list(enumerate([b"text\n"] * good, 1)), good + 1)
@@ -191,7 +191,7 @@ def test_damaged_utf_16_is_read_up_to_its_line_and_byte(tmp_path, good, golden):
 
 def test_what_is_not_there_is_named(tmp_path: Path, golden) -> None:
     for read in (read_text, lambda path: list(read_lines(path))):
-        with golden.raises("run", UnreadableError):
+        with golden.raises("judge", UnreadableError):
             read(tmp_path / "none")
 
 

@@ -158,7 +158,7 @@ def recording_schema() -> Schema:
     """Return the JSON Schema of one line of a recording."""
     return {
         "$schema": "https://json-schema.org/draft/2020-12/schema",
-        "title": "A line of a recording, as malachi-model replay reads it",
+        "title": "A line of a recording, as malachi-model judge reads it",
         "if": {"required": ["format"]},
         "then": ref("header"),
         "else": {"if": {"required": ["footer"]}, "then": ref("footer"), "else": ref("call")},

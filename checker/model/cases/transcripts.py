@@ -56,7 +56,7 @@ class RunStep(NamedTuple):
 class Transcript:
     """Builds a case that lists calls, step by step, from the events of a run.
 
-    With `has_replicas`, each broker has its own copy of a segment, and only `malachi-model run` can
+    With `has_replicas`, each broker has its own copy of a segment, and only `judge` can
     run the case. Otherwise a segment has one log, as in a recording. With `is_exact`, the case also
     injects a store's successful answer if the simulated store would give another.
     """

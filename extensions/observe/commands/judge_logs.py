@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
+from importlib.resources import files
 from io import RawIOBase
 from itertools import chain
 from pathlib import Path
@@ -13,6 +14,7 @@ from malachi_model.checker.commands.file_verdicts import JudgeOutcome
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.garbage import infrequent_gc
 from malachi_model.checker.support.job_logs import without_commands
+from malachi_model.checker.support.pipes import STANDARD_INPUT
 from malachi_model.checker.support.verdicts import (
     Checklist,
     Untested,
@@ -22,12 +24,12 @@ from malachi_model.checker.support.wording import cut_middle, printable
 from malachi_model.extensions.observe.histories.anomalies import HistoryVerdict
 from malachi_model.extensions.observe.histories.formats import judge_native
 from malachi_model.extensions.observe.histories.history_files import open_sources
-from malachi_model.extensions.observe.inputs.pipes import STANDARD_INPUT
 from malachi_model.extensions.observe.logs.anomaly_causes import TracedAnomaly, Tracer
 from malachi_model.extensions.observe.logs.log_checker import WAITING, EventLogChecker, judge_events
 from malachi_model.extensions.observe.logs.reading.lines import events_from_files
-from malachi_model.extensions.observe.logs.reading.mapping import read_mapping
+from malachi_model.extensions.observe.logs.reading.mapping import PACKAGE, read_mapping
 from malachi_model.extensions.observe.logs.results.log_report import (
+    INVARIANTS,
     KEPT,
     PARTIAL,
     LogReport,
@@ -36,6 +38,17 @@ from malachi_model.extensions.observe.logs.results.log_report import (
 
 AT_THE_END = frozenset({"open", "empty", "end"})
 """The problems of a log that are not printed as warnings, because the report follows at once."""
+
+
+def known_check(name: str, option: click.Parameter, context: click.Context) -> object:
+    """Return the name of a check of event logs. Raises BadParameter if there is none such."""
+    return click.Choice(list(INVARIANTS)).convert(name, option, context)
+
+
+def recorder_source() -> str:
+    """Return the Elixir code that makes Malachi write an event log."""
+    parts = (files(PACKAGE) / name for name in ("recorder.ex", "events.ex"))
+    return "\n".join(each.read_text("utf-8") for each in parts)
 
 
 def judge_logs(

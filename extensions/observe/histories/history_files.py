@@ -13,8 +13,8 @@ from typing import Any
 from malachi_model.checker.support import inputs
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.inputs import DEPTH, LINE_BYTES, WHOLE, UnreadableError
+from malachi_model.checker.support.pipes import STANDARD_INPUT, open_pipe
 from malachi_model.extensions.observe.inputs.json_documents import one_object_per_line
-from malachi_model.extensions.observe.inputs.pipes import STANDARD_INPUT, open_pipe
 
 WHOLE_BYTES = 256 << 20
 """The maximum length of a line. It is large because a whole history may be on one line."""

@@ -1,4 +1,4 @@
-"""Checks the invariants on the events of a simulated run, as `check` and `run` do."""
+"""Checks the invariants on the events of a simulated run, as `check` and `judge` do."""
 
 from collections.abc import Collection, Iterator, Sequence
 from itertools import islice

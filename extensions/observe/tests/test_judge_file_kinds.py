@@ -1,4 +1,4 @@
-"""`judge` tells the kinds of files apart by content, and judges each as its own command does."""
+"""`judge` tells the kinds of files apart by content, and judges each as with `--kind`."""
 
 import gzip
 import io
@@ -14,11 +14,11 @@ from random import Random
 
 import pytest
 
-from malachi_model.checker.commands.core import run_and_replay
+from malachi_model.checker.commands.core.judging import recordings
+from malachi_model.checker.commands.core.judging.inputs import detect_input
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.support.exits import CommandError, Exit
-from malachi_model.extensions.observe.file_kinds import detect_input
-from malachi_model.extensions.observe.inputs.pipes import CallbackStream
+from malachi_model.checker.support.pipes import CallbackStream
 from malachi_model.extensions.observe.logs.reading.lines import events_from_lines
 from malachi_model.extensions.observe.logs.results.log_report import LogReport
 from tests.support.outputs.schemas import validator
@@ -46,7 +46,6 @@ SAMPLES = {
     "kafka": ("kafka", KAFKA),
     "jepsen": ("jepsen", [JEPSEN]),
 }
-OWN_COMMAND = {"case": ["run"], "recording": ["replay"], "events": ["judge", "--kind", "events"]}
 each_sample = pytest.mark.parametrize(("kind", "paths"), SAMPLES.values(), ids=SAMPLES)
 
 
@@ -67,8 +66,8 @@ def details(printed):
 
 
 def own_command(kind):
-    """Return the command that is made for this kind of file."""
-    return OWN_COMMAND.get(kind, ["conform", "history"])
+    """Return the command that reads files as this kind, and detects nothing."""
+    return ["judge", "--kind", kind]
 
 
 def feed(monkeypatch, content, random=None):
@@ -81,18 +80,14 @@ def feed(monkeypatch, content, random=None):
 
 
 @each_sample
-@pytest.mark.parametrize("is_named", [False, True])
-def test_a_file_gets_the_report_of_the_command_for_its_kind(typed, kind, paths, is_named):
-    options = ["--kind", kind] * is_named
+def test_a_file_gets_the_report_for_its_kind(typed, kind, paths):
     code, out, err = typed(*own_command(kind), *paths)
     report = json.loads(typed(*own_command(kind), *paths, "--format", "json")[1])
 
-    judged = typed("judge", *paths, *options)
-    content = json.loads(typed("judge", *paths, *options, "--format", "json")[1])
+    content = json.loads(typed("judge", *paths, "--format", "json")[1])
 
-    heading, _, rest = judged[1].partition("\n")
-    assert (judged[0], rest, judged[2]) == (code, out.removeprefix(f"{heading}\n"), err)
-    assert heading.startswith(str(paths[0]))
+    assert typed("judge", *paths) == (code, out, err)
+    assert out.startswith(str(paths[0]))
     assert code != Exit.USAGE
     assert content == report | {"kind": kind}
     validator(content["schema"].split("/")[1]).validate(content)
@@ -212,9 +207,7 @@ def has_events(content):
 
 @pytest.mark.slow_except(every=2)
 @each_sample
-def test_a_damaged_file_gets_the_exit_code_of_the_command_for_its_kind(
-    typed, tmp_path, kind, paths
-):
+def test_a_damaged_file_gets_the_exit_code_for_its_kind(typed, tmp_path, kind, paths):
     for seed in range(12):
         random = Random(seed)
         (tmp_path / "file").write_bytes(damaged(paths[0].read_bytes(), random))
@@ -381,7 +374,7 @@ def test_an_interrupt_keeps_the_reports_so_far(typed, monkeypatch):
     def interrupted(*_, **__):
         raise KeyboardInterrupt
 
-    monkeypatch.setattr(run_and_replay, "replay_recordings", interrupted)
+    monkeypatch.setattr(recordings, "replay_recordings", interrupted)
 
     code, out, _ = typed("judge", CASE, RECORDING, HISTORY, "--format", "json")
 
@@ -401,8 +394,10 @@ def test_a_folder_means_its_cases_recordings_and_histories(typed, tmp_path):
 
     exits = {each["kind"]: each["exit"] for each in reports}
     assert exits == {"case": 0, "recording": 0, "history": 1, None: 2}
-    assert details(typed("run", tmp_path / "saved")[1]) in typed("judge", tmp_path / "saved")[1]
-    assert details(typed("replay", tmp_path / "saved")[1]) in typed("judge", tmp_path / "saved")[1]
+    whole = typed("judge", tmp_path / "saved")[1]
+    for kind in ("case", "recording"):
+        _heading, _, report = typed(*own_command(kind), tmp_path / "saved")[1].partition("\n")
+        assert details(report) in whole
 
 
 @pytest.mark.slow_except(every=2)

@@ -135,7 +135,7 @@ def test_a_saved_run_is_a_case_that_the_true_roles_do_not_break(tmp_path, capsys
     assert f"Saved as a case in {path}" in capsys.readouterr().out
 
     assert 'law = "a_producer_is_told_where_its_records_are"' in path.read_text("utf-8")
-    assert run(["run", str(path)]) == Exit.USAGE
+    assert run(["judge", str(path)]) == Exit.USAGE
     said = capsys.readouterr().err
     assert "the rules no longer allow this run" in said
     assert "Stored #1 is not in flight" in said
@@ -145,7 +145,7 @@ def test_a_saved_run_is_a_case_that_the_true_roles_do_not_break(tmp_path, capsys
 def test_a_walk_through_a_scope_is_saved_as_a_case_that_plays_again(tmp_path):
     assert run([*SIMULATE, "target-retry", "--runs", "2", "--out", str(tmp_path)]) == Exit.OK
 
-    assert run(["run", str(tmp_path / "target-retry.toml")]) in {Exit.OK, Exit.UNDETERMINED}
+    assert run(["judge", str(tmp_path / "target-retry.toml")]) in {Exit.OK, Exit.UNDETERMINED}
 
 
 def test_a_shrunk_script_plays_again_to_the_same_violation():

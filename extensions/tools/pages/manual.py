@@ -29,14 +29,14 @@ def page() -> str:
 
 
 def _subcommand_items(name: str) -> Iterator[str]:
-    """Yield a list item for each subcommand of a command, except for aliases."""
+    """Yield a list item for each subcommand of a command."""
     context = click.Context(cli)
     group = cli.get_command(context, name)
     if not isinstance(group, click.Group):
         return
     for inner in group.list_commands(context):
         command = group.get_command(context, inner)
-        if command is not None and not command.hidden:
+        if command is not None:
             yield f"  - `{name} {inner}`: {command.get_short_help_str(limit=100)}"
 
 

@@ -18,7 +18,6 @@ COMMANDS = (
     "simulate",
     "prove",
     "judge",
-    "run",
     "cluster",
     "compare",
     "conform run",

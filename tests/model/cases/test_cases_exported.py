@@ -196,7 +196,7 @@ def test_a_scope_without_frontends_has_states_and_no_calls(golden) -> None:
     exported = export_trace(relay(losses=None), trace, "relay", "a letter")
 
     assert exported.calls is None
-    golden("run", exported.why_not)
+    golden("judge", exported.why_not)
     assert trace_of(exported)["loop"] == trace.loop
 
 
@@ -208,7 +208,7 @@ def test_a_call_with_two_scripted_answers_of_one_kind_cannot_be_exported(golden)
     exported = export_case(parse(text.replace(*twice).replace("offsets[t.0]", "offsets")))
 
     assert exported.calls is None
-    golden("run", exported.why_not)
+    golden("judge", exported.why_not)
 
 
 @pytest.mark.parametrize(
@@ -266,7 +266,7 @@ def test_a_run_of_a_script_is_kept_as_a_recording_and_as_a_case_of_calls(tmp_pat
 
     assert replay_paths(recording).verdict == "agrees"
     assert "replica = " in calls.read_text("utf-8")
-    assert run(["run", str(calls)]) == Exit.OK
+    assert run(["judge", str(calls)]) == Exit.OK
 
 
 def saved_calls(scope: str, folder: Path) -> Path:
@@ -288,7 +288,7 @@ def test_saved_calls_play_again_although_no_write_succeeds(steps: str, tmp_path:
 
     assert result.outcome.succeeded == 0
     assert "only the first" not in result.case.heading.name
-    assert run(["run", str(tmp_path)]) == Exit.OK
+    assert run(["judge", str(tmp_path)]) == Exit.OK
 
 
 def test_saved_calls_say_that_they_end_before_the_run_does(tmp_path: Path) -> None:
@@ -347,12 +347,12 @@ def test_a_search_saves_its_counterexample_as_a_case_and_a_trace(
 def test_a_case_that_is_run_can_be_kept_in_other_formats_too(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """`run --out` writes the case as a recording, and replay agrees with all its 13 calls."""
+    """`judge --out` writes the case as a recording, and replay agrees with all its 13 calls."""
     path = DATA / "calls" / "refusal-seats-the-frontend.toml"
 
-    assert run(["run", str(path), "--out", str(tmp_path)]) == Exit.OK
+    assert run(["judge", str(path), "--out", str(tmp_path)]) == Exit.OK
 
-    assert run(["replay", str(tmp_path)]) == Exit.OK
+    assert run(["judge", str(tmp_path)]) == Exit.OK
     assert "13 agree" in capsys.readouterr().out
 
 
@@ -360,7 +360,7 @@ def test_a_case_of_an_open_search_with_the_older_names_of_records_still_runs() -
     case = DATA.parent / "old_record_names.toml"
 
     assert "f1 produces b0" in case.read_text("utf-8")
-    assert run(["run", str(case)]) == Exit.OK
+    assert run(["judge", str(case)]) == Exit.OK
 
 
 @pytest.mark.slow

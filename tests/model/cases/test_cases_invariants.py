@@ -140,7 +140,7 @@ def test_an_incident_that_harms_clients_exits_1_with_its_invariant_and_step(
     counterexample: str,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    code = run(["run", str(INCIDENTS / f"{name}.toml")])
+    code = run(["judge", str(INCIDENTS / f"{name}.toml")])
 
     said = capsys.readouterr().out
     assert code == Exit.BROKEN
@@ -150,7 +150,7 @@ def test_an_incident_that_harms_clients_exits_1_with_its_invariant_and_step(
 
 
 def test_the_report_of_incidents_keeps_to_its_schema(capsys: pytest.CaptureFixture[str]) -> None:
-    code = run(["run", str(INCIDENTS), "--format", "json"])
+    code = run(["judge", str(INCIDENTS), "--format", "json"])
 
     report = json.loads(capsys.readouterr().out)
     validator("run").validate(report)
@@ -482,7 +482,7 @@ def test_a_step_that_cannot_be_taken_says_why(step: str, golden) -> None:
         told(produce("v"), plan("w", "plan"), step)
 
     assert str(error.value).startswith("step 5: ")
-    golden("run", error.value)
+    golden("judge", error.value)
 
 
 def test_a_case_with_replicas_of_its_own_reads_back_as_itself_and_is_no_recording(golden) -> None:
@@ -493,7 +493,7 @@ def test_a_case_with_replicas_of_its_own_reads_back_as_itself_and_is_no_recordin
     assert parse(case_to_toml(case)) == case
     exported = export_case(case)
     assert exported.calls is None
-    golden("run", exported.why_not)
+    golden("judge", exported.why_not)
 
 
 @pytest.mark.slow_except(every=5)

@@ -74,11 +74,11 @@ def test_a_range_that_refuses_every_write_at_the_end_is_reported(mode, tmp_path,
         case_to_toml(told(produce("v"), fence, produce("w"), produce("x"), mode=mode).case)
     )
 
-    assert run(["run", str(path)]) == Exit.OK
+    assert run(["judge", str(path)]) == Exit.OK
     said = capsys.readouterr().out
-    golden("run", said)
+    golden("judge", said)
     assert "1 of 3 writes succeeded" in said
-    run(["run", "--format", "json", str(path)])
+    run(["judge", "--format", "json", str(path)])
     report = json.loads(capsys.readouterr().out)
     validator("run").validate(report)
     assert len(report["files"][0]["notes"]) == 2
@@ -106,7 +106,7 @@ def test_a_range_that_writes_again_gets_no_note():
 )
 def test_toml_that_is_nested_too_deep_is_refused_however_it_is_written(nested, depth, golden):
     assert parse_toml(nested(20))
-    with golden.raises("run", UnreadableError):
+    with golden.raises("judge", UnreadableError):
         parse_toml(nested(depth))
 
 

@@ -43,7 +43,7 @@ def put(folder: Path, content: bytes) -> str:
 def test_a_whole_recording_agrees_without_a_warning(
     tmp_path: Path, recording: bytes, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    assert run(["replay", put(tmp_path, recording)]) == Exit.OK
+    assert run(["judge", put(tmp_path, recording)]) == Exit.OK
     assert capsys.readouterr().err == ""
 
 
@@ -59,7 +59,7 @@ def test_a_recording_that_was_cut_off_anywhere_never_passes(
     assert {result.verdict for result in results.values()} == {"malformed"}
     reasons = {results[end].malformed[0].reason for end in ends}
     (reason,) = reasons
-    golden("replay", reason)
+    golden("judge", reason)
 
 
 def test_a_recording_without_a_footer_agrees_with_a_warning(
@@ -67,11 +67,11 @@ def test_a_recording_without_a_footer_agrees_with_a_warning(
 ) -> None:
     path = written(tmp_path, lines_of(NUMBER)[:4])
 
-    assert run(["replay", str(path)]) == Exit.OK
+    assert run(["judge", str(path)]) == Exit.OK
 
     told = capsys.readouterr()
     assert "replayed 1 file, 3 calls" in told.out
-    golden("replay", told.err, path)
+    golden("judge", told.err, path)
 
 
 def test_of_many_recordings_without_a_footer_some_are_named(
@@ -81,11 +81,11 @@ def test_of_many_recordings_without_a_footer_some_are_named(
     for number in range(9):
         written(tmp_path, lines_of(NUMBER)[:2], f"r{number}")
 
-    assert run(["replay", str(tmp_path)]) == Exit.OK
+    assert run(["judge", str(tmp_path)]) == Exit.OK
 
     *_, last = warnings = capsys.readouterr().err.splitlines()
     assert len(warnings) == 6
-    golden("replay", last)
+    golden("judge", last)
 
 
 @pytest.mark.parametrize(
@@ -102,7 +102,7 @@ def test_a_footer_that_is_wrong_is_named(tmp_path: Path, last: list[Line], golde
     result = replay_paths(written(tmp_path, [*lines_of(NUMBER)[:4], *last]))
 
     (complaint,) = result.malformed
-    golden("replay", complaint.reason)
+    golden("judge", complaint.reason)
 
 
 @pytest.mark.parametrize(

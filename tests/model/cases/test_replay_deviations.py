@@ -145,7 +145,7 @@ def test_a_deviation_that_no_recording_shows_is_stale_once_all_are_judged(golden
 
     assert (result.verdict, result.unexplained) == ("differs", 0)
     assert [one.file for one in result.stale] == [kind.name for kind in KINDS]
-    golden("replay", sorted({one.reason for one in result.stale}))
+    golden("judge", sorted({one.reason for one in result.stale}))
 
 
 def test_an_entry_for_a_recording_that_was_not_replayed_is_not_stale() -> None:
@@ -170,7 +170,7 @@ def test_a_known_recording_that_ends_at_an_earlier_line_is_malformed(
 
     assert (result.verdict, exit_code_of(result), result.stale) == ("malformed", 2, [])
     [complaint] = result.malformed
-    golden("replay", complaint.reason, left, len(lines) - 1)
+    golden("judge", complaint.reason, left, len(lines) - 1)
 
 
 def test_a_known_recording_that_is_longer_than_known_is_malformed(tmp_path: Path, golden) -> None:
@@ -183,7 +183,7 @@ def test_a_known_recording_that_is_longer_than_known_is_malformed(tmp_path: Path
     result = replay_paths([written(tmp_path, [*lines, again], path_of("066").stem)])
 
     [complaint] = result.malformed
-    golden("replay", complaint.reason, calls + 1)
+    golden("judge", complaint.reason, calls + 1)
 
 
 def test_known_deviations_do_not_apply_to_another_implementation(tmp_path: Path) -> None:
@@ -217,7 +217,7 @@ def test_known_deviations_do_not_apply_to_another_implementation(tmp_path: Path)
     ],
 )
 def test_a_malformed_table_of_deviations_is_refused(document: str, golden) -> None:
-    with golden.raises("replay", MalformedError):
+    with golden.raises("judge", MalformedError):
         parse_deviations(document.encode())
 
 
@@ -227,13 +227,13 @@ def test_a_damaged_table_is_one_line_that_names_its_file(
     known_deviations.cache_clear()
     monkeypatch.setattr(deviations, "files", lambda _: tmp_path)
 
-    codes = [run(["replay", str(path_of("066"))])]
+    codes = [run(["judge", str(path_of("066"))])]
     (tmp_path / "deviations.json").write_text("{")
-    codes.append(run(["replay", str(path_of("066"))]))
+    codes.append(run(["judge", str(path_of("066"))]))
 
     missing, damaged = capsys.readouterr().err.splitlines()
     assert codes == [2, 2]
-    golden("replay", missing, tmp_path / "deviations.json")
+    golden("judge", missing, tmp_path / "deviations.json")
     assert f"{tmp_path / 'deviations.json'}: not JSON: " in damaged
 
 

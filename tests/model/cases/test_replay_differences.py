@@ -264,7 +264,7 @@ def test_replay_follows_the_recorded_answer_to_an_effect_even_if_it_is_unexpecte
 def test_a_boolean_is_not_accepted_as_a_number(tmp_path: Path, golden) -> None:
     result = replay_paths([changed(tmp_path, ROLL, 3, put("state.segment_seq.0.1", True))])
 
-    golden("replay", result.malformed[0].reason, "state.segment_seq")
+    golden("judge", result.malformed[0].reason, "state.segment_seq")
 
 
 def test_a_difference_prints_its_location_both_values_and_the_rule(tmp_path: Path, golden) -> None:
@@ -272,7 +272,7 @@ def test_a_difference_prints_its_location_both_values_and_the_rule(tmp_path: Pat
 
     text = replay_paths([path]).differences[0].text()
 
-    golden("replay", text.splitlines())
+    golden("judge", text.splitlines())
 
 
 def test_a_state_that_is_not_shown_hides_no_call_after_it(tmp_path: Path) -> None:
@@ -297,7 +297,7 @@ def test_control_characters_are_escaped_in_differences_and_errors(tmp_path: Path
     differs = replay_paths([written(tmp_path, lines, "d\ne")]).differences[0]
 
     assert complaint.text().isprintable()
-    golden("replay", complaint.text(), "\\x1b.jsonl:3")
+    golden("judge", complaint.text(), "\\x1b.jsonl:3")
     assert len(differs.text().splitlines()) == len(differs.text().split("\n")) == 5
     assert all(line.isprintable() for line in differs.text().split("\n"))
 

@@ -62,7 +62,7 @@ def test_a_snapshot_that_nobody_took_is_named(tmp_path: Path, golden) -> None:
 
     [complaint] = replay_paths([written(tmp_path, lines)]).malformed
 
-    golden("replay", complaint.reason, '"s9"')
+    golden("judge", complaint.reason, '"s9"')
 
 
 LOG = [["t", 0], 0]
@@ -91,7 +91,7 @@ def test_a_malformed_argument_is_refused_even_if_it_is_unused(
 
     [complaint] = replay_paths([written(tmp_path, lines)]).malformed
 
-    golden("replay", complaint.reason)
+    golden("judge", complaint.reason)
 
 
 def test_a_command_to_an_authority_without_vnodes_answers_no_vnode(tmp_path: Path) -> None:
@@ -152,4 +152,4 @@ def test_an_exception_in_the_reference_becomes_a_raise_reply(golden) -> None:
     )
 
     assert list(reply) == ["raise"]
-    golden("replay", reply["raise"], "ZeroDivisionError", "by nought")
+    golden("judge", reply["raise"], "ZeroDivisionError", "by nought")

@@ -83,7 +83,7 @@ def test_a_line_that_is_no_call_is_named(tmp_path: Path, line: bytes, golden) ->
     at, said = only_complaint(replay_paths([with_line(tmp_path, 3, line)]))
 
     assert at == 3
-    golden("replay", said)
+    golden("judge", said)
 
 
 @pytest.mark.parametrize("field", ["n", "frontend", "call", "args", "reply", "effects", "state"])
@@ -146,7 +146,7 @@ def test_a_field_of_another_shape_is_named(
     at, said = only_complaint(replay_paths([changed(tmp_path, NUMBER, n, change)]))
 
     assert at == n + 2
-    golden("replay", said)
+    golden("judge", said)
 
 
 @pytest.mark.parametrize(
@@ -174,7 +174,7 @@ def test_a_header_of_another_shape_is_named(
     at, said = only_complaint(replay_paths([changed(tmp_path, NUMBER, -1, change)]))
 
     assert at == 1
-    golden("replay", said)
+    golden("judge", said)
 
 
 def test_a_line_that_breaks_off_is_named(tmp_path: Path, golden) -> None:
@@ -185,7 +185,7 @@ def test_a_line_that_breaks_off_is_named(tmp_path: Path, golden) -> None:
     at, said = only_complaint(replay_paths([path]))
 
     assert at == whole.count(b"\n")
-    golden("replay", said)
+    golden("judge", said)
 
 
 def test_a_line_of_100_mb_is_refused_in_the_memory_of_a_short_one(tmp_path: Path, golden) -> None:
@@ -200,7 +200,7 @@ def test_a_line_of_100_mb_is_refused_in_the_memory_of_a_short_one(tmp_path: Path
     tracemalloc.stop()
 
     assert at == 2
-    golden("replay", said, LINE_BYTES // 2**20)
+    golden("judge", said, LINE_BYTES // 2**20)
     assert peak < 8 * LINE_BYTES
 
 
@@ -263,7 +263,7 @@ def test_an_empty_file_is_named(tmp_path: Path, golden) -> None:
 
     line, reason = only_complaint(replay_paths([path]))
     assert line == 1
-    golden("replay", reason)
+    golden("judge", reason)
 
 
 def test_a_header_without_calls_is_empty_and_not_as_expected(tmp_path: Path) -> None:
@@ -276,7 +276,7 @@ def test_a_path_that_is_missing_is_named(tmp_path: Path, golden) -> None:
     where, said = only_complaint(replay_paths([tmp_path / "nowhere.jsonl"]))
 
     assert where is None
-    golden("replay", said)
+    golden("judge", said)
 
 
 def test_a_pipe_is_not_waited_for(tmp_path: Path, golden) -> None:
@@ -285,7 +285,7 @@ def test_a_pipe_is_not_waited_for(tmp_path: Path, golden) -> None:
 
     line, reason = only_complaint(replay_paths([path]))
     assert line is None
-    golden("replay", reason)
+    golden("judge", reason)
 
 
 def test_unreadable_files_do_not_stop_the_replay_of_the_others(tmp_path: Path) -> None:

@@ -89,7 +89,7 @@ def test_a_single_path_is_accepted_as_a_string_a_path_or_a_list() -> None:
 
 @pytest.mark.parametrize("what", [b"a.jsonl", None, 7, [None], [b"a.jsonl"], ["a", 7]])
 def test_an_argument_that_is_not_a_path_raises_a_type_error(what: object, golden) -> None:
-    with golden.raises("replay", TypeError):
+    with golden.raises("judge", TypeError):
         replay_paths(what)
 
 
@@ -107,7 +107,7 @@ def test_a_path_that_no_file_can_have_is_named(path: str, golden) -> None:
     result = replay_paths([path, GOOD])
 
     (complaint,) = result.malformed
-    golden("replay", complaint.text())
+    golden("judge", complaint.text())
     assert (exit_code_of(result), result.agree) == (2, len(lines_of("188")) - 1)
 
 
@@ -117,10 +117,10 @@ def test_a_folder_without_recordings_is_named_and_nothing_is_selected(
     for paths in ([tmp_path], [GOOD, tmp_path]):
         assert replay_paths(paths).verdict == "empty"
 
-    code = run(["replay", str(tmp_path)])
+    code = run(["judge", "--kind=recording", str(tmp_path)])
 
     assert code == 5
-    golden("replay", capsys.readouterr().err, tmp_path)
+    golden("judge", capsys.readouterr().err, tmp_path)
 
 
 def test_an_interrupt_between_files_keeps_what_was_judged() -> None:

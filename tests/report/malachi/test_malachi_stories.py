@@ -165,7 +165,7 @@ def test_the_worst_harm_comes_first_and_stored_labels_keep_their_syntax(capsys, 
     )
     case = tmp_path / "F60.toml"
 
-    for command in (["findings", "F60"], ["explain", "F60"], ["run", "--story", str(case)]):
+    for command in (["findings", "F60"], ["explain", "F60"], ["judge", "--story", str(case)]):
         assert "What happened: The acknowledged record rec-b0 is lost" in printed(capsys, *command)
     for stored in (str(report), case.read_text()):
         assert "f2 produces b0" in stored

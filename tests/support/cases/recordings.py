@@ -1,4 +1,4 @@
-"""Loads and alters the stored recordings, to test that `replay` notices a difference.
+"""Loads and alters the stored recordings, to test that `judge` notices a difference.
 
 A recording is a file of JSON lines: a header, and then one line for each call of a frontend.
 """
@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
-from malachi_model.checker.commands.core.case_checklists import replay_checklist
+from malachi_model.checker.commands.core.judging.checklists import replay_checklist
 from malachi_model.checker.support.verdicts import conclude
 
 TRACES = Path(__file__).parents[2] / "data" / "traces"
@@ -55,5 +55,5 @@ def put(place: str, value: object) -> Callable[[Line], None]:
 
 
 def exit_code_of(result):
-    """The exit code that `replay` gives for the result of a replay."""
+    """The exit code that `judge` gives for the result of a replay."""
     return conclude(replay_checklist(result)).exit_code

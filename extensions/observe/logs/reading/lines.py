@@ -31,10 +31,10 @@ from malachi_model.checker.model.common.terms import (
 )
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.inputs import UnreadableError, read_batches
+from malachi_model.checker.support.pipes import STANDARD_INPUT
 from malachi_model.checker.support.wording import unknown
 from malachi_model.extensions.observe.histories.formats import OURS, PACKED
 from malachi_model.extensions.observe.inputs.json_documents import Batch, one_object_per_line
-from malachi_model.extensions.observe.inputs.pipes import STANDARD_INPUT
 from malachi_model.extensions.observe.logs.formats import log_format
 from malachi_model.extensions.observe.logs.formats.log_format import (
     KIND_OF,

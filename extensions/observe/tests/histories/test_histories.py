@@ -118,7 +118,7 @@ def test_a_reordering_names_both_records_and_the_stream(lines, golden):
     (found,) = judged(*lines, consume(9), page(9, 2, "2", "1")).anomalies
 
     assert found.text.startswith("'1' of key")
-    golden("conform history", found.text, "'2'")
+    golden("judge", found.text, "'2'")
 
 
 def test_a_cursor_that_is_not_the_end_of_its_page_shows_as_a_loss_or_a_duplicate() -> None:
@@ -253,7 +253,7 @@ def test_a_lost_record_is_not_also_counted_as_undecided() -> None:
 def test_a_duplicate_comes_with_advice_to_declare_at_least_once_delivery(golden) -> None:
     (note,) = judged(*sent("1"), consume(8), page(8, 1, "1"), consume(9, 1), page(9, 2, "1")).notes
 
-    golden("conform history", note, '"delivery"', '"at-least-once"')
+    golden("judge", note, '"delivery"', '"at-least-once"')
 
 
 def committed(number: int, cursor: int, frontend: str, outcome: str = "ok") -> list[Line]:
@@ -316,10 +316,10 @@ def test_a_reading_from_offset_0_begins_at_the_beginning(origin: Any) -> None:
 def test_a_lost_record_is_reported_once_with_its_evidence(
     name: str, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
-    assert run(["conform", "history", str(DATA / f"{name}.jsonl")]) == Exit.BROKEN
+    assert run(["judge", "--kind=history", str(DATA / f"{name}.jsonl")]) == Exit.BROKEN
 
     out = capsys.readouterr().out
-    golden("conform history", out)
+    golden("judge", out)
     assert out.count(": lost: ") == 1
 
 
@@ -328,9 +328,9 @@ def test_records_without_a_key_have_no_order_where_the_header_says_so(tmp_path: 
     header = {"format": FORMAT, "without_key": "spread"}
     spread = [header, *map(json.loads, lines)]
 
-    assert run(["conform", "history", written(tmp_path / "h", *spread)]) == Exit.OK
+    assert run(["judge", "--kind=history", written(tmp_path / "h", *spread)]) == Exit.OK
     less = [{**line, "records": []} if line.get("ok") == 3 else line for line in spread]
-    assert run(["conform", "history", written(tmp_path / "h", *less)]) == Exit.BROKEN
+    assert run(["judge", "--kind=history", written(tmp_path / "h", *less)]) == Exit.BROKEN
 
 
 def final(number: int, origin: Any, stream: str = "0") -> list[Line]:
@@ -361,7 +361,7 @@ def test_an_unfinished_final_read_leaves_the_remaining_records_undecided(golden)
     begun = [consume(8, final=True), page(8, 1, "1")]
 
     assert judged(*early, *begun).unread == 1
-    golden("conform history", judged(*early, *begun).notes)
+    golden("judge", judged(*early, *begun).notes)
     assert judged(*early, consume(8, final=True), {"lost": 8}).unread == 2
     assert judged(*early, consume(8, 2, final=True), {"lost": 8}).unread == 0
     other = [consume(9, "start", "1", final=True), page(9, 0)]
@@ -440,7 +440,7 @@ def written(path: Path, *lines: object) -> str:
     ],
 )
 def test_each_verdict_has_its_exit_code(tmp_path: Path, lines: list[Line], code: Exit) -> None:
-    assert run(["conform", "history", written(tmp_path / "h", *whole(*lines))]) == code
+    assert run(["judge", "--kind=history", written(tmp_path / "h", *whole(*lines))]) == code
 
 
 def test_the_report_lists_at_most_ten_anomalies_with_their_lines_and_readers(
@@ -448,10 +448,10 @@ def test_the_report_lists_at_most_ten_anomalies_with_their_lines_and_readers(
 ) -> None:
     strangers = page(9, 12, *(f"x{number}" for number in range(12)))
 
-    run(["conform", "history", written(tmp_path / "h", *whole(consume(9), strangers))])
+    run(["judge", "--kind=history", written(tmp_path / "h", *whole(consume(9), strangers))])
 
-    said = capsys.readouterr().out.splitlines()
-    golden("conform history", said[0], "line 3", "'x0'", "'k'")
+    _heading, *said = capsys.readouterr().out.splitlines()
+    golden("judge", said[0], "line 3", "'x0'", "'k'")
     assert len([each for each in said if each.startswith("line")]) == 10
     assert said[10] == "and 2 more phantom"
     assert said[11] == "seen by c: 12 phantom"
@@ -464,17 +464,17 @@ def test_a_history_that_was_cut_off_never_passes(
     good = whole(*sent("1"), consume(9), page(9, 1, "1"))
     bad = whole(*sent("1"), consume(9), page(9, 1, "x"))
 
-    assert run(["conform", "history", written(tmp_path / "h", *good[:-1])]) == Exit.USAGE
-    golden("conform history", capsys.readouterr().err)
-    assert run(["conform", "history", written(tmp_path / "h", *bad[:-1])]) == Exit.BROKEN
+    assert run(["judge", "--kind=history", written(tmp_path / "h", *good[:-1])]) == Exit.USAGE
+    golden("judge", capsys.readouterr().err)
+    assert run(["judge", "--kind=history", written(tmp_path / "h", *bad[:-1])]) == Exit.BROKEN
     text = "".join(json.dumps(line) + "\n" for line in good)
     (tmp_path / "h").write_text(text[:-40])
-    assert run(["conform", "history", str(tmp_path / "h")]) == Exit.USAGE
-    golden("conform history", capsys.readouterr().err)
+    assert run(["judge", "--kind=history", str(tmp_path / "h")]) == Exit.USAGE
+    golden("judge", capsys.readouterr().err)
     (tmp_path / "h").write_text("")
-    assert run(["conform", "history", str(tmp_path / "h")]) == Exit.USAGE
+    assert run(["judge", "--kind=history", str(tmp_path / "h")]) == Exit.USAGE
     missing = [good[0], *good[2:]]
-    assert run(["conform", "history", written(tmp_path / "h", *missing)]) == Exit.USAGE
+    assert run(["judge", "--kind=history", written(tmp_path / "h", *missing)]) == Exit.USAGE
 
 
 HEAD: Callable[..., list[Any]] = lambda *lines: [{"format": "malachi-history/1"}, *lines]  # noqa: E731 # short, and used in a table
@@ -511,10 +511,10 @@ HEAD: Callable[..., list[Any]] = lambda *lines: [{"format": "malachi-history/1"}
 def test_a_file_that_is_no_history_is_refused_in_one_line(
     tmp_path: Path, lines: list[Any], capsys: pytest.CaptureFixture[str], golden
 ) -> None:
-    assert run(["conform", "history", written(tmp_path / "h", *lines)]) == Exit.USAGE
+    assert run(["judge", "--kind=history", written(tmp_path / "h", *lines)]) == Exit.USAGE
 
     error = capsys.readouterr().err
-    golden("conform history", error)
+    golden("judge", error)
     assert error.count("\n") == 1
 
 
@@ -535,10 +535,10 @@ def test_a_file_that_is_no_text_or_no_json_is_refused_in_one_line(
 ) -> None:
     (tmp_path / "h").write_bytes(content)
 
-    assert run(["conform", "history", str(tmp_path / "h")]) == Exit.USAGE
+    assert run(["judge", "--kind=history", str(tmp_path / "h")]) == Exit.USAGE
     error = capsys.readouterr().err
     assert f"{tmp_path / 'h'}" in error
-    golden("conform history", error)
+    golden("judge", error)
     assert error.count("\n") == 1
 
 
@@ -547,7 +547,7 @@ def test_terminal_control_characters_are_escaped_in_the_report(
 ) -> None:
     strange = {**consume(9), "topic": "\x1b[2J"}
 
-    run(["conform", "history", written(tmp_path / "h", *whole(strange, page(9, 1, "x")))])
+    run(["judge", "--kind=history", written(tmp_path / "h", *whole(strange, page(9, 1, "x")))])
 
     out = capsys.readouterr().out
     assert "in \\x1b[2J" in out
@@ -555,7 +555,7 @@ def test_terminal_control_characters_are_escaped_in_the_report(
 
 
 def test_a_file_that_is_not_there_is_refused(tmp_path: Path) -> None:
-    assert run(["conform", "history", str(tmp_path / "none")]) == Exit.USAGE
+    assert run(["judge", "--kind=history", str(tmp_path / "none")]) == Exit.USAGE
 
 
 def test_every_line_of_a_history_fits_the_published_schema() -> None:
@@ -591,4 +591,4 @@ def test_the_recorder_of_the_manual_writes_what_the_schema_says(
 
     for line in Path("orders.jsonl").read_text("utf-8").splitlines():
         SCHEMA.validate(json.loads(line))
-    assert run(["conform", "history", "orders.jsonl"]) == Exit.BROKEN
+    assert run(["judge", "--kind=history", "orders.jsonl"]) == Exit.BROKEN

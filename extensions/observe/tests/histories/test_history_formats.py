@@ -32,8 +32,8 @@ from tests.support.harness.sampling import sample_and_sweep
 
 
 def judged(*arguments: object) -> int:
-    """Run `conform history` with these arguments, and return its exit code."""
-    return run(["conform", "history", *map(str, arguments)])
+    """Run `judge` with these arguments, and return its exit code."""
+    return run(["judge", *map(str, arguments)])
 
 
 def files(folder: Path, told: Story) -> dict[str, list[object]]:
@@ -156,7 +156,7 @@ def test_unread_records_are_undecided_and_with_the_option_complete_lost(
 ) -> None:
     for some in (ALL[:3], ALL[1:], []):
         assert judge_kafka(tmp_path, SENT, consumer_log(some, [2], 0)) == Exit.UNDETERMINED
-        golden("conform history", capsys.readouterr().out, "--complete")
+        golden("judge", capsys.readouterr().out, "--complete")
         log = consumer_log(some, [2], 0)
         assert judge_kafka(tmp_path, SENT, log, options=("--complete",)) == Exit.BROKEN
 
@@ -183,13 +183,13 @@ def test_an_error_and_a_killed_producer_may_have_stored_their_records(
         judge_kafka(tmp_path, failed, consumer_log(ALL, [2], 0), options=("--complete",)) == Exit.OK
     )
     assert judge_kafka(tmp_path, SENT, seen) == Exit.BROKEN
-    golden("conform history", capsys.readouterr().out, "'9'")
+    golden("judge", capsys.readouterr().out, "'9'")
     assert judge_kafka(tmp_path, SENT, seen, options=("--complete",)) == Exit.BROKEN
     assert "; 1 phantom" in capsys.readouterr().out
     # A killed producer's log lacks its last event, `shutdown_complete`.
     killed = SENT.rsplit("{", 1)[0]
     assert judge_kafka(tmp_path, killed, seen) == Exit.OK
-    golden("conform history", capsys.readouterr().out, "0.log")
+    golden("judge", capsys.readouterr().out, "0.log")
 
 
 def test_a_run_without_acknowledgements_is_undecided(tmp_path: Path) -> None:
@@ -225,7 +225,7 @@ def test_lines_that_are_missing_in_a_log_are_no_lost_records(
     lines = consumer_log(ALL, [4], 0).splitlines(keepends=True)
 
     assert judge_kafka(tmp_path, SENT, "".join([*lines[:4], *lines[5:]])) == Exit.USAGE
-    golden("conform history", capsys.readouterr().err)
+    golden("judge", capsys.readouterr().err)
 
 
 def test_other_text_between_events_is_ignored(
@@ -234,7 +234,7 @@ def test_other_text_between_events_is_ignored(
     noisy = "SLF4J: no provider\r\n\r\n" + consumer_log(ALL, [2], 0).replace("\n", "\r\n")
 
     assert judge_kafka(tmp_path, "\ufeff" + SENT, noisy + '{"timestamp": 1') == Exit.OK
-    golden("conform history", capsys.readouterr().out, "1.log")
+    golden("judge", capsys.readouterr().out, "1.log")
 
 
 @pytest.mark.parametrize(
@@ -252,10 +252,10 @@ def test_other_text_between_events_is_ignored(
 def test_logs_that_say_too_little_are_refused_in_one_line(
     tmp_path: Path, texts: list[str], capsys: pytest.CaptureFixture[str], golden
 ) -> None:
-    assert judge_kafka(tmp_path, *texts) == Exit.USAGE
+    assert judge_kafka(tmp_path, *texts, options=("--kind=kafka",)) == Exit.USAGE
 
     error = capsys.readouterr().err
-    golden("conform history", error)
+    golden("judge", error)
     assert error.count("\n") == 1
 
 
@@ -298,7 +298,7 @@ def test_a_file_in_another_format_is_named_in_one_line(
     assert judged(tmp_path / "it") == Exit.USAGE
 
     error = capsys.readouterr().err
-    golden("conform history", error, tmp_path / "it")
+    golden("judge", error, tmp_path / "it")
     assert error.count("\n") == 1
 
 
@@ -419,10 +419,10 @@ def test_an_array_of_json_is_read_however_it_is_printed(
 def test_a_file_that_is_given_twice_is_refused(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
-    (tmp_path / "p.log").write_text("{}")
+    (tmp_path / "p.log").write_text(SENT)
 
     assert judged(tmp_path / "p.log", tmp_path / ".." / tmp_path.name / "p.log") == Exit.USAGE
-    golden("conform history", capsys.readouterr().err)
+    golden("judge", capsys.readouterr().err)
 
 
 @pytest.mark.slow_except(every=2)
@@ -446,7 +446,7 @@ def test_a_history_that_cannot_be_judged_is_refused_with_its_line(
     assert judge_edn(tmp_path, text) == Exit.USAGE
 
     error = capsys.readouterr().err
-    golden("conform history", error)
+    golden("judge", error)
     assert error.count("\n") == 1
 
 

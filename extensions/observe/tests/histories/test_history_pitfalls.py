@@ -67,7 +67,7 @@ def judge(tmp_path, capsys):
             path = tmp_path / f"{number}.log"
             path.write_text(text)
             arguments.append(each if each == "--complete" else str(path))
-        code = run(["conform", "history", "--format", form, *arguments])
+        code = run(["judge", "--format", form, *arguments])
         out, error = capsys.readouterr()
         if form == "text" or not out:
             return code, out + error
@@ -164,7 +164,7 @@ def test_a_summary_counts_how_the_calls_ended(judge, golden):
     _, report = judge("cluster-all-refused.jsonl")
 
     assert report["calls"]["produce"] == {"acknowledged": 0, "refused": 10, "unknown": 14}
-    golden("conform history", report["undecided"])
+    golden("judge", report["undecided"])
     _, text = judge("dead.edn", form="text")
     assert "produce calls: 0 acknowledged, 0 refused, 1 unknown" in text
     assert "no anomaly" not in text
@@ -176,7 +176,7 @@ def test_a_history_in_which_all_records_expired_unread_is_undecided(judge, golde
     code, report = judge(whole(*sent("1", "2"), *reading))
 
     assert code == 3
-    golden("conform history", report["undecided"])
+    golden("judge", report["undecided"])
 
 
 @pytest.mark.parametrize("order", list(permutations(["m1", "m2", "m3"])))
@@ -261,14 +261,14 @@ def test_a_producer_log_that_ends_within_a_line_does_not_pass(judge, golden):
     code, report = judge(SENT[: SENT.index('"value": "3"')], consumer_log(ALL[:3], [2], 0))
 
     assert code == 3
-    golden("conform history", report["undecided"][0], "line 5")
+    golden("judge", report["undecided"][0], "line 5")
 
 
 def test_a_log_without_events_beside_kafka_logs_is_not_called_a_history(judge, golden):
     code, error = judge(SENT, consumer_log(ALL, [2], 0), "[main] ERROR no broker\n")
 
     assert code == 2
-    golden("conform history", error, "2.log")
+    golden("judge", error, "2.log")
 
 
 def test_judge_names_the_command_for_a_history_of_another_tool(tmp_path, capsys, golden):
@@ -427,7 +427,7 @@ def test_a_log_that_counts_more_than_it_shows_is_refused(judge, name, line, gold
     for given in (map("".join, texts.values()), ("hole-p.log", "hole-c.log")):
         code, error = judge("--complete", *given)
         assert code == 2
-        golden("conform history", error)
+        golden("judge", error)
 
 
 @pytest.mark.parametrize(
@@ -491,7 +491,7 @@ def test_a_huge_form_in_edn_is_refused(judge, golden):
     code, error = judge(THREE + "{:type :info, :process :nemesis, :value [" + "1 " * 600_000 + "]}")
 
     assert (code, "line 7" in error) == (2, True)
-    golden("conform history", error)
+    golden("judge", error)
 
 
 def test_a_check_that_exceeds_its_work_budget_is_undecided(judge, monkeypatch, golden):
@@ -501,7 +501,7 @@ def test_a_check_that_exceeds_its_work_budget_is_undecided(judge, monkeypatch, g
     for given in (["one-node-calm.jsonl"], ["p.log", "c.log"]):
         code, report = judge(*given)
         assert code == 3
-        golden("conform history", report["undecided"][0])
+        golden("judge", report["undecided"][0])
 
 
 def drawn(random, depth=0):

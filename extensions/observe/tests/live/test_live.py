@@ -100,7 +100,7 @@ def test_a_calm_run_detects_the_protocol_uses_every_node_and_can_be_judged_again
     assert {each["node"] for each in lines if "node" in each} == set(map(str, cluster.addresses))
     assert len(logins) <= 6
     assert not any(SECRET in each.read_text() for each in tmp_path.iterdir())
-    assert run(["conform", "history", report["history"], "--format", "json"]) == 0
+    assert run(["judge", report["history"], "--format", "json"]) == 0
     assert json.loads(capsys.readouterr().out).items() >= report["judged"].items()
 
 

@@ -221,7 +221,7 @@ def test_harm_among_correct_frontends_is_a_protocol_bug_and_fails_only_with_stri
     assert (code, report["departures"]) == (Exit.OK, [])
     assert bug["holes"]
     assert reported(capsys, *given, "--strict")[0] == Exit.BROKEN
-    assert run(["run", bug["case"]]) == Exit.BROKEN
+    assert run(["judge", bug["case"]]) == Exit.BROKEN
 
 
 @pytest.mark.long
@@ -421,7 +421,7 @@ def test_the_report_says_if_a_saved_case_does_not_reproduce_its_harm(tmp_path, c
     assert "Harm, position" in said
     golden("cluster", said)
     assert "committed_offsets" in case.read_text("utf-8")
-    assert ("finds no invariant broken" in said) == (run(["run", str(case)]) == Exit.OK)
+    assert ("finds no invariant broken" in said) == (run(["judge", str(case)]) == Exit.OK)
 
 
 @pytest.mark.slow

@@ -1,4 +1,4 @@
-"""Builds the JSON lines of a client history, the input of `conform history`.
+"""Builds the JSON lines of a client history, the input of `judge`.
 
 Each request has a number, which its reply repeats. For example, `produce(0, "a")` is acknowledged
 by `{"ok": 0}`, and `page(1, 1, "a")` is a reply to `consume(1)`. The topic is always t.

@@ -1,4 +1,4 @@
-"""Generates client histories in each format that `conform history` reads.
+"""Generates client histories in each format that `judge` reads.
 
 A `Story` says what was sent to one partition and what two consumers read, perhaps with one fault
 such as a lost record. It can be written in our own format (`native`), as the logs of Kafka's

@@ -77,7 +77,7 @@ def test_a_saved_run_says_if_it_has_lost_most_copies(brokers, is_told, tmp_path,
     ended = choose(after_losing(*brokers), "the faults end")
     (case := tmp_path / "lost.toml").write_text(ask(ended.link, save=True).saved)
 
-    assert run(["run", str(case)]) == (Exit.UNDETERMINED if is_told else Exit.OK)
+    assert run(["judge", str(case)]) == (Exit.UNDETERMINED if is_told else Exit.OK)
 
     said = capsys.readouterr().out
     assert ("Intact copies of t/r0/s0: 0 of 3" in said) == is_told

@@ -28,19 +28,18 @@ EXAMPLE = re.search(r"```toml\n(.*?)```", PAGE.read_text("utf-8"), re.DOTALL)[1]
 def played(tmp_path, capsys):
     """Run the manual's example with one piece of text replaced; return the code and the output."""
 
-    def play(old="", new="", *options, command="run"):
+    def play(old="", new="", *options):
         assert old in EXAMPLE
         (tmp_path / "case.toml").write_text(EXAMPLE.replace(old, new, 1), "utf-8")
-        code = run([command, str(tmp_path / "case.toml"), *options])
+        code = run(["judge", str(tmp_path / "case.toml"), *options])
         said = capsys.readouterr()
         return code, said.out + said.err
 
     return play
 
 
-@pytest.mark.parametrize("command", ["run", "judge"])
-def test_the_example_of_the_manual_is_as_expected(played, command):
-    code, said = played("", "", "--story", command=command)
+def test_the_example_of_the_manual_is_as_expected(played):
+    code, said = played("", "", "--story")
 
     assert code == Exit.OK
     assert "7. f1 -> b1: Append p1.1 to t/r0/s0\n     b1 changes its copies" in said
@@ -52,7 +51,7 @@ def test_the_example_and_its_report_fit_their_schemas(played):
 
 
 def test_repairs_are_refused_in_one_line(played):
-    code, said = played("", "", "--repaired", command="judge")
+    code, said = played("", "", "--repaired")
 
     assert (code, said.count("\n")) == (Exit.USAGE, 1)
     assert "is a case of the target protocol, which has no repairs: leave out" in said

@@ -77,7 +77,7 @@ def test_a_mistake_in_a_new_request_is_found_told_saved_and_searched(tmp_path):
     (copy.root / "forget.toml").write_text(SCOPE, "utf-8")
 
     drawn = copy.run("check", "-x", "--protocol", "target", "--no-proof", "--out", "saved")
-    replayed, searched = copy.run("run", "saved"), copy.run("check", "forget.toml")
+    replayed, searched = copy.run("judge", "saved"), copy.run("check", "forget.toml")
 
     assert (drawn.returncode, replayed.returncode, searched.returncode) == (1, 0, 1)
     assert "Forget group " in drawn.stdout

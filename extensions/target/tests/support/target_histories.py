@@ -19,5 +19,5 @@ def lines_of(player):
 
 
 def verdict_of(lines):
-    """Return the verdict of `conform history` on these lines."""
+    """Return the verdict of `judge` on these lines."""
     return judge_history(parse_events(enumerate(lines, 1)))

@@ -127,7 +127,7 @@ def test_a_saved_counterexample_shows_its_harm_and_cause_and_is_saved_again(tmp_
     assert "rec-2 ✗" in picture(screen)
     assert (screen.noted, screen.sides[1].violations) == ([], [])
     case.write_text(screen.saved)
-    assert main(["run", str(case)]) == Exit.OK
+    assert main(["judge", str(case)]) == Exit.OK
 
 
 @pytest.mark.slow

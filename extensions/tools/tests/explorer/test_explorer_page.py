@@ -86,7 +86,7 @@ def test_a_reader_does_a_lesson_saves_it_and_opens_a_file(page, server, tmp_path
 
     with page.expect_download() as download:
         page.click("#save")
-    assert main(["run", str(download.value.path())]) == Exit.OK
+    assert main(["judge", str(download.value.path())]) == Exit.OK
 
     marked = tmp_path / "marked.toml"
     marked.write_text(INCIDENT.read_text().replace('"f1"', '"<i>a</i>"'))

@@ -1,4 +1,4 @@
-"""Which invariants `check`, `run` and `cluster` leave out, and why.
+"""Which invariants `check`, `judge` and `cluster` leave out, and why.
 
 A new invariant that one of them cannot judge fails here until it is listed.
 

@@ -57,4 +57,4 @@ def test_a_defect_is_shown_in_the_explorer_as_a_story_and_as_a_case(defect, tmp_
     assert result.problem is None
     assert_the_explorer_plays_into_the_violation(defect)
     assert_the_story_marks_the_defect_and_hides_no_step(result.run)
-    assert run(["run", str(tmp_path / f"{defect.name}.toml")]) == Exit.OK
+    assert run(["judge", str(tmp_path / f"{defect.name}.toml")]) == Exit.OK

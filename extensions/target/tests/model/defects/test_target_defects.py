@@ -138,7 +138,7 @@ def test_a_named_defect_is_shown_and_saved_as_a_case_that_breaks_again(tmp_path,
     assert "\nThis violates no_acknowledged_record_is_lost: " in said
     assert said.splitlines()[-1].startswith("PASS: the checker caught the bug")
 
-    assert run(["run", str(tmp_path / "T05.toml")]) == Exit.OK
+    assert run(["judge", str(tmp_path / "T05.toml")]) == Exit.OK
 
 
 @pytest.mark.slow
@@ -153,7 +153,7 @@ def test_all_saved_defects_play_again_and_the_report_fits_its_schema(
     validator("defects").validate(report)
     assert len(report["target_defects"]) == len(list(tmp_path.iterdir())) == len(defects)
 
-    assert run(["run", str(tmp_path)]) == Exit.OK
+    assert run(["judge", str(tmp_path)]) == Exit.OK
 
 
 def test_a_defect_that_does_no_harm_fails_the_command(monkeypatch, capsys):

@@ -1,34 +1,23 @@
-"""`malachi-model run` and `replay`: play case files, and check recorded calls of a frontend."""
+"""Plays case files for `judge`, and words the report."""
 
 import os
-from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import asdict, replace
+from dataclasses import asdict
 from itertools import chain
 from pathlib import Path
-from typing import Any
 
 import click
 
-from malachi_model.checker.commands.core.case_checklists import (
+from malachi_model.checker.commands.core.judging.checklists import (
     case_item,
     cases_checklist,
     frozen_revision,
-    replay_checklist,
-    unrecorded_repairs,
 )
 from malachi_model.checker.commands.file_verdicts import JudgeOutcome
-from malachi_model.checker.commands.options import (
-    Format,
-    format_option,
-    output_option,
-)
 from malachi_model.checker.model.cases.call_cases import run_case
 from malachi_model.checker.model.cases.case_files import error_with_location, parse, read
 from malachi_model.checker.model.cases.case_types import CaseResult, ScopeCase, TargetCase
-from malachi_model.checker.model.cases.deviations import DeviationsError
 from malachi_model.checker.model.cases.exporting import export_case
-from malachi_model.checker.model.cases.replaying import ROWS, ReplayResult, replay_paths
 from malachi_model.checker.model.cases.scope_cases import new_scope_run
 from malachi_model.checker.model.common.own_design import with_own_code
 from malachi_model.checker.model.common.terms import MalformedError
@@ -48,7 +37,6 @@ from malachi_model.checker.report.malachi.runs.marked_steps import defect_in, ed
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.inputs import files_below
 from malachi_model.checker.support.output import complain
-from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.verdicts import (
     Failed,
     Untested,
@@ -71,25 +59,6 @@ VERDICTS = {
     Exit.NOTHING: "empty",
 }
 """The field `verdict` of the JSON report on cases, for each exit code."""
-
-
-@click.command("run", hidden=True)
-@click.argument("paths", nargs=-1, required=True, metavar="PATH...")
-@click.option("--story", "is_told", is_flag=True, help="Show each step and what it changed.")
-@output_option(
-    "--out",
-    "folder",
-    help="Save each run in this folder, as a recording (.jsonl) and as states in the Informal Trace"
-    " Format (.itf.json).",
-)
-@format_option
-def run_command(paths: tuple[str, ...], is_told: bool, folder: Path | None, form: Format) -> int:
-    """Run saved cases, and compare each with what it expects.
-
-    PATH is a case, or a folder of cases. A case is a .toml file that lists the steps of a run, such
-    as a counterexample. It may expect an invariant to break at a given step.
-    """
-    return run_cases(paths, {}, is_told=is_told, folder=folder).show(form)
 
 
 def run_cases(
@@ -190,8 +159,6 @@ def totals_phrase(results: Sequence[CaseResult]) -> str:
 
 def find_case_files(paths: Sequence[str], run: CaseRunner) -> Iterator[Path]:
     """Yield the case files that the paths name; report empty folders, and note them in `run`."""
-    if "" in paths:
-        raise CommandError("a PATH is empty: name a case or a folder of them (. is this one)")
     for each in paths:
         path = Path(each)
         if not os.path.isdir(path):  # noqa: PTH112 - Path raises for too long a name
@@ -299,76 +266,3 @@ def case_json(path: Path, result: CaseResult) -> dict[str, object]:
         "writes": outcome and {"sent": outcome.writes, "succeeded": outcome.succeeded},
         "notes": list(outcome.notes if outcome else ()),
     }
-
-
-WARNED = 5
-"""The most recordings without a footer that are listed by name."""
-
-
-@click.command(hidden=True)
-@click.argument("paths", nargs=-1, required=True, metavar="PATH...")
-@format_option
-def replay(paths: tuple[str, ...], form: Format) -> int:
-    """Check the recorded calls of a frontend against the reference.
-
-    PATH is a recording, or a folder of recordings. Each call is replayed on the reference, and its
-    effects, its reply and the state after it are compared.
-    """
-    return replay_recordings(paths, {}).show(form)
-
-
-def replay_recordings(
-    paths: Sequence[str], copies: Mapping[str, Path], repairs: Sequence[str] = ()
-) -> JudgeOutcome:
-    """Replay recordings and folders. `copies` maps each pipe to a file with its content."""
-    try:
-        with METER.running():
-            found = replay_paths(
-                [copies.get(each, each) for each in paths],
-                lambda done, of: METER.show(f"{done}/{of} files"),
-                repairs=repairs,
-            )
-    except DeviationsError as error:
-        raise CommandError(str(error)) from None
-    result = with_file_names(found, {str(copy): name for name, copy in copies.items()})
-    complaints = [cut_middle(each.text()) for each in (*result.malformed, *result.unselected)]
-    complaints += [f"warning: {each.text()}" for each in result.without_footer[:WARNED]]
-    if (more := len(result.without_footer) - WARNED) > 0:
-        complaints.append(f"warning: {more} more recordings have no footer")
-    return JudgeOutcome(
-        replay_checklist(result),
-        "replay",
-        lambda: {key: each for key, each in result.as_json().items() if key != "schema"},
-        replay_lines(result),
-        complaints,
-        result.interrupted,
-    )
-
-
-def with_file_names(result: ReplayResult, names: Mapping[str, str]) -> ReplayResult:
-    """Return the result of a replay with its files renamed; `names` maps old names to new ones."""
-    rows: dict[str, Any] = {
-        row: [replace(one, file=names.get(one.file, one.file)) for one in getattr(result, row)]
-        for row in ("differences", *ROWS)
-    }
-    return replace(result, **rows)
-
-
-def replay_lines(result: ReplayResult) -> Iterator[str]:
-    """Yield the text report of a replay: the first differences, the deviations and the totals."""
-    if unchecked := unrecorded_repairs(result):
-        yield f"Repairs not checked, as no recording shows them: {', '.join(unchecked)}"
-    for difference in result.differences[:SHOWN]:
-        yield from map(cut_middle, difference.text().split("\n"))
-    if len(result.differences) > SHOWN:
-        yield f"and {len(result.differences) - SHOWN} more calls that differ (--format json)"
-    for stale in result.stale:
-        yield f"stale deviation: {stale.text()}"
-    kinds = Counter((known.deviation, known.clause) for known in result.known)
-    for (kind, rule_id), covered in sorted(kinds.items()):
-        yield f"known deviation from {rule_id}, {kind}: {counted(covered, 'call')}"
-    yield (
-        f"replayed {counted(result.files, 'file')}, {counted(result.calls, 'call')}, "
-        f"{result.agree:,} agree, {counted(result.known_deviations, 'known deviation')}, "
-        f"{result.unexplained:,} unexplained"
-    )

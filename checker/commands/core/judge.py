@@ -1,18 +1,26 @@
-"""`malachi-model judge`: detects the kind of each file,
-and passes it to the checker of that kind.
-"""
+"""`malachi-model judge`: passes each file to the checker of its kind."""
 
-import os
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass, field, replace
-from importlib.resources import files
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, get_args
 
 import click
 
+from malachi_model.checker.commands.core.judging.inputs import (
+    IN_FOLDERS,
+    OF_ONE_RUN,
+    WORDS,
+    FileGroup,
+    Input,
+    Kind,
+    detect_input,
+    group_files,
+    is_folder,
+    is_regular_file,
+)
 from malachi_model.checker.commands.file_verdicts import (
     UNKNOWN_PROTOCOL,
     JudgeOutcome,
@@ -21,14 +29,13 @@ from malachi_model.checker.commands.file_verdicts import (
 from malachi_model.checker.commands.options import (
     FILE,
     Format,
-    complete_option,
     format_option,
     output_option,
     protocol_name_options,
     with_option,
 )
+from malachi_model.checker.registry import OPTIONS
 from malachi_model.checker.support.exits import CommandError, Exit
-from malachi_model.checker.support.inputs import files_below
 from malachi_model.checker.support.output import complain, flush_stdout, say, write_json
 from malachi_model.checker.support.processes import INTERRUPTED
 from malachi_model.checker.support.verdicts import (
@@ -37,68 +44,23 @@ from malachi_model.checker.support.verdicts import (
     conclude,
     the_protocol,
 )
-from malachi_model.checker.support.wording import cut_middle, printable
-from malachi_model.extensions.observe.commands.judge_logs import judge_logs
-from malachi_model.extensions.observe.file_kinds import Input, Kind, detect_input, is_regular_file
-from malachi_model.extensions.observe.inputs.pipes import STANDARD_INPUT
-from malachi_model.extensions.observe.logs.reading.mapping import PACKAGE
-from malachi_model.extensions.observe.logs.results.log_report import INVARIANTS
+from malachi_model.checker.support.wording import cut_middle
 
 if TYPE_CHECKING:
     from malachi_model.checker.protocols.protocols import Protocol
 
-WORDS: Mapping[Kind, tuple[str, str]] = {
-    "case": ("a case", "cases"),
-    "recording": ("a recording", "recordings"),
-    "history": ("a client history", "client histories"),
-    "events": ("an event log", "event logs"),
-    "kafka": ("a log of Kafka's verifiable tools", "logs of Kafka's verifiable tools"),
-    "jepsen": ("a history of Jepsen or Maelstrom", "histories of Jepsen or Maelstrom"),
-}
-"""The name of each kind of file in messages, in the singular and the plural."""
-OPTIONS: Mapping[str, tuple[Kind, ...]] = {
+KINDS_OF_OPTION: Mapping[str, tuple[Kind, ...]] = {
     **dict.fromkeys(("mapping", "clients", "is_all", "require", "allow_harm"), ("events",)),
     "repairs": ("events", "recording"),
     "is_complete": ("kafka", "jepsen"),
     **dict.fromkeys(("is_told", "folder", "files"), ("case",)),
 }
 """Maps each option's parameter name to the kinds of files to which the option applies."""
-ALONE: tuple[Kind, ...] = ("history", "jepsen")
-"""The kinds of files that are judged one file at a time."""
-OF_ONE_RUN: tuple[Kind, ...] = ("events", "kafka")
-"""The kinds of files that are judged together, as the logs of one run.
-
-The verdict is right only if all files of the run are given.
-"""
-IN_FOLDERS: tuple[Kind, ...] = ("case", "recording")
-NAMED = 3
-"""The most file names that are listed in the heading of a report."""
 
 
-@dataclass(slots=True)
-class FileGroup:
-    """Files that are judged together and get one report."""
-
-    kind: Kind | None
-    inputs: list[Input]
-    names: list[str] = field(default_factory=list)
-    """The command-line arguments that named these files or their folders."""
-
-    @property
-    def unrecognised_inputs(self) -> list[Input]:
-        """The inputs whose kind was not detected; among a run's logs, they may be damaged logs."""
-        return [each for each in self.inputs if each.kind is None]
-
-    def heading_lines(self) -> list[str]:
-        """Return the report's first lines: the files, their kind, and any unrecognised ones."""
-        assert self.kind
-        strays = {each.name: each.refusal for each in self.unrecognised_inputs}
-        names = [each for each in dict.fromkeys(self.names) if each not in strays]
-        more = f" and {len(names) - NAMED:,} more" if len(names) > NAMED else ""
-        is_plural = len(self.inputs) - len(strays) > 1 or is_folder(self.inputs[0].path)
-        lines = [f"{', '.join(names[:NAMED])}{more}: checked as {WORDS[self.kind][is_plural]}"]
-        lines += (f"not checked: {each}" for each in strays.values())
-        return [printable(cut_middle(each)) for each in lines]
+def known_checks(context: click.Context, option: click.Parameter, names: Sequence[str]) -> object:
+    """Return the names that `--require` was given. Raises BadParameter for an unknown one."""
+    return [OPTIONS.part("judge --require")(name, option, context) for name in names]
 
 
 @click.command()
@@ -121,7 +83,13 @@ class FileGroup:
     " Mermaid (.mmd).",
 )
 @with_option("For cases of the machine, play them with the change of the design in this file.")
-@complete_option
+@click.option(
+    "--complete",
+    "is_complete",
+    is_flag=True,
+    help="For Kafka and Jepsen files, assume that the consumers read to the end, so that a record"
+    " that no consumer received counts as lost.",
+)
 @click.option(
     "--mapping",
     metavar="FILE",
@@ -144,7 +112,7 @@ class FileGroup:
 @click.option(
     "--require",
     multiple=True,
-    type=click.Choice(list(INVARIANTS)),
+    callback=known_checks,
     metavar="CHECK",
     help="For event logs, require only this check, such as `lengths`. The log then passes even if"
     " it lacks the events that other checks need. May be repeated.",
@@ -181,12 +149,10 @@ def judge(
 
     Several event logs are merged by time and checked as one run, and so are several Kafka logs. If
     you pass files of different kinds, each kind gets its own report, and the verdict at the end is
-    the worst of their results. The aliases `run`, `replay` and `conform history` accept only
-    cases, recordings and histories, respectively.
+    the worst of their results.
     """
     if recorder:
-        parts = (files(PACKAGE) / name for name in ("recorder.ex", "events.ex"))
-        say("\n".join(each.read_text("utf-8") for each in parts), nl=False)
+        say(OPTIONS.part("judge --recorder")(), nl=False)
         return Exit.OK
     if not paths or "" in paths:
         raise CommandError("name a file to check, a folder, or - for standard input")
@@ -201,71 +167,6 @@ def judge(
         if form == "json" and not any(each.kind for each in groups):
             return show_empty_report(groups, options)
         return judge_and_show_all(groups, options, form)
-
-
-def is_folder(path: Path) -> bool:
-    """Return whether a path names an existing folder; `-` (standard input) never does."""
-    return path != STANDARD_INPUT and os.path.isdir(path)  # noqa: PTH112 - Path raises where access is denied
-
-
-def group_files(arguments: Sequence[str], kind: Kind | None, stack: ExitStack) -> list[FileGroup]:
-    """Detect each file's kind and group those judged together; raise if a log is given twice."""
-    paths = list(map(Path, arguments))
-    has_repeats = len({*paths}) < len(paths)
-    repeated = {each for each in paths if paths.count(each) > 1} if has_repeats else ()
-    for path in repeated:
-        is_known = is_regular_file(path) and detect_input(path, stack, kind).kind in IN_FOLDERS
-        if not (is_known or is_folder(path)):
-            raise CommandError(f"{path} is given twice: name each log once")
-    found: list[FileGroup] = []
-    for path in paths:
-        if not is_folder(path):
-            one = detect_input(path, stack, kind)
-            found.append(FileGroup(one.kind, [one], [one.name]))
-        elif kind:
-            found.append(FileGroup(kind, [Input(path, kind)], [str(path)]))
-        else:
-            found += groups_in_folder(path, stack)
-    # An empty or damaged part of a run must not be left out: the rest might look like a loss.
-    run = next((each for each in OF_ONE_RUN if any(one.kind == each for one in found)), None)
-    groups: dict[object, FileGroup] = {}
-    for at, part in enumerate(found):
-        taken = part.kind or (run if part.names else None)
-        key = at if taken is None or taken in ALONE else taken
-        group = groups.setdefault(key, FileGroup(taken, []))
-        group.inputs += part.inputs
-        group.names += part.names
-    # Event logs come last, because a pipe of events may stay open.
-    return sorted(groups.values(), key=lambda each: each.kind == "events")
-
-
-def groups_in_folder(folder: Path, stack: ExitStack) -> Iterator[FileGroup]:
-    """Yield the .toml and .jsonl files below a folder as groups to judge; logs are refused.
-
-    A file that cannot be judged gives a group with an error message.
-    """
-    from malachi_model.checker.model.cases.recordings import find_recordings  # noqa: PLC0415 - only folders need it
-
-    below = find_recordings(folder)
-    paths = [*files_below(folder, {".toml"}).files, *below.files]
-    refusals = [each.text() for each in below.malformed]
-    logs: list[Input] = []
-    for path in paths:
-        if not is_regular_file(path):
-            refusals.append(f"{path}: not a regular file")
-        elif (one := detect_input(path, stack)).kind in OF_ONE_RUN:
-            logs.append(one)
-        elif one.kind is None:
-            refusals.append(one.refusal)
-        else:
-            yield FileGroup(one.kind, [one], [one.name if one.kind in ALONE else str(folder)])
-    if logs:
-        said = f"{folder} holds logs such as {logs[0].name}, which may be of different runs"
-        refusals.append(f"{said}: name the logs of one run, and not their folder")
-    yield from (FileGroup(None, [Input(folder, None, each)]) for each in refusals)
-    if not paths and not refusals:
-        said = f"{folder}: no .toml or .jsonl file in this folder: name the files to check"
-        yield FileGroup(None, [Input(folder, None, said)])
 
 
 def refuse_other_protocol(options: Mapping[str, Any], groups: Sequence[FileGroup]) -> None:
@@ -286,7 +187,7 @@ def refuse_unused_options(options: Mapping[str, Any], groups: Sequence[FileGroup
     """Raise CommandError for an option that applies to none of the files."""
     known = [(each.kind, each.inputs[0]) for each in groups if each.kind]
     for parameter in judge.params if known else ():
-        kinds = OPTIONS.get(parameter.name or "")
+        kinds = KINDS_OF_OPTION.get(parameter.name or "")
         is_given = options.get(parameter.name or "")
         if kinds and is_given and not any(each in kinds for each, _ in known):
             meant, (kind, first) = " and ".join(WORDS[each][1] for each in kinds), known[0]
@@ -357,31 +258,29 @@ def judge_group(group: FileGroup, options: Mapping[str, Any]) -> JudgeOutcome:
     """Judge a group of files, importing only the checker of their kind. Raises CommandError."""
     if group.kind is None:
         raise CommandError(group.inputs[0].refusal)
-    own = {name: options[name] for name, kinds in OPTIONS.items() if group.kind in kinds}
+    own = {name: options[name] for name, kinds in KINDS_OF_OPTION.items() if group.kind in kinds}
     if group.kind == "events":
         return judge_event_logs(group.inputs, own)
     if refusal := next((each.refusal for each in group.inputs if each.refusal), None):
         raise CommandError(refusal)
-    copies = {each.path: each.content_path for each in group.inputs if each.pipe}
-    paths = [each.path for each in group.inputs]
     if group.kind in IN_FOLDERS:
-        from malachi_model.checker.commands.core import run_and_replay  # noqa: PLC0415 - slow to import
+        from malachi_model.checker.commands.core.judging import cases, recordings  # noqa: PLC0415 - slow to import
 
         names = [each.name for each in group.inputs]
-        named = {each.name: each.content_path for each in group.inputs if each.pipe}
+        copies = {each.name: each.content_path for each in group.inputs if each.pipe}
         if group.kind == "case":
-            return run_and_replay.run_cases(names, named, **own)
-        return run_and_replay.replay_recordings(names, named, **own)
-    from malachi_model.extensions.observe.commands.history import judge_histories  # noqa: PLC0415 - slow to import
-
-    tool = group.kind if options["kind"] else None
-    return judge_histories(paths, copies, tool=tool, **own)
+            return cases.run_cases(names, copies, **own)
+        return recordings.replay_recordings(names, copies, **own)
+    judge_histories = OPTIONS.part(f"judge --kind {group.kind}")
+    outcome: JudgeOutcome = judge_histories(group.inputs, tool=options["kind"], **own)
+    return outcome
 
 
 def judge_event_logs(inputs: Sequence[Input], options: Mapping[str, Any]) -> JudgeOutcome:
     """Judge event logs. Raises CommandError if --mapping was used on another kind of file."""
     begun = {each.path: each.pipe.stream_from_start() for each in inputs if each.pipe}
-    outcome = judge_logs([each.path for each in inputs], begun, **options)
+    judge_logs = OPTIONS.part("judge --kind events")
+    outcome: JudgeOutcome = judge_logs([each.path for each in inputs], begun, **options)
     if options["mapping"] and not outcome.content()["events"]:
         regular = (
             detect_input(each.path, ExitStack()) for each in inputs if is_regular_file(each.path)

@@ -1,0 +1,1 @@
+"""The parts of `judge`: its input files, and the reports on cases and on recordings."""
