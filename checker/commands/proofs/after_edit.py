@@ -44,7 +44,11 @@ def contracts_after_edit(
     left = [name for name in names if all(it["step"] != name for it in proof.results)]
     others = (name for name in record.obligations if name not in names or name in left)
     due = sorted({*proof.claims.invariants}.difference(*map(record.proved_in, others)))
-    outcome = proof.outcome(record, due if names else (), is_uniform=bool(left))
+    wanted = due if names else []
+    if left:  # the obligations that are left may run the rest of the edit
+        outcome = proof.outcome_so_far(wanted)
+    else:
+        outcome = proof.outcome(record, wanted, is_uniform=False)
     failed = {step for step, _ in (*outcome.refuted, *outcome.unknown)}
     held = [name for name in names if name not in left and name not in failed]
     again = f"For the details: {proof.command} --edited"

@@ -13,7 +13,7 @@ from malachi_model.checker.commands.proofs.durability import print_wrapped
 from malachi_model.checker.commands.proofs.outcome import ProofOutcome
 from malachi_model.checker.commands.proofs.reports import print_invariant_table, print_open_points
 from malachi_model.checker.prove.contracts import guards
-from malachi_model.checker.prove.contracts.claims import INVARIANTS_OF, READING, Claims
+from malachi_model.checker.prove.contracts.claims import INVARIANTS_OF, NOT_RUN, READING, Claims
 from malachi_model.checker.prove.contracts.large_runs import ON_LARGE, scenes
 from malachi_model.checker.prove.contracts.obligations import obligations
 from malachi_model.checker.prove.contracts.record import PROVER_FILES, Record
@@ -26,9 +26,11 @@ from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.output import complain, say
 from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.verdicts import (
+    MOST_NAMED,
     Checklist,
     Conclusion,
     Passed,
+    Untested,
     conclude,
     protocol_title,
 )
@@ -80,9 +82,11 @@ class ContractProof:
     large_runs: list[Any] = field(default_factory=list)
     """The results on larger inputs. They can refute, but prove nothing."""
     is_doubted: bool = False
-    """Whether the obligations hold, but do not cover an edit."""
+    """Whether the obligations hold, but an edit may treat larger inputs differently."""
+    has_unrun_code: bool = False
+    """Whether they hold, but have not run some edited code. `--assume-uniform` is no excuse."""
     has_new_limit: bool = False
-    """Whether that edit has a constant which `--assume-uniform` does not excuse."""
+    """Whether an edit has a constant which `--assume-uniform` does not excuse."""
 
     @property
     def command(self) -> str:
@@ -120,23 +124,28 @@ class ContractProof:
             prove_in_parallel(steps, self.asked, self.defect, jobs, note_result, prover)
         self.results.sort(key=lambda result: names.index(result["step"]))
 
-    def outcome(self, record: Record, wanted: Sequence[str], *, is_uniform: bool) -> ProofOutcome:
-        """Sum up the results, with an undecided one for each edit that they do not cover."""
+    def outcome_so_far(self, wanted: Sequence[str]) -> ProofOutcome:
+        """Sum up the results."""
         shown = [
             {key: value for key, value in result.items() if key not in {"taken", "constants"}}
             for result in self.results
         ]
         shown += (result for result in self.large_runs if result["laws"] or result["unknown"])
-        outcome = ProofOutcome(shown, wanted)
+        return ProofOutcome(shown, wanted)
+
+    def outcome(self, record: Record, wanted: Sequence[str], *, is_uniform: bool) -> ProofOutcome:
+        """Sum up the results, with an undecided one for each edit that they do not cover."""
+        outcome = self.outcome_so_far(wanted)
         if outcome.refuted or outcome.unknown:
             return outcome
-        doubts = [crashed_result(*it) for it in guards.doubts(record, self.results)]
+        doubts = [*guards.doubts(record, self.results)]
+        unrun = [*guards.unrun_code(record, self.results, is_doubted=bool(doubts))]
+        limits = [*guards.new_limits(record, self.results)] if doubts else []
         self.is_doubted = bool(doubts)
-        limits = [crashed_result(*it) for it in guards.new_limits(record, self.results)]
-        self.has_new_limit = bool(doubts and limits)
-        if is_uniform and self.has_new_limit:
-            return ProofOutcome(shown + limits)
-        return outcome if is_uniform else ProofOutcome(shown + doubts)
+        self.has_unrun_code = bool(unrun)
+        self.has_new_limit = bool(limits)
+        open_points = [*unrun, *(limits if is_uniform else doubts)]
+        return ProofOutcome([*map(dict, outcome.results), *(crashed_result(*it) for it in open_points)])
 
 
 @dataclass(frozen=True, slots=True)
@@ -201,9 +210,11 @@ def report_contracts(
     kept = [name for name in every if name not in names] if chosen.is_edited else []
     due = sorted(wanted.difference(*map(record.proved_in, kept)))
     outcome = proof.outcome(record, due, is_uniform=chosen.is_uniform)
-    conclusion = conclude(_checklist(proof, outcome, chosen, len(wanted), len(kept)))
     assumed = record.edited_rules if proof.is_doubted and chosen.is_uniform else set()
-    assumptions = _assumptions(claims, sorted({*record.assumed, *assumed}))
+    uniform = sorted({*record.assumed, *assumed})
+    assumptions = _assumptions(claims, uniform)
+    checklist = _checklist(proof, outcome, chosen, len(wanted), len(kept))
+    conclusion = conclude(_with_assumptions(checklist, record, uniform))
     if conclusion.verdict == "PASS" and chosen.records:
         record.write(
             every, proof.results, guards.bounded_uses(record), assumed if record.known else ()
@@ -271,8 +282,6 @@ def _checklist(
         subject += " and the theorem on reading"
     if any(name in claims.conditional for name in chosen.names):
         subject += ", under premises that Malachi does not keep"
-    if proof.is_doubted and chosen.is_uniform:
-        subject += ", if the edit treats long lists like short ones (--assume-uniform)"
     recorded = [Passed("what no edit touches", kept, "recorded obligation")] if kept else []
     runs = sum(result["paths"] for result in proof.large_runs)
     tested = [Passed("larger inputs", runs, "random run")] if runs else []
@@ -286,9 +295,24 @@ def _checklist(
             *edits_of_other_protocols(is_target=False),
         ],
         limits=f"The proof covers {counted(invariants, 'invariant')} of single steps, for all"
-        " integers but short lists. It does not show that records are kept.",
+        " integers but short lists, under the assumptions that a pass lists. It does not show"
+        " that records are kept.",
         next_step=_next_step(proof, outcome, chosen),
     )
+
+
+def _with_assumptions(checklist: Checklist, record: Record, uniform: Sequence[str]) -> Checklist:
+    """Let a verdict name what maintainers have vouched for, now or for the recorded proof."""
+    claim = checklist.claim
+    if uniform:
+        edits = listed(uniform) if len(uniform) <= MOST_NAMED else f"{len(uniform)} definitions"
+        claim += f", assuming that the edits of {edits} treat all sizes alike (--assume-uniform)"
+    not_run = (
+        Untested(name, f"the proof does not run all of it: {why}", is_optional=True)
+        for name, why in NOT_RUN.items()
+        if name in record.definitions
+    )
+    return replace(checklist, claim=claim, items=[*checklist.items, *not_run])
 
 
 def _next_step(proof: ContractProof, outcome: ProofOutcome, chosen: ContractOptions) -> str:
@@ -298,17 +322,29 @@ def _next_step(proof: ContractProof, outcome: ProofOutcome, chosen: ContractOpti
         return "To see what each repair is for: malachi-model spec repairs"
     if outcome.refuted:
         return "These inputs may be unreachable. To look for a run: malachi-model check"
-    if proof.has_new_limit or (proof.is_doubted and not chosen.is_uniform):
-        advice = "If the edit treats all inputs like those of the proof, say so"
-        if proof.has_new_limit:
-            advice = (
-                "If the new constant is harmless for lists of any length, add it to"
-                " harmless_constants in checker/prove/contracts/claims.toml, and then run"
-            )
-        return f"{advice}: {proof.command} --edited --record --assume-uniform"
+    if proof.has_unrun_code or proof.has_new_limit or (proof.is_doubted and not chosen.is_uniform):
+        return _advice_on_edit(proof)
     if outcome.unknown:
         return "Run the command again. If the time was used up, raise --timeout."
     return THEOREMS
+
+
+def _advice_on_edit(proof: ContractProof) -> str:
+    """Return how a maintainer can accept an edit that the obligations do not cover."""
+    claims_file = "checker/prove/contracts/claims.toml"
+    record = f"{proof.command} --edited --record"
+    if proof.has_unrun_code:
+        return (
+            "If no contract depends on the code that never ran, add its function to not_run in"
+            f" {claims_file}, and then run: {record}"
+        )
+    advice = "If the edit treats all inputs like those of the proof, say so"
+    if proof.has_new_limit:
+        advice = (
+            "If the new constant is harmless for lists of any length, add it to"
+            f" harmless_constants in {claims_file}, and then run"
+        )
+    return f"{advice}: {record} --assume-uniform"
 
 
 def _print_proved(claims: Claims, chosen: ContractOptions, assumptions: list[str]) -> None:

@@ -10,6 +10,7 @@ READING = "reading"
 _DATA = shipped_toml("malachi_model.checker.prove.contracts", "claims.toml")
 INVARIANTS_OF: Mapping[str, list[str]] = _DATA["properties"]
 HARMLESS_CONSTANTS: Mapping[str, list[int]] = _DATA["harmless_constants"]
+NOT_RUN: Mapping[str, str] = _DATA["not_run"]
 
 
 @dataclass(frozen=True, slots=True)

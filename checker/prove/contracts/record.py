@@ -116,6 +116,17 @@ class Record:
             return True  # whoever uses it has been edited too
         return isinstance(self.definitions[name].node, ast.FunctionDef)
 
+    def functions_outside(self, called: Collection[str]) -> set[str]:
+        """Return the functions of the rules that are not `called`, and that build no protocol."""
+        return {
+            name
+            for name, definition in self.definitions.items()
+            if isinstance(definition.node, ast.FunctionDef)
+            and not name.startswith(OF_INVARIANTS)
+            and name.partition(".")[0] not in TABLES
+            and name not in called
+        }
+
     def running_edits(self) -> list[str]:
         """Return the obligations that an edit touches, cheapest first."""
         return [
@@ -154,11 +165,14 @@ class Record:
             }
             for result in results
         }
+        obligations = {name: new.get(name) or self.obligations[name] for name in names}
+        called = {name for result in obligations.values() for name in result["called"].split()}
+        covered = self.definitions.keys() - self.functions_outside(called)
         saved = {
             "prover": self._prover,
-            "obligations": {name: new.get(name) or self.obligations[name] for name in names},
+            "obligations": obligations,
             "accepted": accepted,
-            "assumed": sorted({*self.assumed, *assumed} & self.definitions.keys()),
+            "assumed": sorted({*self.assumed, *assumed} & covered),
             "definitions": self._hashes,
         }
         sealed = {"seal": hash_of_text(json.dumps(saved)), **saved}

@@ -183,6 +183,47 @@ def test_the_assumption_excuses_no_new_limit(copy):
     assert "new constant 65,536" in str(report["conclusion"])
 
 
+AGE_ROLLS = "coordinating.age_rolls"
+UNRUN = "reference/coordinating.py", "age_rolls", "return ()"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("edit", "words"),
+    [
+        (UNRUN, AGE_ROLLS),
+        ((ROLLING, "forget_fence", "if roll.range_id.topic == 'x': return front"), "'x'` is true"),
+    ],
+    ids=["function", "branch"],
+)
+def test_the_assumption_excuses_no_code_that_never_ran(copy, edit, words):
+    with copy.edited(edit[0], copy.with_first_line(*edit)):
+        done = copy.run("prove", "--edited", "--assume-uniform", "--jobs=1")
+
+    assert (done.returncode, words in done.stdout) == (Exit.UNDETERMINED, True), done.stdout
+
+
+@pytest.mark.slow
+def test_the_verdict_names_a_function_that_is_listed_as_not_run(copy):
+    path, table = "checker/prove/contracts/claims.toml", "[not_run]\n"
+    listed = (ROOT / path).read_text("utf-8").replace(table, f'{table}"{AGE_ROLLS}" = "a test"\n')
+
+    with copy.edited(path, listed), copy.edited(UNRUN[0], copy.with_first_line(*UNRUN)):
+        done = copy.run("prove", "--edited", "--jobs=1", "--format=json")
+
+    assert done.returncode == Exit.OK
+    assert AGE_ROLLS in json.loads(done.stdout)["conclusion"]["lines"][0]
+
+
+@pytest.mark.slow
+def test_the_verdict_names_what_the_recorded_proof_has_assumed(capsys):
+    assert Record(CLAIMS["repaired"]).assumed
+
+    assert run(["prove", "--repaired", "--contracts", "--edited", "--format=json"]) == Exit.OK
+
+    assert "--assume-uniform" in json.loads(capsys.readouterr().out)["conclusion"]["lines"][0]
+
+
 @pytest.mark.long
 def test_the_assumption_excuses_a_constant_that_is_listed_as_harmless(copy):
     path, table = "checker/prove/contracts/claims.toml", "[harmless_constants]\n"
@@ -212,7 +253,7 @@ def test_a_proof_that_rests_on_the_assumption_says_so_and_so_does_its_record(tmp
     _, later = proof_after(*edit)
 
     assert code == Exit.OK
-    assert "--assume-uniform" in str(first["conclusion"])
+    assert all("--assume-uniform" in it["conclusion"]["lines"][0] for it in (first, later))
     assert "rolling.fences_to_send" in later["contracts"]["assumptions"][-1]
 
 
