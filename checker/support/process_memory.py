@@ -1,36 +1,15 @@
-"""Measures how much memory this process uses, on Linux and on macOS."""
-
-import ctypes
-import mmap
-import os
-import resource
-from contextlib import suppress
-from functools import cache
-from pathlib import Path
-
-STATM = Path("/proc/self/statm")
-"""Linux's memory statistics of this process. The first two are its mapped and resident pages."""
-RUSAGE_WORDS, FOOTPRINT = 12, 9
-"""The size of macOS's `rusage_info_v0` in words, and the index of `ri_phys_footprint` in it."""
+"""Measures how much memory this process uses."""
 
 
 def resident_bytes() -> int:
-    """Return the resident memory of this process, in bytes.
+    """Return the resident memory of this process."""
+    import psutil  # noqa: PLC0415 - slow to import, and a browser lacks it
 
-    Linux and macOS report it. The fallback is the peak so far, read as bytes, which is the unit on
-    macOS.
-    """
-    with suppress(OSError), STATM.open(encoding="ascii") as file:
-        return int(file.read().split()[1]) * mmap.PAGESIZE
-    # macOS has no such file. Its `proc_pid_rusage` fills `words` with the structure of version 0,
-    # and returns 0 on success.
-    words, call = (ctypes.c_uint64 * RUSAGE_WORDS)(), getattr(_libc(), "proc_pid_rusage", None)
-    if call is not None and call(os.getpid(), 0, words) == 0:
-        return int(words[FOOTPRINT])
-    return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
+    return psutil.Process().memory_info().rss
 
 
-@cache
-def _libc() -> ctypes.CDLL:
-    """Return the C library that this process has loaded."""
-    return ctypes.CDLL(None)
+def mapped_bytes() -> int:
+    """Return the size of this process's address space, which `ulimit -v` limits."""
+    import psutil  # noqa: PLC0415 - as above
+
+    return psutil.Process().memory_info().vms

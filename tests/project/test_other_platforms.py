@@ -3,7 +3,6 @@
 import errno
 import mmap
 import os
-import resource
 import subprocess
 import sys
 from types import SimpleNamespace
@@ -15,7 +14,7 @@ from malachi_model.checker.search.cache import FOLDER_VARIABLE
 from malachi_model.checker.search.compiled import machinecode, memory
 from malachi_model.checker.search.compiled.memory import HUGE, WORD, Block
 from malachi_model.checker.search.explore import Options, search
-from malachi_model.checker.support import cgroups, process_memory, processes
+from malachi_model.checker.support import cgroups, processes
 from tests.support.harness import settings as conftest
 from tests.support.searches.search_models import counters
 
@@ -54,26 +53,6 @@ def test_a_cpu_quota_limits_the_cores_of_a_large_host(group, files, cores, tmp_p
     monkeypatch.setattr(processes, "cpu_quotas", lambda: cgroups.cpu_quotas(tmp_path))
 
     assert processes.cores() == cores
-
-
-def test_without_proc_the_memory_is_what_macos_reports(tmp_path, monkeypatch):
-    """The fake `proc_pid_rusage` reports 70 MiB.
-
-    Without that call, the peak from `getrusage` is used: 90 MiB.
-    """
-
-    def proc_pid_rusage(pid, version, words):
-        words[9] = 70 << 20  # ri_phys_footprint, after 16 bytes and seven other integers
-        return 0 if (pid, version) == (os.getpid(), 0) else -1
-
-    monkeypatch.setattr(process_memory, "STATM", tmp_path / "missing")
-    monkeypatch.setattr(resource, "getrusage", lambda _: SimpleNamespace(ru_maxrss=90 << 20))
-    monkeypatch.setattr(
-        process_memory, "_libc", lambda: SimpleNamespace(proc_pid_rusage=proc_pid_rusage)
-    )
-    assert process_memory.resident_bytes() == 70 << 20
-    monkeypatch.setattr(process_memory, "_libc", SimpleNamespace)
-    assert process_memory.resident_bytes() == 90 << 20
 
 
 def unsupported(*_):

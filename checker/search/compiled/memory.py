@@ -18,9 +18,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TypeVar
 
-from malachi_model.checker.support.process_memory import (
-    STATM,
-)
+from malachi_model.checker.support.process_memory import mapped_bytes
 
 Mapped = TypeVar("Mapped")
 
@@ -241,12 +239,8 @@ def ulimit_hint() -> str:
 
 
 def address_space_left() -> int:
-    """Return how many more bytes `ulimit -v` lets this process map, as far as that is known."""
+    """Return how many more bytes `ulimit -v` lets this process map."""
     most, _hard_limit = resource.getrlimit(resource.RLIMIT_AS)
     if most == resource.RLIM_INFINITY:
         return FULL_WORD  # the largest 64-bit number stands for "no limit"
-    try:
-        with STATM.open(encoding="ascii") as file:
-            return most - int(file.read().split()[0]) * mmap.PAGESIZE
-    except OSError:
-        return most
+    return most - mapped_bytes()
