@@ -15,9 +15,13 @@ from collections.abc import Hashable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from time import monotonic
+from typing import TYPE_CHECKING
 
 from malachi_model.checker.support.job_logs import without_commands
 from malachi_model.checker.support.wording import printable
+
+if TYPE_CHECKING:
+    from malachi_model.checker.support.progress_bar import ProgressBar
 
 SWITCH = "MALACHI_MODEL_NO_PROGRESS"
 QUIET_SECONDS = 10
@@ -25,8 +29,6 @@ QUIET_SECONDS = 10
 REDRAW_SECONDS = 0.2
 LEAST_SHARE, LEAST_SECONDS = 0.02, 2
 """Before this share of the work is done, and this time has passed, an estimate would be a guess."""
-BAR_WIDTH = 20
-ERASE = "\r\x1b[K"
 
 
 @dataclass(slots=True)
@@ -72,7 +74,8 @@ class Meter:
         self._plan = Plan(0)
         self._started = self._shown = 0.0
         self._deadline = math.inf
-        self._is_terminal = self._is_drawn = False
+        self._bar: ProgressBar | None = None
+        """None unless standard error is a terminal."""
         self._pauses = 0
 
     @contextmanager
@@ -82,7 +85,7 @@ class Meter:
         if is_outermost:
             self._started = self._shown = monotonic()
             self._plan, self._deadline = Plan(self._started), math.inf
-            self._is_terminal = _can_redraw()
+            self._bar = _new_bar()
             self._owner = os.getpid()
         self._activity = activity or outer_activity or "working"
         try:
@@ -90,8 +93,8 @@ class Meter:
         finally:
             self._activity = outer_activity
             if is_outermost:
-                self._owner = None
-                self._erase()
+                with self.paused():
+                    self._owner, self._bar = None, None
 
     def announce(self, line: str) -> None:
         """Say at once what the command is going to do, or what a part of it has found."""
@@ -139,14 +142,13 @@ class Meter:
         if self._pauses or self._owner != os.getpid():
             return
         now = monotonic()
-        if now - self._shown < (REDRAW_SECONDS if self._is_terminal else QUIET_SECONDS):
+        if now - self._shown < (REDRAW_SECONDS if self._bar else QUIET_SECONDS):
             return
         self._shown = now
         if not _is_wanted():
             return
-        if self._is_terminal:
-            self._is_drawn = True
-            _write(ERASE + printable(self._text(now))[: _columns() - 1])
+        if self._bar:
+            self._bar.draw(self._estimate(now)[0] or 0, printable(self._text(now)))
         else:
             _write(_log_line(self._text(now)))
 
@@ -155,17 +157,13 @@ class Meter:
         """Take the bar off the screen while the block writes other text."""
         self._pauses += 1
         try:
-            self._erase()
+            if self._bar:
+                self._bar.erase()
             yield
         finally:
-            if self._is_terminal:  # in a long report, the bar would flicker between the lines
+            if self._bar:  # in a long report, the bar would flicker between the lines
                 self._shown = monotonic()
             self._pauses -= 1
-
-    def _erase(self) -> None:
-        if self._is_drawn:
-            self._is_drawn = False
-            _write(ERASE)
 
     def _text(self, now: float) -> str:
         """Return a line such as `[1:05] 25%, about 3 min left: 40 of 204 scopes`."""
@@ -174,9 +172,8 @@ class Meter:
         share, left = self._estimate(now)
         if share is None:
             return f"{clock} {self._activity}"
-        bar = f"[{'#' * int(share * BAR_WIDTH):.<{BAR_WIDTH}}] " if self._is_terminal else ""
         estimate = "" if left is None else f", about {rough_duration(left)} left"
-        return f"{clock} {bar}{int(share * 100)}%{estimate}: {self._activity}"
+        return f"{clock} {int(share * 100)}%{estimate}: {self._activity}"
 
     def _estimate(self, now: float) -> tuple[float | None, float | None]:
         """Return the share that is done and the seconds that are left, as far as they are known."""
@@ -201,15 +198,13 @@ def _is_wanted() -> bool:
     return os.environ.get(SWITCH, "") in {"", "0"}
 
 
-def _can_redraw() -> bool:
-    return sys.stderr is not None and sys.stderr.isatty() and os.environ.get("TERM") != "dumb"
+def _new_bar() -> "ProgressBar | None":
+    if sys.stderr is None or not sys.stderr.isatty() or os.environ.get("TERM") == "dumb":
+        return None
+    # Not later: a signal handler draws the bar, and may have interrupted another import.
+    from malachi_model.checker.support.progress_bar import ProgressBar  # noqa: PLC0415 - slow
 
-
-def _columns() -> int:
-    """Return the width of the terminal. A bar that wraps around could not be erased."""
-    with suppress(OSError, ValueError):
-        return os.get_terminal_size(sys.stderr.fileno()).columns or 80
-    return 80
+    return ProgressBar()
 
 
 def _log_line(text: str) -> str:

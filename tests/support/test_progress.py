@@ -2,15 +2,18 @@
 
 import io
 import os
+import re
 import sys
 from itertools import pairwise
 
 import pytest
 
 from malachi_model.checker.support import output, progress
-from malachi_model.checker.support.progress import ERASE, METER, rough_duration
+from malachi_model.checker.support.progress import METER, rough_duration
 from malachi_model.checker.support.watchdog import Watchdog
 from tests.support.harness.fake_clock import MOST_SILENCE, FakeClock
+
+ERASE_LINE = "\x1b[2K"
 
 
 @pytest.fixture
@@ -81,18 +84,21 @@ def test_nothing_is_shown_outside_a_command_by_a_fork_or_if_it_is_switched_off(c
 
 def test_a_terminal_gets_a_bar_that_fits_and_gives_way_to_other_text(clock, monkeypatch):
     monkeypatch.setenv("TERM", "xterm")
+    monkeypatch.setenv("COLUMNS", "80")
     monkeypatch.setattr(sys, "stderr", terminal := _Terminal())
 
-    with METER.running("x" * 200):
+    with METER.running("[red]" * 40):
         METER.expect({"done": 1, "left": 3})
         METER.advance("done")
         clock.work(1)
         output.complain("a warning")
         clock.work(1)
 
-    _, bar, warning, _, end = terminal.getvalue().split(ERASE)
-    assert bar.startswith("[0:01] [#####...............] 25%: x")
-    assert (len(bar), warning, end) == (79, "malachi-model: a warning\n", "")
+    before, after = terminal.getvalue().split("malachi-model: a warning\n")
+    bar = re.sub(r"\x1b\[[\d;?]*[a-zA-Z]", "", before).split("\r")[1]
+    assert "[0:01] 25%: [red][red]" in bar
+    assert len(bar) == 80
+    assert (before.endswith(ERASE_LINE), after.endswith(ERASE_LINE)) == (True, True)
 
 
 @pytest.mark.parametrize(
