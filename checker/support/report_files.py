@@ -1,5 +1,6 @@
 """Keeps the report files of an earlier run from passing for those of a command that fails."""
 
+import os
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -119,9 +120,17 @@ class ReportFiles:
             report = ci_formats.junit_with_error(text)
         elif option == "--markdown":
             report = "\n".join(["## No result", "", ci_formats.code_block(text), ""])
-        with suppress(CommandError):  # the command says so, when it writes its own report
-            write_file(path, report)
-            self._notices[path] = report.encode()
+        _write_or_empty(path, report)
+        self._notices[path] = report.encode()
+
+
+def _write_or_empty(path: Path, report: str) -> None:
+    """Replace a report, or else empty it, which needs no room on a full disk."""
+    try:
+        write_file(path, report)
+    except CommandError:  # the command says so, when it writes its own report
+        with suppress(OSError):
+            os.truncate(path, 0)
 
 
 def _add_error(option: str, path: Path, text: str) -> None:
@@ -130,9 +139,9 @@ def _add_error(option: str, path: Path, text: str) -> None:
 
     report = path.read_text("utf-8", "replace")
     if option == "--junit" and not re.search("<(error|failure)[ />]", report):
-        write_file(path, ci_formats.junit_with_error(text, report))
+        _write_or_empty(path, ci_formats.junit_with_error(text, report))
     elif option == "--markdown" and "\n### Error\n" not in report:
-        write_file(path, "\n".join([report, "### Error", "", ci_formats.code_block(text), ""]))
+        _write_or_empty(path, "\n".join([report, "### Error", "", ci_formats.code_block(text), ""]))
 
 
 def _is_report(option: str, path: Path) -> bool:

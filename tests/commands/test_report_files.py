@@ -1,5 +1,6 @@
 """The files for CI are valid, fit GitHub's limits, and never outlive an error."""
 
+import errno
 from dataclasses import replace
 
 import pytest
@@ -9,6 +10,7 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.explore import search
+from malachi_model.checker.support import output
 from malachi_model.checker.support.ci_formats import (
     ANNOTATIONS,
     LEFT_OUT,
@@ -48,6 +50,18 @@ def test_an_error_replaces_the_reports_of_an_earlier_run(green, command):
     assert (is_red(junit), schema_errors(junit)) == (True, [])
     assert "nothing" in page.read_text()
     assert "holds" not in page.read_text()
+
+
+def test_a_full_disk_leaves_no_report_of_an_earlier_run(green, monkeypatch):
+    junit, page, options = green
+
+    def fail(*_):
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    monkeypatch.setattr(output, "replace_atomically", fail)
+
+    assert run(["check", SMALL, *options]) == Exit.USAGE
+    assert (junit.read_text(), page.read_text()) == ("", "")
 
 
 @pytest.mark.parametrize(
