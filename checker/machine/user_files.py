@@ -20,7 +20,7 @@ from typing import Any
 
 from malachi_model.checker.support.checkouts import FOLDERS, has_sources
 from malachi_model.checker.support.exits import CommandError
-from malachi_model.checker.support.inputs import UnreadableError, read_text
+from malachi_model.checker.support.inputs import UnreadableError, read_python
 from malachi_model.checker.support.rule_errors import OWN_RULES, is_own
 from malachi_model.checker.support.rule_loader import RuleLoader
 from malachi_model.checker.versions.loading import Source
@@ -82,7 +82,7 @@ class UserFiles:
         if (name := self._names.get(file.resolve())) is not None:
             return sys.modules[name]
         try:
-            text = read_text(file)
+            text = read_python(file)
         except UnreadableError as error:
             raise CommandError(error.with_location(file)) from None
         # Under this name, its functions are supervised like our own rules.

@@ -14,12 +14,13 @@ import json
 import mmap
 import os
 import re
+import unicodedata
 from collections import Counter
 from collections.abc import Collection, Iterator
 from importlib.resources import files
 from math import isinf
 from pathlib import Path
-from typing import Any, NamedTuple, NoReturn, cast
+from typing import Any, NamedTuple, NoReturn
 
 import orjson
 
@@ -33,9 +34,7 @@ LINE_BYTES = 16 << 20
 FILE_BYTES = 4 << 20
 """The maximum size, in bytes, of a file that is read into memory at once."""
 CHUNK = 1 << 16
-UTF_16 = re.compile(rb"\xff\xfe|\xfe\xff|[\t-~]\0|\0[\t-~]")
-"""Matches the first bytes of a UTF-16 file: a byte order mark, or ASCII with a zero byte."""
-LONE_RETURN = re.compile(rb"\r[^\r\n]")
+ASCII_IN_UTF_16 = re.compile(rb"[\t-~]\0|\0[\t-~]")
 SPARE_BYTES, PARSED_PER_BYTE = 4 << 20, 12
 """The memory that has to be free before lines are parsed: a fixed part, and a part per byte."""
 
@@ -93,6 +92,10 @@ def files_below(top: Path, suffixes: Collection[str]) -> FilesBelow:
 
 def read_text(path: Path, longest: int = FILE_BYTES) -> str:
     """Return a file's text with LF line ends. Raises UnreadableError if unreadable or too long."""
+    return decode_text(_read_bytes(path, longest))
+
+
+def _read_bytes(path: Path, longest: int) -> bytes:
     try:
         with path.open("rb") as file:
             found = file.read(longest + 1)
@@ -100,34 +103,43 @@ def read_text(path: Path, longest: int = FILE_BYTES) -> str:
         raise UnreadableError(error.strerror or str(error)) from None
     if len(found) > longest:
         raise UnreadableError(f"longer than {longest >> 20} MiB")
-    return decode_text(found)
+    return found
 
 
 def decode_text(found: bytes) -> str:
     """Decode bytes and normalise the line ends to line feeds. Raises UnreadableError."""
-    encoding = encoding_of(found)
     try:
-        text = found.decode(encoding)
+        return io.TextIOWrapper(io.BytesIO(found), encoding_of(found)).read()
     except UnicodeDecodeError as error:
-        line = decode_text(found[: error.start]).count("\n") + 1
-        raise decoding_error(encoding, error, line) from None
-    return text.removeprefix("\ufeff").replace("\r\n", "\n").replace("\r", "\n")
+        raise decoding_error(error, len(f"{_text_before(error)}.".encode().splitlines())) from None
 
 
 def encoding_of(begin: bytes) -> str:
-    """Return `utf-8`, `utf-16-be` or `utf-16-le`, judging by a file's first bytes."""
-    if not UTF_16.match(begin):
-        return "utf-8"
-    return "utf-16-be" if begin[0] in {0xFE, 0} else "utf-16-le"
+    """Return the codec for a file with these first bytes. It drops a byte order mark."""
+    if begin.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        return "utf-16"
+    if not ASCII_IN_UTF_16.match(begin):
+        return "utf-8-sig"
+    return "utf-16-le" if begin[0] else "utf-16-be"
 
 
-def decoding_error(encoding: str, error: UnicodeDecodeError, line: int | None) -> UnreadableError:
+def _text_before(error: UnicodeDecodeError) -> str:
+    return error.object[: error.start].decode(error.encoding)
+
+
+def decoding_error(error: UnicodeDecodeError, line: int) -> UnreadableError:
     """Return the error to raise for bytes that are not valid in the file's encoding."""
-    name = encoding[:6].upper().rstrip("-")
-    advice = "save the file as UTF-8"
-    if error.reason == "truncated data":
-        advice = "the file was cut off there, or another encoding stands before that"
-    return UnreadableError(f"not {name} at byte {error.start}: {advice}", line)
+    if error.encoding != "utf-8":
+        return UnreadableError("not UTF-16: the file is cut off, or mixes encodings", line)
+    return UnreadableError(f"not UTF-8 at byte {error.start}: save the file as UTF-8", line)
+
+
+def read_python(path: Path) -> str:
+    """Return the text of a Python file. Raises UnreadableError, also for UTF-16, as Python does."""
+    found = _read_bytes(path, FILE_BYTES)
+    if encoding_of(found) != "utf-8-sig":
+        raise UnreadableError("Python does not read UTF-16: save the file as UTF-8")
+    return decode_text(found)
 
 
 def read_lines(path: Path, longest: int = LINE_BYTES) -> Iterator[tuple[int, bytes]]:
@@ -146,24 +158,53 @@ def read_batches(
 
     A line from a pipe is yielded without waiting for the next line.
     """
-    number = 1
+    number, begun = 1, bytearray()
     try:
         raw = path.open("rb", buffering=0) if isinstance(path, Path) else path
-        with io.BufferedReader(raw, size) as file:
-            source, first = open_as_utf8(cast("io.BufferedReader", file), longest)
-            lines = [first]
-            while lines[0]:
-                if len(lines[0]) > longest:
+        with io.BufferedReader(raw) as file:
+            for chunk in _as_utf8(file, min(size, longest)):
+                if len(begun) + (chunk.find(b"\n") + 1 or len(chunk)) > longest:
                     raise UnreadableError(f"longer than {longest >> 20} MiB", number)
-                require_room_to_parse(sum(map(len, lines)))
-                yield [each for each in enumerate(lines, number) if not each[1].isspace()]
-                number += len(lines)
-                ready = source.read(source.peek().rfind(b"\n", 0, longest) + 1)
-                lines = io.BytesIO(ready).readlines() or [source.readline(longest + 1)]
+                begun += chunk
+                if b"\n" in chunk:
+                    lines = io.BytesIO(begun).readlines()
+                    begun[:] = b"" if chunk.endswith(b"\n") else lines.pop()
+                    yield _batch(lines, number)
+                    number += len(lines)
+        if begun:
+            yield _batch([bytes(begun)], number)
     except OSError as error:
         raise UnreadableError(error.strerror or str(error)) from None
     except UnicodeDecodeError as error:
-        raise decoding_error("utf-16", error, number) from None
+        raise decoding_error(error, number) from None
+
+
+def _batch(lines: list[bytes], first_number: int) -> list[tuple[int, bytes]]:
+    require_room_to_parse(sum(map(len, lines)))
+    return [each for each in enumerate(lines, first_number) if not each[1].isspace()]
+
+
+def _as_utf8(file: io.BufferedIOBase, size: int) -> Iterator[bytes]:
+    """Yield a file in UTF-8 with LF line ends, as far as it has arrived.
+
+    Wrong bytes in UTF-8 pass unchanged, so that they spoil only their own line. Wrong UTF-16
+    raises UnicodeDecodeError, after the text before it.
+    """
+    chunk = file.read(2)
+    encoding = encoding_of(chunk)
+    errors = "surrogateescape" if encoding == "utf-8-sig" else "strict"
+    decoder = codecs.getincrementaldecoder(encoding)(errors)
+    line_ends = io.IncrementalNewlineDecoder(None, translate=True)
+    while True:
+        try:
+            text = decoder.decode(chunk, final=not chunk)
+        except UnicodeDecodeError as error:
+            yield line_ends.decode(_text_before(error), final=True).encode()
+            raise
+        yield line_ends.decode(text, final=not chunk).encode(errors=errors)
+        if not chunk:
+            return
+        chunk = file.read1(size)
 
 
 def require_room_to_parse(size: int) -> None:
@@ -175,69 +216,6 @@ def require_room_to_parse(size: int) -> None:
         mmap.mmap(-1, SPARE_BYTES + PARSED_PER_BYTE * size, flags=mmap.MAP_PRIVATE).close()
     except OSError:
         raise MemoryError from None
-
-
-def open_as_utf8(file: io.BufferedReader, longest: int) -> tuple[io.BufferedReader, bytes]:
-    """Detect a file's encoding, and read its first line, up to `longest` + 1 bytes.
-
-    Returns a reader of the remaining lines, and that first line. Both are in UTF-8.
-    """
-    # Lines that end in carriage returns may never bring the line feed that `readline` waits for.
-    lone = LONE_RETURN.search(file.peek(), 0, longest)
-    line = file.readline(lone.end() if lone else longest + 1)
-    encoding = encoding_of(line)
-    if encoding != "utf-8" or LONE_RETURN.search(line):
-        file = io.BufferedReader(Utf8Stream(line, file, encoding))
-        line = file.readline(longest + 1)
-    return file, line.removeprefix(codecs.BOM_UTF8)
-
-
-class Utf8Stream(io.RawIOBase):
-    """A stream that converts UTF-16 to UTF-8, and carriage returns to line feeds."""
-
-    def __init__(self, begin: bytes, file: io.BufferedReader, encoding: str) -> None:
-        # Bytes that are UTF-8 already pass as they are: one letter of Latin-1 is one byte.
-        self._from, self._to = (encoding, "utf-8") if encoding != "utf-8" else ("latin-1",) * 2
-        self._decoder = codecs.getincrementaldecoder(self._from)()
-        self._file = file
-        self._taken = 0
-        self._is_behind_return = False
-        self._error: UnicodeDecodeError | None = None
-        """A decoding error, to be raised once all the data before it has been read."""
-        self._ready = begin and self._convert(begin)
-
-    def readable(self) -> bool:
-        """Return True: the stream supports reading."""
-        return True
-
-    def readinto(self, buffer: memoryview) -> int:  # type: ignore[override] # callers pass a memoryview
-        """Fill a buffer with the next converted bytes. From a pipe, take only what has arrived."""
-        while not self._ready:
-            if self._error:
-                raise self._error
-            chunk = self._file.read1(CHUNK)
-            self._ready = self._convert(chunk)
-            if not chunk and not self._error:
-                break
-        size = min(len(buffer), len(self._ready))
-        buffer[:size], self._ready = self._ready[:size], self._ready[size:]
-        return size
-
-    def _convert(self, chunk: bytes) -> bytes:
-        """Re-encode a chunk with LF line ends. An empty chunk marks the end of the file.
-
-        A decoding error is saved, so that the text before it can be read first.
-        """
-        self._taken += len(chunk)
-        try:
-            text = self._decoder.decode(chunk, final=not chunk)
-        except UnicodeDecodeError as error:
-            text, self._error = error.object[: error.start].decode(self._from), error
-            error.start += self._taken - len(error.object)
-        if text:
-            is_second_half = self._is_behind_return and text[0] == "\n"
-            text, self._is_behind_return = text[is_second_half:], text[-1] == "\r"
-        return text.replace("\r\n", "\n").replace("\r", "\n").encode(self._to)
 
 
 PLACE = re.compile(r" \(at line (\d+), column (\d+)\)$")
@@ -256,8 +234,13 @@ def parse_toml(text: str) -> dict[str, Any]:
         reason, place = str(error), PLACE.search(str(error))
         if place is None:
             raise UnreadableError(f"not TOML: {reason}") from None
-        reason = f"not TOML: {PLACE.sub('', reason)}, column {place[2]}"
-        raise UnreadableError(reason, int(place[1])) from None
+        line, column = int(place[1]), int(place[2])
+        reason = f"not TOML: {PLACE.sub('', reason)}, column {column}"
+        found = text.split("\n")[line - 1][column - 1 : column]
+        if not found.isascii():  # a no-break space or a curly quote looks like the right character
+            name = unicodedata.name(found, "no letter").lower()
+            reason += f": retype U+{ord(found):04X} ({name}) in ASCII"
+        raise UnreadableError(reason, line) from None
     except RecursionError:
         raise UnreadableError("nested too deep") from None
     except ValueError:
@@ -410,7 +393,7 @@ def parse_json_lines(
         try:
             value = parse_line(line, decoder)
         except UnicodeDecodeError as error:
-            raise decoding_error("utf-8", error, number) from None
+            raise decoding_error(error, number) from None
         except UnreadableError as error:
             is_cut_off = error.is_cut_off
             reason = f"{error}: the file ends in this line" if is_cut_off else str(error)

@@ -159,7 +159,7 @@ def kind_of_content(source: HistoryFile, hint: KindHint) -> Kind:
     Raises HistoryError if the kind is unknown.
     """
     head = source.read_head()
-    text = head.decode(encoding_of(head), "replace").removeprefix("\ufeff").replace("\r", "\n")
+    text = head.decode(encoding_of(head), "replace").replace("\r", "\n")
     if not text.strip() and len(head) < HEAD:
         raise history_files.HistoryError(f"{source.name} is empty: there is nothing to check")
     format_word = ""

@@ -22,6 +22,7 @@ from malachi_model.checker.support.inputs import (
     read_batches,
     read_json_lines,
     read_lines,
+    read_python,
     read_text,
     read_toml,
 )
@@ -179,7 +180,7 @@ def test_batches_hold_each_line_once_up_to_one_that_is_too_long(tmp_path, lines,
 
 
 @pytest.mark.parametrize("good", [0, 3, CHUNK // 5])
-def test_damaged_utf_16_is_read_up_to_its_line_and_byte(tmp_path, good, golden):
+def test_damaged_utf_16_is_read_up_to_its_line(tmp_path, good, golden):
     before = ("text\r\n" * good + "a").encode("utf-16")
     path, read = put(tmp_path, before + b"\0\xdc" + "b\r\n".encode("utf-16-le")), []
 
@@ -209,6 +210,28 @@ def test_a_number_that_ends_in_a_point_and_a_zero_is_whole() -> None:
     numbers = parse_line(b"[1.0, 1e3, -0.0, 1.5, 1e300, 7]")
 
     assert json.dumps(numbers) == "[1, 1000, 0, 1.5, 1e+300, 7]"
+
+
+@pytest.mark.parametrize(
+    ("line", "name"),
+    [
+        ("b\u00a0= 2", "no-break space"),
+        ("b =\u00a02", "no-break space"),
+        ("b = 2\u200b", "zero width space"),
+        ("b = \u201ctwo\u201d", "left double quotation mark"),
+    ],
+)
+def test_a_character_that_only_looks_like_toml_is_named(line, name):
+    with pytest.raises(UnreadableError, match=name) as raised:
+        parse_toml(f"a = 1\n{line}\n")
+
+    assert raised.value.line == 2
+
+
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le"])
+def test_python_in_utf_16_is_refused_with_the_cause(tmp_path, encoding):
+    with pytest.raises(UnreadableError, match="UTF-16: save the file as UTF-8"):
+        read_python(put(tmp_path, "limit = 1\n".encode(encoding)))
 
 
 def test_a_text_that_ends_too_early_is_named() -> None:

@@ -99,7 +99,7 @@ The most specific pattern comes first.
 def detect_format(source: HistoryFile) -> Kind:
     """Detect the format of a file. Raises HistoryError for an unsupported format."""
     head = source.read_head()
-    text = head.decode(encoding_of(head), "replace").removeprefix("\ufeff")
+    text = head.decode(encoding_of(head), "replace")
     first_object = next(json_objects_in(text), None)
     is_ours = str((first_object or {}).get("format")).startswith("malachi-") or is_native_json(text)
     if not is_ours and "\0" not in text and (kind := format_by_lines(source)):
@@ -234,7 +234,7 @@ def format_for_tool(source: HistoryFile, tool: str) -> Kind:
     if (kind := format_by_lines(source)) and kind is not Kind.VERIFIABLE:
         return kind
     head = source.read_head()
-    text = head.decode(encoding_of(head), "replace").removeprefix("\ufeff")
+    text = head.decode(encoding_of(head), "replace")
     return Kind.JEPSEN_JSON if JSON_OBJECT.match(text) else Kind.JEPSEN_EDN
 
 

@@ -475,8 +475,6 @@ def why_invalid(raw: bytes, error: orjson.JSONDecodeError) -> str:
     """Explain why a line is not valid JSON, with a hint on how to fix it."""
     if raw.strip() == b"{" or re.match(rb"\[\s*\{", raw):
         return "not one object a line: `jq -c .` rewrites objects so, and `jq -c '.[]'` a list"
-    if b"}\r{" in raw:
-        return "carriage returns end the lines from here on: `tr '\\r' '\\n'` mends that"
     if not raw.endswith(b"\n"):
         return "the log was cut off in the middle of this line"
     try:

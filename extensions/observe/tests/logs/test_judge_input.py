@@ -118,7 +118,7 @@ def judge(tmp_path, capsys):
         (lambda log: log.replace(b"\n", ' é meta={"a": {}} {x}\n'.encode()), 0),
         (lambda log: log[:-1] + b" " + LOST.encode() + b"\n", 2),
         (lambda log: log[:-1] + b' 0}], "journal": {}}\n', 2),
-        (lambda log: log[:3000] + log[3000:].replace(b"\n", b"\r"), 2),
+        (lambda log: log[:3000] + log[3000:].replace(b"\n", b"\r"), 0),
         (gzip.compress, 2),
         (lambda _: b"", 2),
         (lambda _: b'{"format": "malachi-history/1"}\n', 2),
