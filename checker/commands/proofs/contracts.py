@@ -145,7 +145,9 @@ class ContractProof:
         self.has_unrun_code = bool(unrun)
         self.has_new_limit = bool(limits)
         open_points = [*unrun, *(limits if is_uniform else doubts)]
-        return ProofOutcome([*map(dict, outcome.results), *(crashed_result(*it) for it in open_points)])
+        return ProofOutcome(
+            [*map(dict, outcome.results), *(crashed_result(*it) for it in open_points)]
+        )
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,7 +16,6 @@ from malachi_model.checker.model.cases.case_checker import CaseChecker, checked_
 from malachi_model.checker.model.cases.case_files import (
     StepError,
     in_step,
-    toml_value,
 )
 from malachi_model.checker.model.cases.case_types import AnyStep, CallStep, CaseResult, MessageStep
 from malachi_model.checker.model.cases.machine import IMPLEMENTATION, CaseCaller, MadeCall
@@ -47,6 +46,7 @@ from malachi_model.checker.model.malachi.calls.environment import (
 )
 from malachi_model.checker.model.malachi.calls.recorded_calls import write_reply
 from malachi_model.checker.model.malachi.invariants.run_history import kept_prefix_length
+from malachi_model.checker.support.toml_text import toml_value
 from malachi_model.checker.support.wording import in_brief
 from malachi_model.reference.store import Latch, Log
 from malachi_model.spec.maps import Map

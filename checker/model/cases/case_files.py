@@ -8,7 +8,6 @@ integer or a non-negative integer. `field(table, key, name)` gets a required key
 of each only names the place for an error, and is "" at the top level.
 """
 
-import json
 import re
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager
@@ -21,10 +20,9 @@ from malachi_model.checker.model.cases.machine import CALLS
 from malachi_model.checker.model.common import terms
 from malachi_model.checker.model.common.terms import count, field, fields, items, text, whole
 from malachi_model.checker.support.inputs import UnreadableError, parse_toml, read_text
+from malachi_model.checker.support.toml_text import NONE, toml_lines
 from malachi_model.spec.clauses import clauses
 
-NONE: terms.Term = {"none": True}
-"""The TOML table that represents None."""
 STEPS = re.compile(r"^[ \t]*\[\[[ \t]*steps[ \t]*\]\]", re.MULTILINE)
 
 CASE = ("format", "name", "about", "clauses", "world", "plane", "target", "breaks", "steps")
@@ -335,9 +333,6 @@ def reject_unknown_keys(term: dict[str, terms.Term], known: Collection[str], nam
         terms.require_known(f"key of {name} called", key, known)
 
 
-BARE = re.compile(r"[A-Za-z0-9_-]+")
-
-
 def case_to_toml(case: Case) -> str:
     """Serialize a case as the TOML text of a case file."""
     heading, breaks = case.heading, case.breaks
@@ -348,11 +343,11 @@ def case_to_toml(case: Case) -> str:
         top["clauses"] = list(heading.rule_ids)
     if not case.steps:
         top["steps"] = []  # further down, TOML would read it as a key of the last table
-    blocks = [_toml_lines(top)]
+    blocks = [toml_lines(top)]
     tables = _setup_tables(case)
     if breaks is not None:
         tables["breaks"] = {"law": breaks.invariant, **_given(step=breaks.step, loop=breaks.loop)}
-    blocks += (f"[{name}]\n{_toml_lines(table)}" for name, table in tables.items())
+    blocks += (f"[{name}]\n{toml_lines(table)}" for name, table in tables.items())
     blocks += map(_step_block, case.steps)
     return "\n".join(blocks)
 
@@ -375,8 +370,8 @@ def _step_block(step: case_types.ScopeStep | case_types.AnyStep | Mapping[str, t
     # A step of the target is a plain table already.
     table = dict(step) if isinstance(step, Mapping) else _step_table(step)
     by_path = {key: fields(table.pop(key), key) for key in BY_PATH if table.get(key)}
-    below = (f"[steps.{key}]\n{_toml_lines(paths)}" for key, paths in by_path.items())
-    return f"[[steps]]\n{_toml_lines(table)}{''.join(below)}"
+    below = (f"[steps.{key}]\n{toml_lines(paths)}" for key, paths in by_path.items())
+    return f"[[steps]]\n{toml_lines(table)}{''.join(below)}"
 
 
 def _step_table(step: case_types.ScopeStep | case_types.AnyStep) -> dict[str, terms.Term]:
@@ -398,35 +393,3 @@ def _step_table(step: case_types.ScopeStep | case_types.AnyStep) -> dict[str, te
 
 def _given(**values: terms.Term) -> dict[str, terms.Term]:
     return {key: value for key, value in values.items() if value is not None}
-
-
-def _toml_lines(table: Mapping[str, terms.Term]) -> str:
-    return "".join(f"{toml_key(key)} = {toml_value(value)}\n" for key, value in table.items())
-
-
-def toml_value(term: terms.Term) -> str:
-    """Format a JSON value as a TOML value on one line; None becomes `{none = true}`."""
-    match term:
-        case None:
-            return "{none = true}"
-        case bool():
-            return "true" if term else "false"
-        case int():
-            return str(term)
-        case str():
-            return toml_string(term)
-        case list():
-            return f"[{', '.join(map(toml_value, term))}]"
-        case dict():
-            pairs = (f"{toml_key(key)} = {toml_value(value)}" for key, value in term.items())
-            return "{" + ", ".join(pairs) + "}"
-
-
-def toml_string(text: str) -> str:
-    """Quote a string for TOML: as JSON does, but also escaping the DEL character."""
-    return json.dumps(text, ensure_ascii=False).replace("\x7f", "\\u007F")
-
-
-def toml_key(name: str) -> str:
-    """Format a TOML key, quoting it only if needed."""
-    return name if BARE.fullmatch(name) else toml_string(name)

@@ -12,7 +12,6 @@ from html import escape
 from pathlib import Path
 from typing import Literal, get_args
 
-from malachi_model.checker.model.cases.case_files import toml_string
 from malachi_model.checker.model.malachi.calls.calls import CALLS
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS
 from malachi_model.checker.report.common.endings import exit_code_for_gaps
@@ -34,6 +33,7 @@ from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.inputs import read_toml
 from malachi_model.checker.support.output import say, write_file, write_json
 from malachi_model.checker.support.progress import METER
+from malachi_model.checker.support.toml_text import toml_value
 from malachi_model.checker.support.wording import counted
 from malachi_model.extensions.target.report.target_defects import rules_of_defects
 from malachi_model.extensions.tools.mutants.mutants import Mutant, mutants_of
@@ -333,7 +333,7 @@ def format_mutants(found: Iterable[Breaker]) -> str:
     ]
     for each in found:
         lines += ["", "[[broken]]", f'rule_id = "{each.rule_id}"', f'mutant = "{each.mutant}"']
-        lines += [f"change = {toml_string(each.change)}", f"test = {toml_string(each.test)}"]
+        lines += [f"change = {toml_value(each.change)}", f"test = {toml_value(each.test)}"]
     return "\n".join(lines) + "\n"
 
 

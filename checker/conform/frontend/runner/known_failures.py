@@ -28,9 +28,9 @@ from malachi_model.checker.conform.frontend.runner.suite_run import (
     ShrunkFailure,
 )
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
-from malachi_model.checker.model.cases.case_files import toml_string
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.inputs import UnreadableError, read_toml
+from malachi_model.checker.support.toml_text import toml_value
 from malachi_model.checker.support.values import grouped
 from malachi_model.checker.support.wording import counted, printable
 
@@ -389,14 +389,14 @@ def earlier_entry(found: FoundCause, earlier: KnownFailures) -> KnownFailure | N
 def entry_toml(entry: KnownFailure, others: Iterable[KnownFailure] = ()) -> str:
     """Format an entry as TOML, together with the other causes of the same defect."""
     fields = (*FIELDS[:2], *(OF_CAUSE if entry.rule else ()), *FIELDS[2:4])
-    lines = [f"{name} = {toml_string(getattr(entry, name))}" for name in fields]
+    lines = [f"{name} = {toml_value(getattr(entry, name))}" for name in fields]
     lines.append(f"until = {entry.until}")
     if entry.scenarios is not None:
-        listed = (f"  {toml_string(each)}," for each in sorted(entry.scenarios))
+        listed = (f"  {toml_value(each)}," for each in sorted(entry.scenarios))
         lines += [f"{SCENARIOS} = [", *listed, "]"]
     also = [
-        ", ".join(f"{name} = {toml_string(getattr(each, name))}" for name in OF_ALSO)
-        + f", {SCENARIOS} = [{', '.join(map(toml_string, sorted(each.scenarios or ())))}]"
+        ", ".join(f"{name} = {toml_value(getattr(each, name))}" for name in OF_ALSO)
+        + f", {SCENARIOS} = [{', '.join(map(toml_value, sorted(each.scenarios or ())))}]"
         for each in others
     ]
     if also:
