@@ -11,7 +11,7 @@ import warnings
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
-from contextlib import closing, suppress
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass
 from io import TextIOWrapper
 from itertools import islice
@@ -248,6 +248,15 @@ class StopFlag:
     def __exit__(self, *_: object) -> None:
         """Unregister the caller. A stop request that was made stays in force."""
         self.listeners -= 1
+
+    @contextmanager
+    def interrupting(self) -> Iterator[None]:
+        """Let a stop request raise KeyboardInterrupt in a block that waits, and so cannot poll."""
+        listeners, self.listeners = self.listeners, 0
+        try:
+            yield
+        finally:
+            self.listeners = listeners
 
     def outlast(self, work: Callable[[], Answer]) -> Answer:
         """Do short work to its end, again if a stop request cuts in. The request stays in force."""

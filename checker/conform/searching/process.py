@@ -149,7 +149,6 @@ class Process:
 
     def ask_hash(self, op: str, args: dict[str, Term]) -> Term:
         """Make the call `rank` or `position`."""
-        require_no_interrupt()
         with self._talking(op):
             return self._exchange(messages.call_message(next(self._ids), "", op, args, 0))["value"]
 
@@ -177,14 +176,18 @@ class Process:
     @contextmanager
     def _talking(self, op: str) -> Iterator[None]:
         """Turn a broken conversation into a FrontendError, and begin anew after any error."""
+        require_no_interrupt()
         try:
-            yield
+            with REQUEST.interrupting():
+                yield
         except BaseException as error:
             stderr = self.bench.stderr_tail()
             self._forget()
             if isinstance(error, FrontendError):  # the adapter is idle
                 raise
             self.bench.close()
+            if REQUEST.listeners:  # the command goes on, to report what it has found
+                require_no_interrupt()
             if isinstance(error, ChannelError):
                 raise FrontendError(
                     Failed(op, f"the adapter {error}", error.outcome), stderr
@@ -266,7 +269,6 @@ class Process:
         is_shown: bool,
     ) -> tuple[Message, tuple[Exchange, ...]] | None:
         """Return the reply and the requests of one call; None if it leaves the known way."""
-        require_no_interrupt()
         made: list[Exchange] = []
         has_left = False
 
@@ -322,7 +324,7 @@ class Process:
 
 
 def require_no_interrupt() -> None:
-    """Raise FrontendError if a signal has asked us to stop. An adapter's calls may be slow."""
+    """Raise FrontendError if a signal has asked us to stop."""
     if REQUEST.is_made:
         raise FrontendError(
             Untested("further calls", "it was interrupted", Exit.UNFINISHED, "unfinished")

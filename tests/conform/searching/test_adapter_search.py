@@ -1,7 +1,9 @@
 """`check --adapter` judges a user's frontend by harm, and passes it only on evidence."""
 
 import json
+import subprocess
 import sys
+import time
 from pathlib import Path
 
 import pytest
@@ -179,6 +181,19 @@ def test_a_request_to_stop_ends_the_audit_of_the_calls(monkeypatch):
         (doubt,) = engine.doubts()
 
     assert doubt.kind == "unfinished"
+
+
+def test_sigterm_ends_a_call_that_the_adapter_does_not_answer():
+    configure("hang", turn_ms=600_000)
+    command = [sys.executable, "-m", "malachi_model.checker", "check", SMALL, "--adapter"]
+
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
+        while process.poll() is None and not Path("hanging").exists():
+            time.sleep(0.05)
+        process.terminate()
+        said = process.communicate()[0]
+
+    assert (process.returncode, "it was interrupted" in said) == (Exit.UNFINISHED, True), said
 
 
 QUESTIONS = '''

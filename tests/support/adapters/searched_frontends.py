@@ -68,6 +68,7 @@ class Quirky:
         if op == "record_fence" and "exit" in self.quirks:
             os._exit(1)
         if op == "record_fence" and "hang" in self.quirks:
+            Path("hanging").touch()
             time.sleep(60)
         if op == "record_fence" and "crash" in self.quirks:
             return {"type": "crash", "id": message["id"], "kind": "other", "message": "no clause"}
