@@ -17,7 +17,7 @@ from malachi_model.checker.prove.engine.solving import (
     UndecidedError,
     Values,
     _Frame,
-    _model_values,
+    model_values,
 )
 
 
@@ -59,4 +59,4 @@ class LearningSolver(Solver):
             core = (number for number in numbers if self._terms[number].ast.value in used)
             self._cores[further].append(frozenset(core))
             return None
-        return _model_values(solver.model())
+        return model_values(solver.model())

@@ -64,7 +64,7 @@ class Solver:
         """A unique number for each formula that was ever asserted, for use in cache keys."""
         self._answers: dict[tuple[frozenset[int], Clause], Values | None] = {}
         """The answer to each query so far, so that none is solved twice."""
-        self._formula = cache(partial(_z3_formula, cache(z3.Int)))
+        self._formula = cache(partial(z3_formula, cache(z3.Int)))
         self._solver = z3.SimpleSolver()
         self._end = None if timeout is None else time.process_time() + timeout
         if timeout is not None:
@@ -150,7 +150,7 @@ class Solver:
                 self._hear(str(self._solver.to_smt2()), str(answer))
             if answer == z3.unknown:
                 raise UndecidedError(f"the solver gave up: {self._solver.reason_unknown()}")
-            return _model_values(self._solver.model()) if answer == z3.sat else None
+            return model_values(self._solver.model()) if answer == z3.sat else None
         finally:
             self._solver.pop()
 
@@ -163,7 +163,7 @@ class Solver:
         return formulas[0] if len(formulas) == 1 else z3.And(formulas)
 
 
-def _z3_formula(integer: Callable[[str], z3.ArithRef], atom: Atom) -> z3.BoolRef:
+def z3_formula(integer: Callable[[str], z3.ArithRef], atom: Atom) -> z3.BoolRef:
     """Convert a constraint to a Z3 formula. `integer` returns the unknown with a name."""
     total = sum(
         integer(name) if times == 1 else times * integer(name) for name, times in atom.parts
@@ -172,7 +172,7 @@ def _z3_formula(integer: Callable[[str], z3.ArithRef], atom: Atom) -> z3.BoolRef
     return found if atom.holds else z3.Not(found)
 
 
-def _model_values(model: z3.ModelRef) -> Values:
+def model_values(model: z3.ModelRef) -> Values:
     """Return the integer values in a Z3 model, parsed from its text to save calls to Z3."""
     # A definition has a bare or a |quoted| name, and a value such as `5` or `(- 5)`.
     return {

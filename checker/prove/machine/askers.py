@@ -27,7 +27,8 @@ _MESSENGERS = (
 
 
 @cache
-def _role_of(module: str, file: str) -> Role:
+def role_in(module: str, file: str) -> Role:
+    """Return `role_of` for the code of a module that was compiled from this file."""
     is_standard = module.partition(".")[0] in sys.stdlib_module_names and file.startswith(
         sysconfig.get_path("stdlib")
     )
@@ -39,7 +40,7 @@ def _role_of(module: str, file: str) -> Role:
 
 def role_of(frame: FrameType) -> Role:
     """Return whose code a frame runs. The *subject* is what the search is about."""
-    return _role_of(frame.f_globals.get("__name__", ""), frame.f_code.co_filename)
+    return role_in(frame.f_globals.get("__name__", ""), frame.f_code.co_filename)
 
 
 def caller() -> FrameType:

@@ -14,7 +14,7 @@ from typing import Any, Self
 
 from malachi_model.checker.prove.engine.integers import is_symbolic
 from malachi_model.checker.prove.machine.askers import asker, caller, line_of
-from malachi_model.checker.prove.machine.cases import current_case, doubt
+from malachi_model.checker.prove.machine.cases import Case, current_case, doubt
 from malachi_model.checker.prove.machine.reviewed import judges_each_record, reviewed_name_of
 from malachi_model.checker.support.rule_errors import OWN_RULES
 from malachi_model.checker.versions.patching import Patch, replaced
@@ -24,26 +24,37 @@ from malachi_model.reference.machine.state import State
 from malachi_model.spec.vocabulary import Offset, Record
 
 SINGLE_RECORDS = "needs the single records of a batch of unknown size"
+NEEDS_VALUE = "needs the value of a record within a batch of unknown size"
+KNOWN_OF_A_RECORD = ("key", "headers", "timestamp", "offset", "__class__")
+"""`isinstance` asks for the last."""
 COUNTING = ("malachi_model.reference.", "malachi_model.checker.model.malachi.defects.", OWN_RULES)
 """The modules whose `len` and `enumerate` count the records of a run."""
 
 
 @dataclass(frozen=True, slots=True)
 class Run(Record):
-    """So many records with the key and the size of the first, whose value and offset it has."""
+    """So many records with the key of the first, whose value and offset it has."""
 
     count: int = 1
+    before: int = 0
+    """How many records were made before it. A record grows with the digits of its number."""
 
 
 class Picked(Run):
     """One record from within a run. Its value is unknown."""
 
     __slots__ = ()
+    __hash__ = Run.__hash__
 
     def __getattribute__(self, name: str) -> Any:  # noqa: ANN401 - any field
-        if name == "value" and asker(caller()):
-            doubt("needs the value of a record within a batch of unknown size")
+        if name not in KNOWN_OF_A_RECORD and asker(caller()):
+            doubt(NEEDS_VALUE)
         return super().__getattribute__(name)
+
+    def __eq__(self, other: object) -> bool:
+        if isinstance(other, Record) and asker(caller()):
+            doubt(NEEDS_VALUE)
+        return super().__eq__(other)
 
 
 def ask_for_records(frame: FrameType, what: str = SINGLE_RECORDS) -> FrameType | None:
@@ -123,7 +134,8 @@ class Runs(tuple[Record, ...]):
             place -= _count(run)
         if not isinstance(run, Run):
             return run
-        return Picked(run.key, run.value, run.headers, run.timestamp, _moved(run.offset, place))
+        offset, before = _moved(run.offset, place), run.before + place
+        return Picked(run.key, run.value, run.headers, run.timestamp, offset, 1, before)
 
     def _between(self, low: int, high: int) -> tuple[Record, ...]:
         found = []
@@ -140,6 +152,8 @@ class Runs(tuple[Record, ...]):
 
     __len__, __repr__ = _guarded(tuple.__len__), _guarded(tuple.__repr__)
     __mul__, __rmul__ = _guarded(tuple.__mul__), _guarded(tuple.__rmul__)
+    __lt__, __le__ = _guarded(tuple.__lt__), _guarded(tuple.__le__)
+    __gt__, __ge__ = _guarded(tuple.__gt__), _guarded(tuple.__ge__)
     __contains__ = _guarded(tuple.__contains__)
     index, count = _guarded(tuple.index), _guarded(tuple.count)
 
@@ -243,8 +257,10 @@ def _new_batch(original: NewBatch, state: State, key: bytes | None) -> tuple[Rec
     first, marked = _made_by(original, state, key, 2 * number, 2)
     state.produced = produced + size
     mark = batches.marks[min(number, len(batches.marks) - 1)]
-    counts = ((first, mark), (marked, size - mark)) if size > 1 else ((first, 1),)
-    return Runs(Run(record.key, record.value, count=count) for record, count in counts)
+    if size == 1:
+        return Runs([Run(first.key, first.value, before=produced)])
+    head = Run(first.key, first.value, count=mark, before=produced)
+    return Runs([head, Run(marked.key, marked.value, count=size - mark, before=produced + mark)])
 
 
 def _made_by(
@@ -261,7 +277,9 @@ def _made_by(
 def _encoded_size(original: Callable[[Record], int], record: Record) -> int:
     if not isinstance(record, Run):
         return original(record)
-    return record.count * original(Record(record.key, record.value, record.headers))
+    digits = (current_case() or Case({})).further_digits
+    shortest = original(Record(record.key, b"rec-1", record.headers))
+    return record.count * shortest + digits(record.before + record.count) - digits(record.before)
 
 
 def sized_batches() -> AbstractContextManager[None]:

@@ -1,10 +1,10 @@
 """Which numbers of a budget are unknown, and the settings of the machine that follow from them."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Self
 
-from malachi_model.checker.machine.budgets import MachineSettings
+from malachi_model.checker.machine.budgets import CONSTANTS, MOST_RECORDS, MachineSettings
 from malachi_model.checker.prove.engine.integers import unknown
 from malachi_model.checker.prove.engine.solving import Clause
 from malachi_model.checker.prove.machine.batches import Batches
@@ -18,6 +18,12 @@ WITH_RECOVERY = 6
 """The test of recovery adds a batch at each of up to five frontends."""
 NEEDS_SINGLE_RECORDS = ("batch", "page", "keys")
 """With one of these settings, a budget keeps its batches. Pages and keys would divide a run."""
+SAMPLES = ((1, 0), (PAGE + 2, 1000), (2, 2**61 + 1))
+"""The batch and the start of each concrete search that confirms a pass."""
+MOST_CONSTANTS = 6
+"""So many constants of a user's files get concrete searches of their own."""
+LARGEST_SAMPLE = 1100
+"""The most records in a batch of those."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,7 +33,8 @@ class Unknowns:
     batches: tuple[str, ...]
     others: tuple[str, ...]
     """The settings that are unknown."""
-    rolls_by_size: bool
+    has_room: bool
+    """Whether a segment grows with the batches, so that none fills it. That saves most cases."""
 
     @classmethod
     def of(cls, settings: MachineSettings) -> Self:
@@ -38,7 +45,8 @@ class Unknowns:
             count = 0
         others = ["start"] * ("start" not in given) + ["segment_records"] * settings.is_any_size
         rolls_by_size = settings.is_any_size or bool(given.get("segment_records"))
-        return cls(tuple(f"batch{it + 1}" for it in range(count)), tuple(others), rolls_by_size)
+        batches = tuple(f"batch{it + 1}" for it in range(count))
+        return cls(batches, tuple(others), bool(batches) and not rolls_by_size)
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -61,18 +69,40 @@ class Unknowns:
         """Return the number of records in all batches of unknown size."""
         return sum(values[name] for name in self.batches)
 
+    def few_records(self) -> Clause:
+        """Return the constraint that each record can be made."""
+        return (at_most(self.records(self.symbols()), MOST_RECORDS),) if self.batches else ()
+
+    def values(self, batch: int, start: int) -> dict[str, int]:
+        """Return a value for each unknown. A batch fills a segment, if that size is unknown."""
+        values = {name: start if name == "start" else batch for name in self.names}
+        return values | {_mark_of(name): 1 for name in self.batches}
+
+    def samples(self, constants: Iterable[int]) -> list[dict[str, int]]:
+        """Return small, middling and huge values, and those around some constants."""
+        pairs = list(SAMPLES)
+        for number in sorted(it for it in constants if it - 2 in CONSTANTS["start"])[
+            -MOST_CONSTANTS:
+        ]:
+            batch = number if number < LARGEST_SAMPLE else 1
+            pairs += (batch, number), (batch + 1, number - 1)
+        found = [self.values(batch, start) for batch, start in pairs]
+        return [values for place, values in enumerate(found) if values not in found[:place]]
+
     def settings(self, values: Mapping[str, int], *, is_real: bool) -> dict[str, int]:
         """Return arguments of the machine's `initial`. Unless `is_real`, batches are runs."""
         settings = {name: values[name] for name in self.others}
-        if self.batches:
-            marks = None if is_real else [values[_mark_of(name)] for name in self.batches]
-            settings["batch"] = Batches([values[name] for name in self.batches], marks)
-            # As in a small run, a page has room for all records, and they fill no segment.
-            room = WITH_RECOVERY * self.records(values)
-            settings["page"] = PAGE + room
-            if not self.rolls_by_size:
-                usual = DEFAULT_SEGMENT_MAX_BYTES // RECORD_BYTES
-                settings["segment_records"] = usual + room
+        if not self.batches:
+            return settings
+        sizes = [values[name] for name in self.batches]
+        if is_real:
+            return {**settings, "batch": Batches(sizes, None) if len({*sizes}) > 1 else sizes[0]}
+        settings["batch"] = Batches(sizes, [values[_mark_of(name)] for name in self.batches])
+        room = WITH_RECOVERY * self.records(values)
+        settings["page"] = PAGE + room
+        if self.has_room:
+            # Even with all its digits, no record is twice as large as the first.
+            settings["segment_records"] = DEFAULT_SEGMENT_MAX_BYTES // RECORD_BYTES + 2 * room
         return settings
 
 

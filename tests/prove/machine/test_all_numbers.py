@@ -2,7 +2,6 @@
 
 import json
 import re
-import sys
 from random import Random
 
 import pytest
@@ -186,7 +185,7 @@ def test_the_verdict_agrees_with_concrete_searches_around_a_random_threshold(che
         ("machine:produce=2,roll=1", 2, 5),
         ("machine-repaired:produce=1,roll=1,consume=1", 1, 0),
         ("machine:produce=1,split=1,consume=1,callers=today", 3, 7),
-        ("machine:produce=1,roll=1,consume=1,defects=D52", 1, 0),
+        ("machine:produce=1,roll=1,consume=1", 1, 0),
         ("machine:produce=1,roll=1,consume=1,defects=D52", 2, 1),
         ("machine-repaired:produce=2,segment_records=2,frontends=1", 2, 1),
     ],
@@ -266,7 +265,7 @@ def test_cases_without_end_are_undecided_and_name_their_line(check, monkeypatch)
     ("condition", "expected"),
     [
         ("type(offset) is int and offset > 2**31", UNDECIDED),
-        ("type(offset).__name__ == 'int' and offset > 2**31", UNDECIDED),
+        ("type(offset).__name__ == 'int' and offset > 2**31", BROKEN),
         ("int in map(type, [offset]) and offset > 2**31", UNDECIDED),
         ("isinstance(offset, int) and offset > 2**31", BROKEN),
         ("not f'{type(batch).__name__}'", HOLDS),
@@ -305,13 +304,13 @@ def test_liveness_is_refused(check):
 
 @pytest.mark.parametrize("name", reviewed.REVIEWED)
 def test_a_reviewed_function_has_not_changed_since(name):
-    modules = (it for it in sys.modules if f"{reviewed.REFERENCE}{name}".startswith(f"{it}."))
-    machine_scope("machine:write=1", "").build()  # which imports an optional module
-    module = sys.modules[max(modules, key=len)]
-    function = f"{reviewed.REFERENCE}{name}".removeprefix(f"{module.__name__}.")
+    machine_scope(
+        "machine:write=1,fixes=refused-cursor,callers=today", ""
+    ).build()  # it imports more
 
-    found = reviewed.hash_of(module.__file__, function)
+    found = reviewed.hash_of(name)
 
+    assert reviewed.function_named(name) is not None
     assert reviewed.REVIEWED[name] == found, "see whether its comment in REVIEWED is still true"
 
 
