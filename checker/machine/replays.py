@@ -1,4 +1,4 @@
-"""Plays the steps of a counterexample again, in a model whose frontend may act otherwise."""
+"""Plays the steps of a counterexample again, in a model whose rules may have changed."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
@@ -24,7 +24,7 @@ def played(model: Model, steps: Steps, expected: Trace | None = None) -> tuple[T
     moves: list[Move] = []
     invariants = [it for it in model.laws if expected is None or it.name == expected.law.name]
     before = model.initial
-    for move in chain([None], _to_rest(model, steps)):
+    for move in chain([None], moves_to_rest(model, steps)):
         if move is not None:
             moves.append(move)
         state = move.parts if move else before
@@ -67,7 +67,8 @@ def moves_along(model: Model, steps: Steps) -> Iterator[Move]:
             yield move
 
 
-def _to_rest(model: Model, steps: Steps) -> Iterator[Move]:
+def moves_to_rest(model: Model, steps: Steps) -> Iterator[Move]:
+    """Yield the moves of `moves_along`. Then all messages arrive, and the cluster settles."""
     state = model.initial
     for taken in moves_along(model, [it for it in steps if it[0] != SETTLING]):
         state = taken.parts
