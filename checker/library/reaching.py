@@ -81,7 +81,9 @@ def result_of(
         heading = f"{subject} is reached. The shortest run has {counted(len(steps), 'step')}."
         text = "\n".join([heading, *wrapped(story.legend(lines)), *lines])
         run = states_in(start_in(model), trace)
-        setup = Setup(scope.full_name or scope.name)
+        experiment = scope.machine.experiment if scope.machine else None
+        files = tuple(experiment.files) if experiment else ()
+        setup = Setup(scope.full_name or scope.name, files=files)
         case = case_of(trace, setup, scope.show, question.name, question.sentence)
         return ReachResult("reached", report.states, text, steps, run[-1], case, run)
     missed = [f"no run reaches the goal {goal.name!r}" for goal in report.goals if not goal.reached]

@@ -1,5 +1,7 @@
 """The repair `full-sets` in the machine, and the cases that were saved before it."""
 
+import re
+
 import pytest
 
 from malachi_model.checker.commands.main import run
@@ -25,13 +27,36 @@ def test_with_the_repair_the_same_budget_holds(check):
     assert check(f"machine-repaired:{BUDGET}")[0] == Exit.OK
 
 
-def test_a_case_from_before_the_repair_plays_as_recorded_but_a_wrong_one_fails(check, tmp_path):
+@pytest.fixture
+def cured(check, tmp_path):
+    """A saved counterexample, from whose scope the user has removed `without=full-sets`."""
     check(f"{WITHOUT} --out saved")
     (path,) = (tmp_path / "saved").glob("*.toml")
-    old = path.read_text("utf-8").replace(",without=full-sets", "")
+    path.write_text(path.read_text("utf-8").replace(",without=full-sets", ""), "utf-8")
+    return path
 
-    path.write_text(old, "utf-8")
-    assert run(["judge", str(path)]) == Exit.OK
 
-    path.write_text(old.replace("acknowledged_is_durable", "offsets_are_unique"), "utf-8")
-    assert run(["judge", str(path)]) != Exit.OK
+def judged(path, pattern, replacement, capsys):
+    """Edit a case, and return the exit code and the output of `judge`."""
+    path.write_text(re.sub(pattern, replacement, path.read_text("utf-8")), "utf-8")
+    return run(["judge", str(path)]), "".join(capsys.readouterr())
+
+
+def test_a_new_case_is_played_with_the_repair_that_its_scope_names(cured, capsys):
+    code, said = judged(cured, "^", "", capsys)
+
+    assert (code, "remove the table [breaks]" in said) == (Exit.USAGE, True)
+    code, said = judged(cured, r"\[breaks\]\n(.+\n)+", "", capsys)
+    assert (code, "migrated" in said) == (Exit.OK, False)
+
+
+@pytest.mark.parametrize(
+    "pattern", [r"all_repairs = .*\n", r', "full-sets"'], ids=["no list", "a shorter list"]
+)
+def test_a_case_from_before_the_repair_plays_without_it_and_says_so(cured, pattern, capsys):
+    code, said = judged(cured, pattern, "", capsys)
+
+    assert code == Exit.OK
+    assert "migrated: it is taken to be older than full-sets" in said
+    assert "1 case of an earlier version had to be migrated" in said
+    assert judged(cured, "acknowledged_is_durable", "offsets_are_unique", capsys)[0] != Exit.OK

@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 
 from malachi_model.checker.conform.searching.search import AdapterSearch, Result
-from malachi_model.checker.conform.searching.selection import PAST_OPEN_BUGS, Selection
+from malachi_model.checker.conform.searching.selection import Selection
 from malachi_model.checker.machine.transitions import harm_at_end
 from malachi_model.checker.model.cases.case_files import case_to_toml
 from malachi_model.checker.model.cases.case_types import Setup
@@ -112,8 +112,10 @@ def case_text(result: Result) -> str:
     assert result.trace is not None, "it has one"
     scope = result.budget.scope
     about = "A run of your frontend. Give it to `check` or `explore`, with --adapter"
-    about += f". {PAST_OPEN_BUGS}" * (result.budget.excused != "nothing")
-    case = case_of(
-        result.trace, Setup(scope.full_name or scope.name), scope.show, scope.name, about
+    setup = Setup(
+        scope.full_name or scope.name,
+        is_of_adapter=True,
+        excuses_open_bugs=result.budget.excused != "nothing",
     )
+    case = case_of(result.trace, setup, scope.show, scope.name, about)
     return case_to_toml(replace(case, steps=tuple(replace(it, state={}) for it in case.steps)))

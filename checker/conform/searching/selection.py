@@ -10,6 +10,7 @@ from malachi_model.checker.conform.frontend.checking.variants import DEMANDED_TO
 from malachi_model.checker.conform.searching.search import Budget, Excused, Setup
 from malachi_model.checker.model.cases.case_files import CaseError, load_case
 from malachi_model.checker.model.cases.case_types import ScopeCase
+from malachi_model.checker.model.cases.migration import without_later_repairs
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.common.scopes_file import listed_entries
 from malachi_model.checker.model.malachi.calls.repairs import protocol_adjective
@@ -36,9 +37,6 @@ from malachi_model.checker.support.verdicts import Untested, protocol_title
 from malachi_model.checker.support.wording import listed
 from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.today_table import OF_TODAY
-
-PAST_OPEN_BUGS = "Open bugs do not fail it"
-"""What a saved run says of itself if they did not fail its search."""
 
 
 class Selection(NamedTuple):
@@ -73,7 +71,11 @@ def select(
                 untested += [found] if isinstance(found, Untested) else []
         elif case := saved_run(name):
             steps = tuple((it.step, it.outcome) for it in case.steps)
-            excused: Excused = "open bugs" if PAST_OPEN_BUGS in case.heading.about else "nothing"
+            excused: Excused = "open bugs" if case.setup.excuses_open_bugs else "nothing"
+            untested += (
+                Untested(f"{name} as it is written", f"migrated: {note}", is_optional=True)
+                for note in case.migrations
+            )
             budgets.append(Budget(_budgets(case.setup.scope)[0], excused, saved=(name, steps)))
         else:
             for scope in _budgets(name):
@@ -94,7 +96,7 @@ def saved_run(name: str) -> ScopeCase | None:
                 raise CommandError(str(error)) from None
             if not isinstance(case, ScopeCase):
                 raise CommandError(f"{name} is no run of the machine: give it to `conform run`")
-            return case
+            return without_later_repairs(case, case.setup.all_repairs or tuple(REPAIRS))
     return None
 
 

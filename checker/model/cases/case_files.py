@@ -17,8 +17,10 @@ from malachi_model.checker.model.cases import case_types
 from malachi_model.checker.model.cases import recordings as trace
 from malachi_model.checker.model.cases.case_types import Case, MessageStep, ReplicaStep, ScopeCase
 from malachi_model.checker.model.cases.machine import CALLS
+from malachi_model.checker.model.cases.migration import with_inferred_fields
 from malachi_model.checker.model.common import terms
 from malachi_model.checker.model.common.terms import count, field, fields, items, text, whole
+from malachi_model.checker.model.malachi.scopes.name_parts import has_all_repairs
 from malachi_model.checker.support.inputs import UnreadableError, parse_toml, read_text
 from malachi_model.checker.support.toml_text import NONE, toml_lines
 from malachi_model.spec.clauses import clauses
@@ -26,7 +28,8 @@ from malachi_model.spec.clauses import clauses
 STEPS = re.compile(r"^[ \t]*\[\[[ \t]*steps[ \t]*\]\]", re.MULTILINE)
 
 CASE = ("format", "name", "about", "clauses", "world", "plane", "target", "breaks", "steps")
-SETUP_KEYS = ("scope", "defect", "finding", "remedy")
+NAMES = ("scope", "defect", "finding", "remedy")
+SETUP_KEYS = (*NAMES, "all_repairs", "with", "adapter", "excuses_open_bugs", "violated")
 PLANE = ("mode", "vnodes", "policies")
 BREAKS = ("law", "step", "loop")
 SCOPE_STEP_KEYS = ("step", "outcome", "state")
@@ -160,9 +163,12 @@ def case_of(term: dict[str, terms.Term]) -> Case:
         written = tuple(fields(restore_none(each), "a step") for each in steps)
         return case_types.TargetCase(heading, layout, written, breaks, defect)
     if "world" in term:
-        setup = parse_scope_table(fields(term["world"], "world"))
+        world = fields(term["world"], "world")
+        setup = parse_scope_table(world)
+        violated = text(world["violated"], "world.violated") if "violated" in world else None
         taken = tuple(parse_scope_step(number, step) for number, step in enumerate(steps, 1))
-        return ScopeCase(heading, setup, taken, breaks)
+        case = ScopeCase(heading, setup, taken, breaks, violated)
+        return with_inferred_fields(case)
     said = fields(term["plane"], "plane")
     reject_unknown_keys(said, PLANE, "plane")
     plane = trace.parse_plane(
@@ -184,14 +190,27 @@ def parse_heading(term: dict[str, terms.Term]) -> case_types.Heading:
 
 
 def parse_scope_table(term: dict[str, terms.Term]) -> case_types.Setup:
-    """Parse a case's `[world]`: a scope, and at most one of `defect`, `finding` and `remedy`."""
+    """Parse a case's `[world]`: a scope, and what its run was played with."""
     reject_unknown_keys(term, SETUP_KEYS, "world")
-    named = {key: text(value, f"world.{key}") for key, value in term.items()}
+    named = {key: text(term[key], f"world.{key}") for key in NAMES if key in term}
     if "scope" not in named:
         raise terms.MalformedError("world.scope is missing")
     if len(named) > len(("scope", "change")):
         raise terms.MalformedError("[world] may have only one of defect, finding and remedy")
-    return case_types.Setup(**named)
+    return case_types.Setup(
+        **named,
+        all_repairs=_texts(term, "all_repairs") if "all_repairs" in term else None,
+        files=_texts(term, "with"),
+        is_of_adapter=terms.as_boolean(term.get("adapter", False), "world.adapter"),
+        excuses_open_bugs=terms.as_boolean(
+            term.get("excuses_open_bugs", False), "world.excuses_open_bugs"
+        ),
+    )
+
+
+def _texts(world: dict[str, terms.Term], key: str) -> tuple[str, ...]:
+    name = f"world.{key}"
+    return tuple(text(each, name) for each in items(world.get(key, []), name))
 
 
 def parse_breaks(term: dict[str, terms.Term], steps: int) -> case_types.Breaks:
@@ -355,7 +374,7 @@ def case_to_toml(case: Case) -> str:
 def _setup_tables(case: Case) -> dict[str, Mapping[str, terms.Term]]:
     """Return a case's `[world]`, its `[plane]`, or its `[target]` with the settings apart."""
     if isinstance(case, ScopeCase):
-        return {"world": _given(**{key: getattr(case.setup, key) for key in SETUP_KEYS})}
+        return {"world": _world_table(case)}
     if isinstance(case, case_types.CallCase):
         return {"plane": trace.encode_plane(case.plane)}
     target = _given(defect=case.defect or None) | dict(case.layout)
@@ -363,6 +382,21 @@ def _setup_tables(case: Case) -> dict[str, Mapping[str, terms.Term]]:
         del target["settings"]
         return {"target": target, "target.settings": settings}
     return {"target": target}
+
+
+def _world_table(case: ScopeCase) -> dict[str, terms.Term]:
+    """Return a case's `[world]`. It repeats the invariant, so that `[breaks]` can be removed."""
+    setup = case.setup
+    table = _given(**{key: getattr(setup, key) for key in NAMES})
+    if has_all_repairs(setup.scope) and setup.all_repairs is not None:
+        table["all_repairs"] = list(setup.all_repairs)
+    if setup.files:
+        table["with"] = list(setup.files)
+    return table | _given(
+        adapter=setup.is_of_adapter or None,
+        excuses_open_bugs=setup.excuses_open_bugs or None,
+        violated=case.invariant or None,
+    )
 
 
 def _step_block(step: case_types.ScopeStep | case_types.AnyStep | Mapping[str, terms.Term]) -> str:

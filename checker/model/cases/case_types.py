@@ -9,10 +9,12 @@ from malachi_model.checker.model.cases.value_paths import path_text
 from malachi_model.checker.model.common.terms import Term
 from malachi_model.checker.model.malachi.calls.calls import Mode
 from malachi_model.checker.registry import CASE_PLAYERS
+from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.spec.clauses import sentence_of
 from malachi_model.spec.vocabulary import PolicyName, TopicPolicy, VnodeId
 
 FORMAT = "malachi-case/1"
+REMOVE_BREAKS = "remove the table [breaks]: the case then becomes a regression test"
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,6 +41,14 @@ class Setup:
     """The known counterexample that the case reproduces, and whose invariant is checked."""
     remedy: str | None = None
     """The name of the known counterexample whose remedy is applied to the scope."""
+    all_repairs: tuple[str, ...] | None = field(default=tuple(REPAIRS), compare=False)
+    """What the suffix `-repaired` stood for when the case was saved; None if it does not say."""
+    files: tuple[str, ...] = ()
+    """The files of `--with` that the run was played with. A case never loads them itself."""
+    is_of_adapter: bool = False
+    """Whether the run was played with a user's frontend."""
+    excuses_open_bugs: bool = False
+    """Whether that frontend may do the harm that the bugs do which it has not fixed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,6 +81,20 @@ class ScopeCase:
     setup: Setup
     steps: tuple[ScopeStep, ...]
     breaks: Breaks | None = None
+    violated: str | None = field(default=None, compare=False)
+    """The invariant that the run violated when its file was saved; empty if that is unknown."""
+    migrations: tuple[str, ...] = field(default=(), compare=False)
+    """How the case differs from its file, which an earlier version saved."""
+
+    @property
+    def is_regression_test(self) -> bool:
+        """Whether it is a saved counterexample from which `[breaks]` was removed."""
+        return self.breaks is None and self.violated is not None
+
+    @property
+    def invariant(self) -> str:
+        """The invariant that the case is about, or an empty string."""
+        return self.breaks.invariant if self.breaks else self.violated or ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -279,6 +303,18 @@ class CaseResult:
     """The checks that do not apply to this run, each with the reason."""
 
     @property
+    def notes(self) -> tuple[str, ...]:
+        """What a report has to say about the run, whatever its verdict."""
+        if isinstance(self.case, ScopeCase):
+            return tuple(f"migrated: {each}" for each in self.case.migrations)
+        return self.outcome.notes if self.outcome else ()
+
+    @property
+    def is_regression_test(self) -> bool:
+        """Whether the case is a counterexample that no longer expects its violation."""
+        return isinstance(self.case, ScopeCase) and self.case.is_regression_test
+
+    @property
     def expectation_count(self) -> int:
         """The number of replies, outcomes, values and violations that the case expects."""
         return int(self.breaks is not None) + sum(map(_expectations_in, self.case.steps))
@@ -295,6 +331,8 @@ class CaseResult:
             return self.unread
         if self.unreached_expectations:
             return f"the run ends at step {len(self.taken)}, but later steps expect results"
+        if self.is_regression_test and not self.taken:
+            return "none of its steps is possible any more"
         outcome = self.outcome
         if outcome is None or outcome.succeeded or self.expectation_count:
             return ""

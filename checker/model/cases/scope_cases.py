@@ -1,14 +1,22 @@
 """Runs a case whose steps are those of a scope's model."""
 
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import Any
 
+from malachi_model.checker.machine.moves import SETTLING
+from malachi_model.checker.machine.replays import moves_along, moves_to_rest
 from malachi_model.checker.model.cases import case_types
 from malachi_model.checker.model.cases.case_files import StepError, in_step
-from malachi_model.checker.model.cases.case_types import CaseMismatch, CaseResult, ScopeStep, Setup
+from malachi_model.checker.model.cases.case_types import (
+    REMOVE_BREAKS,
+    CaseMismatch,
+    CaseResult,
+    ScopeStep,
+    Setup,
+)
+from malachi_model.checker.model.cases.migration import without_later_repairs
 from malachi_model.checker.model.cases.old_labels import (
     accepted_wordings,
     is_same_audit,
@@ -23,7 +31,6 @@ from malachi_model.checker.model.malachi.counterexamples.catalogue import (
 )
 from malachi_model.checker.model.malachi.defects.defects import CORRECTED, DEFECTS, defect_named
 from malachi_model.checker.model.malachi.defects.seeding import all_checks, judged_by
-from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 from malachi_model.checker.model.malachi.scopes.naming import (
     is_one_run,
     is_scripted,
@@ -31,6 +38,7 @@ from malachi_model.checker.model.malachi.scopes.naming import (
     tolerated_counterexamples,
 )
 from malachi_model.checker.model.scopes.lookup import with_users_invariants
+from malachi_model.checker.model.scopes.machine_scopes import is_of_machine
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import no_such_scope, scope_named
 from malachi_model.checker.search.contract import call_model_function
@@ -47,7 +55,8 @@ from malachi_model.checker.search.tables import applies_to_step, run_rule, step_
 from malachi_model.checker.search.traces import confirm_dead_end, confirm_lasso, confirm_unreachable
 from malachi_model.checker.support.differences import diff_lines, differences, shown
 from malachi_model.checker.support.errors import InternalError
-from malachi_model.checker.support.wording import unknown
+from malachi_model.checker.support.wording import counted, unknown
+from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.spec.clauses import clauses
 
 MOST = 12
@@ -183,32 +192,49 @@ def run_scope_case(case: case_types.ScopeCase, stage: CaseModel | None = None) -
 def new_scope_run(case: case_types.ScopeCase, stage: CaseModel | None = None) -> "ScopeRun":
     """Return a new run of a case. Raises MalformedError for an unknown name."""
     if stage is None:
-        case = as_recorded(case)
-    invariant = "" if case.breaks is None else case.breaks.invariant
-    found = case_model(case.setup, invariant) if stage is None else stage
-    check_names(case, found.model)
-    return ScopeRun(case, found)
+        case = migrated(case)
+        stage = case_model(case.setup, case.invariant)
+    check_names(case, stage.model)
+    return regression_run(case, stage) if case.is_regression_test else ScopeRun(case, stage)
 
 
-def as_recorded(case: case_types.ScopeCase) -> case_types.ScopeCase:
-    """Return the case without the repair `full-sets`, if it was saved before that repair existed.
+def migrated(case: case_types.ScopeCase) -> case_types.ScopeCase:
+    """Return a case with the repairs that it was saved with. Raises MalformedError."""
+    if case.setup.all_repairs is not None:
+        for name in case.setup.all_repairs:
+            require_known("repair", name, list(REPAIRS))
+        return without_later_repairs(case, case.setup.all_repairs)
+    # Before 0.10.0 a case listed no repairs, and `full-sets` is the only one that changes old runs.
+    # The one sign of its absence is that the case passes only without it.
+    today = without_later_repairs(case, tuple(REPAIRS))
+    older = without_later_repairs(case, tuple(it for it in REPAIRS if it != "full-sets"))
+    return older if older != today and not _passes(today) and _passes(older) else today
 
-    A case names no release, so the only sign of that is that it passes only without the repair.
+
+def regression_run(case: case_types.ScopeCase, stage: CaseModel) -> "ScopeRun":
+    """Return the run of a regression test: its steps, as far as they are still possible.
+
+    The saved states are those of the bug, so they are not compared. In the machine, the remaining
+    messages then arrive, and the cluster comes to rest.
     """
-    name = case.setup.scope
-    if "full-sets" in name or "full-sets" not in parse_name(name).repairs or _passes(case):
-        return case
-    base, _, settings = name.partition(":")
-    # The setting goes first, because the steps of a script have to end its name.
-    scope = f"{base}:without=full-sets{settings and ','}{settings}"
-    older = replace(case, setup=replace(case.setup, scope=scope))
-    return older if _passes(older) else case
+    model = stage.model
+    saved = [(it.step, it.outcome) for it in case.steps if it.step != SETTLING]
+    moves = list(moves_along(model, saved))
+    skipped = len(saved) - len(moves)
+    is_of_liveness = case.violated in {goal.name for goal in model.progress}
+    if is_of_machine(case.setup.scope) and not is_of_liveness:
+        moves = list(moves_to_rest(model, saved))
+    steps = tuple(ScopeStep(move.step, move.label) for move in moves)
+    run = ScopeRun(replace(case, steps=steps), stage)
+    if skipped:
+        name = f"{skipped} of {counted(len(saved), 'saved step')}"
+        run.left_out = ((name, "no longer possible"),)
+    return run
 
 
 def _passes(case: case_types.ScopeCase) -> bool:
-    invariant = "" if case.breaks is None else case.breaks.invariant
     try:
-        return run_scope_case(case, case_model(case.setup, invariant)).verdict == "as expected"
+        return run_scope_case(case, case_model(case.setup, case.invariant)).verdict == "as expected"
     except MalformedError:
         return False
 
@@ -219,11 +245,10 @@ def check_names(case: case_types.ScopeCase, model: Model) -> None:
     for number, taken in enumerate(case.steps, 1):
         if taken.step not in steps:
             raise StepError(number, unknown(f"step of {model.name} called", taken.step, steps))
-    if case.breaks is None:
-        return
-    invariants = [invariant.name for invariant in all_invariants_as_broken(model)]
-    require_known(f"invariant of {model.name} called", case.breaks.invariant, invariants)
-    if case.breaks.loop is not None:
+    if case.breaks or case.violated:
+        invariants = [invariant.name for invariant in all_invariants_as_broken(model)]
+        require_known(f"invariant of {model.name} called", case.invariant, invariants)
+    if case.breaks and case.breaks.loop is not None:
         goals = [goal.name for goal in model.progress if goal.kind == "inevitable"]
         if case.breaks.invariant not in goals:
             raise MalformedError(
@@ -259,6 +284,7 @@ class ScopeRun:
         self.taken: list[case_types.StepDone] = []
         self.mismatches: list[CaseMismatch] = []
         self.broken: tuple[case_types.Violated, ...] = ()
+        self.left_out: tuple[tuple[str, str], ...] = ()
 
     def result(self) -> CaseResult:
         """Run the case's steps, and return its result.
@@ -271,7 +297,8 @@ class ScopeRun:
                 break
         else:
             self.broken = self.broken or tuple(self.liveness_violations())
-        return CaseResult(self.case, tuple(self.taken), tuple(self.mismatches), self.broken)
+        taken_steps, mismatches = tuple(self.taken), tuple(self.mismatches)
+        return CaseResult(self.case, taken_steps, mismatches, self.broken, left_out=self.left_out)
 
     def run_step(self, number: int, taken: ScopeStep) -> bool:
         """Run, check and record one step; return False if it cannot have the named outcome."""
@@ -303,7 +330,8 @@ class ScopeRun:
         """
         if not outcomes:
             can = possible_steps_text([repr(name) for name in self.enabled_steps()])
-            raise StepError(number, f"{taken.step!r} cannot be taken here; {can}")
+            advice = f". To test a fix, {REMOVE_BREAKS}" if self.case.violated else ""
+            raise StepError(number, f"{taken.step!r} cannot be taken here; {can}{advice}")
         labels = [outcome.label for outcome in outcomes]
         if taken.outcome is None and len(labels) > 1:
             can = " or ".join(map(repr, labels))
@@ -381,18 +409,35 @@ class ScopeRun:
         return Trace(dict(self.model.initial), tuple(self.moves), invariant, loop)
 
     def liveness_violations(self) -> Iterator[case_types.Violated]:
-        """Yield the expected liveness violation or dead end, if the run really shows it."""
-        trace = self.trace()
+        """Yield the liveness violation or dead end that the case is about, if the run shows it."""
+        known = {each.name: each for each in all_invariants_as_broken(self.model)}
+        if (invariant := known.get(self.case.invariant)) is None:
+            return
+        trace = replace(self.trace(), law=invariant)
+        # A regression test does not say where its cycle begins.
+        loops = [trace.loop] if self.case.breaks else [None, *self.visits_of_last_state()]
+        if any(self.is_confirmed(replace(trace, loop=loop)) for loop in loops):
+            yield self.violation_of(invariant)
+
+    def visits_of_last_state(self) -> list[int]:
+        """Return after how many steps the run was already in its current state."""
+        states = [self.model.initial, *(move.parts for move in self.moves)]
+        return [at for at, state in enumerate(states[:-1]) if dict(state) == dict(states[-1])]
+
+    def is_confirmed(self, trace: Trace) -> bool:
+        """Return whether a trace shows the liveness violation or dead end that it names."""
         goal = next((one for one in self.model.progress if one.name == trace.law.name), None)
-        with suppress(InternalError):  # The run does not show it.
+        try:
             if goal is not None:
                 confirm = confirm_lasso if goal.kind == "inevitable" else confirm_unreachable
                 confirm(self.model, trace, goal)
             elif trace.law.name == NO_DEAD_END and self.model.accepting is not None:
                 confirm_dead_end(self.model, trace, self.model.accepting)
             else:
-                return
-            yield self.violation_of(trace.law)
+                return False
+        except InternalError:
+            return False
+        return True
 
 
 def case_of(

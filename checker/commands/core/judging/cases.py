@@ -1,8 +1,10 @@
 """Plays case files for `judge`, and words the report."""
 
 import os
+import shlex
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import asdict
+from contextlib import suppress
+from dataclasses import asdict, replace
 from itertools import chain
 from pathlib import Path
 
@@ -16,7 +18,7 @@ from malachi_model.checker.commands.core.judging.checklists import (
 from malachi_model.checker.commands.file_verdicts import JudgeOutcome
 from malachi_model.checker.model.cases.call_cases import run_case
 from malachi_model.checker.model.cases.case_files import error_with_location, parse, read
-from malachi_model.checker.model.cases.case_types import CaseResult, ScopeCase, TargetCase
+from malachi_model.checker.model.cases.case_types import Case, CaseResult, ScopeCase, TargetCase
 from malachi_model.checker.model.cases.exporting import export_case
 from malachi_model.checker.model.cases.scope_cases import new_scope_run
 from malachi_model.checker.model.common.own_design import with_own_code
@@ -42,7 +44,7 @@ from malachi_model.checker.support.verdicts import (
     Untested,
     conclude,
 )
-from malachi_model.checker.support.wording import counted, cut_middle, printable, wrapped
+from malachi_model.checker.support.wording import counted, cut_middle, listed, printable, wrapped
 from malachi_model.checker.versions.edits import edited_definitions
 from malachi_model.checker.versions.evidence import gathering
 from malachi_model.checker.versions.watched_edits import WatchedEdits
@@ -70,7 +72,7 @@ def run_cases(
     files: Sequence[Path] = (),
 ) -> JudgeOutcome:
     """Run the case files and return the outcome. `copies` maps each pipe to its saved content."""
-    run, edits = CaseRunner(folder), WatchedEdits()
+    run, edits = CaseRunner(folder, files), WatchedEdits()
     if files:
         from malachi_model.checker.library.experimenting import TriedChange  # noqa: PLC0415 - slow to import
 
@@ -101,8 +103,10 @@ def _is_of_machine(result: CaseResult) -> bool:
 class CaseRunner:
     """Runs cases one after the other and collects their results."""
 
-    def __init__(self, folder: Path | None) -> None:
+    def __init__(self, folder: Path | None, files: Sequence[Path]) -> None:
         self.folder = folder
+        self.files = files
+        """The files of `--with`."""
         self.results: list[tuple[Path, CaseResult]] = []
         self.unreadable: list[str] = []
         self.unplayed: list[Untested] = []
@@ -114,9 +118,11 @@ class CaseRunner:
         try:
             written = read(content)
             case = parse(written)
-            self.results.append((path, run_case(case)))
+            result = self.play(case)
+            self.results.append((path, result))
             if self.folder is None:
                 return
+            case = result.case
             if isinstance(case, TargetCase):
                 complain(f"{path} is not saved: a case of the target protocol has no other form")
             else:
@@ -128,6 +134,27 @@ class CaseRunner:
                     save_diagram(self.folder, stem, story, is_violation=is_violation)
         except MalformedError as error:
             self.refuse(path, error_with_location(path, written, error))
+
+    def play(self, case: Case) -> CaseResult:
+        """Play a case with what it was saved with. Raises MalformedError if that is missing.
+
+        Only a regression test may do without, since the fix may be to drop that code.
+        """
+        if not isinstance(case, ScopeCase):
+            return run_case(case)
+        if case.setup.is_of_adapter:
+            lacking, advice = "your frontend", "give it to `check`, with --adapter"
+        elif case.setup.files and not self.files:
+            options = (word for file in case.setup.files for word in ("--with", file))
+            lacking, advice = listed(case.setup.files), f"add {shlex.join(options)}"
+        else:
+            return run_case(case)
+        if case.is_regression_test:
+            with suppress(MalformedError):  # its steps or its invariant come from that code
+                result = run_case(case)
+                left_out = (lacking, f"the run was saved with it: {advice}")
+                return replace(result, left_out=(*result.left_out, left_out))
+        raise MalformedError(f"the run was saved with {lacking}: {advice}")
 
     def refuse(self, path: Path, error: str) -> None:
         """Report a file or a folder that cannot be used."""
@@ -192,7 +219,7 @@ def case_lines(path: Path, result: CaseResult, *, is_told: bool) -> Iterator[str
             yield from indented(broken.text())
     if result.breaks is not None and not result.breaks_as_expected:
         yield f"  expected step {result.breaks.step} to break {result.breaks.invariant}"
-    yield from (f"  note: {note}" for note in (result.outcome.notes if result.outcome else ()))
+    yield from (f"  note: {note}" for note in result.notes)
     if result.verdict == "undecided":
         yield f"  {result.why_undecided}: {advice_for_undecided(result)}"
 
@@ -236,6 +263,8 @@ def scope_case_lines(case: ScopeCase) -> list[str]:
 
 def advice_for_undecided(result: CaseResult) -> str:
     """Say how to change a case that has tested too little."""
+    if result.is_regression_test:
+        return "check its scope instead"
     if result.unreached_expectations:
         return "remove those steps, or move them before the violation"
     if result.unread:
@@ -264,5 +293,5 @@ def case_json(path: Path, result: CaseResult) -> dict[str, object]:
         else {"law": breaks.invariant, "step": breaks.step},
         "expectations": result.expectation_count,
         "writes": outcome and {"sent": outcome.writes, "succeeded": outcome.succeeded},
-        "notes": list(outcome.notes if outcome else ()),
+        "notes": list(result.notes),
     }

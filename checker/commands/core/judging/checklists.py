@@ -5,6 +5,7 @@ from pathlib import Path
 
 from malachi_model.checker.commands.file_verdicts import joined_protocols
 from malachi_model.checker.model.cases.case_types import (
+    REMOVE_BREAKS,
     CallCase,
     Case,
     CaseResult,
@@ -48,9 +49,13 @@ def cases_checklist(
     limits = [FROZEN.format(target_player().latest)] if is_frozen else []
     if any(isinstance(result.case, TargetCase) for result in results):
         limits += limits_of_own_design()
+    if migrated := sum(bool(isinstance(it.case, ScopeCase) and it.notes) for it in results):
+        limits.append(f"{counted(migrated, 'case')} of an earlier version had to be migrated.")
     next_step = ""
     if not is_told and any(isinstance(item, Failed) for item in items):
         next_step = "add --story to see what each step changed."
+    if any(map(may_be_fixed, results)):
+        next_step = f"if you have fixed the bug, {REMOVE_BREAKS}."
     return Checklist(
         protocol=joined_protocols(protocol_of_case(result.case) for result in results),
         claim=claim_of_cases(results),
@@ -60,12 +65,20 @@ def cases_checklist(
     )
 
 
+def may_be_fixed(result: CaseResult) -> bool:
+    """Return whether a saved counterexample no longer shows its violation."""
+    is_saved = isinstance(result.case, ScopeCase) and bool(result.case.violated)
+    return is_saved and result.verdict == "unbroken"
+
+
 def claim_of_cases(results: Sequence[CaseResult]) -> str:
     """Say what a pass means. For a counterexample, it means that the bug is still there."""
     violations = [result.breaks for result in results if result.breaks is not None]
     if len(results) == 1:
         if violations:
             return f"the run violates {violations[0].invariant}, as the case expects"
+        if results[0].is_regression_test:
+            return "the saved run no longer violates any invariant"
         return "the run goes as the case expects"
     claim = "each run goes as its case expects"
     return f"{claim}, including {counted(len(violations), 'violation')}" if violations else claim

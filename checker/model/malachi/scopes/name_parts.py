@@ -52,6 +52,11 @@ class ScopeName(NamedTuple):
     """Its repairs, and the bugs that `fixes=` names."""
 
 
+def has_all_repairs(name: str) -> bool:
+    """Return whether a scope's name has the suffix `-repaired`, which grows with each repair."""
+    return name.partition(":")[0].endswith("-repaired")
+
+
 @cache
 def parse_name(name: str) -> ScopeName:
     """Parse a scope's name, filling in the default mode if the name has none."""

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from pathlib import Path
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from malachi_model.checker.machine.budgets import MachineSettings
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import fixes_of, protocol_bug_of
@@ -315,7 +315,8 @@ def save_counterexamples(caught: Sequence[RecordResult], folder: Path | None) ->
     for each in caught:
         if folder is not None and each.trace is not None:
             record = each.record
-            setup = Setup(record.scope, **{record.kind: record.name})
+            named: dict[str, Any] = {record.kind: record.name}
+            setup = Setup(record.scope, **named)
             name = f"{record.name} {record.title}"
             scope = replace(scope_of(record), build=record.build)
             counterexamples.save_trace(folder, name, record.words, setup, scope, each.trace)

@@ -5,7 +5,6 @@ run of the machine has no such calls, but a sequence diagram.
 """
 
 import re
-import shlex
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import pairwise
@@ -125,8 +124,8 @@ def save_trace(
     from malachi_model.checker.model.cases.scope_cases import case_of, with_built_in_violation  # noqa: PLC0415 - slow to import
 
     stem = safe_file_stem(name)
-    if scope.machine and scope.machine.experiment and scope.machine.experiment.files:
-        about += f". Play it with: {shlex.join(scope.machine.experiment.options)}"
+    if scope.machine and scope.machine.experiment:
+        setup = replace(setup, files=tuple(scope.machine.experiment.files))
     case = case_of(trace, setup, scope.show, name, about)
     if scope.options:
         if not trace.moves:
