@@ -33,7 +33,14 @@ from testbed.checkouts import ROOT, Checkout
 BASES = ROOT / "tests/data/patch_bases"
 DESIGN_CHANGES = ROOT / "tests/data/design_changes"
 LOSSY_EDITS = ROOT / "tests/data/lossy_edits"
-REVISION_AT = {"b518dc47": 2, "13602e7d": 3, "15437a1e": 3, "317a1a99": 4, "c938da26": 4}
+REVISION_AT = {
+    "b518dc47": 2,
+    "13602e7d": 3,
+    "15437a1e": 3,
+    "317a1a99": 4,
+    "c938da26": 4,
+    "f7eb8e75": 4,
+}
 TERMS = "extensions/target/model/invariants/terms.py"
 Rules = Mapping[str, str]
 """The text of each module, by its path in `reference`."""
