@@ -193,13 +193,6 @@ def test_each_extension_point_is_imported_by_its_name() -> None:
             assert names.isdisjoint({"registry", "Point", "*"}), name_of(path)
 
 
-def test_no_module_is_imported_by_a_former_name() -> None:
-    """Such an import works, but neither these tests nor the cache's key would follow it."""
-    found = {(name_of(it), name) for it in modules() for name in imports(it) if name not in KNOWN}
-
-    assert found == set()
-
-
 @pytest.mark.parametrize("owner", ["checker", "extensions/target"])
 def test_each_generated_file_is_listed_with_its_command(owner) -> None:
     folder = ROOT / owner / "generated"

@@ -22,7 +22,7 @@ from malachi_model.checker.model.malachi.cluster.state import (
 from malachi_model.checker.model.malachi.guarantees import facts
 from malachi_model.reference.frontend import without
 from malachi_model.reference.machine import actions
-from malachi_model.reference.machine.state import NOW, TOPIC, State, Step
+from malachi_model.reference.machine.state import NOW, PAGE, TOPIC, State, Step
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Appended, Sealed
 from malachi_model.spec.vocabulary import Record
@@ -122,7 +122,7 @@ class Replay:
             if not before.cursors:  # an invariant may have brought in a new consumer
                 self._cluster.set_callers(cursors=Map())
             self._cluster.switch_to(step.frontend)
-            consuming.consume_here(self._cluster, actions.PAGE)
+            consuming.consume_here(self._cluster, PAGE)
         if name in {"produce", "retry"}:
             self._perform(Task("send_fences", step.frontend, ()))
         self._compare(after)

@@ -12,7 +12,6 @@ from typing import Any, NamedTuple
 from malachi_model.checker.model.common.own_file import (
     OVERRULED,
     SUBJECTS,
-    TIMED,  # noqa: F401 - a released name
     Invariant,
     OwnFile,
     error_in,
