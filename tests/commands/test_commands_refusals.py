@@ -121,9 +121,9 @@ def test_files_that_cannot_be_read_are_counted_as_such(
     bad = tmp_path / "bad.toml"
     bad.write_text("x = ")
 
-    assert run(["judge", str(bad)]) == Exit.USAGE
-    assert capsys.readouterr().out.startswith("ran 0 cases\n\nUNDECIDED: ")
-    assert run(["judge", str(bad), str(CASE)]) == Exit.USAGE
+    assert run(["judge", "--kind=case", str(bad)]) == Exit.USAGE
+    assert "\nran 0 cases\n\nUNDECIDED: " in capsys.readouterr().out
+    assert run(["judge", "--kind=case", str(bad), str(CASE)]) == Exit.USAGE
     assert "\nran 1 case (" in capsys.readouterr().out
 
 

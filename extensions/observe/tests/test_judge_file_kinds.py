@@ -272,6 +272,13 @@ def test_a_file_of_no_known_kind_gets_one_line(typed, tmp_path, content, said):
     assert said in err.partition(str(tmp_path / "file"))[2]
 
 
+@pytest.mark.parametrize("options", [[], ["--kind=history"]])
+def test_an_endless_input_is_refused(typed, options):
+    code, _, err = typed("judge", "/dev/zero", *options)
+
+    assert (code, "not a text file" in err) == (Exit.USAGE, True)
+
+
 def test_an_empty_log_has_a_json_report(typed, tmp_path):
     (tmp_path / "file").touch()
 
