@@ -36,9 +36,9 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from bench.arguments import new_parser, one_of
-from malachi_model.checker.commands.core.checking.check_campaigns import Campaign, campaigns_for
-from malachi_model.checker.commands.core.checking.check_edit import EditCheck
-from malachi_model.checker.commands.core.checking.check_searches import job_of, recorded_states
+from malachi_model.checker.check.campaigns import Campaign, campaigns_for
+from malachi_model.checker.check.edit_check import EditCheck
+from malachi_model.checker.check.searching import job_of, recorded_states
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.malachi.calls.rules import RAFT, Rules, with_changes
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME

@@ -16,8 +16,10 @@ from malachi_model.checker.model.cases.scope_cases import case_of, with_built_in
 from malachi_model.checker.model.scopes.added_invariants import with_own_invariants
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.malachi.runs.malachi_stories import story_of
+from malachi_model.checker.report.searches.search_verdicts import judge_search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Report
+from malachi_model.checker.support.verdicts import Failed, Item, Passed, Untested
 from malachi_model.checker.support.wording import counted, wrapped
 from malachi_model.reference.machine.state import State
 
@@ -65,7 +67,8 @@ def negated(model: Model, condition: Callable[[State], object]) -> Model:
     def never(state: State) -> str | None:
         return "it is reached" if is_met(state) else None
 
-    return with_own_invariants(replace(model, laws=()), [never], is_scripted=False)
+    bare = replace(model, laws=(), step_laws=(), progress=())
+    return with_own_invariants(bare, [never], is_scripted=False)
 
 
 def result_of(
@@ -86,12 +89,23 @@ def result_of(
         setup = Setup(scope.full_name or scope.name, files=files)
         case = case_of(trace, setup, scope.show, question.name, question.sentence)
         return ReachResult("reached", report.states, text, steps, run[-1], case, run)
-    missed = [f"no run reaches the goal {goal.name!r}" for goal in report.goals if not goal.reached]
-    doubts = [f"stopped by {report.stopped_by}"] if report.stopped_by else [*doubts, *missed]
     text = f"{subject} is true in none of {'at least ' * report.is_reduced}"
     text += counted(report.states, "state")
-    if doubts:
-        return ReachResult(
-            "undecided", report.states, f"{text}, but undecided: {'; '.join(doubts)}."
-        )
+    if isinstance(item := judge_witness(subject, scope, report, doubts), Untested):
+        return ReachResult("undecided", report.states, f"{text}, but undecided: {item.reason}.")
     return ReachResult("unreachable", report.states, f"{text}: unreachable within this budget.")
+
+
+def judge_witness(name: str, scope: Scope, report: Report, doubts: Sequence[str] = ()) -> Item:
+    """Judge the search of a `negated` model, in which a counterexample is the good news."""
+    match judge_search(name, scope, report):
+        case Failed():
+            return Passed(name, 1, "run")
+        case Untested() as item if report.stopped_by:
+            return item
+        case Untested() as item:
+            return replace(item, reason="; ".join([*doubts, item.reason]))
+        case Passed() if doubts:
+            return Untested(name, "; ".join(doubts), kind="undetermined")
+        case Passed():
+            return Failed(name, "no state within this budget is such a one", "unreachable")

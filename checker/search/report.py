@@ -187,6 +187,8 @@ class Report:
     """After an unfinished search of the machine, which variable seems to grow without end."""
     doubts: tuple[str, ...] = ()
     """The lines of code that a symbolic search could not follow, which leave it undecided."""
+    unconfirmed: tuple[str, ...] = ()
+    """The invariants that a symbolic search has seen violated, but not again in a replay."""
 
     @property
     def caveat(self) -> str:

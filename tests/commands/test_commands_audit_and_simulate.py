@@ -10,7 +10,7 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.commands.core.checking import check_selection
+from malachi_model.checker.check import selected_scopes
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
@@ -26,7 +26,7 @@ from tests.support.searches.toy_models import diners, locked_box, relay
 def stands_for(monkeypatch: pytest.MonkeyPatch, model: Model) -> None:
     """Make every scope name resolve to this model."""
     scope = Scope("toy", "a toy", lambda: model)
-    monkeypatch.setattr(check_selection, "scope_named", lambda _: scope)
+    monkeypatch.setattr(selected_scopes, "scope_named", lambda _: scope)
 
 
 def said_as_json(command: str, capsys: pytest.CaptureFixture[str]) -> dict[str, object]:

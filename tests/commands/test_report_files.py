@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.commands.core.checking import check_ci, check_selection
+from malachi_model.checker.check import ci_reports, selected_scopes
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.scopes.scope_types import Scope
@@ -120,7 +120,7 @@ def test_a_rule_that_exits_does_not_choose_the_exit_code(monkeypatch):
     def build():
         raise SystemExit(0)
 
-    monkeypatch.setattr(check_selection, "SCOPES", (Scope("toy", "", build, level=Level.QUICK),))
+    monkeypatch.setattr(selected_scopes, "SCOPES", (Scope("toy", "", build, level=Level.QUICK),))
     monkeypatch.setattr(
         "malachi_model.checker.report.malachi.bugs.expectations.expected_records", list
     )
@@ -135,7 +135,7 @@ def test_no_more_annotations_are_written_than_github_shows():
         for invariant in invariants
     ]
 
-    lines = list(check_ci.annotations([(it, search(it.build())) for it in scopes], {}, []))
+    lines = list(ci_reports.annotations([(it, search(it.build())) for it in scopes], {}, []))
 
     assert len(lines) == ANNOTATIONS
     assert "3 more" in lines[-1]

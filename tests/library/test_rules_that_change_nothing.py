@@ -8,8 +8,8 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
-from malachi_model.checker.commands.core.checking.check_searches import job_of, recorded_states
-from malachi_model.checker.commands.core.checking.check_selection import scopes_named, with_protocol
+from malachi_model.checker.check.searching import job_of, recorded_states
+from malachi_model.checker.check.selected_scopes import scopes_named, with_protocol
 from malachi_model.checker.library.experimenting import TriedChange
 from malachi_model.checker.library.replacing import ALL_RULES
 from malachi_model.checker.library.rule_files import RuleFiles

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 import malachi_model
-from malachi_model.checker.commands.core.checking import check_selection
+from malachi_model.checker.check import selected_scopes
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.library.experimenting import TriedChange
 from malachi_model.checker.machine import lists
@@ -88,7 +88,7 @@ TO_FRONTENDS = [ping, pong]
 def few_budgets(monkeypatch):
     small = ("machine-stop", "machine-wait", "machine-refused-command:callers=today")
     scopes = tuple(scope for scope in MACHINE_SCOPES if scope.name in small)
-    monkeypatch.setattr(check_selection, "listed_machine_scopes", lambda: scopes)
+    monkeypatch.setattr(selected_scopes, "listed_machine_scopes", lambda: scopes)
 
 
 @pytest.mark.parametrize(

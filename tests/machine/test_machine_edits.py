@@ -15,10 +15,10 @@ pytestmark = pytest.mark.slow
 SCOPE = "machine-stop:callers=today"
 SMALL_CHECK = f"""
 import sys
-from malachi_model.checker.commands.core.checking import check_selection
+from malachi_model.checker.check import selected_scopes
 from malachi_model.checker.protocols import protocols
 from malachi_model.checker.commands.main import run
-check_selection.SCOPES = [check_selection.scope_named("{SCOPE}")]
+selected_scopes.SCOPES = [selected_scopes.scope_named("{SCOPE}")]
 protocols.RUNS[protocols.Level.QUICK] = 1
 sys.exit(run(["check", "--protocol", "today", "--jobs", "1", "--no-cache", *sys.argv[1:]]))
 """

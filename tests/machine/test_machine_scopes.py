@@ -9,7 +9,7 @@ from typing import get_args, get_type_hints
 import pytest
 
 from malachi_model import check
-from malachi_model.checker.commands.core.checking.check_selection import scopes_named, with_repairs
+from malachi_model.checker.check.selected_scopes import scopes_named, with_repairs
 from malachi_model.checker.machine.budgets import ANY
 from malachi_model.checker.machine.moves import harm_in
 from malachi_model.checker.machine.variables import values_of

@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 
-from malachi_model.checker.commands.core.checking import check_selection, check_walks
+from malachi_model.checker.check import selected_scopes, walks
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.machine.walk_plans import KINDS, SETTINGS, draw_plan
 from malachi_model.checker.model.scopes import machine_harms, machine_walks
@@ -47,10 +47,10 @@ def healed_set(original, healing):
 def few_budgets(monkeypatch):
     """Let `machine` stand for one small budget of the documented protocol, and a few walks."""
     monkeypatch.setattr(
-        check_selection, "listed_machine_scopes", lambda: [scope_named("machine-timeout")]
+        selected_scopes, "listed_machine_scopes", lambda: [scope_named("machine-timeout")]
     )
     monkeypatch.setattr(machine_harms, "broken_by_known_bugs", lambda _: [])
-    monkeypatch.setattr(check_walks, "THOROUGH_WALKS", 10)
+    monkeypatch.setattr(walks, "THOROUGH_WALKS", 10)
 
 
 def test_the_plans_use_every_kind_and_setting():
@@ -116,7 +116,7 @@ def test_a_rule_that_raises_in_a_walk_is_reported_with_its_line_and_the_run(chec
 @pytest.mark.usefixtures("few_budgets")
 def test_a_module_that_would_bypass_a_replaced_action_is_left_out_and_named(check, monkeypatch):
     scopes = [scope_named("machine-timeout"), scope_named("machine-wait")]
-    monkeypatch.setattr(check_selection, "listed_machine_scopes", lambda: scopes)
+    monkeypatch.setattr(selected_scopes, "listed_machine_scopes", lambda: scopes)
 
     code, out, _ = check(
         "machine --with mine.py",

@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from malachi_model.checker.commands.core.checking.check_selection import scopes_named
+from malachi_model.checker.check.selected_scopes import scopes_named
 from malachi_model.checker.protocols.protocols import all_protocols, protocol_of
 from malachi_model.checker.support.exits import Exit
 from testbed.checkouts import COMMAND

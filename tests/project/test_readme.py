@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from malachi_model.checker.commands.core.checking.check_summary import LOSSES, bugs_causing
+from malachi_model.checker.check.summary import LOSSES, bugs_causing
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS, RANKED_PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES

@@ -16,7 +16,7 @@ ADDED = "further"
 EDITED = {root: f"{root}/model/toy.py" for root in (*FOLDERS, ADDED)}
 PROBE = """
 import hashlib, json, math, pathlib, sys
-from malachi_model.checker.commands.core.checking import last_report
+from malachi_model.checker.commands.core import last_report
 from malachi_model.checker.search.verdict_cache import VerdictCache
 from malachi_model.checker.support.checkouts import differing_file
 from malachi_model.extensions.tools.explorer.bundle import zip_sources

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import click
 
+from malachi_model.checker.check.configured_fixes import configured_fixes
 from malachi_model.checker.commands.core.known_bugs.findings_areas import (
     show_searched_areas,
 )
@@ -31,11 +32,13 @@ from malachi_model.checker.commands.core.known_bugs.findings_selection import (
     select_counterexamples,
     statuses_of,
 )
-from malachi_model.checker.commands.core.shared.configured_fixes import (
+from malachi_model.checker.commands.options import (
+    FOLDER,
+    Format,
     config_option,
-    configured_fixes,
+    format_option,
+    out_option,
 )
-from malachi_model.checker.commands.options import FOLDER, Format, format_option, out_option
 from malachi_model.checker.model.common.scopes_file import listed_entries
 from malachi_model.checker.model.malachi.bugs.bugs import (
     BUGS,

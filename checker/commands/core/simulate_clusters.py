@@ -7,8 +7,7 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from malachi_model.checker.commands.core.checking.check_items import unfinished
-from malachi_model.checker.commands.core.checking.check_summary import pass_claim
+from malachi_model.checker.check.summary import pass_claim
 from malachi_model.checker.commands.options import Format
 from malachi_model.checker.model.common.own_design import (
     own_items,
@@ -25,6 +24,7 @@ from malachi_model.checker.protocols.random_runs import (
 from malachi_model.checker.registry import OPTIONS
 from malachi_model.checker.report.common.endings import end_with_json, end_with_verdict
 from malachi_model.checker.report.searches.long_runs import abridged
+from malachi_model.checker.report.searches.search_verdicts import unfinished
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.output import say
 from malachi_model.checker.support.processes import REQUEST, cores, map_in_workers

@@ -16,11 +16,6 @@ MOST_NAMED = 3
 COMMAND = "malachi-model prove --protocol target --edited"
 
 
-def unproved_hash() -> str:
-    """Return the prover's hash of today's rules; an empty string if the last proof is of them."""
-    return "".join(proof.unproved_hash() for proof in PROOFS.parts())
-
-
 def proof_after_edit(jobs: int, limit: float = LIMIT) -> ProofNews:
     """Repeat those parts of the target's proof that an edit touches."""
     (proof,) = PROOFS.parts()

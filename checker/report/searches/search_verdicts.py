@@ -10,10 +10,48 @@ from malachi_model.checker.model.scopes.sizes import depth_mismatch_text
 from malachi_model.checker.model.scopes.vacuity import coverage_problems, why_never_met, why_vacuous
 from malachi_model.checker.report.malachi.runs.known_causes import with_counterexamples
 from malachi_model.checker.search.report import InvariantReport, Report
-from malachi_model.checker.support.verdicts import Untested
+from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.support.verdicts import Failed, Item, Passed, Untested
 from malachi_model.checker.versions.own_rules import OWN
 
 Searched = Sequence[tuple[Scope, Report]]
+STOPS = {
+    "max_states": "it reached its limit of states",
+    "max_seconds": "--max-seconds ran out",
+    "memory": "the memory ran out",
+    "disk": "the disk is full",
+    "interrupt": "it was interrupted",
+}
+"""The usual values of `Report.stopped_by`, in words."""
+
+
+def judge_search(
+    name: str, scope: Scope, report: Report, *, unit: str = "state", has_changed: bool = False
+) -> Item:
+    """Return what a search has shown. Whoever reports a search to a user asks this function.
+
+    `has_changed` says that the caller has compared it with its record, and found a difference.
+    """
+    broken = [it for it in report.laws if it.verdict == "broken"]
+    if report.trace is not None or broken:
+        reason = f"a run violates {(report.trace.law if report.trace else broken[0]).name}"
+        if report.trace is not None and report.trace.control == "inherited":
+            return Failed(name, f"{reason}, as it did before your edit", "inherited")
+        return Failed(name, reason, "broken")
+    if has_changed:
+        reason = "no new violation was found, but its results differ from the recorded ones"
+        return Failed(name, reason, "changed")
+    if report.stopped_by is not None or report.verdict == "unfinished":
+        cause = STOPS.get(report.stopped_by or "", f"it was stopped by {report.stopped_by}")
+        return unfinished(name, f"the search is incomplete, because {cause}")
+    if (doubt := why_undetermined(_with_missed_goals(scope, report))) is not None:
+        return Untested(name, doubt, kind="undetermined")
+    return Passed(name, report.states, unit)
+
+
+def unfinished(name: str, reason: str) -> Untested:
+    """Return the item for work that a limit, an interrupt or an earlier failure has cut short."""
+    return Untested(name, reason, Exit.UNFINISHED, "unfinished")
 
 
 def size_mismatch(scope: Scope, report: Report) -> str | None:
@@ -101,7 +139,14 @@ def with_milder_verdict(scope: Scope, report: Report) -> Report:
     A missed goal that the scope needs leaves it undecided. No record is of a user's files.
     """
     fails = any(invariant.verdict == "broken" for invariant in report.laws)
-    if (scope.size is not None and not OWN.files) or fails or report.verdict != "broken":
+    if (scope.size is not None and not OWN.files) or fails:
+        return report
+    return _with_missed_goals(scope, report)
+
+
+def _with_missed_goals(scope: Scope, report: Report) -> Report:
+    """Take a report without a violation. A search calls it `broken` if it has missed a goal."""
+    if report.verdict != "broken":
         return report
     missed = (goal.name for goal in report.goals if scope.needs_its_goals and not goal.reached)
     return replace(report, verdict="holds", missed_goals=tuple(missed))

@@ -14,7 +14,7 @@ from typing import TypeVar
 
 import click
 
-from malachi_model.checker.commands.core.checking.check_selection import with_protocol
+from malachi_model.checker.check.selected_scopes import with_protocol
 from malachi_model.checker.commands.options import (
     FILE,
     int_option,

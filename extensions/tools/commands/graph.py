@@ -6,8 +6,8 @@ from typing import Literal
 
 import click
 
+from malachi_model.checker.check.selected_scopes import scopes_named
 from malachi_model.checker.commands import options
-from malachi_model.checker.commands.core.checking.check_selection import scopes_named
 from malachi_model.checker.commands.options import FILE, int_option
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.malachi.runs import counterexamples

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from malachi_model.checker.commands.core.checking.check_run import CheckRun
+from malachi_model.checker.check import run as running
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.report import control
 from malachi_model.checker.report.malachi.runs import malachi_stories
@@ -23,9 +23,9 @@ FAILING = "client-quiet-range"
 """A scope that a known bug breaks."""
 CHECKS = """
 import contextlib, io, json, sys
-from malachi_model.checker.commands.core.checking import check_run
+from malachi_model.checker.check.turns import Turns
 from malachi_model.checker.commands.main import run
-check_run.CheckRun.collect_results = lambda *_: None  # leaves the harm to the edit-guided runs
+Turns.collect_results = lambda *_: None  # leaves the harm to the edit-guided runs
 for command in json.loads(sys.argv[1]):
     with contextlib.redirect_stdout(io.StringIO()) as printed:
         code = run(command + ["--jobs", "1"] * (command[0] == "check"))
@@ -159,7 +159,7 @@ def test_a_violation_is_reported_although_its_control_and_its_story_fail(monkeyp
 
 @pytest.mark.usefixtures("edited")
 def test_an_error_of_the_checker_names_no_edit_and_keeps_the_violation(monkeypatch, capsys):
-    monkeypatch.setattr(CheckRun, "after_searches", fail)
+    monkeypatch.setattr(running, "_locate_size_change", fail)
 
     assert run(["check", FAILING]) == Exit.INTERNAL
     complaints = capsys.readouterr().err

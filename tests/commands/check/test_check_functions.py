@@ -2,7 +2,7 @@
 
 from types import SimpleNamespace
 
-from malachi_model.checker.commands.core.checking.check_functions import comparison_lines
+from malachi_model.checker.check.edit_functions import comparison_lines
 from malachi_model.checker.versions.function_comparison import Compared, Comparison
 
 

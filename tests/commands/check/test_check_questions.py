@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.scopes import budget_trial
+from malachi_model.checker.model.scopes import budget_trial, past_known_bugs
 from malachi_model.checker.support.exits import Exit
 from tests.support.harness.checking_files import check_files  # noqa: F401 - a fixture
 from tests.support.harness.installs import PLAIN, environment, run_there
@@ -136,11 +136,10 @@ def test_each_condition_gets_its_answer_in_json(check):
         ("a.py race", FEW, "needs the machine"),
         ("a.py --checkpoint saved", FEW, "--checkpoint does not go"),
         ("a.py --shard 1/2", FEW, "--shard does not go"),
-        ("a.py --protocol today --config f.toml", FEW, "does not go with the setting `fixed`"),
     ],
 )
 def test_a_question_that_would_be_ignored_is_refused(option, rest, source, said, check):
-    code, _, error = check(f"{ONE} {option} {rest}", a_py=source, f_toml='fixed = ["low-horizon"]')
+    code, _, error = check(f"{ONE} {option} {rest}", a_py=source)
 
     assert code == Exit.USAGE
     assert said in error
@@ -230,6 +229,6 @@ def test_a_violation_that_the_fix_of_no_open_bug_cures_fails_the_check(check, mo
 
 
 def test_a_walk_that_ends_early_is_undecided(check, monkeypatch):
-    monkeypatch.setattr(budget_trial, "MOST_STATES", 10)
+    monkeypatch.setattr(past_known_bugs, "MOST_STATES", 10)
 
     assert check(HORIZON, f_toml="fixed = []")[0] == Exit.UNFINISHED

@@ -9,13 +9,10 @@ from unittest.mock import Mock
 import junitparser
 import pytest
 
-from malachi_model.checker.commands.core.checking import (
-    check_recording,
-    check_sampling,
-    check_selection,
-)
-from malachi_model.checker.commands.core.checking.check_campaigns import Campaigns
-from malachi_model.checker.commands.core.checking.check_selection import scopes_named
+from malachi_model.checker.check import recording, sampling, selected_scopes
+from malachi_model.checker.check.campaigns import Campaigns
+from malachi_model.checker.check.plan import Results
+from malachi_model.checker.check.selected_scopes import scopes_named
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.protocols.protocols import (
@@ -29,6 +26,7 @@ from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.versions import invariant_files
 from malachi_model.extensions.target.commands.protocol import TARGET, TARGET_INVARIANTS, TARGET_RUNS
 from malachi_model.spec import own_invariants
+from tests.support.harness.plans import unsampled_plan
 from tests.support.outputs.schemas import validator
 
 pytestmark = pytest.mark.slow
@@ -36,22 +34,15 @@ pytestmark = pytest.mark.slow
 
 @pytest.fixture
 def plan(monkeypatch):
-    """A function that returns a check as it would begin its searches."""
-    checks = []
+    """A function that returns the plan of a check."""
     for level in (Level.QUICK, Level.DEEP):
         monkeypatch.setitem(RUNS, level, 108)
         monkeypatch.setitem(TARGET_RUNS, level, 1_000)
-    monkeypatch.setattr(check_sampling, "edited_definitions", list)
-    monkeypatch.setattr(
-        "malachi_model.checker.commands.core.check.search_and_report",
-        lambda check, *_: checks.append(check),
-    )
+    monkeypatch.setattr(sampling, "edited_definitions", list)
 
     def planned(options="", edit=None):
-        run(["check", *options.split()])
-        checks[-1].edit, checks[-1].are_rules_edited = edit, edit is not None
-        check_sampling.choose_samples(checks[-1])
-        return checks[-1]
+        whole = unsampled_plan(*options.split())
+        return sampling.sampled(replace(whole, edit=edit, are_rules_edited=edit is not None))
 
     return planned
 
@@ -64,7 +55,7 @@ def left_out(check):
 def is_whole(check):
     (runs,) = (len(it.seeds) for it in check.campaigns.campaigns if it.protocol == TARGET)
     has_all_scopes = not any(scope.is_target for scope in left_out(check))
-    return runs == 1_000 and has_all_scopes and not check.is_target_sampled
+    return runs == 1_000 and has_all_scopes and not check.left_out.has_target
 
 
 def runs_of_malachi(check):
@@ -80,7 +71,7 @@ def is_malachi_whole(check):
 def test_a_plain_check_samples_the_target(plan):
     check = plan()
 
-    assert check.is_target_sampled, "run `make record`"
+    assert check.left_out.has_target, "run `make record`"
     assert len(check.campaigns.campaigns[-1].seeds) == 100
     assert any(scope.is_target for scope in left_out(check))
 
@@ -90,10 +81,10 @@ def test_a_plain_check_samples_only_the_slow_scopes_and_the_runs_of_malachi(plan
 
     assert runs_of_malachi(check) == [27] * 3, "run `make record`"
     skipped = {scope.name for scope in left_out(check) if not scope.is_target}
-    assert skipped == set(check.unsampled_scopes)
+    assert skipped == set(check.left_out.scopes)
     for scope in map(scope_named, skipped):
         assert not scope.machine
-        assert scope.name.startswith("open-") or scope.size.states > check_sampling.MANY_STATES
+        assert scope.name.startswith("open-") or scope.size.states > sampling.MANY_STATES
     assert any(name.startswith("open-") for name in skipped)
     assert any(scope.name.startswith("open-") for scope in check.scopes)
 
@@ -130,7 +121,7 @@ def test_these_options_keep_all_of_malachi(plan, options):
 def test_one_protocol_or_a_shard_is_not_sampled(plan, options):
     check = plan(options)
 
-    assert (check.unsampled_scopes, check.unsampled_runs) == ([], 0)
+    assert (check.left_out.scopes, check.left_out.runs) == ((), 0)
 
 
 @pytest.mark.parametrize("path", ["reference/reading.py", "reference/target/store.py"])
@@ -142,7 +133,7 @@ def test_any_edited_rule_keeps_all_of_malachi(plan, path):
 
 @pytest.mark.parametrize("path", ["spec/commands.py", "checker/model/malachi/cluster/state.py"])
 def test_an_edit_that_git_shows_keeps_all_of_malachi(plan, monkeypatch, path):
-    monkeypatch.setattr(check_sampling, "edited_definitions", lambda: [SimpleNamespace(path=path)])
+    monkeypatch.setattr(sampling, "edited_definitions", lambda: [SimpleNamespace(path=path)])
 
     assert is_malachi_whole(plan())
 
@@ -155,7 +146,7 @@ def test_an_own_invariant_keeps_all_of_malachi(plan, monkeypatch):
 
 def test_a_scope_without_a_recorded_size_is_never_left_out(plan, monkeypatch):
     new = replace(scope_named("open-single"), name="open-new", size=None)
-    monkeypatch.setattr(check_selection, "SCOPES", [*check_selection.SCOPES, new])
+    monkeypatch.setattr(selected_scopes, "SCOPES", [*selected_scopes.SCOPES, new])
 
     assert all(new in plan(f"--first-seed {seed}").scopes for seed in range(2))
 
@@ -187,11 +178,11 @@ def test_only_a_check_of_all_scopes_records_the_invariants(plan, monkeypatch, op
     """Later checks would sample the scopes in which a stricter invariant was never tried."""
     check, record = plan(f"{options} --record"), Mock()
     monkeypatch.setattr(invariant_files.InvariantFiles, "record", record)
-    monkeypatch.setattr(check_recording, "_record", lambda *_, **__: None)
+    monkeypatch.setattr(recording, "_record", lambda *_, **__: None)
     monkeypatch.setattr(Campaigns, "has_passed", lambda *_: True)
 
-    check_recording.prepare_records(check)
-    check_recording.accept_rules(check)
+    snapshot = recording.prepare_records(check.request)
+    recording.accept_rules(Results(replace(check, snapshot=snapshot)))
 
     assert record.call_count == files
 
@@ -200,9 +191,9 @@ def test_a_sample_still_says_that_todays_protocol_loses_records(monkeypatch, cap
     """Only the scope that is left out, and the known counterexample, lose a record."""
     names = ("open-pair:acts=2,callers=today", "open-expired:acts=2,callers=today")
     records = [it for it in TODAY.expected_searches() if it.bug == "refused-command"]
-    monkeypatch.setattr(check_selection, "SCOPES", [*map(scope_named, names)])
+    monkeypatch.setattr(selected_scopes, "SCOPES", [*map(scope_named, names)])
     monkeypatch.setattr(expectations, "expected_records", lambda: records)
-    monkeypatch.setattr(check_sampling, "edited_definitions", list)
+    monkeypatch.setattr(sampling, "edited_definitions", list)
     monkeypatch.setitem(RUNS, Level.QUICK, 1)
 
     assert run(["check", "--jobs", "1"]) == Exit.OK
@@ -212,10 +203,10 @@ def test_a_sample_still_says_that_todays_protocol_loses_records(monkeypatch, cap
 
 def test_each_report_says_what_the_sample_lacks(monkeypatch, tmp_path, capsys):
     kept, skipped = "open-pair:acts=2,callers=today", "open-single"
-    monkeypatch.setattr(check_selection, "SCOPES", [scope_named(kept), scope_named(skipped)])
+    monkeypatch.setattr(selected_scopes, "SCOPES", [scope_named(kept), scope_named(skipped)])
     monkeypatch.setattr(expectations, "expected_records", list)
-    monkeypatch.setattr(check_sampling, "edited_definitions", list)
-    monkeypatch.setattr(check_sampling, "FEWEST_RUNS", 1)
+    monkeypatch.setattr(sampling, "edited_definitions", list)
+    monkeypatch.setattr(sampling, "FEWEST_RUNS", 1)
     monkeypatch.setitem(RUNS, Level.QUICK, 4)
 
     code = run(["check", "--jobs", "1", "--format", "json", "--junit", str(tmp_path / "out.xml")])

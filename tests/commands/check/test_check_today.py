@@ -12,7 +12,7 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.commands.core.checking import check_selection
+from malachi_model.checker.check import selected_scopes
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS
@@ -227,7 +227,7 @@ def test_the_table_counts_each_bug_of_malachi_that_this_check_has_reproduced(mon
     """
     in_runs = Counter(["expired-range", "low-horizon", "recreated-topic"])
     monkeypatch.setattr(
-        check_selection, "SCOPES", [scope_named("open-expired:acts=2,callers=today")]
+        selected_scopes, "SCOPES", [scope_named("open-expired:acts=2,callers=today")]
     )
     monkeypatch.setattr(Sample, "play", lambda it: Tally(runs=len(it.seeds), bugs=in_runs))
     monkeypatch.setitem(RUNS, Level.QUICK, 1)

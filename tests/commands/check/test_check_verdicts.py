@@ -10,7 +10,8 @@ import re
 
 import pytest
 
-from malachi_model.checker.commands.core.checking import check_run, check_selection
+from malachi_model.checker.check import run as running
+from malachi_model.checker.check import selected_scopes
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.scopes.scopes import scope_named
@@ -209,10 +210,10 @@ def test_the_page_for_ci_shows_the_shrunk_run_of_the_terminal(tmp_path, capsys):
 
 def test_an_interrupt_just_before_the_self_test_is_no_pass(monkeypatch, capsys):
     """Ctrl-C arrives in `conclude_edit`, before `check` tests itself on deliberate bugs."""
-    monkeypatch.setattr(check_selection, "SCOPES", [scope_named("target-blank")])
+    monkeypatch.setattr(selected_scopes, "SCOPES", [scope_named("target-blank")])
     monkeypatch.setitem(TARGET_RUNS, Level.QUICK, 1)
     monkeypatch.setattr(
-        check_run.CheckRun, "conclude_edit", lambda _: monkeypatch.setattr(REQUEST, "is_made", True)
+        running, "_conclude_edit", lambda _: monkeypatch.setattr(REQUEST, "is_made", True)
     )
 
     assert run(["check", "--protocol", "target", "--jobs", "1"]) == Exit.UNFINISHED

@@ -13,7 +13,7 @@ from textwrap import dedent
 
 import pytest
 
-from malachi_model.checker.commands.core.checking import check_selection
+from malachi_model.checker.check import selected_scopes
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.protocols import protocols
@@ -67,9 +67,9 @@ def checked(capsys):
 @pytest.fixture
 def whole(checked, monkeypatch):
     """Like `checked`, for a small whole check of the documented protocol."""
-    scopes = check_selection.scopes_named([WRITING, REFRESHING], Level.QUICK)
+    scopes = selected_scopes.scopes_named([WRITING, REFRESHING], Level.QUICK)
     records = [it for it in expectations.expected_records() if it.name in {"F6", "D03"}]
-    monkeypatch.setattr(check_selection, "scopes_named", lambda *_, **__: scopes)
+    monkeypatch.setattr(selected_scopes, "scopes_named", lambda *_, **__: scopes)
     monkeypatch.setattr(expectations, "expected_records", lambda: records)
     monkeypatch.setitem(protocols.RUNS, Level.QUICK, 2)
     return lambda text, *arguments: checked(text, "--protocol", "documented", *arguments)

@@ -5,7 +5,7 @@ import json
 import pytest
 from junitparser import JUnitXml
 
-from malachi_model.checker.commands.core.checking import check_selection
+from malachi_model.checker.check import selected_scopes
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.malachi.counterexamples.catalogue import counterexample_named
@@ -63,7 +63,7 @@ def test_every_format_names_the_bug(scope, invariant, bug, tmp_path, capsys, mon
 def test_counterexamples_and_random_runs_name_their_bugs(tmp_path, monkeypatch):
     known = expectations.expectation_of(counterexample_named("F84"))
     monkeypatch.setattr(expectations, "expected_records", lambda: [known])
-    monkeypatch.setattr(check_selection, "SCOPES", (scope_named("client-roll"),))
+    monkeypatch.setattr(selected_scopes, "SCOPES", (scope_named("client-roll"),))
     monkeypatch.setitem(protocols.RUNS, Level.QUICK, 10)
 
     skipped, page = check_with_reports(tmp_path, "--protocol", "documented")

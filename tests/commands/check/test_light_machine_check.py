@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from malachi_model.checker.commands.core.checking.check_summary import LOSSES
+from malachi_model.checker.check.summary import LOSSES
 from malachi_model.checker.model.malachi.invariants.bindings import all_invariants
 from testbed.checkouts import Checkout
 

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from malachi_model.checker.commands.core.checking import check_ci
+from malachi_model.checker.check import ci_reports
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.parallel.parallel_searches import Searches
 from malachi_model.checker.model.scopes.scopes import scope_named
@@ -64,6 +64,6 @@ def test_junit_fails_an_invariant_that_a_known_bug_and_a_new_one_violate():
     report = search(scope.build())
     both = replace(next(each for each in report.laws if each.but_for), verdict="broken")
 
-    case = check_ci._invariant_test(scope, report, both, SimpleNamespace(), "")  # noqa: SLF001 - no scope has both
+    case = ci_reports._invariant_test(scope, report, both, SimpleNamespace(), "")  # noqa: SLF001 - no scope has both
 
     assert case.failures

@@ -74,7 +74,8 @@ def test_a_pass_says_what_it_covers(checked):
 def test_a_counterexample_names_the_call_and_becomes_a_regression_test(checked):
     configure("harmful")
     code, said = checked(SMALL, "--out", "runs")
-    (saved,) = map(str, Path("runs").iterdir())
+    (saved,) = map(str, Path("runs").glob("*.toml"))
+    assert Path(saved).with_suffix(".svg").exists()
 
     assert code == Exit.BROKEN
     assert "A new process of your adapter has played this run." in said

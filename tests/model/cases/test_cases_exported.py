@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from malachi_model.checker.commands.core.checking import check_selection
+from malachi_model.checker.check import selected_scopes
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.cases.call_cases import run_call_case
 from malachi_model.checker.model.cases.case_files import case_to_toml, load_case, parse
@@ -330,7 +330,7 @@ def test_a_search_saves_its_counterexample_as_a_case_and_a_trace(
     """
     model = fencecore(2, 2, 2, has_defect=True)
     scope = Scope("toy", "a toy", lambda: model)
-    monkeypatch.setattr(check_selection, "scope_named", lambda _: scope)
+    monkeypatch.setattr(selected_scopes, "scope_named", lambda _: scope)
 
     code = run([*command, "--out", str(tmp_path)])
 

@@ -5,9 +5,9 @@ from io import StringIO
 
 import pytest
 
-from malachi_model.checker.commands.core.checking.check_campaigns import Campaign
-from malachi_model.checker.commands.core.checking.check_edit import EditCheck
-from malachi_model.checker.commands.core.checking.check_effects import Example
+from malachi_model.checker.check.campaigns import Campaign
+from malachi_model.checker.check.edit_check import EditCheck
+from malachi_model.checker.check.edit_effects import Example
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.edits.client_effects import (
     Effect,

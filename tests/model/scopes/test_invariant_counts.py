@@ -9,7 +9,7 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.commands.core.checking import check_selection
+from malachi_model.checker.check import selected_scopes
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.malachi.defects.seeding import build_without_invariants
 from malachi_model.checker.model.scopes import counts, sizes
@@ -75,7 +75,7 @@ def test_an_invariant_that_is_dropped_fails_the_check_until_it_is_recorded(
     record, monkeypatch, capsys, golden
 ):
     weaker = replace(SCOPE, build=lambda: build_without_invariants(SCOPE.build, [INVARIANT]))
-    monkeypatch.setattr(check_selection, "scope_named", lambda _: weaker)
+    monkeypatch.setattr(selected_scopes, "scope_named", lambda _: weaker)
     before = record.read_text().splitlines()
 
     assert run(["check", NAME]) == Exit.BROKEN

@@ -258,10 +258,10 @@ def test_a_proof_that_rests_on_the_assumption_says_so_and_so_does_its_record(tmp
 
 
 SMALL_CHECK = """
-from malachi_model.checker.commands.core.checking import check_selection
+from malachi_model.checker.check import selected_scopes
 from malachi_model.checker.protocols import protocols
 from malachi_model.checker.commands.main import run
-check_selection.SCOPES = [check_selection.scope_named("client-wiping-repaired")]
+selected_scopes.SCOPES = [selected_scopes.scope_named("client-wiping-repaired")]
 protocols.RUNS[protocols.Level.QUICK] = protocols.GUIDED_FACTOR = 1
 run(["check", "--repaired", "--jobs=1", "--format=json"])
 """

@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 
-from malachi_model.checker.commands.core.checking import check_any_numbers
+from malachi_model.checker.check import machine_jobs
 from malachi_model.checker.model.scopes.machine_scopes import machine_scope
 from malachi_model.checker.prove.engine.integers import unknown
 from malachi_model.checker.prove.machine import reviewed
@@ -14,10 +14,10 @@ from malachi_model.checker.prove.machine import search as symbolic
 from malachi_model.checker.prove.machine.cases import at_most
 from malachi_model.checker.prove.machine.unknowns import Unknowns
 from malachi_model.checker.search.explore import search
-from malachi_model.checker.search.report import Limits
 from malachi_model.checker.support.exits import Exit
 from testbed.checkouts import Checkout
 from tests.support.harness.checking_files import check_files  # noqa: F401 - a fixture
+from tests.support.harness.plans import plan_for
 from tests.support.outputs.schemas import validator
 
 pytestmark = pytest.mark.slow
@@ -316,12 +316,12 @@ def test_a_reviewed_function_has_not_changed_since(name):
 
 @pytest.mark.parametrize("is_thorough", [False, pytest.param(True, marks=pytest.mark.long)])
 def test_the_budgets_of_a_plain_check_hold_without_a_doubt(is_thorough):
-    numbers = check_any_numbers.CheckedNumbers(tuple(check_any_numbers.NAMES))
+    names = machine_jobs.symbolic_budgets(machine_jobs.NAMES, is_thorough=is_thorough)
 
-    failure = numbers.search(Limits, is_thorough=is_thorough)
+    result = machine_jobs.search_all_numbers(plan_for().searcher, names)
 
-    assert failure is None
-    assert [it.count for it in numbers.items()] == [1] * (14 if is_thorough else 3)
+    assert result.search is None
+    assert [it.count for it in result.items] == [1] * (14 if is_thorough else 3)
 
 
 @pytest.mark.parametrize(

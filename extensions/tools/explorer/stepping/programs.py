@@ -12,7 +12,7 @@ from io import StringIO
 from pathlib import Path
 from traceback import extract_tb
 
-from malachi_model.checker.library.checking import FINISHED, FinishedCheck
+from malachi_model.checker.api.scope_checks import FINISHED, FinishedCheck
 from malachi_model.checker.library.experimenting import TriedChange
 from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 from malachi_model.checker.model.scopes.machine_scopes import MACHINE, is_of_machine

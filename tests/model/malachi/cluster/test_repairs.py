@@ -14,7 +14,7 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.commands.core.checking.check_selection import scopes_named, with_repairs
+from malachi_model.checker.check.selected_scopes import scopes_named, with_repairs
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.calls.repairs import rules_with, with_dependencies

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from malachi_model.checker.commands.core.checking.check_campaigns import Campaign
+from malachi_model.checker.check.campaigns import Campaign
 from malachi_model.checker.model.malachi import cluster
 from malachi_model.checker.model.malachi.cluster.registry import ACTS
 from malachi_model.checker.model.malachi.cluster.search.ordered import parse_step

@@ -21,7 +21,7 @@ from unittest.mock import ANY
 import pytest
 
 from malachi_model import check
-from malachi_model.checker.commands.core.checking import check_selection
+from malachi_model.checker.check import selected_scopes
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.scopes.scopes import TARGET_SCOPES
@@ -686,14 +686,14 @@ def test_a_listed_plain_scope_gives_up_only_if_it_is_not_named(monkeypatch):
     With a limit of 10, the unnamed search gives up, also on a worker. The named one runs on to the
     user's own limit of 100.
     """
-    (named,) = check_selection.scopes_named(["target-service"])
+    (named,) = selected_scopes.scopes_named(["target-service"])
     small = replace(named, default_limit=10, level=Level.QUICK)
-    monkeypatch.setattr(check_selection, "SCOPES", [small])
-    monkeypatch.setattr(check_selection, "scope_named", lambda _: small)
+    monkeypatch.setattr(selected_scopes, "SCOPES", [small])
+    monkeypatch.setattr(selected_scopes, "scope_named", lambda _: small)
     given = {"symmetry": False, "resume": False, "checkpoint": None}
     on_a_worker = ScopeSearch(named.name, (), given, max_states=100, max_seconds=None)
 
-    (unnamed,) = check_selection.scopes_named([])
+    (unnamed,) = selected_scopes.scopes_named([])
 
     assert (named.default_limit, named.build().most_states) == (2_000_000, None)
     assert search(unnamed.build()).has_given_up

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.commands.core.checking import check_selection
+from malachi_model.checker.check import selected_scopes
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.parallel.parallel_searches import Searches
@@ -60,7 +60,7 @@ def test_a_verbose_check_lists_what_its_scopes_do_not_reach(monkeypatch, capsys)
 
     `-v` lists that outcome, and as many others as its count says are missing.
     """
-    monkeypatch.setattr(check_selection, "SCOPES", [scope_named("target-cramped-request-crash")])
+    monkeypatch.setattr(selected_scopes, "SCOPES", [scope_named("target-cramped-request-crash")])
 
     assert run(["check", "--protocol", "target"]) == Exit.OK
     assert "Branch outcomes" not in capsys.readouterr().out

@@ -1,0 +1,1 @@
+"""`check` and `reach` as Python functions, on top of the stages of `checker/check/`."""

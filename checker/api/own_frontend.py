@@ -1,0 +1,74 @@
+"""`check(..., adapter=...)`: searches the machine with a user's frontend."""
+
+import os
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+from malachi_model.checker.api.scope_checks import WORDS, CheckResult, judged
+from malachi_model.checker.check import adapter
+from malachi_model.checker.check.plan import Plan
+from malachi_model.checker.conform.searching.search import configured
+from malachi_model.checker.conform.searching.selection import select
+from malachi_model.checker.library import arguments
+from malachi_model.checker.library.experimenting import TriedChange
+from malachi_model.checker.machine.moves import start_in
+from malachi_model.checker.machine.transitions import states_in
+from malachi_model.checker.model.scopes.own_scopes import Definition
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.search.model import Model
+from malachi_model.checker.support.exits import CommandError
+from malachi_model.checker.support.wording import DataFileError
+
+
+class Frontend:
+    """One such call. It raises ValueError for a wrong name, or if the adapter does not start."""
+
+    def __init__(
+        self, scope: str | os.PathLike[str], config: str | os.PathLike[str], change: TriedChange
+    ) -> None:
+        self._change = change
+        name, path = _text_of("scope", scope), Path(_text_of("adapter", config))
+        with _as_value_error(), change.naming_scopes():
+            self._selection = select(configured(path), [name], None, ())
+        self.first = self._selection.budgets[0].scope
+
+    def results(
+        self, plan: Plan, model_of: Callable[[Definition], Model], _own: object
+    ) -> list[CheckResult]:
+        """Search until the first failure. `model_of` adds the call's invariants and rules."""
+
+        def asked_of(plain: Scope) -> Scope:
+            scope = self._change.applied_to(plain)
+            assert scope.machine is not None, "it is a budget"
+            return replace(scope, build=partial(model_of, Definition(scope, scope.machine)))
+
+        with _as_value_error(), self._change.naming_scopes():
+            plan = adapter.with_frontend(plan, self._selection, asked_of, {})
+            results, conclusion = judged(plan)
+            assert isinstance(plan.subject, adapter.Frontend), "`with_frontend` has made it"
+            searched = plan.subject.searched
+            states = sum(found.report.states for found in searched if found.report)
+            text = "\n".join([*results.lines, *conclusion.lines])
+            result = CheckResult(WORDS[conclusion.verdict], states, None, (), text)
+            if not searched or (trace := searched[-1].trace) is None:
+                return [result]
+            steps = tuple(move.label for move in trace.moves)
+            run = states_in(start_in(searched[-1].scope.build()), trace)
+        return [replace(result, invariant=trace.law.name, steps=steps, run=run)]
+
+
+def _text_of(name: str, given: object) -> str:
+    return arguments.of_type(
+        name, os.fspath(given) if isinstance(given, os.PathLike) else given, str
+    )
+
+
+@contextmanager
+def _as_value_error() -> Iterator[None]:
+    try:
+        yield
+    except (CommandError, DataFileError) as error:
+        raise ValueError(str(error)) from None

@@ -1,0 +1,1 @@
+"""`check` as four stages: select, run, judge, report. Begin with `stages.py`."""

@@ -1,0 +1,209 @@
+"""The third stage: the verdict, with what a pass shows, where its limits are, and what to do next.
+
+`judge_search` judges one search, `checklist.py` lists all items, and `conclude` weighs them.
+"""
+
+from collections.abc import Iterator, Sequence
+
+from malachi_model.checker.check import summary, table
+from malachi_model.checker.check.checklist import items_of
+from malachi_model.checker.check.plan import Results
+from malachi_model.checker.machine.model import ARRIVES, ONLY_THE_MACHINE, limit_of_liveness
+from malachi_model.checker.model.common.own_design import with_overruled
+from malachi_model.checker.model.scopes.counts import count_problem
+from malachi_model.checker.protocols.protocols import (
+    Protocol,
+    all_protocols,
+    protocol_of,
+)
+from malachi_model.checker.report.searches import blame, search_verdicts
+from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.support.shrinking import limits_of_shrinking
+from malachi_model.checker.support.verdicts import (
+    Checklist,
+    Conclusion,
+    Failed,
+    Item,
+    Passed,
+    Untested,
+    conclude,
+    protocol_title,
+)
+from malachi_model.checker.support.wording import listed
+
+
+def judge(results: Results) -> Conclusion:
+    """Return the verdict on all that a check has found so far."""
+    items, subject = list(items_of(results)), results.plan.subject
+    return conclude(subject.checklist(results, items) if subject else _checklist(results, items))
+
+
+def _checklist(results: Results, items: Sequence[Item]) -> Checklist:
+    """Return the items of a check of our own rules, with the words of its verdict."""
+    protocols = _protocols_of(results)
+    causes = {cause for _, cause in summary.known_violations(results.reports, results.expected)}
+    causes.update(*(sampled.tally.bugs for sampled in results.plan.campaigns.results))
+    has_known_bugs = bool(causes) or _may_hide_known_bugs(results)
+    is_pass = all(map(allows_a_pass, items))
+    if is_pass:
+        limits = list(_limits_of_a_pass(results, protocols))
+        if results.request.is_named and any(scope.machine for scope in results.plan.scopes):
+            limits.append(
+                limit_of_liveness(it.machine.budget for it in results.plan.scopes if it.machine)
+            )
+        next_step = _further_reading(results, has_known_bugs=has_known_bugs)
+        if results.plan.experiment is not None:
+            limits.insert(0, ONLY_THE_MACHINE)
+            next_step = results.plan.experiment.stronger_check()
+    else:
+        limits, next_step = limits_of_shrinking(), _remedy(results, items)
+    if left_out := sorted({part for _, report in results.reports for part in report.left_out}):
+        limits.insert(0, f"The covering search cannot run {listed(left_out)}.")
+    for protocol in protocols:
+        limits[:0] = protocol.own_design_limits()
+    if results.request.shard is not None:
+        limits.insert(0, f"{results.request.shard.partial_warning().capitalize()}.")
+    claim = summary.pass_claim(has_known_bugs=has_known_bugs, causes=causes)
+    checklist = Checklist(_title(protocols), claim, items, " ".join(limits), next_step)
+    return with_overruled(checklist, results.evidence)
+
+
+def _may_hide_known_bugs(results: Results) -> bool:
+    """Return whether a symbolic search tolerates known bugs. It does not say which occur."""
+    older = [scope for scope in results.plan.scopes if not scope.machine]
+    if not (older and results.request.is_symbolic):
+        return False
+    from malachi_model.checker.model.malachi.scopes.naming import tolerated_counterexamples  # noqa: PLC0415 - slow to import
+
+    return any(tolerated_counterexamples(scope.name) for scope in older)
+
+
+def json_verdict(conclusion: Conclusion, *, has_error: bool = False) -> str:
+    """Return the field `verdict` of the JSON report."""
+    if any(isinstance(item, Failed) for item in conclusion.items):
+        return "broken"
+    if has_error or conclusion.exit_code is Exit.UNFINISHED:
+        return "unfinished"
+    return "holds" if conclusion.verdict == "PASS" else "undetermined"
+
+
+def is_only_changed(items: Sequence[Item]) -> bool:
+    """Return whether a check fails without a violation, because its results have changed."""
+    return {item.kind for item in items if isinstance(item, Failed)} == {"changed"}
+
+
+def allows_a_pass(item: Item) -> bool:
+    """Return whether a check can pass with this item on its checklist."""
+    return isinstance(item, Passed) or (isinstance(item, Untested) and item.is_optional)
+
+
+def _protocols_of(results: Results) -> list[Protocol]:
+    """Return the protocol of the counterexample that is shown, or else all that were checked."""
+    if broken := blame.broken_invariants(results.reports):
+        return [protocol_of(broken[0].scope)]
+    if results.request.is_named:
+        found = [protocol_of(scope) for scope in results.plan.scopes]
+    else:
+        found = [table.row_protocol(scope, results.plan.protocols) for scope in results.plan.scopes]
+    found += [campaign.protocol for campaign in results.plan.campaigns.campaigns]
+    return sorted(dict.fromkeys(found or results.plan.protocols), key=table.rank_of)
+
+
+def _title(protocols: Sequence[Protocol]) -> str:
+    if set(protocols) >= set(all_protocols()):
+        return f"all {len(protocols)} protocols"
+    names = list(dict.fromkeys(protocol.adjective for protocol in protocols))
+    return protocol_title(names[0]) if len(names) == 1 else f"{listed(names)} protocols"
+
+
+def _limits_of_a_pass(results: Results, protocols: Sequence[Protocol]) -> Iterator[str]:
+    if any(protocol.is_of_malachi for protocol in protocols):
+        yield "This checks a model, not Malachi's code."
+    is_sampled = results.plan.campaigns.results
+    yield f"Larger clusters were {'only sampled' if is_sampled else 'not tried'}."
+    if results.request.goes_past_bugs and any(report.but_for for _, report in results.reports):
+        yield f"Known bugs violate invariants. {summary.PAST_BUGS_LIMIT}"
+    if results.plan.left_out.has_target:
+        yield "The target got only a sample of its scopes and runs; `--protocol target` has all."
+    if results.plan.left_out.defects:
+        yield "Only a sample of the seeded defects was played; `--all-defects` plays all."
+    if any(scope.file for scope in results.plan.scopes):
+        total = len({invariant.name for _, report in results.reports for invariant in report.laws})
+        if results.invariants < total:
+            yield f"Only {results.invariants} of {total} invariants applied; `-v` shows which."
+    if sampled := sorted({part for _, report in results.reports for part in report.sampled}):
+        searches = "The search" if len(results.reports) == 1 else "Some searches"
+        yield f"{searches} only sampled {listed(sampled)}."
+    yield from _limits_of_an_edit(results)
+
+
+def _limits_of_an_edit(results: Results) -> Iterator[str]:
+    if results.plan.edit_check is None:
+        if (
+            results.request.is_recording
+            and results.plan.are_rules_edited
+            and not results.plan.campaigns.campaigns
+        ):
+            yield "The edited rules are not recorded, because that needs a check with random runs."
+    elif results.plan.edit_check.false_guarantee:
+        yield "With your edit, a message breaks its guarantee."
+
+
+def _further_reading(results: Results, *, has_known_bugs: bool) -> str:
+    if results.plan.edit_check is not None and not results.plan.edit_check.is_recorded:
+        return results.plan.edit_check.next_step
+    if (
+        results.request.is_verbose or results.request.is_named
+    ):  # such a report has already named the commands
+        return ""
+    bugs = "`malachi-model findings` lists the bugs, and " if has_known_bugs else ""
+    return f"{bugs}`-v` adds the details."
+
+
+def _remedy(results: Results, items: Sequence[Item]) -> str:
+    """Return what to do after a check that has not passed. A counterexample has its own advice."""
+    if results.is_broken or results.error is not None:
+        return (
+            "Fix that fault first, and then check your edit again." if results.is_inherited else ""
+        )
+    if results.recording_advice:
+        return results.recording_advice
+    if is_only_changed(items) and (advice := _how_to_record(results)):
+        return advice
+    is_up_to_the_user = results.edit_outcome in {"changed", "not exercised", "not equivalent"}
+    if results.plan.edit_check is not None and (
+        is_up_to_the_user or results.proof_verdict == "refuted"
+    ):
+        return results.plan.edit_check.next_step
+    if not (results.plan.scopes or results.request.shard):
+        return "`malachi-model scopes` lists the scopes."
+    return _how_to_finish(results)
+
+
+def _how_to_finish(results: Results) -> str:
+    """Return what has kept a search from a result; an empty string if there is no advice."""
+    stops = {report.stopped_by for _, report in results.reports}
+    if results.request.max_states and "max_states" in stops:
+        return "Raise --max-states, or leave it out."
+    if results.request.max_seconds and "max_seconds" in stops:
+        return "Raise --max-seconds, or leave it out."
+    if any(goal.endswith(ARRIVES) for _, report in results.reports for goal in report.missed_goals):
+        return "See whether a guard always blocks that message, or it only sends itself again."
+    return ""
+
+
+def _how_to_record(results: Results) -> str:
+    """Return how to record numbers that have changed; an empty string if none has."""
+    if not any(
+        search_verdicts.size_mismatch(scope, report)
+        or count_problem(scope, report, is_resized=False)
+        for scope, report in results.reports
+    ):
+        return ""
+    names = [scope.name for scope, _ in results.reports if results.request.is_named]
+    command = " ".join(["malachi-model check", *names, "--record"])
+    if any(summary.added_harm_lines(results.reports, is_whole=False)):
+        return f"Only if you can explain the warning above, record the numbers: {command}"
+    if results.plan.edit_check is not None:
+        return results.plan.edit_check.next_step
+    return f"If that is intended, record the numbers: {command}"

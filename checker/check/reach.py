@@ -1,0 +1,92 @@
+"""`check --reach`: searches budgets for a state that meets a user's condition."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from itertools import product
+from typing import TYPE_CHECKING
+
+from malachi_model.checker.check.plan import Job, Plan, Result, Results, Subject
+from malachi_model.checker.library.reaching import judge_witness, negated, result_of
+from malachi_model.checker.model.scopes.added_invariants import Condition
+from malachi_model.checker.model.scopes.missing_repairs import missing_repairs
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.protocols.protocols import protocol_of
+from malachi_model.checker.support.output import complain
+from malachi_model.checker.support.verdicts import Checklist, Item, protocol_title
+from malachi_model.checker.support.wording import listed
+
+if TYPE_CHECKING:
+    from malachi_model.checker.library.reaching import ReachResult
+    from malachi_model.checker.model.malachi.fixes.declared_fixes import DeclaredFixes
+    from malachi_model.checker.search.report import Trace
+
+
+def plan_for_conditions(
+    plan: Plan, conditions: Mapping[str, Condition], fixed: "DeclaredFixes | None"
+) -> Plan:
+    """Return a plan that searches each of the plan's budgets for each condition."""
+    titles = sorted({protocol_title(protocol_of(scope).adjective) for scope in plan.scopes})
+    subject = Conditions([*conditions], ", ".join(titles) + (f"; {fixed.title}" if fixed else ""))
+    jobs = [
+        Job(f"{name} in {scope.name}", partial(_answer, plan, negation_of(scope, condition), name))
+        for scope, (name, condition) in product(plan.scopes, conditions.items())
+    ]
+    untested = [*plan.untested, *missing_repairs(plan.scopes)]
+    return replace(
+        plan, scopes=(), jobs=jobs, subject=subject, untested=untested, broken_budgets={}
+    )
+
+
+def negation_of(scope: Scope, condition: Condition) -> Scope:
+    """Return a budget whose counterexamples are the runs to a state that meets a condition."""
+    return replace(scope, build=lambda: negated(scope.build(), condition), size=None)
+
+
+def _answer(plan: Plan, negation: Scope, name: str) -> Result:
+    scope, report, analyses = plan.searcher.search_once(negation)
+    idle = plan.own_code.idle_changes(report.evidence) if plan.own_code else ()
+    doubts = [f"{what}: {reason}" for what, reason in idle]
+    answer = result_of(scope, scope.build(), report, doubts)
+    lines = [str(answer)]
+    if analyses.fields:
+        lines += [report.trace.remark] if report.trace else analyses.text[1:]
+    if report.trace is not None and answer.steps:
+        _save_witness(plan, f"{scope.name}-{name}", scope, report.trace, answer)
+    found = {"verdict": answer.verdict, "states": answer.states, "steps": [*answer.steps]}
+    item = judge_witness(f"{name} in {scope.name}", scope, report, doubts)
+    return Result([item], [*lines, ""], details={"scope": scope.name, "condition": name, **found})
+
+
+def _save_witness(
+    plan: Plan, name: str, scope: Scope, trace: "Trace", answer: "ReachResult"
+) -> None:
+    if (out := plan.out) is None:
+        return
+    if plan.request.is_symbolic or (scope.machine and scope.machine.adapt):
+        what = "batches of different sizes" if plan.request.is_symbolic else "the setting `fixed`"
+        out.draw_only(name, scope, trace, what, is_violation=False)
+        return
+    stem = out.new_stem(name)
+    path = out.write_text(f"{stem}.toml", answer._case_text())  # noqa: SLF001 - `save` keeps no earlier file
+    out.draw(stem, scope, trace, is_violation=False)
+    if path is not None:
+        complain(f"the witness is in {path}")
+
+
+@dataclass
+class Conditions(Subject):
+    """The conditions of `--reach`."""
+
+    names: Sequence[str]
+    protocol: str
+    title, heading = "reach", "Reachability"
+
+    def checklist(self, _results: Results, items: Sequence[Item], /) -> Checklist:
+        """Return the checklist, whose claim is that each can be reached."""
+        limits = "This asks a model, not Malachi's code. No invariant was checked."
+        return Checklist(self.protocol, f"{listed(self.names)} can be reached", items, limits)
+
+    def as_json(self, results: Results, /) -> dict[str, object]:
+        """Return the field `reach`."""
+        return {"reach": [result.details for result in results.done]}

@@ -1,0 +1,198 @@
+"""Searches in which batch sizes and offsets are unknowns, and their results in words."""
+
+import sys
+from collections.abc import Iterator
+from contextlib import ExitStack
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from malachi_model.checker.check.request import Request
+from malachi_model.checker.machine.budgets import with_numbers
+from malachi_model.checker.machine.type_tests import type_tests_in
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.report.malachi.runs.known_causes import causes_text
+from malachi_model.checker.report.searches import search_verdicts
+from malachi_model.checker.report.searches.check_report import (
+    INCOMPLETE,
+    ExtraAnalyses,
+    bound_lines,
+    invariant_lines,
+    summary_lines,
+)
+from malachi_model.checker.report.searches.search_verdicts import verdict_of
+from malachi_model.checker.search.explore import Options
+from malachi_model.checker.search.model import Model
+from malachi_model.checker.search.report import Limits, Report, with_evidence
+from malachi_model.checker.support.errors import ModelError
+from malachi_model.checker.support.output import complain
+from malachi_model.checker.support.verdicts import MOST_NAMED
+from malachi_model.checker.support.wording import counted, listed
+
+if TYPE_CHECKING:
+    from malachi_model.checker.prove.documented.symbolic_search import SymbolicResult
+
+REAL = "It was replayed with real records."
+NOT_REAL = "That is too many records to make, so each one in its replay below stands for many."
+TYPE_TEST = "asks for a `type`, which is not `int` for an unknown number: use `isinstance`"
+
+
+def _type_tests_of_the_reference() -> list[str]:
+    names = (name for name in sys.modules if name.startswith("malachi_model.reference."))
+    of_malachi = sorted(name for name in names if ".target" not in name)
+    return list(type_tests_in(sys.modules[name] for name in of_malachi))
+
+
+class SymbolicBudget:
+    """One budget with unknown numbers. After a violation, its scope has the smallest of them."""
+
+    def __init__(self, plain: Scope) -> None:
+        from malachi_model.checker.prove.machine.search import Outcome  # noqa: PLC0415 - slow to import
+        from malachi_model.checker.prove.machine.unknowns import Unknowns  # noqa: PLC0415 - as above
+
+        assert plain.machine is not None, "it is a budget"
+        self._build = plain.build
+        self._constants = {"segment_records": 0, **plain.machine.constants}
+        self.outcome: Outcome = Outcome(Unknowns.of(plain.machine))
+        own = plain.machine.experiment.type_tests if plain.machine.experiment else ()
+        self.outcome.doubts |= dict.fromkeys((*_type_tests_of_the_reference(), *own), TYPE_TEST)
+        self.scope = replace(
+            plain,
+            build=self._model,
+            machine=replace(plain.machine, constants=self._constants),
+            size=None,
+            findings=(),
+            options=(*plain.options, "--data", "symbolic"),
+        )
+
+    def _model(self) -> Model:
+        return with_numbers(self._build, self._constants)
+
+    def search(self, limits: Limits, options: Options) -> Report:
+        """Search each case, and return one report for all."""
+        from malachi_model.checker.prove.machine.search import SymbolicSearch  # noqa: PLC0415 - slow to import
+
+        try:
+            report = with_evidence(SymbolicSearch(self._build, self.outcome, limits, options).run)
+        except ModelError:
+            complain(f"the error below happens with {self._numbers()}")
+            raise
+        if report.trace is not None:
+            self._constants |= self.outcome.settings
+            report = replace(report, trace=replace(report.trace, remark=self._remark()))
+        return search_verdicts.with_milder_verdict(self.scope, report)
+
+    def _numbers(self) -> str:
+        names, values = self.outcome.unknowns.names, self.outcome.numbers
+        return ", ".join(f"{name} = {values[name]:,}" for name in names) or "the budget's numbers"
+
+    def _remark(self) -> str:
+        many = "" if self.outcome.is_real else " Each record above stands for many."
+        return f"This run has {self._numbers()}.{many}"
+
+    def lines(self, report: Report) -> Iterator[str]:
+        """Yield the result, with the unknowns and the number of cases."""
+        outcome, verdict = self.outcome, search_verdicts.verdict_of(report)
+        ranges = [f"{it} >= {int(it != 'start')}" for it in outcome.unknowns.names]
+        claim = f" for all {listed(ranges)}" if ranges else " for the numbers that it gives"
+        verdict = {"holds": f"holds{claim}", "undetermined": "undecided"}.get(verdict, verdict)
+        yield f"{self.scope.name}: {verdict}"
+        yield (
+            f"  {counted(outcome.cases, 'case')} from Z3, {counted(report.states, 'state')} in all,"
+            f" {report.seconds:.1f} s"
+        )
+        if outcome.unknowns.batches:
+            yield "  Each record has the size of rec-1, and each batch has one key."
+        if report.trace is not None:
+            # A case with a doubt may hide a violation with smaller numbers.
+            which = "found with" if outcome.doubts else "with"
+            yield f"  The smallest numbers {which} a violation are {self._numbers()}."
+            yield f"  {REAL if outcome.is_real else NOT_REAL}"
+        elif report.doubts:
+            yield from (f"  {doubt}" for doubt in report.doubts[:MOST_NAMED])
+            given = "batch=2" if outcome.unknowns.batches else "start=5"
+            yield f"  A number that the budget gives, as in {given}, is not unknown."
+        elif doubt := search_verdicts.why_undetermined(report):
+            yield f"  {doubt}"
+
+    def as_json(self) -> dict[str, object]:
+        """Return the field `unknowns` of its report."""
+        outcome, names = self.outcome, self.outcome.unknowns.names
+        found = {
+            "names": list(names),
+            "cases": outcome.cases,
+            "doubts": [{"line": line, "reason": it} for line, it in outcome.doubts.items()],
+        }
+        if outcome.broken is None:
+            return found
+        numbers = {name: outcome.numbers[name] for name in names}
+        return {**found, "numbers": numbers, "real_records": outcome.is_real}
+
+
+def search_budget(
+    scope: Scope, request: Request, limits: Limits, resources: ExitStack
+) -> tuple[Scope, Report, ExtraAnalyses]:
+    """Search a budget. The scope that is returned has the smallest numbers with a violation."""
+    from malachi_model.checker.prove.machine.batches import sized_batches  # noqa: PLC0415 - slow to import
+
+    budget = SymbolicBudget(scope)
+    report = budget.search(limits, Options(memory=request.memory, spill=request.spill))
+    if report.trace is not None:  # the reports take its steps again
+        resources.enter_context(sized_batches())
+    details = invariant_lines(budget.scope, report) if request.is_verbose else ()
+    text = (*budget.lines(report), *(f"  {line}" for line in details))
+    return budget.scope, report, ExtraAnalyses(fields={"unknowns": budget.as_json()}, text=text)
+
+
+def search_small_model(
+    plain: Scope, request: Request, limits: Limits, _resources: ExitStack
+) -> tuple[Scope, Report, ExtraAnalyses]:
+    """Search a scope of the small models."""
+    from malachi_model.checker.prove.documented.symbolic_search import search_all_integers  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.prove.documented.unknown_batches import symbolic_scope  # noqa: PLC0415 - as above
+
+    scope = symbolic_scope(plain)
+    found = search_all_integers(scope.build(), limits, request.memory)
+    report = search_verdicts.with_milder_verdict(scope, found.report)
+    names = ("shapes", "covered", "regions", "questions")
+    numbers = {"numbers": dict(found.numbers)} if found.numbers else {}
+    fields = {"symbolic": {name: getattr(found, name) for name in names} | numbers}
+    text = _small_model_lines(scope, report, found, is_whole=request.is_verbose or request.is_named)
+    return scope, report, ExtraAnalyses(fields=fields, text=tuple(text))
+
+
+def _small_model_lines(
+    scope: Scope, report: Report, result: "SymbolicResult", *, is_whole: bool
+) -> Iterator[str]:
+    """Yield the text report of one symbolic search."""
+    from malachi_model.checker.model.malachi.scopes.naming import tolerated_counterexamples  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.report.malachi.runs.counterexamples import (  # noqa: PLC0415 - slow to import
+        steps_without_messages,
+        trace_report,
+    )
+
+    verdict, let_pass = verdict_of(report), ""
+    # This search tolerates the known violations without noting which of them occur.
+    if known := tolerated_counterexamples(scope.name):
+        verdict = "no new violation" if verdict == "holds" else verdict
+        let_pass = f", tolerating any of {causes_text(known)}"
+    yield (
+        f"{scope.name}: {verdict} for all batches and bytes{let_pass},"
+        f" {counted(report.states, 'symbolic state')}, {counted(report.transitions, 'step')},"
+        f" depth {report.depth}, {report.seconds:.1f} s"
+    )
+    yield (
+        f"  {counted(result.shapes, 'shape')}; {counted(result.covered, 'state')} covered by"
+        f" others; {counted(result.regions, 'set')} of integers told apart, by"
+        f" {counted(result.questions, 'question')} to the solver"
+    )
+    for line in invariant_lines(scope, report) if is_whole else summary_lines(scope, report):
+        yield f"  {line}"
+    if known:
+        yield "  an invariant that only those known bugs violate is counted as holding here"
+    if report.stopped_by is not None:
+        yield f"  stopped by {report.stopped_by}: {INCOMPLETE}"
+    yield from (f"  {line}" for line in bound_lines(report))
+    if report.trace is not None:
+        yield f"with {', '.join(f'{name} = {value:,}' for name, value in result.numbers.items())}:"
+        again = f"malachi-model check --data symbolic {scope.name}"
+        yield trace_report(scope, report.trace, again, steps_without_messages(report.trace))
