@@ -16,7 +16,6 @@ from malachi_model.checker.report.common.failures import rule_sentence
 from malachi_model.checker.report.common.narrators import narrator_of
 from malachi_model.checker.report.lookup.citations import implementers, place_of_invariant
 from malachi_model.checker.report.malachi.runs.known_causes import bugs_behind, causes_text
-from malachi_model.checker.report.malachi.runs.messages import replay_steps
 from malachi_model.checker.report.run_harm import describe_harm
 from malachi_model.checker.report.searches import (
     blame,
@@ -301,7 +300,9 @@ def _errors(
         if narrator_of(broken.scope) or _shows_failure(broken.scope, searched, failure):
             run = _run_text(broken.scope, broken.trace, searched, failure)
         else:
-            told = replay_steps(broken.scope.build(), broken.trace)
+            from malachi_model.checker.report.malachi.runs.malachi_stories import story_of  # noqa: PLC0415 - slow to import
+
+            told = story_of(broken.scope, broken.scope.build(), broken.trace).run.steps
             steps = (f"{number}. {step.label}" for number, step in enumerate(told, 1))
             run = f"{'; '.join(steps)}\n{broken.scope.command}"
         said = f"{rule_sentence(invariant)}\n{run}\n{_edits_text(edits)}"

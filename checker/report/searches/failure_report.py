@@ -94,8 +94,7 @@ def _story_lines(
     first: BrokenInvariant, which: str, *, is_whole: bool, is_named: bool
 ) -> Iterator[str]:
     """Yield the report on a counterexample. `which` is as in `heading_line`."""
-    from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS  # noqa: PLC0415 - slow to import
-    from malachi_model.checker.report.malachi.runs.malachi_stories import story_of_scope  # noqa: PLC0415 - as above
+    from malachi_model.checker.report.malachi.runs.malachi_stories import story_of_scope  # noqa: PLC0415 - slow to import
     from malachi_model.checker.report.run_harm import describe_harm  # noqa: PLC0415 - as above
 
     invariant, scope, trace, source = first.invariant, first.scope, first.trace, ""
@@ -110,11 +109,8 @@ def _story_lines(
     told = story_of_scope(scope, trace, edited)
     is_abridged = told.is_long and not is_whole
     # The harm of a broken rule may need the acts that shrinking has removed.
-    harmful = (
-        (first.scope, first.trace)
-        if source and invariant.name not in INVARIANTS
-        else (scope, trace)
-    )
+    is_of_rule = source and not _is_of_harm(invariant.name)
+    harmful = (first.scope, first.trace) if is_of_rule else (scope, trace)
     harm = describe_harm(*harmful, is_edited=blamed is not None)
     heading = heading_line(scope, trace, which, source)
     yield from ("", *told.lines(harm, heading, is_whole=is_whole), "")
@@ -132,6 +128,12 @@ def _story_lines(
     if ALLOWANCE.has_run_out and scope.script:
         yield f"Shrink it further: {scope.command} --shrink"
     yield f"See it again{', with what each step changes' * is_abridged}: {scope.command}"
+
+
+def _is_of_harm(invariant: str) -> bool:
+    from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS  # noqa: PLC0415 - a run of the machine needs none of it
+
+    return invariant in INVARIANTS
 
 
 def run_report(scope: Scope, trace: Trace, command: str) -> str:

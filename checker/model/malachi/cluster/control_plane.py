@@ -1,8 +1,8 @@
 """How a command reaches the control plane, takes effect, and is answered."""
 
+from malachi_model.checker.model.malachi.calls.errors import error_of
 from malachi_model.checker.model.malachi.calls.rules import NOW
 from malachi_model.checker.model.malachi.cluster.registry import arrival
-from malachi_model.checker.model.malachi.cluster.reporting import error_of
 from malachi_model.checker.model.malachi.cluster.state import segment_in
 from malachi_model.checker.model.malachi.cluster.stores import Stores
 from malachi_model.checker.model.malachi.cluster.variables import segment_entry

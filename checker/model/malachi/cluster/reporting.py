@@ -2,12 +2,12 @@
 
 from collections.abc import Hashable, Iterable, Sequence
 
+from malachi_model.checker.model.malachi.calls.errors import error_of
 from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.cluster.state import Setup
 from malachi_model.checker.model.malachi.cluster.variables import Variables
 from malachi_model.checker.model.malachi.guarantees import facts
 from malachi_model.checker.model.malachi.guarantees.facts import Fact
-from malachi_model.spec.replies import Failed, Refusal, Unexpected
 from malachi_model.spec.vocabulary import Record, TopicName
 
 
@@ -51,17 +51,6 @@ class Reporting(Variables):
         if error:
             self.say(f"{what} fails with {error}")
         return not error
-
-
-def error_of(reply: object) -> str:
-    """Return the error that a client sees for a reply, or an empty string for a success."""
-    match reply:
-        case Failed(reason) | Unexpected(reason):
-            return reason
-        case Refusal():
-            return reply.name
-        case _:
-            return ""
 
 
 def records_text(records: Iterable[Record]) -> str:

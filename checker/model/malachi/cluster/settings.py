@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
 from malachi_model.checker.model.malachi.calls.rules import WINDOW
+from malachi_model.checker.model.malachi.calls.todays_rules import CALLERS
 from malachi_model.checker.model.malachi.cluster.state import (
     BITS,
     RECORD_SIZE,
@@ -42,7 +43,7 @@ RANKS: Mapping[str, RankFun] = {
 }
 """How brokers are ranked for a new segment, for each choice of `leaders`."""
 CHOICES = {
-    "callers": ("documented", "today"),
+    "callers": CALLERS,
     "leaders": tuple(RANKS),
     "messages": ("joined", "apart"),
 }

@@ -16,8 +16,8 @@ from malachi_model.checker.machine.labels import (
     step_text,
 )
 from malachi_model.checker.machine.lists import is_to_broker
-from malachi_model.checker.machine.moves import SETTLING
-from malachi_model.checker.machine.transitions import Transition
+from malachi_model.checker.machine.moves import SETTLING, move_text
+from malachi_model.checker.machine.transitions import Transition, transitions_in
 from malachi_model.checker.machine.variables import values_of
 from malachi_model.checker.report.malachi.runs.shown_steps import (
     CLIENT,
@@ -34,6 +34,9 @@ from malachi_model.checker.report.malachi.runs.state_texts import (
     copy_text,
     machine_text,
 )
+from malachi_model.checker.search.model import Model, Parts
+from malachi_model.checker.search.model import Step as ModelStep
+from malachi_model.checker.search.report import Move, Trace
 from malachi_model.checker.support.differences import diff_lines
 from malachi_model.reference.machine import actions
 from malachi_model.reference.machine.rules import Copies
@@ -46,6 +49,23 @@ from malachi_model.spec.vocabulary import SegmentId
 
 Disks = Map[SegmentId, Copies]
 Senders = Mapping[Hashable, str]
+
+
+def replay_moves(model: Model, trace: Trace) -> list[ShownStep]:
+    """Replay a run of the machine, to find each step's messages."""
+    steps, before, shown = {it.name: it for it in model.steps}, trace.initial, list[ShownStep]()
+    for move in trace.moves:
+        shown.append(replay_move(steps[move.step], before, move, shown, trace.law.name))
+        before = move.parts
+    return shown
+
+
+def replay_move(
+    step: ModelStep, before: Parts, move: Move, earlier: Sequence[ShownStep], invariant: str = ""
+) -> ShownStep:
+    """Return one step. The way to rest ends with the request that violates `invariant`."""
+    transitions = transitions_in(step, before, move.parts, invariant)
+    return shown_move(move_text(step, before, move.label), transitions, earlier)
 
 
 def shown_move(

@@ -8,11 +8,11 @@ import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
+from typing import TYPE_CHECKING
 
+from malachi_model.checker.machine.model import is_machine
 from malachi_model.checker.machine.transitions import harm_at_end
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import ProtocolBug
-from malachi_model.checker.model.malachi.cluster.settings import Script
-from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
 from malachi_model.checker.model.scopes.machine_bugs import known_bugs_in
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.common.edited_code import edited_code_lines
@@ -22,15 +22,14 @@ from malachi_model.checker.report.common.story_parts import (
     nodes_sentence,
     opening_lines,
 )
-from malachi_model.checker.report.malachi.runs.answer_harm import worst_harms
 from malachi_model.checker.report.malachi.runs.known_causes import explaining_bug
+from malachi_model.checker.report.malachi.runs.machine_steps import replay_moves
 from malachi_model.checker.report.malachi.runs.marked_steps import (
     Change,
     MarkedRun,
     edit_in,
     marked_run,
 )
-from malachi_model.checker.report.malachi.runs.messages import replay_steps
 from malachi_model.checker.report.malachi.runs.notation import TEXT_TERMS
 from malachi_model.checker.report.malachi.runs.state_texts import (
     is_cluster,
@@ -44,6 +43,10 @@ from malachi_model.checker.support.differences import diff_lines
 from malachi_model.checker.support.wording import counted, step_lines, wrapped
 from malachi_model.checker.versions.edits import Edit
 from malachi_model.reference.frontend import Frontend
+
+if TYPE_CHECKING:
+    from malachi_model.checker.model.malachi.cluster.settings import Script
+    from malachi_model.checker.report.malachi.runs.shown_steps import ShownStep
 
 ASK_FOR_LEGEND = "For the notation, see `malachi-model explain legend`."
 ROOM = 12
@@ -78,9 +81,11 @@ class RunStory:
     def _harm_sentences(self, harm: str) -> Iterator[str]:
         """Yield what clients met in the run, or else `harm` and the rule at which it ends."""
         trace, invariant = self.trace, self.trace.law
-        if is_cluster(trace.initial) and invariant.name in INVARIANTS:
-            for number, phrase in worst_harms(self.model, trace):
-                yield f"{_capitalised(phrase)} (step {number})."
+        if (
+            is_cluster(trace.initial)
+            and (harms := _harms_in_cluster(self.model, trace)) is not None
+        ):
+            yield from harms
             return
         if self.scope.machine and (said := harm_at_end(self.model, trace)):
             yield f"{_capitalised(said)}."
@@ -179,7 +184,13 @@ def story_of(
     bug: ProtocolBug | None = None,
 ) -> RunStory:
     """Return the story of a trace of `model`, with marks where `change` matters or `bug` opens."""
-    steps = replay_steps(model, trace, bug)
+    steps: Sequence[ShownStep]
+    if is_machine(trace.initial):
+        steps = replay_moves(model, trace)
+    else:
+        from malachi_model.checker.report.malachi.runs.messages import replay_steps  # noqa: PLC0415 - a run of the machine needs none of it
+
+        steps = replay_steps(model, trace, bug)
     return RunStory(
         scope, model, trace, marked_run(model, trace, steps, scope.show, change), change
     )
@@ -196,6 +207,16 @@ def first_run_lines(scope: Scope, trace: Trace) -> list[str]:
     if not (scope.first and scope.show(trace.initial)):  # it has no state if that run failed
         return []
     return ["First, with the messages of each line in order:", *(f"    {it}" for it in scope.first)]
+
+
+def _harms_in_cluster(model: Model, trace: Trace) -> list[str] | None:
+    """Return what clients met in a run of the cluster; None if it only breaks a rule."""
+    from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS  # noqa: PLC0415 - a run of the machine needs none of it
+    from malachi_model.checker.report.malachi.runs.answer_harm import worst_harms  # noqa: PLC0415 - as above
+
+    if trace.law.name not in INVARIANTS:
+        return None
+    return [f"{_capitalised(said)} (step {number})." for number, said in worst_harms(model, trace)]
 
 
 def _is_constant_of_rules(edit: Edit) -> bool:
@@ -222,7 +243,7 @@ def _cluster_sentences(state: Parts) -> Iterator[str]:
         yield f"A segment has {counted(options.replication_factor, 'replica')}."
 
 
-def _setting_sentences(script: Script, text: str) -> Iterator[str]:
+def _setting_sentences(script: "Script", text: str) -> Iterator[str]:
     """Yield the settings that a reader needs for the steps in `text`."""
     if script.roll_at:
         yield f"It is full after {counted(script.roll_at, 'record')} from one frontend."

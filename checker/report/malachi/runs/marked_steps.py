@@ -11,19 +11,14 @@ from dataclasses import dataclass, replace
 from difflib import SequenceMatcher
 from functools import partial
 from types import FrameType
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from malachi_model.checker.machine.model import is_machine
 from malachi_model.checker.model.malachi.calls.events import Event
-from malachi_model.checker.model.malachi.cluster.search.checked_model import JudgedRule
-from malachi_model.checker.model.malachi.cluster.search.model import tasks_in
-from malachi_model.checker.model.malachi.cluster.state import Task
-from malachi_model.checker.model.malachi.mechanisms.stepping import events_in
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.common.story_parts import DEFECT, EDIT, Mark, Words, mark_lines
-from malachi_model.checker.report.malachi.runs.messages import messages_of_task, replay_step
+from malachi_model.checker.report.malachi.runs.machine_steps import replay_move
 from malachi_model.checker.report.malachi.runs.notation import NAMES, record_text, script_text
-from malachi_model.checker.report.malachi.runs.reporting_cluster import ReportingCluster
 from malachi_model.checker.report.malachi.runs.shown_steps import ShownStep, exchange_lines
 from malachi_model.checker.report.malachi.runs.state_texts import (
     Show,
@@ -31,7 +26,7 @@ from malachi_model.checker.report.malachi.runs.state_texts import (
     label_text,
     state_text,
 )
-from malachi_model.checker.search.model import Model, Parts
+from malachi_model.checker.search.model import Model, Parts, Step
 from malachi_model.checker.search.report import Move, Trace
 from malachi_model.checker.search.traces import moves_of
 from malachi_model.checker.support.differences import Names, differences, shown
@@ -39,6 +34,11 @@ from malachi_model.checker.support.wording import cut_middle
 from malachi_model.checker.versions.edits import Edit, old_functions
 from malachi_model.checker.versions.tracing import tracing_calls
 from malachi_model.spec.vocabulary import Record
+
+if TYPE_CHECKING:
+    from malachi_model.checker.model.malachi.cluster.state import Task
+
+# ruff: noqa: PLC0415 - a run of the machine must not load the other models
 
 MOST_LINES = 4
 """The most messages, and the most values, that are printed of one result."""
@@ -151,9 +151,7 @@ def _actions(model: Model, trace: Trace, steps: Sequence[ShownStep]) -> Iterator
     by_name, before = {step.name: step for step in model.steps}, trace.initial
     for index, move in enumerate(trace.moves):
         step, earlier = by_name[move.step], steps[:index]
-        if isinstance(step.rule, JudgedRule):
-            # A step of the cluster model. It has one task, unless it is the final audit.
-            tasks = list(tasks_in(step, before, move.label))
+        if is_cluster(before) and (tasks := _tasks_in(step, before, move)) is not None:
             for place, (_, variables, task, fault_at) in enumerate(tasks, 1):
                 act = ShownStep(script_text(task.words), place=place) if tasks[1:] else None
                 yield Action(index, partial(_run_task, variables, task, fault_at, earlier), act)
@@ -162,14 +160,26 @@ def _actions(model: Model, trace: Trace, steps: Sequence[ShownStep]) -> Iterator
         before = move.parts
 
 
+def _tasks_in(step: Step, before: Parts, move: Move) -> list[Any] | None:
+    """Return the tasks of a step of the cluster. It has one, unless it is the final audit."""
+    from malachi_model.checker.model.malachi.cluster.search.checked_model import JudgedRule
+    from malachi_model.checker.model.malachi.cluster.search.model import tasks_in
+
+    return list(tasks_in(step, before, move.label)) if isinstance(step.rule, JudgedRule) else None
+
+
 def _run_task(
     variables: Sequence[Any],
-    task: Task,
+    task: "Task",
     fault_at: int | None,
     earlier: Sequence[ShownStep],
     model: Model,
 ) -> Result:
     """Run a task with the rules of a model of the cluster."""
+    from malachi_model.checker.model.malachi.cluster.search.checked_model import JudgedRule
+    from malachi_model.checker.report.malachi.runs.messages import messages_of_task
+    from malachi_model.checker.report.malachi.runs.reporting_cluster import ReportingCluster
+
     rule = model.steps[0].rule
     assert isinstance(rule, JudgedRule), "it is a model of the cluster"
     stepper = rule.space.stepper
@@ -196,6 +206,12 @@ def _take_move(before: Parts, move: Move, earlier: Sequence[ShownStep], model: M
         return SequenceMatcher(None, move.label, other.label).ratio(), same
 
     taken = max(moves, key=likeness)
+    if is_machine(before):
+        told = replay_move(step, before, taken, earlier)
+        return Result(told.label, list(exchange_lines(told.messages)), taken.parts, {})
+    from malachi_model.checker.model.malachi.mechanisms.stepping import events_in
+    from malachi_model.checker.report.malachi.runs.messages import replay_step
+
     told = replay_step(step, before, taken, earlier)
     replies = _replies(events_in(step, before, taken.parts))
     return Result(told.label, list(exchange_lines(told.messages)), taken.parts, replies)

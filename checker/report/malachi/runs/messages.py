@@ -11,8 +11,8 @@ from typing import Any
 
 from malachi_model.checker.machine.model import is_machine
 from malachi_model.checker.machine.moves import move_text
-from malachi_model.checker.machine.transitions import transitions_in
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS, ProtocolBug
+from malachi_model.checker.model.malachi.calls.errors import error_of
 from malachi_model.checker.model.malachi.calls.event_recorder import AnyEvent, OuterEvent
 from malachi_model.checker.model.malachi.calls.events import Event
 from malachi_model.checker.model.malachi.calls.rules import REFERENCE
@@ -20,7 +20,6 @@ from malachi_model.checker.model.malachi.cluster.acts.rolling import settle
 from malachi_model.checker.model.malachi.cluster.cluster import Cluster
 from malachi_model.checker.model.malachi.cluster.control_plane import command_lands
 from malachi_model.checker.model.malachi.cluster.known_bugs import triggered_bugs
-from malachi_model.checker.model.malachi.cluster.reporting import error_of
 from malachi_model.checker.model.malachi.cluster.search.checked_model import JudgedRule
 from malachi_model.checker.model.malachi.cluster.search.model import tasks_in
 from malachi_model.checker.model.malachi.cluster.state import (
@@ -38,7 +37,7 @@ from malachi_model.checker.model.malachi.invariants.subjects import (
     is_unanswered,
 )
 from malachi_model.checker.model.malachi.mechanisms.stepping import events_in
-from malachi_model.checker.report.malachi.runs.machine_steps import shown_move
+from malachi_model.checker.report.malachi.runs.machine_steps import replay_move
 from malachi_model.checker.report.malachi.runs.notation import script_text
 from malachi_model.checker.report.malachi.runs.reporting_cluster import ReportingCluster
 from malachi_model.checker.report.malachi.runs.shown_steps import (
@@ -118,8 +117,7 @@ def replay_step(
     Where the machine comes to rest, the step ends with the request that violates `invariant`.
     """
     if is_machine(before):
-        transitions = transitions_in(step, before, move.parts, invariant)
-        return shown_move(move_text(step, before, move.label), transitions, earlier)
+        return replay_move(step, before, move, earlier, invariant)
     log = _MessageLog(earlier, (before, move.parts))
     label = label_text(move.label, before)
     if isinstance(step.rule, JudgedRule):

@@ -12,10 +12,10 @@ Only text that one of our models has written may be translated, and never a user
 import re
 from collections.abc import Iterator
 
-from malachi_model.checker.model.malachi.cluster.state import TOPIC
 from malachi_model.checker.report.common.story_parts import SEGMENT_TERM
 from malachi_model.checker.support.differences import Names
 from malachi_model.checker.support.wording import id_text
+from malachi_model.reference.machine.state import TOPIC
 from malachi_model.spec.vocabulary import RangeId, SegmentId
 
 RECORD = r"[a-z]+[0-9_-](?![\w/'-])"

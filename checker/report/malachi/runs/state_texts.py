@@ -6,14 +6,12 @@ Saved cases and JSON have the texts of `Scope.show` instead, which must not chan
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import fields
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from malachi_model.checker.machine.labels import shortened
 from malachi_model.checker.machine.model import is_machine
 from malachi_model.checker.machine.variables import fields_in, frontends_in
-from malachi_model.checker.model.malachi.cluster.reporting import error_of
-from malachi_model.checker.model.malachi.cluster.state import Disks, Surroundings
-from malachi_model.checker.model.malachi.mechanisms import fencecore
+from malachi_model.checker.model.malachi.calls.errors import error_of
 from malachi_model.checker.report.malachi.runs.notation import (
     range_text,
     record_text,
@@ -33,6 +31,11 @@ from malachi_model.spec.maps import Map
 from malachi_model.spec.truth import edge_of
 from malachi_model.spec.vocabulary import Cursor, RangeId, Record, Roll, SegmentId
 
+if TYPE_CHECKING:
+    from malachi_model.checker.model.malachi.cluster.state import Disks
+
+SURROUNDINGS = "surroundings"
+"""The variable that only the cluster has."""
 Show = Callable[[Parts], Parts]
 Entries = Iterator[tuple[str, Hashable]]
 UNTOLD = ("control", "restarts", "holders", "produced", "ordered", "expired", "withheld", "retried")
@@ -65,12 +68,20 @@ def _stream_text(stream: Any) -> str:  # noqa: ANN401 - its module is optional
 
 def is_cluster(state: Parts) -> bool:
     """Return whether a state is one of the cluster model, which runs scripts."""
-    return isinstance(state.get("surroundings"), Surroundings)
+    if SURROUNDINGS not in state:
+        return False
+    from malachi_model.checker.model.malachi.cluster.state import Surroundings  # noqa: PLC0415 - a run of the machine needs none of it
+
+    return isinstance(state[SURROUNDINGS], Surroundings)
 
 
 def is_of_malachi(state: Parts) -> bool:
     """Return whether a state belongs to one of our models of Malachi's protocol."""
-    return any(isinstance(value, View | Frontend | fencecore.Store) for value in state.values())
+    if any(isinstance(value, View | Frontend) for value in state.values()):
+        return True
+    from malachi_model.checker.model.malachi.mechanisms import fencecore  # noqa: PLC0415 - a run of the machine needs none of it
+
+    return any(isinstance(value, fencecore.Store) for value in state.values())
 
 
 def label_text(label: str, state: Parts) -> str:
@@ -120,7 +131,7 @@ def whole_machine_text(state: Parts) -> Parts:
     return {**words, **{name: it for name, it in rest.items() if name not in words}}
 
 
-def _entries(name: str, value: Hashable) -> Entries:
+def _entries(name: str, value: Any) -> Entries:  # noqa: ANN401 - any variable
     """Describe a variable of the cluster. The steps tell of the script, and of the clients."""
     match value:
         case Frontend():
@@ -130,7 +141,7 @@ def _entries(name: str, value: Hashable) -> Entries:
         case Map():
             # The brokers' disks.
             yield name, Map(_copy_entries(value))
-        case Surroundings():
+        case _ if name == SURROUNDINGS:
             yield "time", value.now
             yield "brokers down", _joined(sorted(value.down))
             damaged = (f"{brief(segment)} at {broker}" for segment, broker in sorted(value.damaged))
@@ -164,7 +175,7 @@ def _listing(view: View) -> Map[str, str]:
     return Map(texts)
 
 
-def _copy_entries(disks: Disks) -> Entries:
+def _copy_entries(disks: "Disks") -> Entries:
     for segment_id, copies in disks.items():
         for broker, log in copies.items():
             yield f"{brief(segment_id)} at {broker}", copy_text(log)

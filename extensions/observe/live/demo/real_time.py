@@ -13,6 +13,7 @@ from itertools import count
 from random import Random
 from typing import Concatenate
 
+from malachi_model.checker.model.malachi.calls.errors import error_of
 from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.cluster.acts import (
     coordinating,
@@ -25,7 +26,6 @@ from malachi_model.checker.model.malachi.cluster.acts.consuming import read_copy
 from malachi_model.checker.model.malachi.cluster.cluster import Cluster
 from malachi_model.checker.model.malachi.cluster.network import Given
 from malachi_model.checker.model.malachi.cluster.registry import ARRIVING
-from malachi_model.checker.model.malachi.cluster.reporting import error_of
 from malachi_model.checker.model.malachi.cluster.state import Request, Setup, Task
 from malachi_model.checker.model.malachi.cluster.steps.stepping import initial_variables
 from malachi_model.checker.model.malachi.guarantees import facts

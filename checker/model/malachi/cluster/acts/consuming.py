@@ -10,6 +10,7 @@ from functools import partial
 from itertools import islice, product
 from typing import Any
 
+from malachi_model.checker.model.malachi.calls.errors import error_of
 from malachi_model.checker.model.malachi.cluster.acts.leading import (
     INVALID_POSITION,
     circle_from,
@@ -18,7 +19,7 @@ from malachi_model.checker.model.malachi.cluster.acts.leading import (
 from malachi_model.checker.model.malachi.cluster.acts.rolling import RANGE
 from malachi_model.checker.model.malachi.cluster.cluster import Cluster
 from malachi_model.checker.model.malachi.cluster.registry import act
-from malachi_model.checker.model.malachi.cluster.reporting import error_of, records_text
+from malachi_model.checker.model.malachi.cluster.reporting import records_text
 from malachi_model.checker.model.malachi.cluster.situation import Lines, Situation, topic_suffix
 from malachi_model.checker.model.malachi.cluster.state import TOPIC, range_name, range_named
 from malachi_model.checker.model.malachi.cluster.variables import segment_entry

@@ -8,13 +8,14 @@ sender has restarted.
 from collections.abc import Iterator
 from itertools import product
 
+from malachi_model.checker.model.malachi.calls.errors import error_of
 from malachi_model.checker.model.malachi.calls.rules import Appending
 from malachi_model.checker.model.malachi.cluster.acts.leading import NOT_PRIMARY, route_to_leader
 from malachi_model.checker.model.malachi.cluster.acts.refreshing import refresh
 from malachi_model.checker.model.malachi.cluster.cluster import Cluster
 from malachi_model.checker.model.malachi.cluster.control_plane import TIMEOUT
 from malachi_model.checker.model.malachi.cluster.registry import act, arrival, message
-from malachi_model.checker.model.malachi.cluster.reporting import error_of, records_text
+from malachi_model.checker.model.malachi.cluster.reporting import records_text
 from malachi_model.checker.model.malachi.cluster.situation import (
     LETTERS,
     Lines,
