@@ -10,9 +10,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from malachi_model.checker.api.scope_checks import CheckResult, Scopes
+from malachi_model.checker.check.checklist import requiring_all_code
 from malachi_model.checker.check.plan import Plan
 from malachi_model.checker.check.request import Request
 from malachi_model.checker.check.searching import Searcher
+from malachi_model.checker.check.selected_scopes import budgets_with_bugs
 from malachi_model.checker.library import arguments, own_invariants, replacing
 from malachi_model.checker.library.bug_names import repairs_of_bug
 from malachi_model.checker.library.experimenting import TriedChange
@@ -100,7 +102,7 @@ def check(
     If one of your functions raises an exception or returns a value of the wrong type, `check`
     raises `FunctionError`.
     """
-    request = _request_with(max_states)
+    request = replace(_request_with(max_states), names=(MACHINE,) * (scope == MACHINE))
     functions = own_invariants.by_name(arguments.many("invariants", invariants))
     pairs = [
         arguments.of_type("each pair in leads_to", it, tuple)
@@ -145,9 +147,13 @@ def _check(
             *own_items(evidence, ran_target=bool(first.extension)),
             *edits.untested(evidence),
         ]
+    if MACHINE in request.names:
+        items = [*map(requiring_all_code, items)]
     if result.verdict != "broken":
         result = _with_own_code(result, items, evidence)
     text = str(result)
+    if MACHINE in request.names and result.verdict != "broken" and isinstance(subject, Scopes):
+        text += f"\nLeft out, since known bugs break them: {' '.join(budgets_with_bugs(None, ()))}"
     if change.experiment.files and isinstance(subject, Scopes):
         advice = [ONLY_THE_MACHINE, change.experiment.stronger_check()] if result else []
         text = "\n".join([change.experiment.summary(), text, *advice])

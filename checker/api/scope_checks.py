@@ -73,7 +73,7 @@ class FinishedCheck(NamedTuple):
     """What a call of `check` has searched and found. The scope builds the user's own model."""
 
     scope: Scope
-    trace: Trace | None
+    report: Report
     invariants: list[Harm]
 
 
@@ -129,7 +129,7 @@ def _search(
         plan.searcher.search_model(model),
     )
     item = judge_search(scope.name, scope, report)
-    FINISHED.get([]).append(FinishedCheck(scope, report.trace, own))
+    FINISHED.get([]).append(FinishedCheck(scope, report, own))
     if report.trace is not None:
         steps = tuple(move.label for move in report.trace.moves)
         states = states_in(start_in(model), report.trace) if scope.machine else ()

@@ -5,12 +5,14 @@ an interrupt or a lost worker has prevented is untested, wherever the check stop
 """
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from malachi_model.checker.check.plan import Results
 from malachi_model.checker.machine.moves import actions_without_effect
 from malachi_model.checker.model.common.own_design import own_items
 from malachi_model.checker.model.malachi.scopes.name_parts import RUN, parse_name
+from malachi_model.checker.model.scopes.machine_scopes import MACHINE
 from malachi_model.checker.model.scopes.missing_repairs import missing_repairs
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.protocols.protocols import all_protocols, protocol_of
@@ -24,6 +26,7 @@ from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.verdicts import Failed, Item, Passed, Untested, the_protocol
 from malachi_model.checker.support.wording import counted
+from malachi_model.checker.versions.watched_edits import NOT_EXERCISED
 from malachi_model.reference.repair_table import REPAIRS
 
 if TYPE_CHECKING:
@@ -31,6 +34,7 @@ if TYPE_CHECKING:
 
 SELF_TEST = "the self-test"
 """The searches and runs that have to find each seeded defect and each known bug again."""
+BROKEN_BY_BUGS = "known bugs break them, and `--past-known-bugs` searches them"
 UNSAMPLED = "Malachi's unedited rules get a sample; `--all-defects` has all"
 
 
@@ -41,7 +45,15 @@ def items_of(results: Results) -> Iterator[Item]:
         yield Untested("the check", results.error.line, results.error.code, "unfinished")
     yield from (Untested("the reports", it, Exit.USAGE) for it in results.unwritten.values())
     yield from plan.out.items() if plan.out else ()
-    yield from _items_of_subject(results) if plan.subject else _items_of_our_rules(results)
+    items = _items_of_subject(results) if plan.subject else _items_of_our_rules(results)
+    yield from map(requiring_all_code, items) if MACHINE in plan.request.names else items
+
+
+def requiring_all_code(item: Item) -> Item:
+    """Let no pass do without code that never ran. Only a single scope may well miss some."""
+    if isinstance(item, Untested) and item.kind == NOT_EXERCISED:
+        return replace(item, is_optional=False)
+    return item
 
 
 def _items_of_subject(results: Results) -> Iterator[Item]:
@@ -50,6 +62,9 @@ def _items_of_subject(results: Results) -> Iterator[Item]:
     yield from _left_out_items(results)
     yield from _job_items(results)
     yield from results.closing.items
+    searched = [item for result in results.done for item in result.items]
+    if not results.jobs_left and all(isinstance(item, Passed) for item in searched):
+        yield from (Passed(name, 1, "liveness goal") for name in plan.liveness)
     # A witness needs no more code than its run has, and `reach` doubts any other answer itself.
     if plan.own_code and not (results.is_broken or results.error or request.conditions):
         yield from map(_uncounted, _items_of_files(results, plan.own_code))
@@ -238,6 +253,8 @@ def _left_out_items(results: Results) -> Iterator[Untested]:
     for unit, count in unsampled.items():
         if count:
             yield Untested(counted(count, unit), UNSAMPLED, is_optional=True)
+    if omitted := omitted_budgets(results):
+        yield Untested(counted(len(omitted), "further budget"), BROKEN_BY_BUGS, is_optional=True)
     for invariant in dict.fromkeys(results.request.without):
         yield Untested(invariant, "left out by --without", is_optional=True)
     for scope in results.plan.scopes:
@@ -246,6 +263,11 @@ def _left_out_items(results: Results) -> Iterator[Untested]:
             yield Untested(name, "left out, since an open bug violates them", is_optional=True)
     if len(results.plan.protocols) == 1:
         yield from refused_repairs(results.plan.protocols[0].repairs, results.plan.scopes)
+
+
+def omitted_budgets(results: Results) -> list[str]:
+    """Return the budgets that known bugs break, as far as the name `machine` has left them out."""
+    return [name for name in results.plan.broken_budgets if name not in results.seen]
 
 
 def refused_repairs(repairs: Sequence[str], scopes: Sequence[Scope]) -> Iterator[Untested]:

@@ -193,8 +193,8 @@ class Fixes(Subject):
         searcher, cause_of = self.plan.searcher, BudgetTrial(FixTrial(self.fixed)).cause_of
         with self.fixed.blaming_files(), collector_paused(), gathering() as evidence:
             search, objection = searcher.past_known_bugs(searcher.search_once(budget), cause_of)
-            scope, report, _ = search
-            lines = self._budget_story(scope, report.trace) if report.trace else []
+            scope, report, analyses = search
+            lines = self._budget_story(scope, report.trace) if report.trace else analyses.text
         item = judge_search(scope.name, scope, report)
         if isinstance(item, Failed):
             item = replace(item, reason=f"{item.reason}, {objection}")
@@ -331,7 +331,8 @@ class Fixes(Subject):
 
     def as_json(self, results: Results, /) -> dict[str, object]:
         """Return the field `fixed`."""
-        return {"fixed": {**self.fixed.as_json(), "counterexample": results.lines[1:]}}
+        story = [*results.done[-1].lines, *results.closing.lines] if results.is_broken else []
+        return {"fixed": {**self.fixed.as_json(), "counterexample": story[1:]}}
 
 
 def _try_scope(scope: Scope, trial: FixTrial) -> None:

@@ -11,6 +11,7 @@ from malachi_model.checker.check.plan import Results
 from malachi_model.checker.machine.model import ARRIVES, ONLY_THE_MACHINE, limit_of_liveness
 from malachi_model.checker.model.common.own_design import with_overruled
 from malachi_model.checker.model.scopes.counts import count_problem
+from malachi_model.checker.model.scopes.machine_scopes import MACHINE
 from malachi_model.checker.protocols.protocols import (
     Protocol,
     all_protocols,
@@ -30,6 +31,7 @@ from malachi_model.checker.support.verdicts import (
     protocol_title,
 )
 from malachi_model.checker.support.wording import listed
+from malachi_model.checker.versions.watched_edits import NOT_EXERCISED
 
 
 def judge(results: Results) -> Conclusion:
@@ -177,7 +179,14 @@ def _remedy(results: Results, items: Sequence[Item]) -> str:
         return results.plan.edit_check.next_step
     if not (results.plan.scopes or results.request.shard):
         return "`malachi-model scopes` lists the scopes."
-    return _how_to_finish(results)
+    return _how_to_finish(results) or _how_to_reach(results, items)
+
+
+def _how_to_reach(results: Results, items: Sequence[Item]) -> str:
+    kinds = {it.kind for it in items if isinstance(it, Untested) and not it.is_optional}
+    if NOT_EXERCISED in kinds and MACHINE in results.request.names:
+        return "Beside `machine`, name a budget that reaches that code."
+    return ""
 
 
 def _how_to_finish(results: Results) -> str:

@@ -7,9 +7,11 @@ from pathlib import Path
 from typing import NamedTuple
 
 from malachi_model.checker.check import text_report
+from malachi_model.checker.check.checklist import omitted_budgets
 from malachi_model.checker.check.judge import json_verdict, judge
 from malachi_model.checker.check.plan import Results
 from malachi_model.checker.check.progress import opening_lines
+from malachi_model.checker.report.common.failures import wrap_sentence
 from malachi_model.checker.report.searches import blame, failure_report, search_json
 from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import CommandError, Exit
@@ -102,6 +104,8 @@ def _last_lines(results: Results, conclusion: Conclusion) -> Iterator[str]:
 
         message = "\n".join([conclusion.lines[0], *results.lines])
         yield github_annotation("error", message, title=subject.title)
+    if not results.is_broken and (omitted := omitted_budgets(results)):
+        yield wrap_sentence(f"Left out, since known bugs break them: {' '.join(omitted)}")
     if results.lines[-1:] != [""]:
         yield ""
 

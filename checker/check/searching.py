@@ -152,7 +152,7 @@ class Searcher:
         report, objection = past_known_bugs.search_on(
             first.scope,
             first.report,
-            cause_of or past_known_bugs.known_cause,
+            cause_of,
             None if self.request.is_symbolic else limits,
         )
         if report is first.report:

@@ -27,6 +27,7 @@ from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.support.output import complain
 from malachi_model.checker.support.verdicts import MOST_NAMED
 from malachi_model.checker.support.wording import counted, listed
+from malachi_model.checker.versions.own_rules import with_fresh_copies
 
 if TYPE_CHECKING:
     from malachi_model.checker.prove.documented.symbolic_search import SymbolicResult
@@ -135,9 +136,11 @@ def search_budget(
     from malachi_model.checker.prove.machine.batches import sized_batches  # noqa: PLC0415 - slow to import
 
     budget = SymbolicBudget(scope)
-    report = budget.search(limits, Options(memory=request.memory, spill=request.spill))
+    with with_fresh_copies():
+        report = budget.search(limits, Options(memory=request.memory, spill=request.spill))
     if report.trace is not None:  # the reports take its steps again
         resources.enter_context(sized_batches())
+        resources.enter_context(with_fresh_copies())
     details = invariant_lines(budget.scope, report) if request.is_verbose else ()
     text = (*budget.lines(report), *(f"  {line}" for line in details))
     return budget.scope, report, ExtraAnalyses(fields={"unknowns": budget.as_json()}, text=text)

@@ -58,10 +58,12 @@ class RuleFiles:
     def in_force(self) -> Iterator[None]:
         """Let every model of Malachi's protocols run these rules, within the block."""
         own = {rule.place.name: rule.function for rule in self.rules}
+        apply = partial(replacing.with_own_rules, own=own)
         patches = [
             Patch(OWN, "files", tuple(self.experiment.files)),
             Patch(OWN, "edits", tuple(rule.place for rule in self.rules)),
-            Patch(OWN, "apply", cache(partial(replacing.with_own_rules, own=own))),
+            Patch(OWN, "apply", cache(apply)),
+            Patch(OWN, "apply_anew", apply),
         ]
         with self.code.probing(), replaced(patches):
             yield

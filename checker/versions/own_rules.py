@@ -28,6 +28,8 @@ class OwnRules:
     """What runs in the place of those functions while a report looks at the old code."""
     apply: Callable[[Any], Any] = _unchanged
     """Returns a protocol's rules with the user's functions."""
+    apply_anew: Callable[[Any], Any] = _unchanged
+    """The same without a cache."""
 
     @property
     def options(self) -> list[str]:
@@ -41,3 +43,11 @@ OWN = OwnRules()
 def without_own_rules() -> AbstractContextManager[None]:
     """Return a block in which rules are built without the user's functions."""
     return replaced([Patch(OWN, "apply", _unchanged)])
+
+
+def with_fresh_copies() -> AbstractContextManager[None]:
+    """Return a block in which each model gets new copies of the user's functions.
+
+    A copy has the globals of the moment when it was made, and a symbolic search patches those.
+    """
+    return replaced([Patch(OWN, "apply", OWN.apply_anew)])

@@ -9,6 +9,7 @@ import ast
 import re
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, nullcontext
+from dataclasses import replace
 from importlib import import_module
 from pathlib import PurePath
 
@@ -29,6 +30,8 @@ from malachi_model.checker.versions.probes import (
 from malachi_model.checker.versions.recorded_rules import differing_texts
 
 TARGET = "reference/target/"
+NOT_EXERCISED = "not exercised"
+"""The kind of an item for code that is known not to have run."""
 
 
 def edits_of_other_protocols(*, is_target: bool) -> Iterator[Untested]:
@@ -106,9 +109,11 @@ class WatchedEdits:
             yield Untested(f"whether the edit of {names} has an effect", reason, is_optional=True)
         for edit, probes in self._probes.items():
             missed = unexercised(probes, evidence)
+            kind = "" if edit.path.startswith(TARGET) else NOT_EXERCISED
             if missed and missed[0].within is None:
-                yield _untested(edit, "no run called it")
+                yield replace(_untested(edit, "no run called it"), kind=kind)
             # An invariant that holds never gets to the lines that describe a violation.
             elif missed and edit.path != f"{MACHINE}invariants.py":
                 reason = f"{edit.path}:{missed[0].line}: {missed[0].missing}"
-                yield Untested(f"part of the edit of {_title(edit)}", reason, is_optional=True)
+                name = f"part of the edit of {_title(edit)}"
+                yield Untested(name, reason, kind=kind, is_optional=True)

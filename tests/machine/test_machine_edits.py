@@ -15,10 +15,12 @@ pytestmark = pytest.mark.slow
 SCOPE = "machine-stop:callers=today"
 SMALL_CHECK = f"""
 import sys
-from malachi_model.checker.check import selected_scopes
+from malachi_model.checker.check import selected_scopes, walks
 from malachi_model.checker.protocols import protocols
 from malachi_model.checker.commands.main import run
 selected_scopes.SCOPES = [selected_scopes.scope_named("{SCOPE}")]
+selected_scopes.listed_machine_scopes = lambda: selected_scopes.SCOPES
+walks.THOROUGH_WALKS = 5 if "machine" in sys.argv else walks.THOROUGH_WALKS
 protocols.RUNS[protocols.Level.QUICK] = 1
 sys.exit(run(["check", "--protocol", "today", "--jobs", "1", "--no-cache", *sys.argv[1:]]))
 """
@@ -101,6 +103,16 @@ def test_a_named_scope_says_that_it_has_searched_the_new_action(copy):
 
     assert done.returncode == 0
     assert "with a budget of 1: come_back" in done.stdout
+
+
+def test_the_whole_machine_does_not_pass_an_edited_line_that_never_ran(copy):
+    name, rare = "reference/producing.py", "if len(front.offsets) > 99:\n        _unused = 1"
+
+    with copy.edited(name, copy.with_first_line(name, "produce_plan", rare)):
+        done = whole_check(copy, "machine")
+
+    assert done.returncode == 3, done.stdout + done.stderr
+    assert "UNDECIDED (not exercised): part of the edit of producing.produce_plan" in done.stdout
 
 
 def test_a_message_that_is_not_listed_gets_one_clear_line(copy):

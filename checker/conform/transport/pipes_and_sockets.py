@@ -400,7 +400,9 @@ class Program(Streams):
         self.end_input()
         code = self.wait_for_exit(time.monotonic() + seconds)
         if code is None:
-            reason = f"still running {seconds:g} s after `bye`; --turn-ms gives it more time"
+            reason = (
+                f"still running {seconds:g} s after `bye`; the setting turn_ms gives it more time"
+            )
             return BadEnding(Untested("the adapter's exit code", reason), self.stderr_tail())
         if code:
             reason = f"after `bye`, it {describe_exit_code(code)}"

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 from dataclasses import replace
-from functools import partial
+from functools import cache, partial
 
 from malachi_model.checker.machine.budgets import MachineSettings
 from malachi_model.checker.machine.causes import Fix, HarmfulRun
@@ -37,6 +37,26 @@ def known_bugs_in(settings: MachineSettings, model: Model, trace: Trace) -> dict
             twins = _twins_of(best.bug) if best.basis is None else []
             return dict.fromkeys((best.bug, *twins), run.trigger(start, best.start()))
     return {}
+
+
+class KnownCauses:
+    """Does the same for the many violations of one budget, which mostly have a few causes."""
+
+    def __init__(self, settings: MachineSettings, model: Model) -> None:
+        plain = replace(settings, defects={}, experiment=None, adapt=None)
+        self._model, self._start = model, start_of(plain)
+        self._fixes = [fix._replace(start=cache(fix.start)) for fix in _fixes_in(plain)]
+        self._met: list[Fix] = []
+
+    def bugs_in(self, trace: Trace) -> list[str]:
+        """Return the known bug behind a violation, if any. One that was met before is preferred."""
+        run = HarmfulRun(self._model, trace)
+        if not run.is_harmful_from(self._start):
+            return []
+        best = next((fix for fix in self._met if run.is_harmless_from(fix.start())), None)
+        if best is None and (best := next(iter(run.curing(self._fixes)), None)):
+            self._met.append(best)
+        return [best.bug] if best else []
 
 
 def _twins_of(bug: str) -> list[str]:

@@ -8,10 +8,11 @@ then visits the budget again, and judges a shortest run to each violating state.
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
+from functools import partial
 from operator import not_
 from typing import NamedTuple
 
-from malachi_model.checker.model.scopes.machine_bugs import known_bugs_in
+from malachi_model.checker.model.scopes.machine_bugs import KnownCauses
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.model import Law, Model, Step, StepLaw
 from malachi_model.checker.search.report import (
@@ -19,6 +20,7 @@ from malachi_model.checker.search.report import (
     InvariantReport,
     Limits,
     Move,
+    Progress,
     Report,
     Trace,
 )
@@ -37,26 +39,28 @@ class Cause(NamedTuple):
     objection: str = "and no known bug explains that"
 
 
-def known_cause(scope: Scope, model: Model, trace: Trace) -> Cause:
-    """Return the cause of a violation, if all known bugs of the budget's protocol are open."""
+def _among_known_bugs(scope: Scope, model: Model) -> Callable[[Scope, Model, Trace], Cause]:
     assert scope.machine is not None, "it is a budget"
-    return Cause([*known_bugs_in(scope.machine, model, trace)])
+    causes = KnownCauses(scope.machine, model)
+    return lambda _scope, _model, trace: Cause(causes.bugs_in(trace))
 
 
 def search_on(
     scope: Scope,
     first: Report,
-    cause_of: Callable[[Scope, Model, Trace], Cause],
+    cause_of: Callable[[Scope, Model, Trace], Cause] | None,
     limits: Limits | None,
 ) -> tuple[Report, str]:
     """Return the report of a search that passes over known bugs, and the objection to its trace.
 
     `first` has a violation. Without `limits`, no walk is possible, and only that one is judged.
+    Without `cause_of`, all known bugs of the budget's protocol count as open.
     """
     assert first.trace is not None, "it has a violation"
     if first.trace.loop is not None:
         return first, "and no open bug excuses a violation of liveness"
     model = scope.build()
+    cause_of = cause_of or _among_known_bugs(scope, model)
     if not (cause := cause_of(scope, model, first.trace)).bugs:
         return first, cause.objection
     walk = _Walk(model, limits or Limits())
@@ -95,6 +99,7 @@ class _Walk:
         while queue and not self._must_stop():
             moves = queue.popleft()
             self.depth = len(moves)
+            self.limits.report_progress(partial(self._progress, len(queue)))
             state = moves[-1].parts if moves else model.initial
             self.reached.update(goal.name for goal in self.goals if state[goal.reads[0]] == 0)
             if broken := [*self._broken(model.laws, moves, None)]:
@@ -108,6 +113,19 @@ class _Walk:
                     if (values := tuple(move.parts.values())) not in self.seen:
                         self.seen.add(values)
                         queue.append((*moves, move))
+
+    def _progress(self, frontier: int, seconds: float) -> Progress:
+        return Progress(
+            model=self.model.name,
+            layer=self.depth,
+            states=len(self.seen),
+            transitions=self.transitions,
+            frontier=frontier,
+            rule_calls=self.transitions,
+            lookups=0,
+            misses=0,
+            seconds=seconds,
+        )
 
     def _must_stop(self) -> bool:
         self.stopped_by = self.limits.passed(len(self.seen))

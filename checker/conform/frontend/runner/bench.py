@@ -317,7 +317,7 @@ def start_error(error: ChannelError, stderr: bytes) -> StartError:
     """
     text = f"the adapter did not start: it {error}"
     if error.outcome == "error/timeout":
-        return StartError(f"{text}; --start-ms gives it more time", stderr)
+        return StartError(f"{text}; the setting start_ms gives it more time", stderr)
     reason = stderr.strip()
     if not reason or b"\n" in reason or len(reason) > REASON_BYTES:
         return StartError(text, stderr)

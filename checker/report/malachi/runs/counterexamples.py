@@ -127,7 +127,7 @@ def save_trace(
     if scope.machine and scope.machine.experiment:
         setup = replace(setup, files=tuple(scope.machine.experiment.files))
     case = case_of(trace, setup, scope.show, name, about)
-    if scope.options:
+    if scope.options or scope.without:
         if not trace.moves:
             complain(f"{stem} is not saved: the initial state violates your invariant")
             return

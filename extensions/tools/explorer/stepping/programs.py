@@ -16,7 +16,11 @@ from malachi_model.checker.api.scope_checks import FINISHED, FinishedCheck
 from malachi_model.checker.library.experimenting import TriedChange
 from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 from malachi_model.checker.model.scopes.machine_scopes import MACHINE, is_of_machine
+from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.report.searches.search_verdicts import judge_search
 from malachi_model.checker.search.explore import search
+from malachi_model.checker.search.report import Report
+from malachi_model.checker.support.verdicts import Failed, Passed, Untested
 from malachi_model.checker.support.wording import counted
 from malachi_model.extensions.tools.explorer.stepping.machine_stepping import MachineStepper
 from malachi_model.extensions.tools.explorer.stepping.subjects import (
@@ -38,10 +42,10 @@ def link_to_program(path: Path) -> Link:
         raise ExplorerError(
             f'{path} checks no scope of the machine: let it call check("machine:produce=1", ...)'
         )
-    scope, trace, invariants = next((check for check in checks if check.trace), checks[0])
+    scope, report, invariants = next((it for it in checks if it.report.trace), checks[0])
     stage = MachineStepper(scope.build(), None, invariants)
-    visits = stage.replay(stage.first, trace.moves if trace else ())
-    found = "This is its shortest counterexample." if trace else "It found no counterexample."
+    visits = stage.replay(stage.first, report.trace.moves if report.trace else ())
+    found = _result_text(scope, report)
     if invariants:
         found += " Other rules beside it are checked without your invariants."
     PROGRAMS[path.name] = ExplorerSubject(
@@ -67,8 +71,7 @@ def link_to_change(link: Link, change: TriedChange) -> Link:
             report = search(stage.model, max_states=MOST_STATES)
         visits = stage.replay(stage.first, report.trace.moves if report.trace else ())
         recorded = tuple(visit.token for visit in visits[1:])
-        found = f"No counterexample was found in {counted(report.states, 'state')}."
-        found = "This is its shortest counterexample." if report.trace else found
+        found = _result_text(scope, report)
     name = Path(change.experiment.files[-1]).name
     about = f"{change.experiment.summary()} {found}".rstrip()
     unchanged = _without_actions(subject.scope, change.experiment.new_actions)
@@ -76,6 +79,17 @@ def link_to_change(link: Link, change: TriedChange) -> Link:
         name, about, unchanged, rule=name, recorded=recorded, stages={name: stage}
     )
     return Link(name)
+
+
+def _result_text(scope: Scope, report: Report) -> str:
+    states = counted(report.states, "state")
+    match judge_search(scope.name, scope, report):
+        case Failed():
+            return "This is its shortest counterexample."
+        case Passed():
+            return f"No counterexample was found in {states}."
+        case Untested(reason=reason):
+            return f"Whether it has a counterexample is not known after {states}: {reason}."
 
 
 def _without_actions(scope: str, actions: Collection[str]) -> str:
@@ -101,7 +115,7 @@ def _checks_in(path: Path) -> list[FinishedCheck]:
             runpy.run_path(str(path), run_name="__main__")
     except Exception as error:  # noqa: BLE001 - it is the user's code
         # `assert check(...)` fails on the very counterexample that the user wants to see.
-        if not (isinstance(error, AssertionError) and checks and checks[-1].trace):
+        if not (isinstance(error, AssertionError) and checks and checks[-1].report.trace):
             raise ExplorerError(_error_line(path, error)) from None
     finally:
         sys.argv = arguments

@@ -19,6 +19,7 @@ from malachi_model.checker.model.scopes.machine_scopes import BUDGETED, start_of
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.extensions.tools.commands.explore import link_to
+from malachi_model.extensions.tools.explorer.stepping import programs
 from malachi_model.extensions.tools.explorer.stepping.machine_stepping import FAULTY_ACTIONS, MARKS
 from malachi_model.extensions.tools.explorer.stepping.subjects import PROGRAMS
 from malachi_model.extensions.tools.explorer.views.links import ExplorerError
@@ -73,6 +74,16 @@ def test_the_action_of_a_users_file_is_among_the_steps(explore, tmp_path):
 
     assert code == Exit.OK
     assert "forget()" in printed
+
+
+def test_a_search_that_is_cut_off_has_not_found_no_counterexample(explore, tmp_path, monkeypatch):
+    path = tmp_path / "cut.py"
+    path.write_text("def produce_plan(original, *given):\n    return original(*given)\n")
+    monkeypatch.setattr(programs, "MOST_STATES", 2)
+
+    explore("machine:produce=1,roll=1", "--with", path)
+
+    assert "is not known" in programs.PROGRAMS["cut.py"].about
 
 
 @pytest.mark.parametrize("name", ["machine:rol=1", "machine:produce=1,rol=1"])
