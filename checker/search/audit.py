@@ -27,6 +27,7 @@ from typing import Literal, NamedTuple, cast
 from malachi_model.checker.search import contract, tables
 from malachi_model.checker.search.model import Guard, Model, Outcome, Parts, Step, StepLaw
 from malachi_model.checker.support.errors import ModelError
+from malachi_model.checker.support.processes import REQUEST
 from malachi_model.checker.support.rule_loader import codes_in
 from malachi_model.checker.support.values import values_in
 
@@ -381,9 +382,10 @@ def audit(model: Model, *, max_states: int = MAX_STATES, seed: int = 0) -> tuple
     if errors.all():
         return errors.all()
     try:
-        contract.call_model_function(
-            f"looking into {model.name}", _audit_states, model, errors, max_states, seed
-        )
+        with REQUEST.interrupting():  # half an audit must not pass for one without errors
+            contract.call_model_function(
+                f"looking into {model.name}", _audit_states, model, errors, max_states, seed
+            )
     except ModelError as error:
         errors.add("fails", model.name, str(error))
     return errors.all()

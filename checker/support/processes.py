@@ -251,7 +251,9 @@ class StopFlag:
 
     @contextmanager
     def interrupting(self) -> Iterator[None]:
-        """Let a stop request raise KeyboardInterrupt in a block that waits, and so cannot poll."""
+        """Let a stop request raise KeyboardInterrupt in a block that does not poll."""
+        if self.is_made:
+            raise KeyboardInterrupt
         listeners, self.listeners = self.listeners, 0
         try:
             yield

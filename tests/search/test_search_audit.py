@@ -29,6 +29,7 @@ from malachi_model.checker.search.model import (
     StepLaw,
 )
 from malachi_model.checker.support.errors import ModelError
+from malachi_model.checker.support.processes import REQUEST, handle_signal
 from malachi_model.spec.maps import Map
 from tests.support.searches.search_models import counters
 from tests.support.searches.toy_models import diners, locked_box, relay
@@ -393,3 +394,11 @@ def test_a_name_that_the_model_does_not_have_ends_the_audit() -> None:
     model = counters(laws=(Law("l", "T-1", "It holds.", ("middle",), failing),))
 
     assert [each.kind for each in audit(model)] == ["names"]
+
+
+def test_a_request_to_stop_ends_the_audit_although_a_command_polls_for_it(monkeypatch):
+    monkeypatch.setattr(REQUEST, "is_made", False)
+    step = Step("signal", "signal", ("x",), ("x",), lambda _: handle_signal(0, None) or ())
+
+    with REQUEST, pytest.raises(KeyboardInterrupt):
+        audit(Model("signalled", {"x": 0}, (step,)))
