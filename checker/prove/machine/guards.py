@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import fields
 from functools import partial
-from itertools import combinations, count
+from itertools import combinations
 from typing import Any, NoReturn
 
 from malachi_model.checker.machine.numbering import Numbering
@@ -49,7 +49,6 @@ COUNTS_HOLDERS = "machine.invariants.acknowledged_is_durable"
 """It gets the witness's hash. Other numbers of the case could only give a record more holders."""
 MOST_COUNTED = 1_000_000
 """Code that needs a larger number as such is stopped, since it may count up to it."""
-_SALTS = count()
 
 
 class Guards:
@@ -64,16 +63,15 @@ class Guards:
     @contextmanager
     def of_numbers(self) -> Iterator[None]:
         """Watch the uses of unknown integers within the block, in which all memos begin empty."""
-        salt = next(_SALTS)  # a table of the user's finds no batch of an earlier case
         patches = [
             *self._patches_of_number(),
             *self._patches_of_arithmetic(),
             Patch(SegmentId, "__hash__", lambda it: self._hash_of_segment(it)),  # noqa: PLW0108 - a method of the id
-            Patch(Dispatch, "__hash__", lambda it: hash((it.range_id, salt))),
+            Patch(Dispatch, "__hash__", lambda it: hash(it.range_id)),
             Patch(Step, "__hash__", lambda it: hash((it.action, it.frontend))),
             Patch(Numbering, "message_id", self._merging(Numbering.message_id)),
         ]
-        with patched(patches), _named_as_real():
+        with self._subject.keeping_tables(), patched(patches), _named_as_real():
             yield
 
     def _patches_of_number(self) -> Iterator[Patch]:
@@ -182,6 +180,8 @@ def guarding_old_hashes(start: State) -> AbstractContextManager[None]:
 
     def copied(variable: Any, owner: object) -> object:  # noqa: ANN401 - a slot or a property
         value, frame = variable.__get__(owner), asker(caller())
+        while frame and frame.f_globals["__name__"] == State.__module__:  # as in `state.copies`
+            frame = asker(frame.f_back)
         return _copy_of(value) if frame and not _is_of_reference(frame.f_globals) else value
 
     patches = [Patch(Ack, "__hash__", hashed)]

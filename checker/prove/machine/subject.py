@@ -9,11 +9,13 @@ import ast
 import gc
 import sys
 import sysconfig
-from collections.abc import Iterable, Iterator
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager, suppress
+from copy import copy
 from dataclasses import dataclass, field
 from functools import cache
 from types import FrameType, FunctionType, ModuleType
+from typing import Any
 
 from malachi_model.checker.machine.user_sources import syntax_of
 from malachi_model.checker.search.model import Model
@@ -22,6 +24,7 @@ from malachi_model.spec.vocabulary import RangeId, SegmentId, Sequence, TopicNam
 
 REFERENCE = f"{PACKAGE}reference."
 _LIBRARIES = tuple(sysconfig.get_path(name) for name in ("stdlib", "purelib", "platlib"))
+_TABLES = (dict, set, list)
 _MEMO = type(cache(int))
 
 
@@ -34,19 +37,33 @@ class Subject:
     """The user's files."""
     memos: list[object] = field(default_factory=list)
     """The functions with `functools.cache` or `lru_cache`, also in a class or a closure."""
+    tables: list[Any] = field(default_factory=list)
+    """The dicts, sets and lists that the user's files hold. Each could be a memo."""
     segment_ids: list[SegmentId] = field(default_factory=list)
     """The constants that equal a segment's id."""
     numbers: set[int] = field(default_factory=set)
     """The whole constants of the user's files."""
+
+    @contextmanager
+    def keeping_tables(self) -> Iterator[None]:
+        """After the block, let each table have what it had before, and so nothing of a case."""
+        saved = [copy(table) for table in self.tables]
+        try:
+            yield
+        finally:
+            for table, members in zip(self.tables, saved, strict=True):
+                table.clear()
+                (table.extend if isinstance(table, list) else table.update)(members)
 
 
 def subject_of(model: Model) -> Subject:
     """Return what a model with plain numbers can run."""
     names = sorted(it for it in sys.modules if it.startswith(REFERENCE) and ".target" not in it)
     subject = Subject([sys.modules[name] for name in names])
-    values = [*_reachable([model, *subject.reference])]
+    values = [*_reachable([model, *subject.reference], _is_subject)]
     subject.own = [it for it in values if isinstance(it, ModuleType) and is_own(it.__name__)]
     subject.memos = [it for it in values if isinstance(it, _MEMO) and _is_subject(it.__module__)]
+    subject.tables = [it for it in _reachable(subject.own, is_own) if isinstance(it, _TABLES)]
     constants = [it for module in subject.own for it in _constants_of(module)]
     subject.numbers = {it for it in constants if type(it) is int}
     for value in (*values, *constants):
@@ -78,23 +95,23 @@ def _is_subject(module: str) -> bool:
     return module.startswith(REFERENCE) or is_own(module)
 
 
-def _reachable(roots: Iterable[object]) -> Iterator[object]:
-    """Yield some values and all that they hold. Only the subject's modules are looked into."""
+def _reachable(roots: Iterable[object], is_wanted: Callable[[str], bool]) -> Iterator[object]:
+    """Yield some values and all that they hold. Only the wanted modules are looked into."""
     left, seen = list(roots), dict[int, object]()
     while left:
         if id(value := left.pop()) not in seen:
             seen[id(value)] = value
             yield value
-            left += _held_by(value)
+            left += _held_by(value, is_wanted)
 
 
-def _held_by(value: object) -> Iterator[object]:
+def _held_by(value: object, is_wanted: Callable[[str], bool]) -> Iterator[object]:
     match value:
         case ModuleType():
-            if _is_subject(value.__name__):
+            if is_wanted(value.__name__):
                 yield from (it for name, it in vars(value).items() if not name.startswith("__"))
         case type():
-            if _is_subject(value.__module__):
+            if is_wanted(value.__module__):
                 yield from (sys.modules[value.__module__], *vars(value).values(), *value.__bases__)
         case FunctionType():
             yield from (value.__closure__, value.__defaults__, value.__kwdefaults__, vars(value))

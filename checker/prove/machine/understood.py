@@ -16,6 +16,7 @@ from typing import Any
 
 from malachi_model.checker.machine.user_sources import syntax_of
 from malachi_model.checker.prove.machine.askers import line_of
+from malachi_model.checker.prove.machine.plain_keys import UNRESOLVED, doubt_of_key, taken_apart
 from malachi_model.checker.prove.machine.subject import Subject, is_own
 from malachi_model.checker.support.values import values_in
 
@@ -40,10 +41,7 @@ SPECIAL = ("__name__", "__main__", "__init__", "__post_init__", "__doc__", "__al
 OF_STAND_INS = (TypeError, AttributeError)
 """What Python raises if it does not accept a stand-in."""
 
-OTHER_THINGS = ("frontend", "value", "key", "segment_id")
-"""The attributes that are neither a range nor a number."""
 
-_UNRESOLVED = object()
 _FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda)
 
 
@@ -51,7 +49,7 @@ def doubts_in(subject: Subject, *, is_start_unknown: bool) -> dict[str, str]:
     """Return the lines of the subject that are not understood, each with what it does."""
     found: dict[str, str] = {}
     for module in (*subject.own, *subject.reference):
-        reader = _Reader(module, checks_pairs=is_start_unknown)
+        reader = _Reader(module, checks_keys=is_start_unknown)
         for node, doubt in reader.doubts_in(syntax_of(module), {}, is_inside=False):
             found.setdefault(line_of(str(module.__file__), getattr(node, "lineno", 1)), doubt)
     return found
@@ -60,10 +58,11 @@ def doubts_in(subject: Subject, *, is_start_unknown: bool) -> dict[str, str]:
 class _Reader:
     """Reads one module. In each method, `local` has what a function has imported or assigned."""
 
-    def __init__(self, module: ModuleType, *, checks_pairs: bool) -> None:
+    def __init__(self, module: ModuleType, *, checks_keys: bool) -> None:
         self._globals = {**vars(builtins), **vars(module)}
         self._is_own = is_own(module.__name__)
-        self._checks_pairs = checks_pairs
+        self._checks_keys = checks_keys
+        self._taken_apart = taken_apart(syntax_of(module)) if self._is_own else set()
         self._harmless: set[ast.AST] = set()
         """The nodes whose parent makes only a harmless use of them."""
 
@@ -91,13 +90,13 @@ class _Reader:
             case ast.Constant(value):
                 return value
             case ast.Name(name):
-                return local.get(name, self._globals.get(name, _UNRESOLVED))
+                return local.get(name, self._globals.get(name, UNRESOLVED))
             case ast.Attribute(owner, name):
                 holder = self._value_of(owner, local)
                 is_namespace = isinstance(holder, ModuleType | type)
-                return getattr(holder, name, _UNRESOLVED) if is_namespace else _UNRESOLVED
+                return getattr(holder, name, UNRESOLVED) if is_namespace else UNRESOLVED
             case _:
-                return _UNRESOLVED
+                return UNRESOLVED
 
     def _harmless_parts(
         self, node: ast.AST, local: dict[str, object], *, is_inside: bool
@@ -117,17 +116,6 @@ class _Reader:
                 yield table
             case ast.Expr(ast.Constant() as docstring):
                 yield docstring
-            case ast.Return(ast.Tuple([first, *_]) as results):
-                if not isinstance(self._value_of(first, local), tuple):
-                    yield results
-            case (
-                ast.Call(ast.Name("isinstance"), [_, ast.Tuple() as members])
-                | ast.For(iter=ast.Tuple() as members)
-                | ast.comprehension(iter=ast.Tuple() as members)
-                | ast.Compare(_, [ast.In() | ast.NotIn()], [ast.Tuple() as members])
-                | ast.Assign([ast.Tuple()], ast.Tuple() as members)
-            ):
-                yield members  # it is taken apart at once, and so is no key
             case _:
                 return
 
@@ -176,21 +164,20 @@ class _Reader:
         match node:
             case ast.Constant(str(text)) if "__" in text and text not in SPECIAL:
                 return f"names `{text}`, which may tell unknown values from real ones"
-            case ast.Attribute(owner, _, ast.Store()) if value_of(owner) is not _UNRESOLVED:
+            case ast.Attribute(owner, _, ast.Store()) if value_of(owner) is not UNRESOLVED:
                 return f"assigns to `{ast.unparse(node)}`, and so may change reviewed code"
             case ast.Compare(first, operators, others) if is_inside:
                 for operator, *sides in zip(operators, [first, *others], others, strict=False):
                     is_unique = (_is_unique(side, value_of(side)) for side in sides)
                     if isinstance(operator, ast.Is | ast.IsNot) and not any(is_unique):
                         return "compares with `is`, which is wrong for unknown numbers: use `==`"
-            case ast.Tuple([first, second], ast.Load()) if is_inside and self._checks_pairs:
-                if _may_be_range(first, value_of(first)) and _may_be_number(
-                    second, value_of(second)
-                ):
-                    return "makes a pair that may stand for a segment's id: use `SegmentId`"
+            case ast.Call(ast.Name("getattr" | "hasattr"), [_, name, *_]):
+                if value_of(name) is UNRESOLVED:
+                    return "computes the name of an attribute, which may be a stand-in's own"
             case _:
                 pass
-        return ""
+        is_key = self._checks_keys and node not in self._taken_apart
+        return doubt_of_key(node, value_of, is_inside=is_inside) if is_key else ""
 
 
 def _parts_that_run(node: ast.AST) -> Iterator[ast.AST]:
@@ -211,7 +198,7 @@ def _locals_of(function: ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda) ->
     for node in ast.walk(function):
         match node:
             case ast.arg(name) | ast.Name(name, ast.Store()):
-                found.setdefault(name, _UNRESOLVED)
+                found.setdefault(name, UNRESOLVED)
             case ast.Import(aliases):
                 for alias in aliases:
                     name = alias.name if alias.asname else alias.name.partition(".")[0]
@@ -232,7 +219,7 @@ def _imported(name: str) -> object:
 
 def _is_understood(value: Any) -> bool:  # noqa: ANN401 - any value
     """Whether a global, and each value in it, reaches a stand-in only through its methods."""
-    if value is _UNRESOLVED or isinstance(value, int | float | str | bytes | range | None):
+    if value is UNRESOLVED or isinstance(value, int | float | str | bytes | range | None):
         return True
     if isinstance(value, partial):
         return _is_understood((value.func, value.args, value.keywords))
@@ -265,16 +252,4 @@ def _is_unique(node: ast.expr, value: object) -> bool:
     """Whether one side of `is` is surely neither a number nor a batch."""
     if isinstance(node, ast.Attribute) and node.attr == "action":
         return True
-    return value is not _UNRESOLVED and type(value) not in {int, tuple}
-
-
-def _may_be_range(node: ast.expr, value: object) -> bool:
-    if isinstance(node, ast.Attribute) and node.attr in OTHER_THINGS:
-        return False
-    return value is _UNRESOLVED or isinstance(value, tuple)
-
-
-def _may_be_number(node: ast.expr, value: object) -> bool:
-    if isinstance(node, ast.Attribute) and node.attr in OTHER_THINGS:
-        return False
-    return isinstance(value, int) or (value is _UNRESOLVED and not isinstance(node, ast.Tuple))
+    return value is not UNRESOLVED and type(value) not in {int, tuple}

@@ -5,6 +5,7 @@ import pytest
 from malachi_model.checker.prove.engine.integers import deciding, unknown, value_of
 from malachi_model.checker.prove.machine import search as symbolic
 from malachi_model.checker.prove.machine.cases import Case, Cases, at_most
+from malachi_model.checker.prove.machine.subject import Subject
 from malachi_model.checker.prove.machine.unknowns import Unknowns
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.processes import REQUEST
@@ -95,7 +96,17 @@ DEVIOUS = {
         "start=29",
         UNDECIDED,
     ),
-    "zipped-id": (claim("next(zip([ROOT], [30])) not in state.disks"), "start=29", BROKEN),
+    "zipped-id": (claim("next(zip([ROOT], [5 * 6])) not in state.disks"), "start=29", UNDECIDED),
+    "returned-id": (
+        "def _id(r, n):\n    return r, n\n" + claim("_id(ROOT, 5 * 6) not in state.disks"),
+        "start=29",
+        UNDECIDED,
+    ),
+    "computed-attribute": (
+        dropping("getattr(records, '_' * 2 + 'len' + '_' * 2)() == 5 * 6"),
+        "batch=30",
+        UNDECIDED,
+    ),
     "map-in-a-set": (
         "from malachi_model.spec.maps import Map\n_BAD = {Map({ROOT: 5 * n}) for n in [7]}\n"
         + claim("state.frontends['f1'].offsets not in _BAD"),
@@ -160,13 +171,20 @@ HARMLESS = {
     + silent("offset < _LEAST"),
     "sizes": SIZES + dropping("encoded_size(records[-1]) < encoded_size(records[0])"),
     "rule-beside-a-page": "def metadata(original, front):\n    return original(front)\n",
+    "two-results": (
+        "def _both(log, reply):\n    return log, reply\n"
+        "def append(original, log, records):\n"
+        "    longer, reply = original(log, records)\n    return _both(longer, reply)\n"
+    ),
     "maps": claim("all(it.offsets.get(ROOT, 0) >= 0 for it in state.frontends.values())"),
 }
 
 
 @pytest.mark.parametrize("name", DEVIOUS)
-def test_a_file_that_some_number_breaks_does_not_hold_for_all(check, name):
+def test_a_file_that_some_number_breaks_does_not_hold_for_all(check, monkeypatch, name):
     code, numbers, expected = DEVIOUS[name]
+    if expected == UNDECIDED:  # further cases only take time
+        monkeypatch.setattr(symbolic, "CASES_AFTER_A_DOUBT", 2)
 
     concrete, _ = searched(check, f"{ONE},{numbers}", code, symbolic="")
     exit_code, scope = searched(check, ONE, code)
@@ -181,6 +199,35 @@ def test_a_harmless_file_holds_for_all(check, name):
     exit_code, scope = searched(check, ONE, HARMLESS[name])
 
     assert (exit_code, scope["unknowns"]["doubts"]) == (HOLDS, [])
+
+
+@pytest.mark.parametrize(
+    "expression",
+    [
+        "Ack(b'rec-1', b'0', ROOT, 5 * 6, 'f1') in state.acknowledged",
+        "(b'rec-1', b'0', ROOT, 5 * 6, 'f1') in state.acknowledged",
+        "any(it._replace(offset=5 * 6) in state.acknowledged for it in state.acknowledged)",
+    ],
+    ids=["ack", "tuple", "replaced"],
+)
+def test_looking_up_an_acknowledgement_with_a_plain_offset_is_undecided(check, expression):
+    code = "from malachi_model.reference.machine.state import Ack\n" + claim(f"not ({expression})")
+
+    concrete, _ = searched(check, f"{ONE},start=30", code, symbolic="")
+    exit_code, _ = searched(check, f"{ONE},batch=1", code)
+
+    assert (concrete, exit_code) == (BROKEN, UNDECIDED)
+
+
+def test_a_table_keeps_nothing_of_a_case():
+    tables = [{"kept": 1}, {1}, [1]]
+
+    with Subject([], tables=tables).keeping_tables():
+        tables[0]["new"] = unknown("start")
+        tables[1].clear()
+        tables[2].append(2)
+
+    assert tables == [{"kept": 1}, {1}, [1]]
 
 
 def test_a_reviewed_function_is_not_accepted_behind_a_wrapper(check, monkeypatch):
