@@ -1,6 +1,5 @@
 """Searches in which batch sizes and offsets are unknowns, and their results in words."""
 
-import sys
 from collections.abc import Iterator
 from contextlib import ExitStack
 from dataclasses import replace
@@ -8,7 +7,6 @@ from typing import TYPE_CHECKING
 
 from malachi_model.checker.check.request import Request
 from malachi_model.checker.machine.budgets import with_numbers
-from malachi_model.checker.machine.type_tests import type_tests_in
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.malachi.runs.known_causes import causes_text
 from malachi_model.checker.report.searches import search_verdicts
@@ -34,13 +32,6 @@ if TYPE_CHECKING:
 
 REAL = "It was replayed with real records."
 NOT_REAL = "That is too many records to make, so each one in its replay below stands for many."
-TYPE_TEST = "asks for a `type`, which is not `int` for an unknown number: use `isinstance`"
-
-
-def _type_tests_of_the_reference() -> list[str]:
-    names = (name for name in sys.modules if name.startswith("malachi_model.reference."))
-    of_malachi = sorted(name for name in names if ".target" not in name)
-    return list(type_tests_in(sys.modules[name] for name in of_malachi))
 
 
 class SymbolicBudget:
@@ -54,8 +45,6 @@ class SymbolicBudget:
         self._build = plain.build
         self._constants = {"segment_records": 0, **plain.machine.constants}
         self.outcome: Outcome = Outcome(Unknowns.of(plain.machine))
-        own = plain.machine.experiment.type_tests if plain.machine.experiment else ()
-        self.outcome.doubts |= dict.fromkeys((*_type_tests_of_the_reference(), *own), TYPE_TEST)
         self.scope = replace(
             plain,
             build=self._model,
@@ -102,11 +91,13 @@ class SymbolicBudget:
             f" {report.seconds:.1f} s"
         )
         if outcome.unknowns.batches:
-            yield "  Each record has the size of rec-1, and each batch has one key."
+            yield "  Each batch has one key."
         if report.trace is not None:
             # A case with a doubt may hide a violation with smaller numbers.
             which = "found with" if outcome.doubts else "with"
-            yield f"  The smallest numbers {which} a violation are {self._numbers()}."
+            smallest = f"The smallest numbers {which} a violation are"
+            found = smallest if outcome.is_smallest else "A confirming search fails with"
+            yield f"  {found} {self._numbers()}."
             yield f"  {REAL if outcome.is_real else NOT_REAL}"
         elif report.doubts:
             yield from (f"  {doubt}" for doubt in report.doubts[:MOST_NAMED])
