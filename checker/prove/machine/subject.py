@@ -19,7 +19,7 @@ from typing import Any
 
 from malachi_model.checker.machine.user_sources import syntax_of
 from malachi_model.checker.search.model import Model
-from malachi_model.checker.support.rule_errors import PACKAGE
+from malachi_model.checker.support.rule_errors import OWN_RULES, PACKAGE
 from malachi_model.spec.vocabulary import RangeId, SegmentId, Sequence, TopicName
 
 REFERENCE = f"{PACKAGE}reference."
@@ -88,7 +88,8 @@ def _constants_of(module: ModuleType) -> Iterator[object]:
 def is_own(module: str) -> bool:
     """Return whether a module is a user's file, and neither ours nor a library."""
     file = getattr(sys.modules.get(module), "__file__", None)
-    return bool(file) and not (f"{module}.".startswith(PACKAGE) or str(file).startswith(_LIBRARIES))
+    is_foreign = f"{module}.".startswith(PACKAGE) or str(file).startswith(_LIBRARIES)
+    return bool(file) and (module.startswith(OWN_RULES) or not is_foreign)
 
 
 def _is_subject(module: str) -> bool:

@@ -23,7 +23,7 @@ from malachi_model.checker.support.values import values_in
 BUILTINS = {
     *("abs", "all", "any", "bin", "bool", "bytearray", "bytes", "callable", "chr", "classmethod"),
     *("dict", "divmod", "enumerate", "filter", "float", "format", "frozenset", "getattr"),
-    *("hasattr", "hash", "hex", "int", "isinstance", "issubclass", "iter", "len", "list", "map"),
+    *("hasattr", "hex", "int", "isinstance", "issubclass", "iter", "len", "list", "map"),
     *("max", "min", "next", "object", "ord", "print", "property", "range", "repr", "reversed"),
     *("round", "set", "slice", "sorted", "staticmethod", "str", "sum", "super", "tuple", "zip"),
 }
