@@ -84,6 +84,8 @@ def test_a_harmful_comparison_is_broken_just_above_its_limit(check, budget, code
     exit_code, scope = searched(check, budget, code.format(limit))
 
     found = scope["unknowns"]
+    if limit >= 2**31:  # one batch can then fill a segment, and the next begins at its end
+        above = 1
     assert exit_code == Exit.BROKEN
     assert sum(found["numbers"].values()) == limit + above
     assert found["real_records"] == (found["numbers"]["batch1"] <= 10_000)
