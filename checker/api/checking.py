@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from functools import partial
+from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -17,6 +18,7 @@ from malachi_model.checker.check.searching import Searcher
 from malachi_model.checker.check.selected_scopes import budgets_with_bugs
 from malachi_model.checker.library import arguments, own_invariants, replacing
 from malachi_model.checker.library.bug_names import repairs_of_bug
+from malachi_model.checker.library.confirmation import confirmation
 from malachi_model.checker.library.experimenting import TriedChange
 from malachi_model.checker.library.model_builders import as_value_error, builder_of
 from malachi_model.checker.library.own_functions import FunctionError, Watch
@@ -136,7 +138,13 @@ def _check(
     def model_of(definition: Definition) -> Model:
         return with_leads_to(builder.model_of(definition, own, replaced, roles, watch), pairs)
 
-    with builder.adding(own), change.watch(functions) as code, edits.probing():
+    observed: list[Function] = [
+        *functions.values(),
+        *replaced.values(),
+        *chain.from_iterable(leads_to),
+    ]
+    given = observed if first.machine else []
+    with builder.adding(own), change.watch(functions, given) as code, edits.probing():
         with watch.blaming(), _blaming(change), gathering() as evidence, ExitStack() as resources:
             plan = Plan(request, Searcher(request, resources))
             result = _joined(subject.results(plan, model_of, own), list(watch.doubts()))
@@ -147,6 +155,9 @@ def _check(
             *own_items(evidence, ran_target=bool(first.extension)),
             *edits.untested(evidence),
         ]
+        if result and (given or change.experiment.files) and isinstance(subject, Scopes):
+            with watch.blaming(), _blaming(change):
+                items += confirmation(change, {}, subject.searched, has_other_code=bool(replaced))
     if MACHINE in request.names:
         items = [*map(requiring_all_code, items)]
     if result.verdict != "broken":
@@ -180,7 +191,12 @@ def reach(
         raise ValueError(f"{scope} stands for several budgets: name one, as in machine:produce=1")
     watch = _watch_for(definition.scope)
     watched = _watched_condition(watch, definition.scope, condition)
-    with watch.blaming(), _blaming(change), change.watch({}) as code, gathering() as evidence:
+    with (
+        watch.blaming(),
+        _blaming(change),
+        change.watch({}, [condition, *_checked_rules(rules).values()]) as code,
+        gathering() as evidence,
+    ):
         builder = builder_of(definition.scope)
         model = negated(
             builder.model_of(definition, [], _checked_rules(rules), None, watch), watched

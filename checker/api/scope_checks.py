@@ -96,13 +96,14 @@ class Scopes(Subject):
 
     def __init__(self, definitions: Sequence[Definition]) -> None:
         self._definitions, self.first = definitions, definitions[0].scope
+        self.searched: list[tuple[Scope, Report]] = []
 
     def results(
         self, plan: Plan, model_of: Callable[[Definition], Model], own: list[Harm]
     ) -> list[CheckResult]:
         """Search up to the first violation. `model_of` adds the call's invariants and rules."""
         jobs = [
-            Job(it.scope.name, partial(_search, plan, it, model_of, own))
+            Job(it.scope.name, partial(_search, plan, it, model_of, own, self.searched))
             for it in self._definitions
         ]
         results, conclusion = judged(replace(plan, subject=self, jobs=jobs))
@@ -117,7 +118,11 @@ class Scopes(Subject):
 
 
 def _search(
-    plan: Plan, definition: Definition, model_of: Callable[[Definition], Model], own: list[Harm]
+    plan: Plan,
+    definition: Definition,
+    model_of: Callable[[Definition], Model],
+    own: list[Harm],
+    searched: list[tuple[Scope, Report]],
 ) -> Result:
     model = model_of(definition)
     names = [invariant.name for invariant in all_checks(model)]
@@ -128,6 +133,7 @@ def _search(
         replace(definition.scope, build=lambda: model),
         plan.searcher.search_model(model),
     )
+    searched.append((scope, report))
     item = judge_search(scope.name, scope, report)
     FINISHED.get([]).append(FinishedCheck(scope, report, own))
     if report.trace is not None:

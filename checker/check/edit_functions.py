@@ -20,7 +20,7 @@ from malachi_model.checker.model.edits.near_edit import Trial
 from malachi_model.checker.protocols.protocols import Protocol
 from malachi_model.checker.search.report import collector_paused
 from malachi_model.checker.support.errors import InternalError
-from malachi_model.checker.support.pool import NewPython, Pool, make_calls
+from malachi_model.checker.support.pool import HASH_SEED, NewPython, Pool, make_calls
 from malachi_model.checker.support.processes import REQUEST
 from malachi_model.checker.support.wording import counted, cut_middle, listed, printable
 from malachi_model.checker.versions.function_comparison import (
@@ -65,7 +65,7 @@ class Task(NamedTuple):
 
     def compare_in_new_process(self) -> Comparison | None:
         """Do the comparison, or return None after an interrupt. Raises InternalError."""
-        with Pool(partial(NewPython, make_calls, is_seeded=True, is_quiet=True), 1) as pool:
+        with Pool(partial(NewPython, make_calls, hash_seed=HASH_SEED, is_quiet=True), 1) as pool:
             answers = dict(pool.map([self.compare], lambda: REQUEST.is_made))
         answer: Comparison | Exception | None = answers.get(0)
         if isinstance(answer, Exception):

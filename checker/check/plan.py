@@ -1,7 +1,7 @@
 """The values between the stages: the `Plan` that `select` makes, and the `Results` of `run`."""
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 from functools import cached_property
@@ -144,6 +144,8 @@ class Plan:
     """The names of the liveness properties that the user has asked for."""
     blaming: Callable[[], AbstractContextManager[None]] = nullcontext
     """Returns the block in which an error of a search points to the user's files."""
+    confirm: "Callable[[Sequence[tuple[Scope, Report]]], Iterable[Untested]] | None" = None
+    """Repeats one search of the user's code without short cuts, and yields any disagreement."""
     rule_files: "RuleFiles | None" = None
     """The files of `--with`, if they are in force in all models and not only in the machine."""
 

@@ -3,7 +3,7 @@
 Such a file may read anything, so neither the cache nor a checkpoint keeps an answer.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import ExitStack
 from dataclasses import replace
 from functools import partial
@@ -12,6 +12,7 @@ from typing import Any
 from malachi_model.checker.check.plan import Plan
 from malachi_model.checker.check.request import QUESTIONS, Request
 from malachi_model.checker.check.selected_scopes import require_machine
+from malachi_model.checker.library.confirmation import confirmation
 from malachi_model.checker.library.experimenting import TriedChange
 from malachi_model.checker.machine.liveness import built_in_pairs, with_built_in
 from malachi_model.checker.machine.optional_modules import built_in_invariants, optional_modules
@@ -27,6 +28,7 @@ from malachi_model.checker.model.scopes.added_invariants import (
 )
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.model import Model
+from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.verdicts import Untested
 from malachi_model.checker.support.wording import unknown
@@ -72,9 +74,16 @@ class Questions:
             plan,
             own_code=self._resources.enter_context(self.change.watch(self.invariants)),
             blaming=self.change.blaming,
+            confirm=self.confirm,
             liveness=tuple(name for name in self.liveness if name not in request.without),
             untested=[*left_out, *plan.untested],
         )
+
+    def confirm(self, searched: Sequence[tuple[Scope, Report]]) -> Iterable[Untested]:
+        """Return how plain walks disagree with the searches. Symbolic ones confirm themselves."""
+        if self._request.is_symbolic or not self.change.files.modules:
+            return ()
+        return confirmation(self.change, self.invariants, searched)
 
     def _checks_in(self, values: Sequence[str], *, is_invariant: bool) -> OwnChecks:
         checks = OwnChecks(CHECKS if is_invariant else [OF_STATE], self.change.files)

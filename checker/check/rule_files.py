@@ -37,8 +37,6 @@ def in_all_models(plan: Plan, questions: Questions) -> Plan:
     if experiment.changes_machine:
         command = shlex.join(["malachi-model", "check", "machine", *experiment.options])
         raise CommandError(f"{experiment.summary()} Only the machine can run that: {command}")
-    if experiment.hidden_state is not None:
-        raise experiment.hidden_state
     kept = [scope for scope in plan.scopes if protocol_of(scope).is_of_malachi]
     if request.protocol_name == "target" or (request.names and len(kept) < len(plan.scopes)):
         raise CommandError(
@@ -46,7 +44,10 @@ def in_all_models(plan: Plan, questions: Questions) -> Plan:
             " or pass `rules` to malachi_model.check"
         )
     protocols = [protocol for protocol in plan.protocols if protocol.is_of_malachi]
-    return replace(plan, scopes=kept, protocols=protocols, rule_files=RuleFiles(experiment))
+    files = RuleFiles(experiment)
+    return replace(
+        plan, scopes=kept, protocols=protocols, rule_files=files, confirm=questions.confirm
+    )
 
 
 def as_edit(plan: Plan, files: RuleFiles, resources: ExitStack) -> Plan:

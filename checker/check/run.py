@@ -73,6 +73,9 @@ def _check_our_rules(results: Results, progress: Progress) -> None:
         _finish_random_runs(results, playing)
         if not (results.is_broken or results.error):
             _try_excused_runs(results, progress)
+        if plan.confirm and not (results.is_broken or results.error or REQUEST.is_made):
+            with plan.blaming():
+                results.untested += plan.confirm(results.reports)
         if request.is_verbose and playing is None and request.is_plain_search:
             _measure_coverage(results)
         _conclude_edit(results)

@@ -2,19 +2,19 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from copy import copy
 from dataclasses import replace
 from functools import partial, wraps
+from itertools import count
 from pathlib import Path
 
 from malachi_model.checker.library import replacing
 from malachi_model.checker.library.result_types import fits, wrong_result
 from malachi_model.checker.machine.budgets import MachineSettings
-from malachi_model.checker.machine.confirming import refuse_after_run
 from malachi_model.checker.machine.experiment_files import load_experiment
 from malachi_model.checker.machine.experiments import Experiment
 from malachi_model.checker.machine.optional_modules import optional_actions
 from malachi_model.checker.machine.own_code import OwnCode
+from malachi_model.checker.machine.own_liveness import with_own_pair
 from malachi_model.checker.machine.slips import slip
 from malachi_model.checker.machine.user_files import UserFiles
 from malachi_model.checker.machine.user_sources import syntax_of
@@ -22,11 +22,14 @@ from malachi_model.checker.model.malachi.calls.rules import Function, Rules
 from malachi_model.checker.model.scopes import machine_scopes
 from malachi_model.checker.model.scopes.added_invariants import with_own_invariants
 from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.search.contract import is_power_of_two
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.support.errors import ModelError, RuleError
 from malachi_model.checker.support.rule_errors import as_rule_error
+from malachi_model.checker.support.rule_loader import plain_function
 from malachi_model.checker.versions.edited_numbers import numbers_in
 from malachi_model.checker.versions.evidence import note
+from malachi_model.checker.versions.observing.observer import observer_of
 
 
 class TriedChange:
@@ -91,10 +94,13 @@ class TriedChange:
             found |= numbers_in(syntax_of(module), partial(_value_in, vars(module)))
         return sorted(found)
 
-    def watch(self, invariants: Mapping[str, Function]) -> OwnCode:
-        """Return the block in which its code, and some further invariants, leave evidence."""
+    def watch(self, invariants: Mapping[str, Function], given: Sequence[Function] = ()) -> OwnCode:
+        """Return the block in which its code, and some further invariants, leave evidence.
+
+        `given` has the functions that a program passes to the machine, beside the files.
+        """
         modules = self.files.modules if self.experiment.files else []
-        return OwnCode(invariants, self.experiment, modules)
+        return OwnCode(invariants, self.experiment, modules, [*self.files.modules, *given])
 
 
 def _value_in(names: dict[str, object], constant: str) -> object:
@@ -115,8 +121,8 @@ def model_of(name: str, settings: MachineSettings, rules: Rules | None = None) -
     model = machine_scopes.model_of(name, settings, rules or rules_of(settings))
     if (experiment := settings.experiment) is None:
         return model
-    if experiment.hidden_state is not None:
-        refuse_after_run(model, copy(experiment.hidden_state))
+    for pair in experiment.leads_to.values():
+        model = with_own_pair(model, pair, settings.budget)
     return with_own_invariants(model, experiment.action_properties, is_scripted=False)
 
 
@@ -130,11 +136,15 @@ def _require_parameters(name: str, function: Function) -> None:
 def checked_rule(name: str, function: Function) -> Function:
     """Return a rule that leaves evidence of its calls. A wrong result would fail far from it."""
     result_type = replacing.result_type_of(name)
+    observer, calls = observer_of(plain_function(function)), count(1)
 
     @wraps(function)
     def checked(*arguments: object, **named: object) -> object:
         note(f"rule {name}")
         result = function(*arguments, **named)
+        # The machine looks after each step, but the other models do not.
+        if observer is not None and is_power_of_two(next(calls)):
+            observer.require_unchanged()
         if not fits(result, result_type):
             raise slip(function, wrong_result(result, result_type))
         return result

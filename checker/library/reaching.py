@@ -67,7 +67,7 @@ def negated(model: Model, condition: Callable[[State], object]) -> Model:
     def never(state: State) -> str | None:
         return "it is reached" if is_met(state) else None
 
-    bare = replace(model, laws=(), step_laws=(), progress=())
+    bare = replace(model, laws=(), step_laws=(), progress=(), termination=None)
     return with_own_invariants(bare, [never], is_scripted=False)
 
 

@@ -100,11 +100,12 @@ def moves_through(model: Model, path: Sequence[Parts]) -> list[Move]:
         for wanted in path:
             state = _end_of(model, moves)
             found = (move for step in model.steps for move in moves_of(step, state))
-            moves.append(next(move for move in found if _is_same(move.parts, wanted)))
+            moves.append(next(move for move in found if is_same(move.parts, wanted)))
     return moves
 
 
-def _is_same(first: Parts, second: Parts) -> bool:
+def is_same(first: Parts, second: Parts) -> bool:
+    """Return whether no code can tell two states apart."""
     return Typed(first.values()) == Typed(second[name] for name in first)
 
 

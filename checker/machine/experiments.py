@@ -4,6 +4,7 @@ import shlex
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
+from typing import NamedTuple
 
 from malachi_model.checker.machine.layers import Layer, Version, class_of, variables_added_by
 from malachi_model.checker.machine.questions import as_invariant
@@ -24,6 +25,15 @@ from malachi_model.reference.machine.state import Action, State
 from malachi_model.spec.additions import Additions
 
 
+class OwnPair(NamedTuple):
+    """An entry of `LEADS_TO`: one condition leads to another, if some timers are fair."""
+
+    name: str
+    cause: Function
+    outcome: Function
+    timers: tuple[str, ...]
+
+
 @dataclass(eq=False)
 class Experiment:
     """What some files add and replace. `experiment_files` fills it in."""
@@ -39,10 +49,10 @@ class Experiment:
     always: dict[str, Function] = field(default_factory=dict)
     """The invariants and action properties, by name."""
     at_rest: dict[str, Function] = field(default_factory=dict)
+    leads_to: dict[str, OwnPair] = field(default_factory=dict)
+    """The liveness properties. Each has the name of its second condition."""
     unlisted: list[str] = field(default_factory=list)
     """The public functions and lists that nothing refers to."""
-    hidden_state: RuleError | None = None
-    """The first line that reads the clock, or changes a global variable."""
     type_tests: tuple[str, ...] = ()
     """The lines that ask for the exact type of a value."""
 
@@ -72,7 +82,7 @@ class Experiment:
                 "variable": [name for kind in self.kinds for name in variables_added_by(kind)],
                 "action": self.new_actions,
                 "message": self.new_messages,
-                "invariant": [*self.always, *self.at_rest],
+                "invariant": [*self.always, *self.at_rest, *self.leads_to],
             },
         }
 

@@ -1,44 +1,60 @@
-"""Finds the variables that an action with the budget `any` lets grow without end.
+"""Finds the variables that grow without end, and so keep a search from ending.
 
-In a finite model, a long random run soon meets only values that it has met before. A variable that
-still takes new ones, long after the run has spent its budget, makes the model infinite.
+In a finite model, a long run soon meets only values that it has met before, or else it ends. A
+variable that still takes new ones, long after the run has spent its budget, makes it infinite.
 """
 
 from collections import Counter
-from collections.abc import Hashable, Iterator
+from collections.abc import Hashable, Iterator, Sequence
 from contextlib import suppress
 from itertools import islice
 from random import Random
 
+from malachi_model.checker.machine.liveness import fair_actions
 from malachi_model.checker.machine.moves import Acting
 from malachi_model.checker.search.model import Model, Parts
 from malachi_model.checker.search.traces import moves_of
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.support.wording import listed
 
-RUNS, STEPS = 4, 400
+STEPS = 400
+"""Without an action that is `any`, a search gives up at a run of this length."""
+ENDLESS = f"a run of {STEPS} steps that has not come to rest"
 MANY = 10
 """So many new values in the second half of a run count as growth."""
 
 
 def growth_in(model: Model) -> str:
-    """Return a sentence that names the growing variables, or "" if some runs show none."""
-    for seed in range(RUNS):
-        seen: set[tuple[str, Hashable]] = set()
-        late = Counter[str]()
+    """Return a sentence that names the growing variables, or "" if some random runs show none."""
+    # Without `any`, most runs end after a few steps.
+    for seed in range(4 if fair_actions(model) else 32):
         with suppress(ModelError):  # the search reports it once it gets there
-            for taken, state in enumerate(islice(_run(model, Random(seed)), STEPS)):  # noqa: S311 - no secret
-                if taken >= STEPS // 2:
-                    late.update(name for name, _ in state.items() - seen)
-                seen.update(state.items())
-        if names := [name for name, count in late.most_common() if count >= MANY]:
-            return (
-                f"`{names[0]}` keeps growing"
-                + (f", and so do {listed(names[1:])}" if names[1:] else "")
-                + f": it still takes new values after {STEPS // 2} steps of a run."
-                " Give the action that changes it a number in place of `any`."
-            )
+            run = list(islice(_run(model, Random(seed)), STEPS))  # noqa: S311 - no secret
+            if said := growth_along(model, run):
+                return said
     return ""
+
+
+def growth_along(model: Model, run: Sequence[Parts]) -> str:
+    """Return a sentence that names the variables that grow in a run, or "" if none does."""
+    seen: set[tuple[str, Hashable]] = set()
+    late = Counter[str]()
+    for taken, state in enumerate(run):
+        if taken >= STEPS // 2:
+            late.update(name for name, _ in state.items() - seen)
+        seen.update(state.items())
+    # The variable `f1 seal` has the messages `seal` of f1.
+    names = [*dict.fromkeys(it.split()[-1] for it, count in late.most_common() if count >= MANY)]
+    if not names:
+        return ""
+    advice = "Give the action that changes it a number in place of `any`."
+    if not fair_actions(model):
+        advice = "Messages keep causing each other: limit how often they are sent again."
+    others = f", and so do {listed(names[1:])}" if names[1:] else ""
+    return (
+        f"`{names[0]}` keeps growing{others}:"
+        f" it still takes new values after {STEPS // 2} steps of a run. {advice}"
+    )
 
 
 def _run(model: Model, dice: Random) -> Iterator[Parts]:

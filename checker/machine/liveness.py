@@ -4,7 +4,7 @@ A step is weakly fair if it needs no budget: a frontend's delivery of one kind o
 action with the budget `any`. A fair action with a number could spend that too early.
 """
 
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 
 from malachi_model.checker.machine.budgets import ANY
@@ -34,13 +34,18 @@ def built_in_pairs() -> dict[str, Pair]:
 def timers_of(name: str, actions: Collection[str] = ()) -> list[str]:
     """Return the actions that have to be fair for a built-in property, in a budget with others."""
     timers = next(some for pair, some in invariants.LEADS_TO.items() if pair[1].__name__ == name)
-    further = () if STOPPING.isdisjoint(actions) else invariants.AFTER_A_STOP
-    return [timer.__name__ for timer in (*timers, *further)]
+    return fair_in(dict.fromkeys(actions, 1), [timer.__name__ for timer in timers])
+
+
+def fair_in(budget: Mapping[str, int], timers: Iterable[str]) -> list[str]:
+    """Return a property's timers, with those that it needs too if the budget lets a broker stop."""
+    further = invariants.AFTER_A_STOP if any(map(budget.get, STOPPING)) else ()
+    return [*timers, *(timer.__name__ for timer in further)]
 
 
 def lacking_in(budget: Mapping[str, int], name: str) -> list[str]:
     """Return the settings that a budget lacks for a built-in property, such as `refresh=any`."""
-    timers = timers_of(name, [action for action, times in budget.items() if times])
+    timers = fair_in(budget, timers_of(name))
     return [f"{timer}=any" for timer in timers if budget.get(timer) != ANY]
 
 
@@ -74,6 +79,25 @@ def with_pair(model: Model, title: tuple[str, str, str], pair: Pair, *, is_asked
         goals=(*model.goals, *asked),
         fair=frozenset(step.rule_name for step in fair_steps(model)),
     )
+
+
+def runs_come_to_rest(state: State) -> bool:
+    """Once the budget is spent, messages do not keep causing each other."""
+    return invariants.is_at_rest(state)
+
+
+def is_any_state(_state: State) -> bool:
+    """Be the first condition of a property that holds from every state."""
+    return True
+
+
+def coming_to_rest(model: Model) -> Model:
+    """Return a model in which each fair run has to come to rest, unless an action is `any`."""
+    if fair_actions(model):
+        return model
+    title = runs_come_to_rest.__name__, RULE_ID, sentence_of(runs_come_to_rest)
+    ending = with_pair(model, title, (is_any_state, runs_come_to_rest), is_asked=False)
+    return replace(model, termination=ending.progress[-1], fair=ending.fair)
 
 
 def fair_steps(model: Model) -> list[Step]:

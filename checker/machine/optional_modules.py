@@ -16,6 +16,7 @@ from malachi_model.checker.machine.experiments import Experiment
 from malachi_model.checker.machine.layers import Layer, variables_added_by
 from malachi_model.checker.machine.user_sources import Function, UserSource
 from malachi_model.checker.support.exits import CommandError
+from malachi_model.checker.versions.observing.observer import observe_if_impure
 from malachi_model.reference.machine import actions, invariants, optional
 from malachi_model.reference.machine.state import State
 
@@ -75,6 +76,7 @@ def optional_modules() -> tuple[OptionalModule, ...]:
 
 def _read(name: str) -> OptionalModule:
     module = import_module(f"{optional.__name__}.{name}")
+    observe_if_impure(module)
     names = {it.__name__ for listing in LISTS for it in getattr(module, listing, ())}
     names.update(*map(variables_added_by, kinds_in(module)))
     experiment, layer = Experiment(), None

@@ -51,7 +51,9 @@ class OwnChecks:
 
     def _add_file(self, source: UserSource) -> None:
         names = vars(source.module)
-        if acting := [name for name in ("SPONTANEOUS", *MESSAGE_LISTS) if name in names]:
+        if acting := [
+            name for name in ("SPONTANEOUS", *MESSAGE_LISTS, "LEADS_TO", "RULES") if name in names
+        ]:
             raise CommandError(
                 f"{source.path} has {acting[0]}: give it to --with, or name one of its functions"
             )

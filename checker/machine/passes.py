@@ -12,6 +12,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from malachi_model.checker.machine import growth
 from malachi_model.checker.machine.budget_bits import Budget
 from malachi_model.checker.machine.moves import FAILED
 from malachi_model.checker.machine.numbering import mirror_image
@@ -164,6 +165,8 @@ class Passes:
                 self.starts.append(fields[k.STATES])
                 self._layer_end = self.stored + 1
             self.stopped_by = self.limit_passed(fields[k.STATES])
+            if self.model.termination and len(self.starts) > growth.STEPS:
+                self.stopped_by = growth.ENDLESS
             if self.stopped_by:
                 break
             if self.stored > EXACT_STATES and self._further_reductions():

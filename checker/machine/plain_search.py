@@ -7,12 +7,14 @@ works on the machine's own states. It only notices an error, and leaves it to th
 
 import random
 from collections import Counter
-from collections.abc import Hashable, Iterator, Sequence
+from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
 from functools import cache
+from graphlib import CycleError, TopologicalSorter
 from itertools import pairwise
 from operator import attrgetter, not_
-from typing import Any, NamedTuple, cast
+from typing import Any, NamedTuple, TypeVar, cast
 
+from malachi_model.checker.machine import growth
 from malachi_model.checker.machine.confirming import confirmed_trace
 from malachi_model.checker.machine.lists import always_of, messages_of
 from malachi_model.checker.machine.moves import (
@@ -48,10 +50,13 @@ from malachi_model.checker.search.report import (
 )
 from malachi_model.checker.search.tables import require_bool
 from malachi_model.checker.support.process_memory import resident_bytes
+from malachi_model.checker.versions.observing.observer import observed
 from malachi_model.reference.machine import actions
 from malachi_model.reference.machine.state import State, Step
 from malachi_model.spec.maps import Map
 from malachi_model.spec.typed import Typed
+
+Cause = TypeVar("Cause")
 
 BATCH = 256
 """So many states are expanded between two looks at the limits."""
@@ -75,6 +80,15 @@ class Choice(NamedTuple):
     budget: int | None
     """The place of its budget in `Node.left`."""
     needs_message: bool
+
+
+def is_acyclic(causes: Mapping[Cause, Iterable[Cause]]) -> bool:
+    """Return whether no message leads to itself. Then the delivery of messages always ends."""
+    try:
+        TopologicalSorter(causes).prepare()
+    except CycleError:
+        return False
+    return True
 
 
 class Values:
@@ -156,6 +170,8 @@ class PlainSearch:
         """For each choice, in how many states it was enabled."""
         self._sample: list[tuple[Node, int, list[Hashable]]] = []
         self._effective: set[object] = set()
+        self._causes: dict[Step, set[Step]] = {}
+        """For each step, the messages that it may send."""
         self._text_of = cache(str)
         self._broken_always = cache(self._find_broken_always)
         self._broken_at_rest = cache(lambda ids: failures_at_rest(self._values.state(ids)))
@@ -176,7 +192,8 @@ class PlainSearch:
         """Search, and return the report; None if some code of the machine goes wrong."""
         seed = random.getstate()
         try:
-            stopped_by = self._search()
+            # The ordinary search tries each step in the other orders of a set.
+            stopped_by, _ = observed(self._search, lambda _: False)
             if random.getstate() != seed or not self._is_repeatable():
                 return None
         except MemoryError:
@@ -197,6 +214,8 @@ class PlainSearch:
         while self._starts[-1] < len(nodes) and not self._broken:
             layer = range(self._starts[-1], len(nodes))
             self._starts.append(layer.stop)
+            if self.model.termination and len(self._starts) > growth.STEPS:
+                return growth.ENDLESS
             for number in layer:
                 if number % BATCH == 0:
                     if limit := self._limits.passed(len(nodes)):
@@ -263,6 +282,8 @@ class PlainSearch:
 
     def _note_effects(self, before: State, afters: Sequence[State]) -> None:
         for after in afters:
+            sent = after.network - (before.network - {after.step})
+            self._causes.setdefault(after.step, set()).update(sent)
             if (action := after.step.action) not in self._effective:
                 has_effect = not changes_nothing(before, after)
                 note_effect(action, has_effect=has_effect)
@@ -352,5 +373,7 @@ class PlainSearch:
             stopped_by=stopped_by,
             trace=trace,
             layers=layers if is_whole else (),
+            is_loop_free=is_whole and is_acyclic(self._causes),
+            has_given_up=stopped_by == growth.ENDLESS,
         )
         return with_verdict(report)

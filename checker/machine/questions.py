@@ -15,9 +15,10 @@ from malachi_model.checker.machine.moves import plain_bool
 from malachi_model.checker.machine.slips import slip
 from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.support.rule_errors import PACKAGE
+from malachi_model.checker.versions.observing.observer import NOW, error_at
 from malachi_model.reference.machine.state import State
 
-_CACHE_IGNORES = ("ReadOnly",)  # no answer to a user's question is cached
+_CACHE_IGNORES = ("ReadOnly", "NOW", "error_at")  # no answer to a user's question is cached
 
 
 class ReadOnly(State):  # noqa: PLW1641 - a state has no hash
@@ -68,6 +69,7 @@ def as_invariant(function: Callable[..., object]) -> Callable[..., Any]:
 
     @wraps(function)
     def invariant(*states: State) -> object:
+        NOW.forget_look_up()
         try:
             result = plain_bool(function(*map(ReadOnly, states)))
         except AssertionError as error:
@@ -78,6 +80,11 @@ def as_invariant(function: Callable[..., object]) -> Callable[..., Any]:
         if (result is None or result is True) and first.setdefault("result", result) is not result:
             advice = "return a bool on every path, or else only None and sentences"
             raise slip(function, f"mixes bools with None, which may mean false: {advice}")
+        if result is None and NOW.looked_up is not None:
+            advice = "write `bool(...)` around it, or `... or None` if None means that all is well"
+            raise error_at(
+                NOW.looked_up, f"returns the None of a look-up, which may mean false: {advice}"
+            )
         return None if result == "" else result
 
     return invariant

@@ -49,7 +49,7 @@ def played(model: Model, steps: Steps, expected: Trace | None = None) -> tuple[T
 
 
 def _is_of_liveness(model: Model, trace: Trace) -> bool:
-    return any(goal.name == trace.law.name for goal in model.progress)
+    return any(goal.name == trace.law.name for goal in model.liveness)
 
 
 def _labels(moves: Sequence[Move]) -> list[str]:

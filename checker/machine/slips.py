@@ -5,6 +5,7 @@ import linecache
 import random
 import re
 import traceback
+from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import fields
@@ -13,12 +14,14 @@ from types import FrameType
 from typing import TypeVar
 
 from malachi_model.checker.machine.lists import actions_of, code_of, messages_of
-from malachi_model.checker.machine.variables import NO_VARIABLES, fields_of
+from malachi_model.checker.machine.variables import NO_VARIABLES, fields_of, key_of
 from malachi_model.checker.search.contract import why_mutable
 from malachi_model.checker.support.checkouts import path_in_model
 from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.support.rule_errors import OWN_RULES, as_rule_error, is_own
 from malachi_model.checker.support.wording import unknown
+from malachi_model.checker.versions.observing.observer import observed
+from malachi_model.checker.versions.observing.sources import CHANCE
 from malachi_model.checker.versions.patching import register_cache
 from malachi_model.checker.versions.probed_invariants import written_function
 from malachi_model.checker.versions.tracing import tracing_lines
@@ -31,6 +34,7 @@ _CACHE_IGNORES = (
     *("traceback", "_why_unfit", "_slip_in_list", "_at_line_of_step", "explained", "runs_line_of"),
     *("as_rule_error", "unknown", "re", "_is_users", "_at_users_line", "_move_to_return"),
     *("written_function", "require_fitting_actions", "_why_changing", "linecache", "is_own"),
+    "observed",
 )
 
 Result = TypeVar("Result")
@@ -246,7 +250,7 @@ def _place_of(frame: FrameType, line: int) -> tuple[str, int]:
 def explained(call: Callable[[], Result], function: object) -> Result:
     """Return the result of a call that runs `function`. Reword the errors that are usual slips."""
     try:
-        return call()
+        return observed(call, lambda result: _gist(call()) == _gist(result))[0]
     except ActionError as error:
         action, said = error.args
         is_replaced = getattr(function, "__name__", "") == action.__name__
@@ -260,6 +264,13 @@ def explained(call: Callable[[], Result], function: object) -> Result:
         if (reworded := _reworded(error, function)) is None:
             raise
         raise reworded from None
+
+
+def _gist(result: object) -> object:
+    """Return what matters of the result of an action or invariant. A harm's wording does not."""
+    if isinstance(result, list):
+        return Counter(map(_gist, result))
+    return key_of(result) if isinstance(result, State) else bool(result)
 
 
 def _reworded(error: Exception, function: object) -> Exception | None:
@@ -357,8 +368,7 @@ def _use_of_random(call: Callable[[], object]) -> RuleError | None:
     if not lines or random.getstate() == seed:
         return None
     path, line, name = lines[-1]
-    advice = "make the choice an argument, and list its values, so that the search tries each"
-    return RuleError(f"{name} calls `random`: {advice}", path, line, name)
+    return RuleError(f"{name} {CHANCE}", path, line, name)
 
 
 def runs_line_of(error: RuleError, call: Callable[[], object]) -> bool:

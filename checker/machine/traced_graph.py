@@ -11,7 +11,12 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING
 
-from malachi_model.checker.machine.confirming import move_texts, moves_through, raise_slip_after
+from malachi_model.checker.machine.confirming import (
+    is_same,
+    move_texts,
+    moves_through,
+    raise_slip_after,
+)
 from malachi_model.checker.machine.moves import FAILED, Acting, Asking, Stepping, harm_in
 from malachi_model.checker.machine.numbering import Task
 from malachi_model.checker.machine.passes import BATCH, Passes
@@ -312,7 +317,7 @@ class TracedGraph:
             state = moves[-1].parts if moves else self.model.initial
             found = traces.moves_of(self.model.steps[edge.step], state)
             wanted = self._parts_of(edge.target)
-            moves.append(next(move for move in found if move.parts == wanted))
+            moves.append(next(move for move in found if is_same(move.parts, wanted)))
         return tuple(moves)
 
 

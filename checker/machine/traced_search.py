@@ -12,12 +12,13 @@ from dataclasses import dataclass, replace
 from itertools import pairwise
 from operator import not_
 
-from malachi_model.checker.machine import plumbing
+from malachi_model.checker.machine import growth, plumbing
 from malachi_model.checker.machine.confirming import confirmed_trace
+from malachi_model.checker.machine.hidden_state import refusing_hidden_state
 from malachi_model.checker.machine.lists import messages_of
 from malachi_model.checker.machine.moves import Arriving, Asking, Holding
 from malachi_model.checker.machine.passes import REDUCTIONS, Passes
-from malachi_model.checker.machine.plain_search import PlainSearch
+from malachi_model.checker.machine.plain_search import PlainSearch, is_acyclic
 from malachi_model.checker.machine.traced_graph import (
     TracedGraph,
     conditions_of,
@@ -54,6 +55,10 @@ class TracedSearch:
 
     def __call__(self, model: Model, limits: Limits, options: Options) -> Report | None:
         """Return the report; None if the model's own steps have to be searched."""
+        with refusing_hidden_state(model):
+            return self._report(model, limits, options)
+
+    def _report(self, model: Model, limits: Limits, options: Options) -> Report | None:
         if model.steps is not self.steps or not _has_only_known_checks(model, self.start):
             return None
         if any(model.initial[name] != value for name, value in values_of(self.start).items()):
@@ -214,7 +219,11 @@ def _report(passes: Passes, trace: Trace | None) -> Report:
         is_reduced=not is_exact,
         layers=layers if is_whole and is_exact else (),
         notes=() if trace else tuple(_notes(passes)),
+        is_loop_free=is_whole and is_acyclic(passes.tracer.causes),
     )
+    if passes.stopped_by == growth.ENDLESS:
+        growing = growth.growth_along(model, passes.path_to(passes.stored))
+        report = replace(report, growth=growing, has_given_up=True)
     return with_verdict(report)
 
 

@@ -49,6 +49,8 @@ class Recording:
         self.who = trees.halves[frame + k.WHO]
         self.has_effect = False
         """Whether the code has assigned to a variable, or used the network."""
+        self.caused: list[int] = []
+        """The messages that it has sent, and the other steps whose trees it has used."""
         self.is_lost = False
         """Whether the trace has a gap. The traced code may have caught the error that said so."""
 
@@ -78,6 +80,8 @@ class Recording:
         if operation in {k.SEND, k.CANCEL}:
             self.touched |= k.MAILED
         self.has_effect |= operation in {k.SEND, k.CANCEL, k.CALL}
+        if operation in {k.SEND, k.CALL, k.RUN}:
+            self.caused.append(number & k.STEP_MASK)
         if who != k.OWN:
             self.touched |= k.NAMED
         word = instruction(operation, register, who, number)

@@ -3,9 +3,9 @@
 A run that raises, or that cannot be followed, becomes a branch with the result `ERROR`. If the
 search gets there, the plain machine has to say what is wrong.
 
-The trees are tested as they grow. A trace must agree with the earlier ones of its step, and a
-sample of the runs is repeated on a plain state. With `watches_random`, which is slow, a run that
-draws a random number is an error too.
+The trees are tested as they grow. A trace must agree with the earlier ones of its step. Each run in
+which a user's code takes part is repeated on a plain state, and so is a sample of the others. With
+`watches_random`, which is slow, a run that draws a random number is an error too.
 """
 
 import random
@@ -36,6 +36,7 @@ from malachi_model.checker.search.compiled import tree_kernels as k
 from malachi_model.checker.search.compiled.tree_tables import Trees, instruction
 from malachi_model.checker.search.model import Law
 from malachi_model.checker.search.tables import require_bool
+from malachi_model.checker.versions.observing.observer import observed
 from malachi_model.reference import calling
 from malachi_model.reference.machine import actions
 from malachi_model.reference.machine.state import State, Step
@@ -64,6 +65,8 @@ class Tracer:
         self.numbering = numbering = Numbering(start, self.trees)
         self.calls = 0
         self._traced = traced_class(start)
+        self.causes: dict[int, set[int]] = {}
+        """For each step, the messages that it may send and the helpers that it may call."""
         self._runs = Counter[object]()
         self._seed = random.getstate() if watches_random else None
         numbering.add_task(Task("question", self._first_message))
@@ -113,11 +116,12 @@ class Tracer:
         trees.halves[frame : frame + len(before)] = array("I", before)
         recording = Recording(trees, self.numbering, frame)
         try:
-            result, register = self._run(task, self._traced(recording))
+            repeats = partial(self._is_confirmed, task, before, frame)
+            ending, is_own = observed(partial(self._run, task, self._traced(recording)), repeats)
+            result, register = ending
             self._runs[task.function] += 1
-            if self._runs[task.function] in SAMPLED and step >= k.SETTLE and task.kind != "helper":
-                after = trees.register(frame + register * trees.register_halves)
-                recording.is_lost |= not self._is_confirmed(task, before, result, after)
+            if (is_own or self._runs[task.function] in SAMPLED) and step >= k.SETTLE:
+                recording.is_lost |= not repeats(ending)
         except (KeyboardInterrupt, MemoryError):
             raise
         except BaseException:  # noqa: BLE001 - the plain machine will raise it again
@@ -128,6 +132,7 @@ class Tracer:
             result, register = k.ERROR, 0
         recording.trace.append(instruction(k.RETURN, register, recording.touched, result))
         trees.add_trace(step, recording.trace)
+        self.causes.setdefault(step, set()).update(recording.caused)
 
     def _run(self, task: Task, state: TracedState) -> tuple[int, int]:
         """Return a task's result, and the register with the state after it."""
@@ -172,18 +177,27 @@ class Tracer:
             state.recording.give_up()  # its caller would see that change
         return self.numbering.value_id(task.function, frozen(result))
 
-    def _is_confirmed(self, task: Task, before: list[int], result: int, after: list[int]) -> bool:
+    def _is_confirmed(
+        self, task: Task, before: list[int], frame: int, ending: tuple[int, int]
+    ) -> bool:
         """Return whether a task does on a plain state what it has done on a traced one."""
-        state = self.numbering.state_in(before)
-        if task.kind == "question":
-            return bool(task.function(state) == result)
-        if task.kind == "change":
-            found = task.function(state)
-        else:
-            frontend = self.numbering.frontends[before[k.WHO]]
-            found = actions.take(state, _step_of(task, state.restarts, frontend))
-        if found is None or result == k.DISABLED:
-            return found is None and result == k.DISABLED
+        result, register = ending
+        state, frontend = self.numbering.state_in(before), self.numbering.frontends[before[k.WHO]]
+        match task.kind:
+            case "question":
+                return bool(task.function(state) == result)
+            case "change":
+                found = task.function(state)
+            case "helper":
+                found, state.step = state, _step_of(task, state.restarts, frontend)
+                value = frozen(task.function(state, *map(thawed, task.arguments)))
+                if Typed((value,)) != Typed((self.numbering.values[result],)):
+                    return False
+            case "action":
+                found = actions.take(state, _step_of(task, state.restarts, frontend))
+                if found is None or result == k.DISABLED:
+                    return found is None and result == k.DISABLED
+        after = self.trees.register(frame + register * self.trees.register_halves)
         return key_of(found) == key_of(self.numbering.state_in(after))
 
 

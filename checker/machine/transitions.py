@@ -69,7 +69,7 @@ class Watched(State):
 
 def _watched(start: State, values: search.Parts) -> Watched:
     # The list is in a class, so that a state from `dataclasses.replace` has it too.
-    kind = type("State", (Watched, type(start)), {"watched_states": []})
+    kind = type("State", (Watched, type(start)), {"watched_states": [], "stands_for": type(start)})
     first: State = object.__new__(kind)
     first.rules, first.is_today, first.constants = start.rules, start.is_today, start.constants
     state = state_of(first, values)
@@ -149,6 +149,8 @@ def harm_at_end(model: search.Model, trace: Trace) -> str | None:
     """Return what the violated invariant says of a trace's end, if it is one of the machine."""
     path = [trace.initial, *(move.parts for move in trace.moves)]
     state = state_of(start_in(model), path[-1])
+    if model.termination and model.termination.name == trace.law.name:
+        return "messages keep causing each other, so the cluster never comes to rest"
     if any(goal.name == trace.law.name for goal in model.progress):
         return f"the outcome that {trace.law.name} waits for never comes"
     for of_steps in model.step_laws:

@@ -3,6 +3,7 @@
 import ast
 import linecache
 import sys
+from collections import deque
 from collections.abc import Callable, Iterator, Mapping
 from functools import cached_property, lru_cache, wraps
 from inspect import Parameter, Signature, getclosurevars, signature
@@ -11,7 +12,9 @@ from typing import Any
 
 from malachi_model.checker.support.checkouts import PROGRAM_FOLDERS, path_in_model
 from malachi_model.checker.support.errors import RuleError
+from malachi_model.checker.support.values import values_in
 from malachi_model.checker.versions.probed_invariants import written_function
+from malachi_model.reference.machine import actions, invariants
 
 Function = Callable[..., Any]
 
@@ -21,6 +24,8 @@ OF_STATE = ("state",)
 OF_STEP = ("before", "after")
 """Those of an action property, which gets the states around a step."""
 CHECKS: tuple[tuple[str, ...], ...] = (OF_STATE, OF_STEP)
+OF_LIBRARIES = ("logging", "typing", "malachi_model.", "enum")
+"""The objects of these modules are no lists of the user's, whatever they hold."""
 _VARIADIC = (Parameter.VAR_POSITIONAL, Parameter.VAR_KEYWORD)
 
 
@@ -67,6 +72,18 @@ class UserSource:
             if checks := {key: it for key, it in members.items() if parameters_of(it) in CHECKS}:
                 yield name, checks
 
+    def containers(self) -> Iterator[tuple[str, list[Function]]]:
+        """Yield each unused value that holds functions at any depth, with the user's among them."""
+        checks = dict(self.collections())
+        for name, value in vars(self.module).items():
+            if isinstance(value, ModuleType | type):
+                if name in checks:
+                    yield name, [*checks[name].values()]
+            elif not (name.startswith("_") or name in self.used or callable(value)):
+                is_imported = any(vars(it).get(name) is value for it in (actions, invariants))
+                if not is_imported and (found := list(_functions_inside(value, set()))):
+                    yield name, [*filter(self.is_users, found)]
+
     def named(self, listing: str, functions: object) -> Iterator[tuple[str, Function]]:
         """Yield the functions of a list with the names that reports give them."""
         if not isinstance(functions, list | tuple | set | frozenset | Mapping):
@@ -99,6 +116,16 @@ def _only_lists(statement: ast.stmt) -> bool:
             return True
         case _:
             return False
+
+
+def _functions_inside(value: object, seen: set[int]) -> Iterator[Function]:
+    if callable(value) or isinstance(value, ModuleType):
+        yield from [value] if callable(value) and not isinstance(value, type) else []
+    elif id(value) not in seen and not type(value).__module__.startswith(OF_LIBRARIES):
+        seen.add(id(value))
+        members = value if isinstance(value, deque) else values_in(value)
+        for member in (*members, *getattr(value, "__dict__", {}).values()):
+            yield from _functions_inside(member, seen)
 
 
 def _members_of(name: str, value: object) -> Iterator[tuple[str, Any]]:

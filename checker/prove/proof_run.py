@@ -194,7 +194,7 @@ def prove_in_parallel(
     Raises RuleError if a rule misbehaves.
     """
     main = partial(_serve_proofs, prover, asked, defect)
-    with Pool(partial(NewPython, main, is_seeded=True), jobs) as pool:
+    with Pool(partial(NewPython, main, hash_seed=HASH_SEED), jobs) as pool:
         for result in _results(pool, list(names)):
             done(result)
 

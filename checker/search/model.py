@@ -272,6 +272,11 @@ class Model:
     expected_dead: frozenset[str] = frozenset()
     """The names of the rules that are expected never to fire in this model."""
     progress: tuple[ProgressGoal, ...] = ()
+    termination: ProgressGoal | None = None
+    """The goal in which each fair run has to end.
+
+    It is checked after all else, and only if the model's own search cannot rule out a loop.
+    """
     fair: frozenset[str] = frozenset()
     """The weakly fair steps, by step name or rule name.
 
@@ -310,3 +315,8 @@ class Model:
     """
     key_of_value: Callable[[Hashable], Hashable] | None = field(default=None, compare=False)
     """Gives different keys to values that are equal, but must not count as one."""
+
+    @property
+    def liveness(self) -> tuple[ProgressGoal, ...]:
+        """The progress goals, with that of termination."""
+        return (*self.progress, *filter(None, [self.termination]))

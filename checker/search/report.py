@@ -185,6 +185,8 @@ class Report:
     """After a whole search of the machine, each possible action with whether it has happened."""
     growth: str = ""
     """After an unfinished search of the machine, which variable seems to grow without end."""
+    is_loop_free: bool = field(default=False, compare=False)
+    """Whether the search has shown that no run returns to an earlier state."""
     doubts: tuple[str, ...] = ()
     """The lines of code that a symbolic search could not follow, which leave it undecided."""
     unconfirmed: tuple[str, ...] = ()

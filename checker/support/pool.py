@@ -53,7 +53,7 @@ def make_calls(serve: Serve) -> None:
 class NewPython(Worker):
     """A worker that imports everything anew, from the same folders as this process."""
 
-    def __init__(self, main: Main, *, is_seeded: bool = False, is_quiet: bool = False) -> None:
+    def __init__(self, main: Main, *, hash_seed: str = "", is_quiet: bool = False) -> None:
         """Start the process, or raise OSError. It prints to standard error, unless it is quiet."""
         self.process = subprocess.Popen(  # noqa: S603 - this module
             # An empty entry would be the current folder, whose files might hide a module.
@@ -61,7 +61,7 @@ class NewPython(Worker):
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.DEVNULL if is_quiet or sys.stderr is None else None,
-            env=os.environ | {"PYTHONHASHSEED": HASH_SEED} if is_seeded else None,
+            env=os.environ | {"PYTHONHASHSEED": hash_seed} if hash_seed else None,
             start_new_session=True,  # Ctrl-C is for the command, which may still need answers
         )
         assert self.process.stdout is not None

@@ -7,7 +7,7 @@ Neither the rules nor the invariants in `spec` run from byte code that is older 
 
 import ast
 import sys
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from importlib.util import cache_from_source
 from inspect import isgeneratorfunction, unwrap
@@ -22,6 +22,14 @@ PACKAGE = "malachi_model.reference."
 SPEC = "malachi_model.spec."
 _CACHE_IGNORES = ("sys",)  # the cache refuses the rule that prints, and so can name it
 _BLOCKS = ("body", "orelse", "finalbody", "handlers", "cases")
+REWRITES: dict[str, Callable[[ast.Module], ast.Module]] = {}
+"""For each file whose code runs with hooks, the function that inserts them."""
+
+
+def compile_file(tree: ast.Module, file: str) -> CodeType:
+    """Compile the syntax of a file, with its hooks if it has any."""
+    rewrite = REWRITES.get(file)
+    return compile(rewrite(tree) if rewrite else tree, file, "exec", dont_inherit=True)
 
 
 class RuleFinder:
@@ -136,7 +144,7 @@ def _guard_results(module: ModuleType) -> None:
         if node is None or not _needs_result(function):
             continue
         node.body = [*map(_RequireResult().visit, node.body), _raising(node.body[-1])]
-        compiled = compile(ast.fix_missing_locations(tree), old.co_filename, "exec")
+        compiled = compile_file(ast.fix_missing_locations(tree), old.co_filename)
         for code in codes_in(compiled):
             if (code.co_qualname, code.co_firstlineno) == (old.co_qualname, old.co_firstlineno):
                 function.__code__ = code

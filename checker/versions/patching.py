@@ -19,11 +19,13 @@ import warnings
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from operator import methodcaller
-from types import CodeType, FunctionType
+from types import CodeType, FunctionType, ModuleType
 from typing import Any, NamedTuple, TypeVar
 from weakref import WeakKeyDictionary
 
 Cache = TypeVar("Cache")
+OBSERVER = "__observer__"
+"""The global variable in which a user's file has its observer."""
 RULES = ("malachi_model.reference",)
 _CACHE_IGNORES = ("clear_caches", "_REGISTRY", "warnings")  # they change no result
 _CACHE_CLEAR = methodcaller("cache_clear")
@@ -102,3 +104,5 @@ def assign(owner: object, attribute: str, value: object) -> None:
     # Python warns of that from 3.13 on, because the function then returns another kind of value.
     with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
         setattr(owner, attribute, value)
+    if isinstance(owner, ModuleType) and (observer := vars(owner).get(OBSERVER)):
+        observer.start_again()  # it is not the user's code that has changed this variable

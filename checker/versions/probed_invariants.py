@@ -14,7 +14,7 @@ from types import CodeType, FunctionType
 from typing import Any, NamedTuple
 
 from malachi_model.checker.support.checkouts import path_in_model
-from malachi_model.checker.support.rule_loader import codes_in
+from malachi_model.checker.support.rule_loader import codes_in, compile_file
 from malachi_model.checker.support.verdicts import Item, Passed, Untested
 from malachi_model.checker.versions.branches import Kind, branches_in
 from malachi_model.checker.versions.data_flow import DataFlow, Way
@@ -145,7 +145,7 @@ class _Source:
         self._labels: dict[int, str] = {}
 
     def _compile(self) -> list[CodeType]:
-        return list(codes_in(compile(self._tree, self._file, "exec", dont_inherit=True)))
+        return list(codes_in(compile_file(self._tree, self._file)))
 
     def definition_of(self, code: CodeType) -> Function | None:
         """Return the syntax of some code, or None if the file does not say what that code does."""

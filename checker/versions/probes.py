@@ -25,7 +25,7 @@ from types import CodeType, FunctionType, ModuleType
 from typing import Any, Generic, NamedTuple, TypeVar
 
 from malachi_model.checker.support.checkouts import path_in_model
-from malachi_model.checker.support.rule_loader import codes_in, functions_in
+from malachi_model.checker.support.rule_loader import codes_in, compile_file, functions_in
 from malachi_model.checker.versions.branches import Branch, Kind, branches_in
 from malachi_model.checker.versions.definitions import definitions_by_name, is_docstring
 from malachi_model.checker.versions.patching import code_patches, patched
@@ -327,6 +327,4 @@ class ProbedModules(Generic[Point]):
 
 def _compiled(tree: ast.Module, file: str) -> dict[tuple[str, str], CodeType]:
     """Return the code of all that is defined in a module, by file and qualified name."""
-    return {
-        _FILE_AND_NAME(it): it for it in codes_in(compile(tree, file, "exec", dont_inherit=True))
-    }
+    return {_FILE_AND_NAME(it): it for it in codes_in(compile_file(tree, file))}

@@ -6,7 +6,7 @@ they suit the replay of a few steps. `noting_first_calls` is cheap enough for a 
 
 import sys
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import ExitStack, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from inspect import signature
 from types import CodeType, FrameType, FunctionType
 from typing import Any
@@ -17,13 +17,22 @@ Listener = Callable[[FrameType, str, object], object]
 """Gets a frame, an event such as "call" or "return", and the value that is returned."""
 
 
-@contextmanager
-def tracing_calls(listener: Listener) -> Iterator[None]:
+def tracing_calls(listener: Listener) -> AbstractContextManager[None]:
     """Report each call and return of a Python function. An enclosing block still gets them too."""
+    return _profiling(listener, {"call", "return"})
+
+
+def tracing_builtins(listener: Listener) -> AbstractContextManager[None]:
+    """Report each call of a function that is written in C. That function is the value."""
+    return _profiling(listener, {"c_call"})
+
+
+@contextmanager
+def _profiling(listener: Listener, events: set[str]) -> Iterator[None]:
     before: Any = sys.getprofile()
 
     def profile(frame: FrameType, event: str, value: object) -> None:
-        if event in {"call", "return"}:
+        if event in events:
             listener(frame, event, value)
         if callable(before):
             before(frame, event, value)

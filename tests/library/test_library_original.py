@@ -8,6 +8,7 @@ from malachi_model import FunctionError, check, reach
 from malachi_model.checker.library.replacing import with_own_rules
 from malachi_model.checker.model.malachi.calls.rules import RAFT
 from malachi_model.checker.model.malachi.calls.todays_rules import todays_rules_with
+from malachi_model.checker.versions.evidence import gathering, note
 from malachi_model.reference import producing, reading, rolling, today
 from malachi_model.reference.frontend import open as open_frontend
 from malachi_model.reference.local_fixes import STALE_END
@@ -45,22 +46,22 @@ def test_a_function_without_original_is_told_first_what_it_drops():
 @pytest.mark.slow
 def test_a_rule_that_another_calls_gets_what_that_one_would_have_called(scope):
     """In every protocol, `record_fence` calls the documented `record_seal`, and only once."""
-    originals, below_fences = [], set()
 
     def record_fence(original, *given):
-        originals.clear()
-        result = original(*given)
-        below_fences.add(tuple(originals))
+        with gathering() as below:
+            result = original(*given)
+        note(f"below a fence: {dict(below)}")
         return result
 
     def record_seal(original, *given):
-        originals.append(unwrap(original))
+        note(unwrap(original).__module__)
         return original(*given)
 
     rules = {"record_fence": record_fence, "record_seal": record_seal}
 
-    assert check(f"{scope}produce=1,roll=1", rules=rules)
-    assert below_fences == {(rolling.record_seal,)}
+    with gathering() as noted:
+        assert check(f"{scope}produce=1,roll=1", rules=rules)
+    assert [it for it in noted if "below" in it] == [f"below a fence: { {rolling.__name__: 1} }"]
 
 
 def test_a_composite_rule_is_replaced():

@@ -280,14 +280,14 @@ def test_a_seal_that_never_arrives_leaves_the_search_undecided(sources, tmp_path
     assert found.report.missed_goals == ("a seal that was sent arrives",)
 
 
-def test_a_seal_that_only_sends_itself_again_leaves_the_search_undecided(sources, tmp_path):
+def test_a_seal_that_only_sends_itself_again_never_comes_to_rest(sources, tmp_path):
     sources.begin_with("actions.seal", "return state.send(seal, head, end, size)")
 
     with sources.imported(tmp_path) as machine:
         model = machine.model_of({"produce": 1, "roll": 1})
-        found = [compared(machine, {"produce": 1, "roll": 1}), searched(model, engine="plain")]
+        found = [searched(model), searched(model, engine="plain")]
 
-    assert {it.report.missed_goals for it in found} == {("a seal that was sent arrives",)}
+    assert [it.broken for it in found] == [{"runs_come_to_rest"}] * 2
 
 
 def test_a_message_that_only_waits_for_a_stopped_broker_is_not_stuck(sources, check):

@@ -212,6 +212,7 @@ REWRITERS = {
     "checker/versions/rule_copies.py": "lets a copy of the rules share the imported classes",
     "checker/versions/step_counts.py": "limits the cost of a call on made-up arguments",
     "checker/versions/shared_guards.py": "forces a guard the other way in both versions",
+    "checker/versions/observing/rewriting.py": "puts the hooks of an observer into a user's code",
     "checker/support/rule_loader.py": "makes a rule raise if it forgets its result",
 }
 """The modules that may add code to a syntax tree, and what they add it for."""

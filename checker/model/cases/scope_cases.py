@@ -249,7 +249,7 @@ def check_names(case: case_types.ScopeCase, model: Model) -> None:
         invariants = [invariant.name for invariant in all_invariants_as_broken(model)]
         require_known(f"invariant of {model.name} called", case.invariant, invariants)
     if case.breaks and case.breaks.loop is not None:
-        goals = [goal.name for goal in model.progress if goal.kind == "inevitable"]
+        goals = [goal.name for goal in model.liveness if goal.kind == "inevitable"]
         if case.breaks.invariant not in goals:
             raise MalformedError(
                 "breaks.loop is only for a liveness goal that must be reached in every run,"
@@ -426,7 +426,7 @@ class ScopeRun:
 
     def is_confirmed(self, trace: Trace) -> bool:
         """Return whether a trace shows the liveness violation or dead end that it names."""
-        goal = next((one for one in self.model.progress if one.name == trace.law.name), None)
+        goal = next((one for one in self.model.liveness if one.name == trace.law.name), None)
         try:
             if goal is not None:
                 confirm = confirm_lasso if goal.kind == "inevitable" else confirm_unreachable

@@ -26,7 +26,7 @@ def heading_line(scope: Scope, trace: Trace, which: str = "", source: str = "") 
         return f"The run{which} has {count}{source and f', shrunk from one in {source}'}:"
     # A script has acts that do not matter, and the run to a progress goal is only a short one.
     model = scope.build()
-    is_progress = any(each.name == trace.law.name for each in model.progress)
+    is_progress = any(each.name == trace.law.name for each in model.liveness)
     is_shortest = not (scope.script or scope.again or is_progress or model.reduced_search)
     return f"The {'shortest ' * is_shortest}run{which} has {count}, in {scope.name}:"
 

@@ -25,7 +25,7 @@ from malachi_model.checker.report.lookup.citations import files_of_tests
 from malachi_model.checker.support.atomic_files import replace_atomically
 from malachi_model.checker.support.checkouts import FOLDERS
 from malachi_model.checker.support.exits import CommandError
-from malachi_model.checker.support.pool import NewPython, Serve
+from malachi_model.checker.support.pool import HASH_SEED, NewPython, Serve
 from malachi_model.checker.support.pool import Pool as WorkerPool
 from malachi_model.extensions.tools.mutants.mutants import (
     Mutant,
@@ -101,7 +101,7 @@ class Pool(WorkerPool):
     def __init__(self, root: Path, files: Sequence[str], workers: int) -> None:
         main = partial(_serve_tests, root, files)
         # The order in which sets are walked is a test's own affair: it is to be the same tomorrow.
-        super().__init__(partial(NewPython, main, is_seeded=True, is_quiet=True), workers)
+        super().__init__(partial(NewPython, main, hash_seed=HASH_SEED, is_quiet=True), workers)
         self.tests: tuple[str, ...] = ()
 
     def __enter__(self) -> Self:

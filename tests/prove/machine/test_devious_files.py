@@ -81,7 +81,7 @@ DEVIOUS = {
     "alias-of-type": (
         "_kind = type\n" + silent("_kind(offset) is int and offset == 30"),
         "start=30",
-        UNDECIDED,
+        BROKEN,
     ),
     "hash-of-an-id": (
         "_HASHED = hash(SegmentId(ROOT, 5 * 6))\n" + silent("hash(batch.segment_id) == _HASHED"),

@@ -60,6 +60,7 @@ def judged_by(model: Model, invariants: Collection[str]) -> Model:
         laws=tuple(each for each in model.laws if each.name in invariants),
         step_laws=tuple(each for each in model.step_laws if each.name in invariants),
         progress=tuple(each for each in model.progress if each.name in invariants),
+        termination=ending if (ending := model.termination) and ending.name in invariants else None,
     )
 
 
@@ -79,7 +80,7 @@ def build_skipping(build: Callable[[], Model], invariants: Collection[str]) -> M
 
 def all_checks(model: Model) -> tuple[Law | StepLaw | ProgressGoal, ...]:
     """Return a model's state invariants, step invariants and progress goals."""
-    return (*model.laws, *model.step_laws, *model.progress)
+    return (*model.laws, *model.step_laws, *model.liveness)
 
 
 def invariant_names_of(model: Model) -> frozenset[str]:

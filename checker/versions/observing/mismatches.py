@@ -1,0 +1,79 @@
+"""Finds comparisons of text with a value that is only printed like text, and never equals it.
+
+A trace shows `rec-1`, `active` and `t/r0`, which are bytes, an enum and an id. An invariant that
+compares them with a `str` would hold for no reason.
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable
+from enum import Enum
+from itertools import islice
+from types import FunctionType
+from typing import Any
+
+from malachi_model.spec.maps import Map
+from malachi_model.spec.typed import Typed
+from malachi_model.spec.vocabulary import RangeId, SegmentId
+
+_MAPS: list[Any] = [{}, Map()]
+_VIEWS = [type(view) for it in _MAPS for view in (it.keys(), it.values(), it.items())]
+SEQUENCES = frozenset({tuple, list, Typed})
+COLLECTIONS = frozenset({set, frozenset, dict, Counter, defaultdict, Map, *_VIEWS})
+MEMBERS = 8
+"""So many members of a collection are looked at."""
+
+
+def mismatch(first: Any, second: Any) -> str:  # noqa: ANN401 - any values
+    """Return what to write instead, if two values differ by their types alone; or else ""."""
+    kinds = type(first), type(second)
+    if kinds[0] is not kinds[1] and str in kinds:
+        return _advice(second if kinds[0] is str else first)
+    if _is_sequence(first) and _is_sequence(second):
+        if len(first) != len(second):
+            return ""
+        return next(filter(None, islice(map(mismatch, first, second), MEMBERS)), "")
+    if all(kind in COLLECTIONS for kind in kinds):
+        return mismatch_of_members(first, second)
+    return ""
+
+
+def mismatch_among(value: object, collection: Any) -> str:  # noqa: ANN401 - any value
+    """Return the same for a value that is looked for, if no member has its type."""
+    return _unanimous(mismatch(value, it) for it in _members_of(collection))
+
+
+def mismatch_of_members(first: object, second: object) -> str:
+    """Return the same for the members of two collections."""
+    return _unanimous(mismatch_among(it, second) for it in _members_of(first))
+
+
+def _unanimous(complaints: Iterable[str]) -> str:
+    said = ""
+    for said in complaints:
+        if not said:
+            break
+    return said
+
+
+def _is_sequence(value: object) -> bool:
+    kind = type(value)
+    return kind in SEQUENCES or (issubclass(kind, tuple) and hasattr(kind, "_fields"))
+
+
+def _members_of(collection: Any) -> Iterable[object]:  # noqa: ANN401 - any value
+    if type(collection) in COLLECTIONS or _is_sequence(collection):
+        return (it for it in islice(collection, MEMBERS) if it is not None)
+    return ()
+
+
+def _advice(value: Any) -> str:  # noqa: ANN401 - any value
+    kind = type(value)
+    if kind is bytes:
+        return f"bytes: write {value!r}, or decode them"
+    if issubclass(kind, Enum) and not issubclass(kind, str):
+        return f"the enum {kind.__name__}: compare its `.value`"
+    if kind is FunctionType:
+        return "a function: compare its `.__name__`"
+    if kind in {RangeId, SegmentId}:
+        return f"a {kind.__name__}: compare it with another, or compare its fields"
+    return ""
