@@ -47,7 +47,7 @@ def test_each_version_has_a_sample_of_its_own():
 def test_check_finds_the_harm_anew_and_its_run_plays_again(copy, edit, tmp_path):
     with edit.applied_to(copy):
         done = run_check(copy, edit, FIRST_SEED, "--out", str(tmp_path))
-        again = copy.run("judge", str(tmp_path))
+        again = copy.run("judge", "--kind=case", str(tmp_path))
 
     outcome, evidence = outcome_of(done)
     assert outcome in edit.expected, f"with {FIRST_SEED}: {evidence}"

@@ -409,7 +409,7 @@ def test_the_picture_of_a_bug_has_the_steps_that_are_printed(capsys, tmp_path):
     assert len(steps) == 7
     picture = (tmp_path / "low-horizon.svg").read_text("utf-8")
     assert re.findall(r">(\d+\. [^<]*)</text>", picture) == steps
-    assert run(["judge", str(tmp_path)]) == 0
+    assert run(["judge", "--kind=case", str(tmp_path)]) == 0
 
 
 def test_a_bug_that_is_no_protocol_bug_selects_no_counterexample(capsys):

@@ -195,7 +195,7 @@ def test_a_counterexample_is_shortest_and_can_be_saved_and_played(tmp_path, caps
 
     assert len(begun) == 4
     assert run(["findings", "F68", "--out", str(tmp_path)]) == Exit.OK
-    assert run(["judge", str(tmp_path)]) == Exit.OK
+    assert run(["judge", "--kind=case", str(tmp_path)]) == Exit.OK
     capsys.readouterr()
 
 

@@ -140,7 +140,7 @@ def test_the_command_tells_harm_and_its_absence_and_saves_the_run(tmp_path, caps
         ["D132"],
         ["D27"],
     )
-    assert run(["judge", str(tmp_path)]) == Exit.OK
+    assert run(["judge", "--kind=case", str(tmp_path)]) == Exit.OK
 
 
 def begun_in(scope):
