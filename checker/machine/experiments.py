@@ -53,8 +53,6 @@ class Experiment:
     """The liveness properties. Each has the name of its second condition."""
     unlisted: list[str] = field(default_factory=list)
     """The public functions and lists that nothing refers to."""
-    type_tests: tuple[str, ...] = ()
-    """The lines that ask for the exact type of a value."""
 
     @property
     def options(self) -> tuple[str, ...]:
