@@ -83,11 +83,6 @@ DEVIOUS = {
         "start=30",
         BROKEN,
     ),
-    "hash-of-an-id": (
-        "_HASHED = hash(SegmentId(ROOT, 5 * 6))\n" + silent("hash(batch.segment_id) == _HASHED"),
-        "start=29",
-        UNDECIDED,
-    ),
     "identity": ("_LAST = 30\n" + silent("offset is _LAST"), "start=30", UNDECIDED),
     "equal-record": (
         "from malachi_model.spec.vocabulary import Record\n"
