@@ -52,8 +52,9 @@ class Subject:
             yield
         finally:
             for table, members in zip(self.tables, saved, strict=True):
-                table.clear()
-                (table.extend if isinstance(table, list) else table.update)(members)
+                if table != members:  # refilling a set may change its order
+                    table.clear()
+                    (table.extend if isinstance(table, list) else table.update)(members)
 
 
 def subject_of(model: Model) -> Subject:
