@@ -15,7 +15,6 @@ from malachi_model.checker.machine.transitions import states_in
 from malachi_model.checker.model.common.own_design import (
     limits_of_own_design,
 )
-from malachi_model.checker.model.malachi.defects.seeding import all_checks
 from malachi_model.checker.model.scopes.added_invariants import (
     Harm,
     harm_at_end,
@@ -28,6 +27,7 @@ from malachi_model.checker.report.malachi.runs.known_causes import with_countere
 from malachi_model.checker.report.malachi.runs.malachi_stories import story_of_scope
 from malachi_model.checker.report.run_harm import describe_harm
 from malachi_model.checker.report.searches.search_verdicts import judge_search
+from malachi_model.checker.search.chosen_invariants import all_checks
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Limits, Report, Trace
 from malachi_model.checker.support.verdicts import (

@@ -46,7 +46,8 @@ def items_of(results: Results) -> Iterator[Item]:
     yield from (Untested("the reports", it, Exit.USAGE) for it in results.unwritten.values())
     yield from plan.out.items() if plan.out else ()
     items = _items_of_subject(results) if plan.subject else _items_of_our_rules(results)
-    yield from map(requiring_all_code, items) if MACHINE in plan.request.names else items
+    names = plan.request.names or (MACHINE,) * plan.request.has_adapter
+    yield from map(requiring_all_code, items) if MACHINE in names else items
 
 
 def requiring_all_code(item: Item) -> Item:

@@ -1,11 +1,9 @@
 """Reports the result of `check` to CI: a JUnit file, a Markdown summary and annotations."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from malachi_model.checker.check.checklist import UNSAMPLED
-from malachi_model.checker.check.edit_check import VIOLATED, EditCheck, probe_text
-from malachi_model.checker.check.edit_functions import difference_lines
 from malachi_model.checker.check.plan import Results
 from malachi_model.checker.check.summary import (
     not_searched_lines,
@@ -30,6 +28,9 @@ from malachi_model.checker.support.ci_formats import ANNOTATIONS, Case, Failure,
 from malachi_model.checker.support.verdicts import Conclusion, the_protocol
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.versions.edits import Edit, edits_sentence
+
+if TYPE_CHECKING:
+    from malachi_model.checker.check.edit_check import EditCheck
 
 Unsearched = Mapping[str, Sequence[str]]
 """The names of the `scopes`, `defects` and `findings` for which a check has no result."""
@@ -109,7 +110,7 @@ def _expected_failure(causes: Sequence[str]) -> str:
     return f"expected failure: violated by {causes_text(causes)}"
 
 
-def _edit_test(check: EditCheck) -> Case:
+def _edit_test(check: "EditCheck") -> Case:
     """Return the JUnit test case for the outcome of an edit."""
     failures, skipped, text = [], None, "\n".join(check.lines())
     if check.outcome in {"inherited", "not exercised", "unfinished"}:
@@ -172,7 +173,7 @@ def _details(results: Results, edited: str) -> Iterator[str]:
         yield from ("", escape(results.plan.experiment.summary()))
     if edited:
         yield from ("", escape(edited))
-    if (check := results.plan.edit_check) is not None and check.outcome not in VIOLATED:
+    if (check := results.plan.edit_check) is not None and not check.is_violated:
         yield from ("", f"### The edit: {check.outcome}", "", code_block(*check.lines()))
     if results.error is not None:
         yield from ("", "### Error", "", code_block(results.error.text))
@@ -238,7 +239,7 @@ def annotations(
     searched: Searched,
     unsearched: Unsearched,
     edits: Sequence[Edit],
-    edit_check: EditCheck | None = None,
+    edit_check: "EditCheck | None" = None,
     failure: Sequence[str] = (),
 ) -> Iterator[str]:
     """Yield GitHub annotations: errors for what failed, and warnings for work without a verdict.
@@ -261,8 +262,11 @@ def annotations(
         yield ci_formats.github_annotation("notice", known, title="Expected failures")
 
 
-def _edit_warnings(check: EditCheck) -> Iterator[tuple[str, dict[str, Any]]]:
+def _edit_warnings(check: "EditCheck") -> Iterator[tuple[str, dict[str, Any]]]:
     """Yield the text and properties of a warning at each part of an edit that has shown nothing."""
+    from malachi_model.checker.check.edit_check import probe_text  # noqa: PLC0415 - only after an edit
+    from malachi_model.checker.check.edit_functions import difference_lines  # noqa: PLC0415 - as above
+
     if check.outcome == "same":
         edit = check.edit.edits[0]
         yield check.sentence, {"file": edit.path, "line": edit.line, "title": "No difference"}

@@ -308,6 +308,11 @@ class EditCheck:
         return "To accept the edit: malachi-model check --record"
 
     @property
+    def is_violated(self) -> bool:
+        """Whether a run has broken an invariant, because of the edit or not."""
+        return self.outcome in VIOLATED
+
+    @property
     def sentence(self) -> str:
         """The outcome in words."""
         return SENTENCES[self.outcome]
@@ -338,7 +343,7 @@ class EditCheck:
 
     def lines(self) -> Iterator[str]:
         """Yield the report on the edit. That of a broken invariant is its counterexample."""
-        if self.outcome in VIOLATED:
+        if self.is_violated:
             yield from (_runs_line(each) for each in self.runs if each.near.tally.failing)
             return
         yield self.sentence

@@ -19,7 +19,6 @@ from malachi_model.checker.machine.optional_modules import built_in_invariants, 
 from malachi_model.checker.machine.own_checks import OwnChecks
 from malachi_model.checker.machine.questions import as_invariant
 from malachi_model.checker.machine.user_sources import CHECKS, OF_STATE, plain_check
-from malachi_model.checker.model.malachi.defects.seeding import build_without_invariants
 from malachi_model.checker.model.scopes.added_invariants import (
     Condition,
     extended,
@@ -27,6 +26,7 @@ from malachi_model.checker.model.scopes.added_invariants import (
     with_leads_to,
 )
 from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.search.chosen_invariants import build_without_invariants
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.exits import CommandError

@@ -89,8 +89,8 @@ def _check_our_rules(results: Results, progress: Progress) -> None:
 
 
 def _cache_for(plan: Plan) -> Searches:
-    # Users' invariants and `--without` wrap the machine in code that needs the other models.
-    is_only_machine = all(it.machine and not it.without for it in plan.scopes) and not (
+    # A user's invariants wrap the machine in code that needs the other models.
+    is_only_machine = all(it.machine for it in plan.scopes) and not (
         plan.has_self_test or plan.campaigns.campaigns or has_own_invariants()
     )
     # A user's file may read anything, so no result that it has a part in is kept.

@@ -179,6 +179,7 @@ def _plan_for_our_rules(plan: Plan, questions: "Questions | None", resources: Ex
     if not all(scope.machine for scope in plan.scopes):
         with making_lasting_objects():  # before any worker forks
             import_module("malachi_model.checker.report.malachi.runs.counterexamples")
+            import_module("malachi_model.checker.report.malachi.runs.messages")
     if request.symmetry:
         for scope in plan.scopes:
             search_options_for(scope.build(), None, request)

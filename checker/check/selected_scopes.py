@@ -29,6 +29,10 @@ from malachi_model.checker.protocols.protocols import (
     all_protocols,
     protocol_of,
 )
+from malachi_model.checker.search.chosen_invariants import (
+    build_without_invariants,
+    invariant_names_of,
+)
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.support.exits import CommandError, unknown_name
 from malachi_model.checker.support.output import complain
@@ -244,16 +248,16 @@ def budgets_with_bugs(protocol: Protocol | None, chosen: Sequence[Scope]) -> dic
 
 def without_invariants(invariants: tuple[str, ...], scopes: Sequence[Scope]) -> tuple[Scope, ...]:
     """Return the scopes without the named invariants. Raises an error for an unknown name."""
-    from malachi_model.checker.model.malachi.defects.seeding import (  # noqa: PLC0415 - slow to import
-        build_skipping,
-        invariant_names_of,
-    )
-    from malachi_model.checker.model.malachi.invariants.bindings import all_invariants  # noqa: PLC0415 - slow to import
-
-    known = set(all_invariants())
+    known: set[str] = set()
     if any(scope.machine for scope in scopes):
         # `--invariant` may have taken one of these out of the scopes already.
         known.update(it.__name__ for it in (*ALWAYS, *AT_REST))
+    if not known.issuperset(invariants):
+        known.update(*(invariant_names_of(scope.build()) for scope in scopes if scope.machine))
+    if not known.issuperset(invariants):
+        from malachi_model.checker.model.malachi.invariants.bindings import all_invariants  # noqa: PLC0415 - slow to import
+
+        known.update(all_invariants())
     if not known.issuperset(invariants):
         known.update(*(invariant_names_of(scope.build()) for scope in scopes))
     for invariant in invariants:
@@ -262,6 +266,14 @@ def without_invariants(invariants: tuple[str, ...], scopes: Sequence[Scope]) -> 
                 "invariant", invariant, sorted(known), "malachi-model check SCOPE -v"
             )
     return tuple(
-        replace(scope, build=partial(build_skipping, scope.build, invariants), without=invariants)
+        replace(scope, build=_build_without(scope, invariants), without=invariants)
         for scope in scopes
     )
+
+
+def _build_without(scope: Scope, invariants: tuple[str, ...]) -> Callable[[], Model]:
+    if scope.machine:
+        return partial(build_without_invariants, scope.build, invariants)
+    from malachi_model.checker.model.malachi.defects.seeding import build_skipping  # noqa: PLC0415 - slow to import
+
+    return partial(build_skipping, scope.build, invariants)

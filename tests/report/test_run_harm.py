@@ -10,12 +10,12 @@ import pytest
 
 from malachi_model.checker.model.malachi.cluster.state import record_named
 from malachi_model.checker.model.malachi.defects.defects import defect_named
-from malachi_model.checker.model.malachi.defects.seeding import judged_by
 from malachi_model.checker.model.malachi.guarantees.harm import broken_invariants
 from malachi_model.checker.model.scopes.defect_harms import HARMS, witness_defects
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report.malachi.runs.answer_harm import READINGS, describe_answer
 from malachi_model.checker.report.run_harm import describe_harm
+from malachi_model.checker.search.chosen_invariants import judged_by
 from malachi_model.checker.search.explore import search
 from malachi_model.spec.answers import Consumed, Stream
 from malachi_model.spec.vocabulary import RangeId

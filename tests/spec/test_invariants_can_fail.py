@@ -16,7 +16,7 @@ from malachi_model.checker.model.malachi.counterexamples.catalogue import (
     counterexample_named,
 )
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS, UNNUMBERED
-from malachi_model.checker.model.malachi.defects.seeding import Defect, judged_by
+from malachi_model.checker.model.malachi.defects.seeding import Defect
 from malachi_model.checker.model.malachi.invariants.bindings import all_invariants
 from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
@@ -24,6 +24,7 @@ from malachi_model.checker.model.scopes.counts import is_claimed
 from malachi_model.checker.model.scopes.defect_harms import HARMS
 from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.search.breadth_first import search
+from malachi_model.checker.search.chosen_invariants import judged_by
 from malachi_model.checker.search.model import Model
 from malachi_model.spec import laws
 from malachi_model.spec.clauses import clause_of

@@ -30,7 +30,6 @@ from malachi_model.checker.model.malachi.counterexamples.catalogue import (
     counterexample_named,
 )
 from malachi_model.checker.model.malachi.defects.defects import CORRECTED, DEFECTS, defect_named
-from malachi_model.checker.model.malachi.defects.seeding import all_checks, judged_by
 from malachi_model.checker.model.malachi.scopes.naming import (
     is_one_run,
     is_scripted,
@@ -41,6 +40,7 @@ from malachi_model.checker.model.scopes.lookup import with_users_invariants
 from malachi_model.checker.model.scopes.machine_scopes import is_of_machine
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import no_such_scope, scope_named
+from malachi_model.checker.search.chosen_invariants import all_checks, judged_by
 from malachi_model.checker.search.contract import call_model_function
 from malachi_model.checker.search.model import (
     Law,

@@ -33,16 +33,21 @@ def heading_line(scope: Scope, trace: Trace, which: str = "", source: str = "") 
 
 def broken_lines(scope: Scope, invariant: InvariantReport, harm_done: str) -> Iterator[str]:
     """Yield the lines that name a broken invariant, with its sentence and the harm."""
-    from malachi_model.checker.model.malachi.guarantees import harm  # noqa: PLC0415 - slow to import
-
     yield f"broken: {invariant.name} [{invariant.clause}]"
     sentence = rule_sentence(invariant)
     # The rule of a promise is only one way to keep it.
-    is_promise = scope.extension or scope.machine or invariant.name in harm.INVARIANTS
+    is_promise = scope.extension or scope.machine or is_of_harm(invariant.name)
     yield wrap_sentence(
         f"Violated property: {invariant.sentence}" if is_promise else f"Rule: {sentence}", "  "
     )
     yield wrap_sentence(f"Harm: {harm_done}", "  ")
+
+
+def is_of_harm(invariant: str) -> bool:
+    """Return whether an invariant of the larger models is about what clients are told."""
+    from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS  # noqa: PLC0415 - a run of the machine needs none of it
+
+    return invariant in INVARIANTS
 
 
 def rule_sentence(invariant: InvariantReport) -> str:

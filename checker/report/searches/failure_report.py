@@ -9,6 +9,7 @@ from malachi_model.checker.report.common.failures import (
     WIDTH,
     broken_lines,
     heading_line,
+    is_of_harm,
     wrap_sentence,
 )
 from malachi_model.checker.report.common.narrators import narrator_of
@@ -109,7 +110,7 @@ def _story_lines(
     told = story_of_scope(scope, trace, edited)
     is_abridged = told.is_long and not is_whole
     # The harm of a broken rule may need the acts that shrinking has removed.
-    is_of_rule = source and not _is_of_harm(invariant.name)
+    is_of_rule = source and not is_of_harm(invariant.name)
     harmful = (first.scope, first.trace) if is_of_rule else (scope, trace)
     harm = describe_harm(*harmful, is_edited=blamed is not None)
     heading = heading_line(scope, trace, which, source)
@@ -128,12 +129,6 @@ def _story_lines(
     if ALLOWANCE.has_run_out and scope.script:
         yield f"Shrink it further: {scope.command} --shrink"
     yield f"See it again{', with what each step changes' * is_abridged}: {scope.command}"
-
-
-def _is_of_harm(invariant: str) -> bool:
-    from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS  # noqa: PLC0415 - a run of the machine needs none of it
-
-    return invariant in INVARIANTS
 
 
 def run_report(scope: Scope, trace: Trace, command: str) -> str:

@@ -12,7 +12,6 @@ from functools import cache
 from pathlib import Path
 from typing import Literal
 
-from malachi_model.checker.model.malachi.defects.seeding import all_checks
 from malachi_model.checker.model.malachi.invariants.bindings import all_invariants
 from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.report.common.endings import (
@@ -25,6 +24,7 @@ from malachi_model.checker.report.lookup.citations import (
 )
 from malachi_model.checker.report.lookup.guarantees import verdict_facts
 from malachi_model.checker.report.lookup.spec_lookup import properties
+from malachi_model.checker.search.chosen_invariants import all_checks
 from malachi_model.checker.search.model import Law, ProgressGoal
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.output import say

@@ -12,7 +12,7 @@ from malachi_model.checker.model.common.terms import MalformedError
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import protocol_bug_of
 from malachi_model.checker.model.malachi.counterexamples.assumptions import Assumption
 from malachi_model.checker.model.malachi.counterexamples.catalogue import KnownCounterexample
-from malachi_model.checker.model.malachi.defects.seeding import Defect, all_checks
+from malachi_model.checker.model.malachi.defects.seeding import Defect
 from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS as GUARANTEES
 from malachi_model.checker.report.common.story_parts import DEFECT
 from malachi_model.checker.report.malachi.runs.known_causes import causes_text
@@ -24,6 +24,7 @@ from malachi_model.checker.report.malachi.runs.sequence_diagrams import (
 )
 from malachi_model.checker.report.malachi.runs.shown_steps import ShownStep
 from malachi_model.checker.report.malachi.runs.state_texts import state_text, whole_machine_text
+from malachi_model.checker.search.chosen_invariants import all_checks
 from malachi_model.checker.support.differences import shown
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.support.exits import CommandError

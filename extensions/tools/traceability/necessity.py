@@ -14,12 +14,7 @@ from functools import cache
 from pathlib import Path
 
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
-from malachi_model.checker.model.malachi.defects.seeding import (
-    Defect,
-    all_checks,
-    invariant_names_of,
-    judged_by,
-)
+from malachi_model.checker.model.malachi.defects.seeding import Defect
 from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.malachi.mechanisms.goals import scope_kind
 from malachi_model.checker.model.malachi.scopes.naming import is_scripted, settings_named
@@ -32,6 +27,7 @@ from malachi_model.checker.report.malachi.bugs.explanations import (
     KnownInvariant,
     searched_invariants,
 )
+from malachi_model.checker.search.chosen_invariants import all_checks, invariant_names_of, judged_by
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Law, ProgressGoal, StepLaw
 from malachi_model.checker.search.report import Report

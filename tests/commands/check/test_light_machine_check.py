@@ -15,7 +15,7 @@ SCOPE = "machine:produce=1,roll=1"
 PROBE = f"""
 import sys
 from malachi_model.checker.commands.main import run
-code = run(["check", "{SCOPE}"])
+code = run(["check", *(sys.argv[1:] or ["{SCOPE}"])])
 print(*sys.modules)
 sys.exit(code)
 """
@@ -29,11 +29,10 @@ OTHER_MODELS = (
     "checker.model.malachi.guarantees.",
     "checker.model.malachi.mechanisms.",
 )
-ONLY_DATA = {
-    "extensions.target.manifest",
-    "checker.model.malachi.cluster.settings",
-    "checker.model.malachi.cluster.state",
-}
+OLDER_MODELS = (
+    *(f"malachi.{it}" for it in ("cluster", "guarantees", "mechanisms", "random", "defects")),
+    *("malachi.invariants.", "malachi.scopes.naming", "scopes.scopes"),
+)
 
 
 def test_a_passing_search_loads_no_other_model(tmp_path):
@@ -46,8 +45,26 @@ def test_a_passing_search_loads_no_other_model(tmp_path):
         loaded = {it.removeprefix("malachi_model.") for it in done.stdout.splitlines()[-1].split()}
         assert (", cached" in done.stdout) == is_cached
         assert "checker.machine.model" in loaded
-        assert {it for it in loaded if it.startswith(OTHER_MODELS)} <= ONLY_DATA
+        assert {it for it in loaded if it.startswith(OTHER_MODELS)} == set()
         assert "llvmlite" not in loaded  # this cache has no machine code
+
+
+@pytest.mark.parametrize("options", ["", "--with a.py --without split_succeeds --junit a.xml"])
+def test_a_failing_search_loads_neither_the_cluster_nor_a_small_model(options, tmp_path):
+    """The copy has no history, in which a report would look for edits of those models."""
+    checkout = Checkout(tmp_path)
+    rule = "def produce_plan(original, *given):\n    return original(*given)\n"
+    (checkout.root / "a.py").write_text(rule, "utf-8")
+    command = [sys.executable, "-c", PROBE, "machine:produce=1,fail_over=1", *options.split()]
+    variables = os.environ | checkout.variables
+
+    done = subprocess.run(
+        command, cwd=checkout.root, env=variables, capture_output=True, text=True, check=False
+    )
+
+    assert "FAIL (broken)" in done.stdout, done.stderr
+    loaded = {it.rpartition(".model.")[2] for it in done.stdout.splitlines()[-1].split()}
+    assert {it for it in loaded if it.startswith(OLDER_MODELS)} == set()
 
 
 def test_the_losses_that_the_summary_names_without_loading_them_are_invariants():

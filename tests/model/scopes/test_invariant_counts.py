@@ -11,9 +11,9 @@ import pytest
 
 from malachi_model.checker.check import selected_scopes
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.malachi.defects.seeding import build_without_invariants
 from malachi_model.checker.model.scopes import counts, sizes
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES, scope_named
+from malachi_model.checker.search.chosen_invariants import build_without_invariants
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.support.exits import Exit
 

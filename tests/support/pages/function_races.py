@@ -8,10 +8,11 @@ from functools import cache, partial
 from itertools import islice
 
 from malachi_model.checker.model.malachi.calls.calls import CALL_OF_RULE
-from malachi_model.checker.model.malachi.defects.seeding import judged_by, model_with
+from malachi_model.checker.model.malachi.defects.seeding import model_with
 from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 from malachi_model.checker.model.malachi.scopes.naming import settings_named
 from malachi_model.checker.model.scopes.scopes import SCOPES
+from malachi_model.checker.search.chosen_invariants import judged_by
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.support.output import write_file
 from malachi_model.checker.tools.traceability.broker_map import FUNCTIONS, RACES_FILE

@@ -8,8 +8,9 @@ from malachi_model import FunctionError, check
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.malachi.calls.calls import CALL_OF_RULE, CALLS
 from malachi_model.checker.model.malachi.defects.defects import defect_named
-from malachi_model.checker.model.malachi.defects.seeding import judged_by, model_with
+from malachi_model.checker.model.malachi.defects.seeding import model_with
 from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.search.chosen_invariants import judged_by
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.tools.explain.meanings import look_up

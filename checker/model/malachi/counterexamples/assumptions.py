@@ -12,10 +12,11 @@ from typing import Any
 from malachi_model.checker.model.malachi.calls.rules import Appending
 from malachi_model.checker.model.malachi.counterexamples.catalogue import counterexample_named
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
-from malachi_model.checker.model.malachi.defects.seeding import judged_by, model_with
+from malachi_model.checker.model.malachi.defects.seeding import model_with
 from malachi_model.checker.model.malachi.invariants.bindings import all_invariants
 from malachi_model.checker.model.malachi.mechanisms.stepping import relabel
 from malachi_model.checker.model.malachi.mechanisms.variables import Sent
+from malachi_model.checker.search.chosen_invariants import judged_by
 from malachi_model.checker.search.model import Model, Outcome, Step
 from malachi_model.checker.support.inputs import shipped_toml
 from malachi_model.reference import store

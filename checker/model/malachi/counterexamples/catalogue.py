@@ -11,14 +11,11 @@ from dataclasses import dataclass, field, replace
 from functools import cache, partial
 from typing import Any, Literal
 
-from malachi_model.checker.model.malachi.defects.seeding import (
-    invariant_names_of,
-    judged_by,
-    model_with,
-)
+from malachi_model.checker.model.malachi.defects.seeding import model_with
 from malachi_model.checker.model.malachi.fixes import trial_fixes
 from malachi_model.checker.model.malachi.mechanisms import rule_variants
 from malachi_model.checker.model.malachi.scopes.naming import mode_of
+from malachi_model.checker.search.chosen_invariants import invariant_names_of, judged_by
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Report

@@ -16,7 +16,7 @@ from malachi_model.checker.model.malachi.counterexamples.catalogue import (
     KnownCounterexample,
 )
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS, defect_named
-from malachi_model.checker.model.malachi.defects.seeding import Defect, judged_by
+from malachi_model.checker.model.malachi.defects.seeding import Defect
 from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
 from malachi_model.checker.model.malachi.scopes.naming import scope_entries
 from malachi_model.checker.model.parallel.parallel_searches import Job, Searches
@@ -34,6 +34,7 @@ from malachi_model.checker.report.malachi.runs import counterexamples
 from malachi_model.checker.report.malachi.runs.malachi_stories import RunStory, story_of
 from malachi_model.checker.report.malachi.runs.marked_steps import defect_in
 from malachi_model.checker.report.malachi.runs.state_texts import is_cluster
+from malachi_model.checker.search.chosen_invariants import judged_by
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Report, Trace
 from malachi_model.checker.support.exits import Exit, unknown_name

@@ -16,12 +16,13 @@ from malachi_model.checker.model.malachi.counterexamples.catalogue import (
     KnownCounterexample,
     Remedy,
 )
-from malachi_model.checker.model.malachi.defects.seeding import Defect, all_checks
+from malachi_model.checker.model.malachi.defects.seeding import Defect
 from malachi_model.checker.model.scopes.counts import is_claimed
 from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.report.lookup import citations
 from malachi_model.checker.report.lookup.citations import SourcePlace, place_of
 from malachi_model.checker.report.lookup.spec_lookup import properties
+from malachi_model.checker.search.chosen_invariants import all_checks
 from malachi_model.checker.search.model import Law, ProgressGoal, StepLaw
 from malachi_model.spec.clauses import Clause, clauses, sentence_of
 

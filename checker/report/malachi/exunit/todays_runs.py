@@ -13,12 +13,12 @@ from malachi_model.checker.model.malachi.cluster.search.model import scripted_mo
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.cluster.state import Task
 from malachi_model.checker.model.malachi.cluster.steps.stepping import configuration_of
-from malachi_model.checker.model.malachi.defects.seeding import build_without_invariants
 from malachi_model.checker.model.malachi.guarantees.facts import Fact
 from malachi_model.checker.model.malachi.guarantees.notes import History
 from malachi_model.checker.model.malachi.guarantees.observer import observe
 from malachi_model.checker.model.malachi.invariants.known_counterexamples import Tolerance
 from malachi_model.checker.model.malachi.scopes.naming import rules_of, settings_named
+from malachi_model.checker.search.chosen_invariants import build_without_invariants
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace

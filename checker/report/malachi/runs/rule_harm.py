@@ -6,11 +6,7 @@ from itertools import product
 
 from malachi_model.checker.model.malachi.cluster.search.checked_model import JudgedRule
 from malachi_model.checker.model.malachi.cluster.settings import Script
-from malachi_model.checker.model.malachi.defects.seeding import (
-    Defect,
-    build_skipping,
-    invariant_names_of,
-)
+from malachi_model.checker.model.malachi.defects.seeding import Defect, build_skipping
 from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS, broken_invariants
 from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS
 from malachi_model.checker.model.malachi.random.player import Player
@@ -26,6 +22,7 @@ from malachi_model.checker.report.malachi.runs.answer_harm import (
 )
 from malachi_model.checker.report.malachi.runs.notation import script_text
 from malachi_model.checker.report.malachi.runs.symptoms import NO_HARM
+from malachi_model.checker.search.chosen_invariants import invariant_names_of
 from malachi_model.checker.search.contract import call_model_function
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.report import Trace

@@ -9,7 +9,6 @@ from textwrap import wrap
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import ProtocolBug
 from malachi_model.checker.report.common.story_parts import legend_sentences
 from malachi_model.checker.report.malachi.runs import notation
-from malachi_model.checker.report.malachi.runs.messages import replay_steps
 from malachi_model.checker.report.malachi.runs.shown_steps import LANES, Message, ShownStep
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
@@ -37,6 +36,8 @@ class SequenceDiagram:
 
 def diagram_of_trace(model: Model, trace: Trace, bug: ProtocolBug | None = None) -> SequenceDiagram:
     """Return the sequence diagram of a trace, with a mark on the step in which `bug` opens."""
+    from malachi_model.checker.report.malachi.runs.messages import replay_steps  # noqa: PLC0415 - it loads all models
+
     return diagram_of_steps(replay_steps(model, trace, bug), model.name)
 
 

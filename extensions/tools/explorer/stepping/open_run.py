@@ -11,8 +11,8 @@ from malachi_model.checker.model.cases.case_types import Breaks, Heading, ScopeC
 from malachi_model.checker.model.cases.old_labels import in_old_wording, with_old_records
 from malachi_model.checker.model.common.terms import MalformedError
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
-from malachi_model.checker.model.malachi.defects.seeding import judged_by
 from malachi_model.checker.report.malachi.runs.known_causes import causes_text
+from malachi_model.checker.search.chosen_invariants import judged_by
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace

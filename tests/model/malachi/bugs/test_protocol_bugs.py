@@ -20,12 +20,13 @@ from malachi_model.checker.model.malachi.counterexamples.catalogue import (
     COUNTEREXAMPLES,
     counterexample_named,
 )
-from malachi_model.checker.model.malachi.defects.seeding import judged_by, model_with
+from malachi_model.checker.model.malachi.defects.seeding import model_with
 from malachi_model.checker.report.malachi.bugs.bug_overview import (
     all_descriptions,
     assumed_counterexamples,
 )
 from malachi_model.checker.search.breadth_first import search
+from malachi_model.checker.search.chosen_invariants import judged_by
 
 
 def test_every_counterexample_has_one_line_in_protocol_bugs_toml():

@@ -15,15 +15,15 @@ from malachi_model.checker.model.malachi.calls.rules import RAFT, with_changes
 from malachi_model.checker.model.malachi.cluster.monitors import MONITORS
 from malachi_model.checker.model.malachi.cluster.search.model import scripted_model
 from malachi_model.checker.model.malachi.cluster.settings import Script
-from malachi_model.checker.model.malachi.defects.seeding import (
-    build_skipping,
+from malachi_model.checker.model.malachi.defects.seeding import build_skipping
+from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS
+from malachi_model.checker.model.malachi.scopes.naming import settings_named
+from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.search.chosen_invariants import (
     build_without_invariants,
     invariant_names_of,
     judged_by,
 )
-from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS
-from malachi_model.checker.model.malachi.scopes.naming import settings_named
-from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search.explore import search
 from malachi_model.extensions.observe.simulation import simulator
 from malachi_model.extensions.observe.simulation.implementations import LocalMember

@@ -7,8 +7,9 @@ import pytest
 
 from malachi_model.checker.model.cases.case_types import Setup
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS, UNNUMBERED, defect_named
-from malachi_model.checker.model.malachi.defects.seeding import Defect, judged_by
+from malachi_model.checker.model.malachi.defects.seeding import Defect
 from malachi_model.checker.search.breadth_first import search
+from malachi_model.checker.search.chosen_invariants import judged_by
 from malachi_model.spec.clauses import clause_of
 from tests.support.cases.written_cases import verdict_of
 from tests.support.searches.shared_searches import report_of

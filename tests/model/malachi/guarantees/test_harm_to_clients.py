@@ -23,7 +23,6 @@ from malachi_model.checker.model.malachi.defects.defects import (
     DEFECTS_BY_NAME,
     defect_named,
 )
-from malachi_model.checker.model.malachi.defects.seeding import judged_by
 from malachi_model.checker.model.malachi.guarantees.facts import size_of
 from malachi_model.checker.model.malachi.scopes.naming import settings_named
 from malachi_model.checker.model.scopes.defect_harms import (
@@ -34,6 +33,7 @@ from malachi_model.checker.model.scopes.defect_harms import (
     witness_of,
 )
 from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.search.chosen_invariants import judged_by
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.producing import encoded_size

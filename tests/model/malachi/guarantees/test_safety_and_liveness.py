@@ -19,8 +19,8 @@ from malachi_model.checker.model.malachi.cluster.search.model import ScriptSpace
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.cluster.state import Surroundings
 from malachi_model.checker.model.malachi.cluster.steps.stepping import Stepper, initial_variables
-from malachi_model.checker.model.malachi.defects.seeding import judged_by
 from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
+from malachi_model.checker.search.chosen_invariants import judged_by
 from malachi_model.checker.search.explore import search
 from malachi_model.reference import calling, ranges, repairs, store, vnodes
 from malachi_model.reference.repair_table import REPAIRS

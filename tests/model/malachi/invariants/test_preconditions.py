@@ -18,7 +18,6 @@ from types import FrameType
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.malachi.defects.seeding import all_checks
 from malachi_model.checker.model.scopes.counts import is_claimed
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
@@ -30,6 +29,7 @@ from malachi_model.checker.model.scopes.vacuity import (
 )
 from malachi_model.checker.report.searches.check_report import invariant_lines
 from malachi_model.checker.report.searches.search_verdicts import recorded_mismatch
+from malachi_model.checker.search.chosen_invariants import all_checks
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Law, StepLaw
 from malachi_model.checker.search.report import Report

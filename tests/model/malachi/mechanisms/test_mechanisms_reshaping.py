@@ -11,7 +11,6 @@ import pytest
 
 from malachi_model.checker.model.common.scope_levels import Size
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
-from malachi_model.checker.model.malachi.defects.seeding import judged_by
 from malachi_model.checker.model.malachi.mechanisms.formatting import of_ranges
 from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.variables import Failed, Reshaping
@@ -24,6 +23,7 @@ from malachi_model.checker.model.malachi.scopes.naming import (
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search import textbook
 from malachi_model.checker.search.breadth_first import search
+from malachi_model.checker.search.chosen_invariants import judged_by
 from tests.support.searches.stepping import Run
 
 LOST = settings_by_name()["split-lost"]
