@@ -75,7 +75,9 @@ def _check_our_rules(results: Results, progress: Progress) -> None:
             _try_excused_runs(results, progress)
         if plan.confirm and not (results.is_broken or results.error or REQUEST.is_made):
             with plan.blaming():
-                results.untested += plan.confirm(results.reports)
+                # A search past known bugs is a plain walk already.
+                fast = [it for it in results.reports if not (it[0].machine and it[1].but_for)]
+                results.untested += plan.confirm(fast)
         if request.is_verbose and playing is None and request.is_plain_search:
             _measure_coverage(results)
         _conclude_edit(results)

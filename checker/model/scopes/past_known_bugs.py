@@ -9,6 +9,7 @@ from collections import defaultdict, deque
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
+from graphlib import CycleError, TopologicalSorter
 from operator import not_
 from typing import NamedTuple
 
@@ -75,7 +76,7 @@ def search_on(
             excused[trace.law.name].update(cause.bugs)
     if limits is None:
         walk.stopped_by = "a known bug, which a symbolic search cannot pass"
-    elif model.progress and not walk.stopped_by:
+    elif not (found or walk.stopped_by) and (model.progress or walk.may_not_end()):
         walk.stopped_by = "an open bug, before it could check liveness"
     report = walk.report(first, found, excused)
     return replace(report, evidence=first.evidence + evidence), cause.objection if found else ""
@@ -86,7 +87,9 @@ class _Walk:
 
     def __init__(self, model: Model, limits: Limits) -> None:
         self.model, self.limits = model, limits
-        self.seen = {tuple(model.initial.values())}
+        self.seen = {tuple(model.initial.values()): 0}
+        """Each state with its number."""
+        self.graph = TopologicalSorter[int]()
         self.transitions = self.depth = 0
         self.goals = [goal for goal in model.goals if goal.reached is not_]
         """Each says that some run uses up the budget of an action."""
@@ -105,14 +108,24 @@ class _Walk:
             if broken := [*self._broken(model.laws, moves, None)]:
                 yield from broken
                 continue
+            number = self.seen[tuple(state.values())]
             for step in model.steps:
                 of_step = [it for it in model.step_laws if applies_to_step(it, step)]
                 for move in moves_of(step, state):
                     self.transitions += 1
                     yield from self._broken(of_step, (*moves, move), step)
                     if (values := tuple(move.parts.values())) not in self.seen:
-                        self.seen.add(values)
+                        self.seen[values] = len(self.seen)
                         queue.append((*moves, move))
+                    self.graph.add(self.seen[values], number)
+
+    def may_not_end(self) -> bool:
+        """Return whether the model's runs have to end, although the walk has found a loop."""
+        try:
+            self.graph.prepare()
+        except CycleError:
+            return self.model.termination is not None
+        return False
 
     def _progress(self, frontier: int, seconds: float) -> Progress:
         return Progress(
