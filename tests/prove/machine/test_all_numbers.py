@@ -266,9 +266,9 @@ def test_cases_without_end_are_undecided_and_name_their_line(check, monkeypatch)
 @pytest.mark.parametrize(
     ("condition", "expected"),
     [
-        ("type(offset) is int and offset > 2**31", UNDECIDED),
+        ("type(offset) is int and offset > 2**31", BROKEN),
         ("type(offset).__name__ == 'int' and offset > 2**31", BROKEN),
-        ("int in map(type, [offset]) and offset > 2**31", UNDECIDED),
+        ("int in map(type, [offset]) and offset > 2**31", BROKEN),
         ("isinstance(offset, int) and offset > 2**31", BROKEN),
         ("not f'{type(batch).__name__}'", HOLDS),
     ],
