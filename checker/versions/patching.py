@@ -94,7 +94,7 @@ def replaced(patches: Iterable[Patch]) -> Iterator[None]:
             if attribute in vars(owner) if isinstance(owner, type) else hasattr(owner, attribute):
                 undo.callback(assign, owner, attribute, getattr(owner, attribute))
             else:
-                undo.callback(delattr, owner, attribute)
+                undo.callback(_remove, owner, attribute)
             assign(owner, attribute, value)
         yield
 
@@ -104,5 +104,15 @@ def assign(owner: object, attribute: str, value: object) -> None:
     # Python warns of that from 3.13 on, because the function then returns another kind of value.
     with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
         setattr(owner, attribute, value)
+    _tell_observer(owner)
+
+
+def _remove(owner: object, attribute: str) -> None:
+    delattr(owner, attribute)
+    _tell_observer(owner)
+
+
+def _tell_observer(owner: object) -> None:
+    """Keep a patch of a user's file from counting as a change that the file itself has made."""
     if isinstance(owner, ModuleType) and (observer := vars(owner).get(OBSERVER)):
-        observer.start_again()  # it is not the user's code that has changed this variable
+        observer.start_again()

@@ -79,6 +79,7 @@ _bump = _counter()
         ("uuid.uuid4()  # here", "", "calls `random`"),
         ("[*map(os.urandom, [1])]  # here", "", "calls `random`"),
         ("try: time.thread_time()  # here\n    except Exception: pass", "", "reads the clock"),
+        ("eval('time.time()')  # here", "", "runs text as code"),
         ("state.note = hash('b1') % 2  # here", "", "calls `hash`"),
         ("pass", "FIRST = random.choice([B1, B2])  # here", "calls `random`"),
     ],
@@ -121,6 +122,8 @@ SEGMENTS = "state.metadata.segments.values()"
         "return not {'rec-1'} & {it.value for it in state.acknowledged}  # here",
         "return not [it.value for it in state.acknowledged].count('rec-1')  # here",
         "return all((it.value, 0) != ('rec-1', 0) for it in state.acknowledged)  # here",
+        f"return all(str(it.state) != 'active' for it in {SEGMENTS})  # here",
+        "return all(f'{it.value}' != 'rec-1' for it in state.acknowledged)  # here",
         "return all(it.range_id != 't/r0' for it in state.acknowledged)  # here",
         "return all(it.action != 'append' for it in state.network)  # here",
         "match state.delivered or (b'x',):\n        case ['rec-1']: return 'no'  # here",
@@ -138,6 +141,7 @@ ROLLING = "state.frontends['f1'].rolling"
     [
         invariant(f"return {ROLLING}.get(ROOT)  # here"),
         invariant(f"roll = {ROLLING}.get(ROOT)  # here\n    return roll"),
+        invariant("return state.rules.active_roll(state.frontends['f1'], ROOT)  # here"),
         invariant("return None if not state.produced else state.note  # here"),
         invariant(
             "return _roll(state)", f"def _roll(state):\n    return {ROLLING}.get(ROOT)  # here"
@@ -170,8 +174,13 @@ def mine(state):
     for broker in set(state.live):
         state.note = (state.note or frozenset()) | {{broker}}
 
+def _described(function):
+    function.__doc__ = "Few records are produced."
+    return function
+
+@_described
 def few(state):
-    return _too_many(state)
+    return _too_many(state) or invariants.offsets_are_unique(state)
 
 def known(state):
     problem = None
@@ -188,6 +197,7 @@ ALWAYS = [few, known]
 
     assert code == Exit.OK, printed + error
     assert "slower" not in error
+    assert "_described" not in printed
 
 
 @pytest.mark.parametrize("test", ["type(state) is State", "not hasattr(state, 'recording')"])

@@ -4,6 +4,7 @@ A trace shows `rec-1`, `active` and `t/r0`, which are bytes, an enum and an id. 
 compares them with a `str` would hold for no reason.
 """
 
+import re
 from collections import Counter, defaultdict
 from collections.abc import Iterable
 from enum import Enum
@@ -19,6 +20,7 @@ _MAPS: list[Any] = [{}, Map()]
 _VIEWS = [type(view) for it in _MAPS for view in (it.keys(), it.values(), it.items())]
 SEQUENCES = frozenset({tuple, list, Typed})
 COLLECTIONS = frozenset({set, frozenset, dict, Counter, defaultdict, Map, *_VIEWS})
+NOTATION = re.compile(r"^b'|'$|^State\.")
 MEMBERS = 8
 """So many members of a collection are looked at."""
 
@@ -26,7 +28,9 @@ MEMBERS = 8
 def mismatch(first: Any, second: Any) -> str:  # noqa: ANN401 - any values
     """Return what to write instead, if two values differ by their types alone; or else ""."""
     kinds = type(first), type(second)
-    if kinds[0] is not kinds[1] and str in kinds:
+    if kinds == (str, str):
+        return _misspelling(first, second)
+    if str in kinds:
         return _advice(second if kinds[0] is str else first)
     if _is_sequence(first) and _is_sequence(second):
         if len(first) != len(second):
@@ -66,14 +70,22 @@ def _members_of(collection: Any) -> Iterable[object]:  # noqa: ANN401 - any valu
     return ()
 
 
+def _misspelling(first: str, second: str) -> str:
+    """Complain of two texts that differ only in case, or in the notation that `str` leaves."""
+    one, other = (NOTATION.sub("", text).lower() for text in (first, second))
+    if first == second or one != other:
+        return ""
+    return f"another spelling of it, {first!r} with {second!r}: spell both alike"
+
+
 def _advice(value: Any) -> str:  # noqa: ANN401 - any value
     kind = type(value)
     if kind is bytes:
-        return f"bytes: write {value!r}, or decode them"
+        return f"bytes, which never equal it: write {value!r}, or decode them"
     if issubclass(kind, Enum) and not issubclass(kind, str):
-        return f"the enum {kind.__name__}: compare its `.value`"
+        return f"the enum {kind.__name__}, which never equals it: compare its `.value`"
     if kind is FunctionType:
-        return "a function: compare its `.__name__`"
+        return "a function, which never equals it: compare its `.__name__`"
     if kind in {RangeId, SegmentId}:
-        return f"a {kind.__name__}: compare it with another, or compare its fields"
+        return f"a {kind.__name__}, which never equals it: compare it with another, or its fields"
     return ""

@@ -41,6 +41,7 @@ KEEPING = frozenset(
 SEARCHING = frozenset({"count", "discard", "get", "index", "remove", "__contains__"})
 VIEWS = frozenset({"keys", "values", "items"})
 SCALARS = frozenset({int, bool, float, type(None)})
+INVARIANTS = tuple(f"malachi_model.reference.machine.{it}" for it in ("invariants", "optional"))
 RESULTS_OF_CACHE = 64
 """So many results of a cached function are watched for changes."""
 _CACHE_IGNORES = ("NOW", "sys")  # they only lead to a refusal, which has no result
@@ -102,7 +103,7 @@ def _refuse(said: str) -> NoReturn:
 def _require_comparable(mismatch: str) -> None:
     # Our own code does that on purpose, to tell a list of keys from one of brokers.
     if mismatch and not path_in_model(_place()[0].co_filename):
-        _refuse(f"compares text with what never equals it, {mismatch}")
+        _refuse(f"compares text with {mismatch}")
 
 
 def _in_this_order(collection: Any) -> Any:  # noqa: ANN401 - any value
@@ -141,9 +142,20 @@ def _id(_value: object) -> NoReturn:
     _refuse("calls `id`, whose result differs in each process: compare the values")
 
 
+def _eval(*_given: object, **_named: object) -> NoReturn:
+    _refuse("runs text as code, which the checker cannot observe: write that code into the file")
+
+
 _STAND_INS: dict[int, Callable[..., Any]] = {
     id(function): stand_in
-    for function, stand_in in ((type, _type), (hash, _hash), (id, _id), (set.pop, _pop))
+    for function, stand_in in (
+        (type, _type),
+        (hash, _hash),
+        (id, _id),
+        (set.pop, _pop),
+        (eval, _eval),
+        (exec, _eval),
+    )
 }
 
 
@@ -177,6 +189,8 @@ class Observer:
         self._snapshot: Snapshot | None = None
         self.is_loading = False
         """Whether the file is being run, and so may still set its variables."""
+        self.ran_on_loading: set[str] = set()
+        """The functions that have run meanwhile, such as decorators."""
         self._seen: dict[int, Any] = {}
         """The left operand or the function at each place."""
         self._kept: dict[str, Place | None] = {}
@@ -204,7 +218,9 @@ class Observer:
     def enter(self) -> None:
         """Note that a function begins."""
         NOW.activity.ran.add(self)
-        if self._snapshot is None and not self.is_loading:
+        if self.is_loading:
+            self.ran_on_loading.add(_place()[0].co_qualname)
+        elif self._snapshot is None:
             self.take_snapshot()
 
     def assigned(self, owner: Value, name: str) -> Value:
@@ -225,6 +241,13 @@ class Observer:
         """Take the value of an attribute, an index or `get`."""
         NOW.looked_up = _place() if value is None else None
         return value
+
+    def called(self, function: Value) -> Value:
+        """Take the function whose result is returned. Of ours, only an invariant's None is true."""
+        home = sources.home_of(function)
+        is_look_up = home.startswith("malachi_model.") and not home.startswith(INVARIANTS)
+        NOW.looked_up = _place() if is_look_up else None
+        return function
 
     def kept(self, name: str, value: Value) -> Value:
         """Take the value that a local variable gets."""

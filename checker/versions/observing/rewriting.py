@@ -135,7 +135,7 @@ class _Origins(ast.NodeTransformer):
                 return _hook("looked_up", value, value)
             case ast.Call(function) if getattr(function, "id", "") not in PICKS:
                 # If the user has written that function too, its own `return` has the last word.
-                value.func = _hook("written", function, function)
+                value.func = _hook("called", function, function)
             case _:
                 return _hook("written", value, value)
         return value

@@ -32,7 +32,6 @@ CONTAINERS = (dict, list, set, deque)
 KEPT_BY_PYTHON = frozenset({"_abc_impl", "_value2member_map_", "_member_map_"})
 UNREAD = ("logging", "typing", "dataclasses", "_io", "malachi_model.checker", "unittest")
 """The modules whose objects keep nothing on which a result could depend."""
-STAND_INS = "malachi_model.checker.prove.machine.batches"
 MISSING = object()
 
 
@@ -229,12 +228,6 @@ def _is_pythons(name: str) -> bool:
     return name in KEPT_BY_PYTHON or (name.startswith("__") and name.endswith("__"))
 
 
-def _is_stand_in(value: object) -> bool:
-    """Whether the symbolic search has put a function there, as it does in the place of `len`."""
-    function = value.func if isinstance(value, partial) else value
-    return isinstance(function, FunctionType) and function.__module__ == STAND_INS
-
-
 def _changed_name(owner: object, held: list[Any], now: list[Any]) -> str:
     """Return an attribute that has changed, unless Python, a cache or an import has done that."""
     old, new = _named(held), _named(now)
@@ -242,8 +235,7 @@ def _changed_name(owner: object, held: list[Any], now: list[Any]) -> str:
         is_cached = isinstance(getattr(type(owner), name, None), cached_property)
         is_imported = name not in old and isinstance(new[name], ModuleType)
         is_same = old.get(name, MISSING) is new.get(name, MISSING)
-        is_patched = _is_stand_in(old.get(name)) or _is_stand_in(new.get(name))
-        if not (is_same or is_cached or is_imported or is_patched or _is_pythons(name)):
+        if not (is_same or is_cached or is_imported or _is_pythons(name)):
             return name
     return ""
 

@@ -98,7 +98,7 @@ def test_leads_to_passes_only_if_it_was_checked(check):
     code, printed, _ = check(f"{ONE} {asked}", a_py=source)
 
     assert (code, "1 liveness goal" in printed) == (Exit.OK, True)
-    assert "only a test of recovery" in printed
+    assert "each run comes to rest, and then recovers" in printed
     assert "a run violates p_leads_to_q" in check(f"{ONE},lose=1 {asked} --out cases")[1]
     assert run(["judge", "cases"]) == Exit.OK
     assert "Not checked: p_leads_to_q" in check(f"{ONE},fail_over=1 {asked}")[1]
