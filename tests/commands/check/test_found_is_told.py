@@ -11,8 +11,10 @@ from malachi_model.checker.check import machine_jobs, selected_scopes, walks
 from malachi_model.checker.check.request import Request
 from malachi_model.checker.check.select import select
 from malachi_model.checker.commands.main import run
+from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.scopes import machine_harms
 from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.checker.protocols.protocols import RUNS
 from malachi_model.checker.prove.machine.search import SymbolicSearch
 from malachi_model.checker.report.searches.search_verdicts import judge_search
 from malachi_model.checker.search.explore import search
@@ -83,6 +85,18 @@ def test_a_plain_check_does_not_pass_what_its_symbolic_search_has_found(monkeypa
     else:
         items = [Passed("the scopes", 1, "scope"), *result.items]
         assert conclude(Checklist("", "", items)).verdict == "UNDECIDED"
+
+
+def test_the_cache_raises_no_doubt_in_the_symbolic_budgets(tmp_path, monkeypatch, capsys):
+    monkeypatch.setenv("MALACHI_MODEL_CACHE", str(tmp_path))
+    monkeypatch.delenv("MALACHI_MODEL_NO_CACHE", raising=False)
+    monkeypatch.setattr(selected_scopes, "SCOPES", [scope_named("machine-timeout-repaired")])
+    monkeypatch.setattr(machine_jobs, "USUAL", ("produce=1,consume=1",))
+    monkeypatch.setattr(walks, "WALKS", 3)
+    monkeypatch.setitem(RUNS, Level.QUICK, 1)
+
+    assert run(["check", "--repaired", "--jobs", "1"]) == Exit.OK
+    assert "1 symbolic budget" in capsys.readouterr().out
 
 
 def test_a_run_that_cannot_be_saved_is_still_shown_and_fails(capsys):
