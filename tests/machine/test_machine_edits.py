@@ -28,7 +28,7 @@ COME_BACK = '''
 def come_back(state, broker):
     """A broker starts again."""
     require(broker not in state.live)
-    state.live = BROKERS
+    state.live = state.constants.brokers
     state.returns += 1
     if state.returns > 9:
         state.returns = 9

@@ -48,7 +48,9 @@ def action(*lines, preamble=""):
     return listed("wipe: [(B2,)],", f"{preamble}\ndef wipe(state, broker):\n{body}", TO_ACTION)
 
 
-def listed(entry, code="def wipe(state, broker):\n    state.live = BROKERS", run=()):
+def listed(
+    entry, code="def wipe(state, broker):\n    state.live = state.constants.brokers", run=()
+):
     anchor = "SPONTANEOUS: Mapping[Action, list[tuple[object, ...]]] = {"
     return Edit("actions", anchor, f"{code}\n", f"\n    {entry}", [*run])
 
@@ -96,7 +98,7 @@ STORIES = {
         "wipe makes the network a tuple, not a frozenset",
     ),
     "action named like a setting": (
-        listed("wait: [()],", "def wait(state):  # here\n    state.live = BROKERS"),
+        listed("wait: [()],", "def wait(state):  # here\n    state.live = state.constants.brokers"),
         "wait has the name of a setting",
     ),
     "cached invariant": (
@@ -225,7 +227,7 @@ def test_a_local_variable_may_have_the_name_of_a_global_one(copy):
 
 
 def test_a_step_shows_an_argument_that_is_a_tuple(copy):
-    code = "def cut_off(state, side):\n    state.live = tuple(sorted({*BROKERS} - {*side}))"
+    code = "def cut_off(state, side):\n    state.live = tuple(sorted({*state.live} - {*side}))"
     cut_off = listed("cut_off: [((B1,),), ((B1, B2),)],", code)
     three_are_up = "def three_are_up(state):\n    return len(state.live) >= 3\n"
 

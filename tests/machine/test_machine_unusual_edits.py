@@ -154,7 +154,7 @@ def test_a_model_with_another_initial_state_is_searched_from_there():
 
 def test_run_returns_the_same_state_if_its_action_is_disabled(sources, check):
     body = """
-        is_disabled = run(state, FRONTENDS, actions.notice) is state
+        is_disabled = run(state, state.constants.frontends, actions.notice) is state
         return not (is_disabled and state.acknowledged)
         """
     sources.add_invariant("notice_is_possible", body)
@@ -165,7 +165,7 @@ def test_run_returns_the_same_state_if_its_action_is_disabled(sources, check):
 def test_run_calls_a_closure_each_time(sources, check):
     body = """
         seen = []
-        run(state, FRONTENDS, lambda inner: seen.append(inner.acknowledged))
+        run(state, state.constants.frontends, lambda inner: seen.append(inner.acknowledged))
         return not any(seen)
         """
     sources.add_invariant("nothing_is_acknowledged", body)
