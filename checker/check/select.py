@@ -63,7 +63,7 @@ def select(request: Request, resources: ExitStack) -> Plan:
         return adapter.plan_for_frontend(plan, questions)
     plan = _with_scopes(plan, questions)
     plan, fixed = _with_fixes(plan)
-    plan = _with_questions(plan, None if plan.rule_files else questions)
+    plan = _with_users_code(plan, None if plan.rule_files else questions)
     if request.is_symbolic:
         plan = _with_symbolic_scopes(plan)
     if questions is not None and request.conditions:
@@ -138,7 +138,7 @@ def _with_fixes(plan: Plan) -> "tuple[Plan, DeclaredFixes | None]":
     return fixes.with_fixed_scopes(plan, fixed, todays), fixed
 
 
-def _with_questions(plan: Plan, questions: "Questions | None") -> Plan:
+def _with_users_code(plan: Plan, questions: "Questions | None") -> Plan:
     """Put the user's change and invariants into the scopes, and take out those of `--without`."""
     if questions is not None:
         plan = questions.added_to(plan, plan.scopes)

@@ -13,7 +13,7 @@ from malachi_model.checker.model.scopes.lookup import (
     OF_A_VARIANT,
     find_among,
     listed_machine_scopes,
-    with_users_invariants,
+    with_users_code,
 )
 from malachi_model.checker.model.scopes.machine_scopes import (
     MACHINE,
@@ -205,7 +205,7 @@ def with_chosen_invariants(
     asking: Callable[[Scope], Scope] | None = None,
 ) -> tuple[Scope, ...]:
     """Return the scopes with a user's change, invariants and questions, but not `without`."""
-    extended = tuple(map(with_users_invariants, scopes))
+    extended = tuple(map(with_users_code, scopes))
     extended = tuple(map(asking, extended)) if asking else extended
     if not without:
         return extended

@@ -36,7 +36,7 @@ from malachi_model.checker.model.malachi.scopes.naming import (
     model_named,
     tolerated_counterexamples,
 )
-from malachi_model.checker.model.scopes.lookup import with_users_invariants
+from malachi_model.checker.model.scopes.lookup import with_users_code
 from malachi_model.checker.model.scopes.machine_scopes import is_of_machine
 from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import no_such_scope, scope_named
@@ -132,7 +132,7 @@ def model_and_target(setup: Setup, scope: Scope) -> tuple[Model, str]:
         return defect.put_into(scope.name), defect.caught_by
     name = setup.remedy if setup.finding is None else setup.finding
     if name is None:
-        return with_users_invariants(scope).build(), ""
+        return with_users_code(scope).build(), ""
     counterexample = require_counterexample(name)
     require_fit(counterexample.name, counterexample.scope, scope.name)
     if counterexample.remedy is not None:

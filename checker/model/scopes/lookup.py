@@ -56,7 +56,7 @@ def with_record(name: str, scope: Scope | None, entry: Table) -> Scope:
     )
 
 
-def with_users_invariants(scope: Scope) -> Scope:
+def with_users_code(scope: Scope) -> Scope:
     """Return a scope that checks `spec/own_invariants.py`, as those of the target always do.
 
     A scope of the machine also gets the change that the command was given.
