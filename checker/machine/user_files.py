@@ -220,9 +220,8 @@ def _added_to(before: Sequence[str]) -> list[str]:
 
 def _folder_with(name: str, path: Sequence[str]) -> Path | None:
     """Return the user's folder in which `import name` looks. That hides no installed module."""
-    if name in {"malachi_model", *sys.stdlib_module_names} or PathFinder.find_spec(
-        name, _LIBRARIES
-    ):
+    is_standard = name == "malachi_model" or name in sys.stdlib_module_names
+    if is_standard or PathFinder.find_spec(name, _LIBRARIES):
         return None
     PathFinder.invalidate_caches()
     specs = {entry: PathFinder.find_spec(name, [entry]) for entry in path}

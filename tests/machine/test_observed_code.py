@@ -372,9 +372,18 @@ AGAIN = f"{IMPORTS}def refuse(state, batch, end):\n    state.send(actions.append
     ids=["traced", "plain"],
 )
 def test_messages_that_loop_are_a_violation_without_a_question(check, more):
-    code, printed, _ = check(f"{ROLL},frontends=1 --with a.py --out cases", a_py=AGAIN + more)
+    code, printed, _ = check(f"{ROLL},frontends=1 --with a.py", a_py=AGAIN + more)
 
     assert (code, "violates runs_come_to_rest" in printed) == (Exit.BROKEN, True)
+
+
+def test_a_loop_fails_for_unknown_numbers_too_and_can_be_left_out(check):
+    line = f"{ROLL},frontends=1 --with a.py"
+
+    code, printed, _ = check(f"{line} --data symbolic", a_py=AGAIN)
+
+    assert (code, "violates runs_come_to_rest" in printed) == (Exit.BROKEN, True)
+    assert check(f"{line} --without runs_come_to_rest")[0] == Exit.OK
 
 
 def test_a_retry_that_a_fair_message_ends_is_no_violation(check):
