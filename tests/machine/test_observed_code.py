@@ -133,6 +133,21 @@ def test_text_is_not_compared_with_what_only_looks_like_it(check, line):
     assert_refused(check, invariant(line), "compares text with")
 
 
+@pytest.mark.parametrize(
+    ("line", "said"),
+    [
+        (
+            f"return ['b1', 'b2', 'b3'] not in [it.replica_set for it in {SEGMENTS}]",
+            "a list with a tuple",
+        ),
+        ("return state.frontends['f1'].offsets != {}", "a Map with a dict"),
+        ("return state.acknowledged != []", "a set with a list"),
+    ],
+)
+def test_collections_that_are_never_equal_are_not_compared(check, line, said):
+    assert_refused(check, invariant(f"{line}  # here"), said)
+
+
 ROLLING = "state.frontends['f1'].rolling"
 
 
@@ -142,6 +157,7 @@ ROLLING = "state.frontends['f1'].rolling"
         invariant(f"return {ROLLING}.get(ROOT)  # here"),
         invariant(f"roll = {ROLLING}.get(ROOT)  # here\n    return roll"),
         invariant("return state.rules.active_roll(state.frontends['f1'], ROOT)  # here"),
+        invariant("return re.match('x', _name())  # here", "import re\ndef _name(): return 'y'"),
         invariant("return None if not state.produced else state.note  # here"),
         invariant(
             "return _roll(state)", f"def _roll(state):\n    return {ROLLING}.get(ROOT)  # here"

@@ -1,7 +1,7 @@
-"""Finds comparisons of text with a value that is only printed like text, and never equals it.
+"""Finds comparisons of two values that look alike, and are never equal.
 
 A trace shows `rec-1`, `active` and `t/r0`, which are bytes, an enum and an id. An invariant that
-compares them with a `str` would hold for no reason.
+compares them with a `str` would hold for no reason. So would one that compares a tuple with a list.
 """
 
 import re
@@ -20,6 +20,8 @@ _MAPS: list[Any] = [{}, Map()]
 _VIEWS = [type(view) for it in _MAPS for view in (it.keys(), it.values(), it.items())]
 SEQUENCES = frozenset({tuple, list, Typed})
 COLLECTIONS = frozenset({set, frozenset, dict, Counter, defaultdict, Map, *_VIEWS})
+FAMILIES: dict[type, str] = {list: "list", set: "set", frozenset: "set", dict: "dict", Map: "Map"}
+"""Two collections can be equal only within one of these, or if both are tuples."""
 NOTATION = re.compile(r"^b'|'$|^State\.")
 MEMBERS = 8
 """So many members of a collection are looked at."""
@@ -32,10 +34,12 @@ def mismatch(first: Any, second: Any) -> str:  # noqa: ANN401 - any values
         return _misspelling(first, second)
     if str in kinds:
         return _advice(second if kinds[0] is str else first)
+    one, other = _family_of(first), _family_of(second)
+    if one and other and one != other:
+        return f"a {one} with a {other}, which are never equal: convert one of them"
     if _is_sequence(first) and _is_sequence(second):
-        if len(first) != len(second):
-            return ""
-        return next(filter(None, islice(map(mismatch, first, second), MEMBERS)), "")
+        pairs = map(mismatch, first, second) if len(first) == len(second) else ()
+        return next(filter(None, islice(pairs, MEMBERS)), "")
     if all(kind in COLLECTIONS for kind in kinds):
         return mismatch_of_members(first, second)
     return ""
@@ -59,6 +63,10 @@ def _unanimous(complaints: Iterable[str]) -> str:
     return said
 
 
+def _family_of(value: object) -> str:
+    return FAMILIES.get(type(value), "tuple" if _is_sequence(value) else "")
+
+
 def _is_sequence(value: object) -> bool:
     kind = type(value)
     return kind in SEQUENCES or (issubclass(kind, tuple) and hasattr(kind, "_fields"))
@@ -75,17 +83,17 @@ def _misspelling(first: str, second: str) -> str:
     one, other = (NOTATION.sub("", text).lower() for text in (first, second))
     if first == second or one != other:
         return ""
-    return f"another spelling of it, {first!r} with {second!r}: spell both alike"
+    return f"text with another spelling of it, {first!r} with {second!r}: spell both alike"
 
 
 def _advice(value: Any) -> str:  # noqa: ANN401 - any value
     kind = type(value)
     if kind is bytes:
-        return f"bytes, which never equal it: write {value!r}, or decode them"
+        return f"text with bytes, which never equal it: write {value!r}, or decode them"
     if issubclass(kind, Enum) and not issubclass(kind, str):
-        return f"the enum {kind.__name__}, which never equals it: compare its `.value`"
+        return f"text with the enum {kind.__name__}, which never equals it: compare its `.value`"
     if kind is FunctionType:
-        return "a function, which never equals it: compare its `.__name__`"
+        return "text with a function, which never equals it: compare its `.__name__`"
     if kind in {RangeId, SegmentId}:
-        return f"a {kind.__name__}, which never equals it: compare it with another, or its fields"
+        return f"text with a {kind.__name__}, which never equals it: compare its fields"
     return ""

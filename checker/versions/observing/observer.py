@@ -22,8 +22,9 @@ from malachi_model.checker.versions.observing.orders import (
     rearranged,
 )
 from malachi_model.checker.versions.observing.rewriting import with_hooks
-from malachi_model.checker.versions.observing.snapshots import Snapshot, Variable
+from malachi_model.checker.versions.observing.snapshots import Snapshot, Variable, is_users
 from malachi_model.checker.versions.patching import OBSERVER, assign
+from malachi_model.checker.versions.probed_invariants import written_function
 from malachi_model.spec.maps import Map
 
 Value = TypeVar("Value")
@@ -103,7 +104,7 @@ def _refuse(said: str) -> NoReturn:
 def _require_comparable(mismatch: str) -> None:
     # Our own code does that on purpose, to tell a list of keys from one of brokers.
     if mismatch and not path_in_model(_place()[0].co_filename):
-        _refuse(f"compares text with {mismatch}")
+        _refuse(f"compares {mismatch}")
 
 
 def _in_this_order(collection: Any) -> Any:  # noqa: ANN401 - any value
@@ -242,12 +243,15 @@ class Observer:
         NOW.looked_up = _place() if value is None else None
         return value
 
-    def called(self, function: Value) -> Value:
-        """Take the function whose result is returned. Of ours, only an invariant's None is true."""
-        home = sources.home_of(function)
-        is_look_up = home.startswith("malachi_model.") and not home.startswith(INVARIANTS)
-        NOW.looked_up = _place() if is_look_up else None
-        return function
+    def called(self, place: int, function: Value) -> Value:
+        """Take the function whose result is returned."""
+        self._seen[place] = function
+        return self.written(function)  # type: ignore[no-any-return] # it is the same
+
+    def result(self, place: int, value: Value) -> Value:
+        """Take that result. If the user has written the function, its own `return` counts."""
+        function = self._seen.pop(place, None)
+        return self.looked_up(value) if value is None and _may_look_up(function) else value
 
     def kept(self, name: str, value: Value) -> Value:
         """Take the value that a local variable gets."""
@@ -336,6 +340,15 @@ class Observer:
             name, file = getattr(function, "__name__", ""), _place()[0].co_filename
             self._snapshot.add(Variable("cached result of", name, file), result)
         return result
+
+
+def _may_look_up(function: object) -> bool:
+    """Whether a function's None may mean false, as that of `re.match` does."""
+    written = written_function(function)
+    if written is not None and is_users(written.__globals__):
+        return False
+    is_assertion = str(getattr(function, "__name__", "")).startswith("assert")
+    return not (is_assertion or sources.home_of(function).startswith(INVARIANTS))
 
 
 def _is_arbitrary(function: object) -> bool:

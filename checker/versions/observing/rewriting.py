@@ -11,6 +11,7 @@ The number stands for the place, so that the second hook finds what the first ha
 import ast
 from collections.abc import Iterator
 from copy import deepcopy
+from itertools import count
 from typing import Any, TypeVar
 
 from malachi_model.checker.versions.definitions import is_docstring
@@ -31,7 +32,8 @@ def with_hooks(tree: ast.Module) -> ast.Module:
     tree = deepcopy(tree)
     blind = {node for parent in ast.walk(tree) for node in _unordered_uses(parent)}
     # `_Origins` comes first, since it has to recognise a look-up as its author wrote it.
-    _Hooks(blind).visit(_Origins().visit(tree))
+    places = count()
+    _Hooks(blind, places).visit(_Origins(places).visit(tree))
     return ast.fix_missing_locations(tree)
 
 
@@ -83,7 +85,8 @@ def _with_sources(collection: ast.expr) -> Iterator[ast.AST]:
 class _Origins(ast.NodeTransformer):
     """Lets each function say that it runs, and whether a None that it returns was looked up."""
 
-    def __init__(self) -> None:
+    def __init__(self, places: Iterator[int]) -> None:
+        self._places = places
         self._returned: set[str] = set()
         """The local variables whose values the current function may return."""
 
@@ -134,8 +137,9 @@ class _Origins(ast.NodeTransformer):
             case ast.Attribute() | ast.Subscript():
                 return _hook("looked_up", value, value)
             case ast.Call(function) if getattr(function, "id", "") not in PICKS:
-                # If the user has written that function too, its own `return` has the last word.
-                value.func = _hook("called", function, function)
+                place = next(self._places)
+                value.func = _hook("called", function, place, function)
+                return _hook("result", value, place, value)
             case _:
                 return _hook("written", value, value)
         return value
@@ -171,13 +175,8 @@ def _returned_names(function: ast.FunctionDef) -> set[str]:
 class _Hooks(ast.NodeTransformer):
     """Hooks into calls, iterations, comparisons and assignments to attributes."""
 
-    def __init__(self, blind: set[ast.AST]) -> None:
-        self._blind = blind
-        self._places = 0
-
-    def _next_place(self) -> int:
-        self._places += 1
-        return self._places
+    def __init__(self, blind: set[ast.AST], places: Iterator[int]) -> None:
+        self._blind, self._places = blind, places
 
     def generic_visit(self, node: ast.AST) -> ast.AST:
         # An annotation may be turned back into text.
@@ -228,7 +227,7 @@ class _Hooks(ast.NodeTransformer):
         self.generic_visit(node)
         if is_hook:
             return node
-        place = self._next_place()
+        place = next(self._places)
         node.func = _hook("callee", node.func, place, node.func, node not in self._blind)
         for at, value in enumerate(node.args):
             if not (is_blind[at] or isinstance(value, ast.Starred)):
@@ -238,7 +237,7 @@ class _Hooks(ast.NodeTransformer):
         return node
 
     def _paired(self, first: ast.expr, second: ast.expr, hook: str) -> tuple[ast.expr, ast.expr]:
-        place = self._next_place()
+        place = next(self._places)
         return _hook("left", first, place, first), _hook(hook, second, place, second)
 
     def visit_Compare(self, node: ast.Compare) -> ast.expr:

@@ -165,6 +165,8 @@ class Snapshot:
         own = Variable("attribute", function.__name__, code.co_filename)
         yield from self._namespace(own, function)
         for name, cell in zip(code.co_freevars, function.__closure__ or (), strict=True):
+            if _is_pythons(name):
+                continue
             enclosed = Variable("enclosed variable", name, own.file)
             yield from ((enclosed, it) for it in self._hold(enclosed, partial(_in_cell, cell)))
         positional = reversed(code.co_varnames[: code.co_argcount])
