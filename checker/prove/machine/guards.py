@@ -44,7 +44,7 @@ OF_RECORDS = ("acknowledged", "delivered", "ordered", "expired", "withheld", "re
 OPERATORS = ("add", "radd", "sub", "rsub", "mul", "rmul", "eq", "lt", "le", "gt", "ge")
 """Those of `Number` that may leave it to the other operand, or else to a TypeError."""
 AS_KEY = "puts an unknown number into a set, or uses it as a key"
-NOT_LINEAR = "does more with an unknown number than +, -, and *, // or % by a whole constant"
+NOT_LINEAR = "does more with an unknown number than +, -, * by a constant, // or % by one above 0"
 COUNTS_HOLDERS = "machine.invariants.acknowledged_is_durable"
 """It gets the witness's hash. Other numbers of the case could only give a record more holders."""
 MOST_COUNTED = 1_000_000
