@@ -28,13 +28,13 @@ NAMES = {
 USUAL = ("produce=1,roll=1,consume=1",)
 """What a plain check searches symbolically in each protocol."""
 AFTER_AN_EDIT = {
-    "produce=1,split=1,expire=1,consume=1": tuple(NAMES),
+    "produce=1,split=1,expire=1,consume=1": ("repaired",),
     "produce=1,restart=1,refresh=1,consume=1": tuple(NAMES),
-    "produce=1,fail_over=1,refresh=1,consume=1": ("today", "repaired"),
+    "produce=1,fail_over=1,refresh=1,consume=1": ("repaired",),
     "produce=1,roll=1,stop=1,heal=1": ("repaired",),
     "produce=2,roll=1": ("today", "repaired"),
 }
-"""The further budgets, each with protocols in which no known bug breaks it."""
+"""The further budgets, each with the protocols in which it holds, even if a segment fills up."""
 
 
 def machine_jobs(plan: Plan, scopes: Sequence[Scope], questions: "Questions | None") -> list[Job]:

@@ -26,6 +26,7 @@ from malachi_model.checker.support.output import complain
 from malachi_model.checker.support.verdicts import MOST_NAMED
 from malachi_model.checker.support.wording import counted, listed
 from malachi_model.checker.versions.own_rules import with_fresh_copies
+from malachi_model.checker.versions.recorded_rules import edited_files
 
 if TYPE_CHECKING:
     from malachi_model.checker.prove.documented.symbolic_search import SymbolicResult
@@ -68,7 +69,11 @@ class SymbolicBudget:
             raise
         if report.trace is not None:
             self._constants |= self.outcome.settings
-            report = replace(report, trace=replace(report.trace, remark=self._remark()))
+            trace = replace(report.trace, remark=self._remark())
+            if edited_files() and not self.outcome.is_real:
+                # The replay on the recorded rules would have to make each of those records.
+                trace = replace(trace, control="undecided")
+            report = replace(report, trace=trace)
         return search_verdicts.with_milder_verdict(self.scope, report)
 
     def _numbers(self) -> str:

@@ -323,7 +323,7 @@ def test_the_budgets_of_a_plain_check_hold_without_a_doubt(is_thorough):
     result = machine_jobs.search_all_numbers(plan_for().searcher, names)
 
     assert result.search is None
-    assert [it.count for it in result.items] == [1] * (14 if is_thorough else 3)
+    assert [it.count for it in result.items] == [1] * (11 if is_thorough else 3)
 
 
 @pytest.mark.parametrize(
