@@ -116,7 +116,7 @@ class UserFiles:
                 return sys.modules[name]
             name = f"{self._package_for(file.parent)}.{file.stem.replace('.', DOT)}"
             self._given[name] = file
-            with self._finding([str(file.parent.absolute())]):
+            with self._importing([str(file.parent.absolute())]):
                 return import_module(name)
         except CommandError:
             raise
@@ -172,7 +172,7 @@ class UserFiles:
         return file
 
     @contextmanager
-    def _finding(self, path: list[str]) -> Iterator[None]:
+    def _importing(self, path: list[str]) -> Iterator[None]:
         """Within the block, these files can be imported, and `sys.path` begins with `path`.
 
         What the block adds to `sys.path` goes into `path`, and is kept from other files.
@@ -203,7 +203,7 @@ class UserFiles:
     ) -> ModuleType:
         """Act as `__import__` for a user's file. The parameters after `path` are those of that."""
         if self._path is not path:  # it is an import within a function
-            with self._finding(path):
+            with self._importing(path):
                 return self._import(path, name, importer, None, names, level)
         first = name.partition(".")[0]
         folder = None if level else _folder_with(first, _added_to(self._before))

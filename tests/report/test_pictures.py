@@ -201,7 +201,9 @@ def test_imports_of_packages_point_down(made: tuple[GraphDrawing, ...]) -> None:
     arrows = nx.DiGraph(each.split(" to ") for each in drawing.description[:-1].split("; "))
 
     assert nx.is_directed_acyclic_graph(arrows)
-    assert nx.descendants(arrows, "checker.search") == {"checker.support", "checker.versions"}
+    assert set(arrows["checker.search"]) <= {"checker.support", "checker.versions"}
+    below = {"checker.support", "checker.versions", "spec"}  # the observers know its value types
+    assert nx.descendants(arrows, "checker.search") == below
     assert nx.descendants(arrows, "reference") == {"spec"}
     assert {"checker.search", "reference", "spec.laws"} <= nx.descendants(arrows, "checker.model")
 

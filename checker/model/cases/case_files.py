@@ -163,9 +163,9 @@ def case_of(term: dict[str, terms.Term]) -> Case:
         written = tuple(fields(restore_none(each), "a step") for each in steps)
         return case_types.TargetCase(heading, layout, written, breaks, defect)
     if "world" in term:
-        world = fields(term["world"], "world")
-        setup = parse_scope_table(world)
-        violated = text(world["violated"], "world.violated") if "violated" in world else None
+        table = fields(term["world"], "world")
+        setup = parse_scope_table(table)
+        violated = text(table["violated"], "world.violated") if "violated" in table else None
         taken = tuple(parse_scope_step(number, step) for number, step in enumerate(steps, 1))
         case = ScopeCase(heading, setup, taken, breaks, violated)
         return with_inferred_fields(case)
@@ -208,9 +208,9 @@ def parse_scope_table(term: dict[str, terms.Term]) -> case_types.Setup:
     )
 
 
-def _texts(world: dict[str, terms.Term], key: str) -> tuple[str, ...]:
+def _texts(table: dict[str, terms.Term], key: str) -> tuple[str, ...]:
     name = f"world.{key}"
-    return tuple(text(each, name) for each in items(world.get(key, []), name))
+    return tuple(text(each, name) for each in items(table.get(key, []), name))
 
 
 def parse_breaks(term: dict[str, terms.Term], steps: int) -> case_types.Breaks:
@@ -374,7 +374,7 @@ def case_to_toml(case: Case) -> str:
 def _setup_tables(case: Case) -> dict[str, Mapping[str, terms.Term]]:
     """Return a case's `[world]`, its `[plane]`, or its `[target]` with the settings apart."""
     if isinstance(case, ScopeCase):
-        return {"world": _world_table(case)}
+        return {"world": _table_of_scope(case)}
     if isinstance(case, case_types.CallCase):
         return {"plane": trace.encode_plane(case.plane)}
     target = _given(defect=case.defect or None) | dict(case.layout)
@@ -384,7 +384,7 @@ def _setup_tables(case: Case) -> dict[str, Mapping[str, terms.Term]]:
     return {"target": target}
 
 
-def _world_table(case: ScopeCase) -> dict[str, terms.Term]:
+def _table_of_scope(case: ScopeCase) -> dict[str, terms.Term]:
     """Return a case's `[world]`. It repeats the invariant, so that `[breaks]` can be removed."""
     setup = case.setup
     table = _given(**{key: getattr(setup, key) for key in NAMES})

@@ -160,7 +160,7 @@ class _Walk:
 
     def report(self, first: Report, trace: Trace | None, excused: dict[str, set[str]]) -> Report:
         is_whole = not (trace or self.stopped_by)
-        laws = tuple(
+        invariants = tuple(
             InvariantReport(
                 it.name,
                 it.clause,
@@ -171,7 +171,7 @@ class _Walk:
             for it in first.laws
         )
         if trace:
-            laws = tuple(trace.law if it.name == trace.law.name else it for it in laws)
+            invariants = tuple(trace.law if it.name == trace.law.name else it for it in invariants)
         return Report(
             first.model,
             "broken" if trace else "holds" if is_whole else "unfinished",
@@ -179,7 +179,7 @@ class _Walk:
             self.transitions,
             self.depth,
             self.limits.seconds(),
-            laws,
+            invariants,
             goals=tuple(GoalReport(it.name, it.name in self.reached) for it in self.goals),
             dead_rules=(),
             woken_rules=(),

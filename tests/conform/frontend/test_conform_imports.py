@@ -21,7 +21,7 @@ MODELS = tuple(
     f"malachi_model.checker.model.malachi.{folder}."
     for folder in ("mechanisms", "cluster", "random", "scopes", "counterexamples", "defects")
 )
-WITHOUT_STEPS = {f"{MODELS[0]}freedoms", f"{MODELS[0]}variables"}
+WITHOUT_STEPS = {f"{MODELS[0]}freedoms", f"{MODELS[0]}variables", f"{MODELS[3]}name_parts"}
 
 
 @pytest.mark.slow

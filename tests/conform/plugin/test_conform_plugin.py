@@ -67,7 +67,7 @@ def test_without_an_adapter_the_plugin_collects_and_imports_nothing(
 
     asked(pytester).assert_outcomes(passed=1)
 
-    program = "import sys, checker.conform.plugin\nprint([*sys.modules])"
+    program = "import sys, malachi_model.checker.conform.plugin\nprint([*sys.modules])"
     loaded = subprocess.run([sys.executable, "-c", program], capture_output=True, check=True)
     assert b"malachi_model.checker.conform.plugin'" in loaded.stdout
     assert not {

@@ -95,7 +95,7 @@ def test_a_run_that_the_recorded_rules_cannot_follow_is_not_called_the_same():
 def test_the_report_warns_of_a_worse_answer_with_a_run_that_has_it(expiring):
     check = EditCheck(expiring, [Campaign(REPAIRED, range(4))], "")
 
-    assert check.play(workers=1, folder=None) is None
+    assert check.play(workers=1, out=None) is None
     check.conclude(is_broken=False, is_finished=True, are_numbers_changed=False)
 
     report = check.as_json()

@@ -275,12 +275,12 @@ def test_an_invariant_that_is_made_false_is_refuted_by_the_command(
     """
     # The processes that prove import the invariant themselves, so it is changed where they start.
     lines = [
-        "from malachi_model.checker.prove import claims",
+        "from malachi_model.checker.prove.documented import proving",
         "from malachi_model.spec.laws import supporting",
         "def changed(seen, listing):",
         f"    '''[ROL-44] It is not.'''\n    return {change}",
         "changed.__name__ = 'nobody_counts_before_the_first_segment'",
-        "claims.FRONT_INVARIANTS = (changed,)",
+        "proving.FRONT_INVARIANTS = (changed,)",
         pool.PROGRAM,
     ]
     monkeypatch.setattr(pool, "PROGRAM", "\n".join(lines))

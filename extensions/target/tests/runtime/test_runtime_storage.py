@@ -278,7 +278,7 @@ def test_a_folder_that_the_release_wrote_is_opened_and_converted(role, tmp_path)
 def test_a_node_imports_no_search_proof_or_invariant():
     program = """if True:
         import importlib, pkgutil, sys
-        from malachi_model.checker import runtime
+        from malachi_model.extensions.target import runtime
         for module in pkgutil.iter_modules(runtime.__path__, f"{runtime.__name__}."):
             importlib.import_module(module.name)
         import malachi_model.checker.commands.main, malachi_model.checker.commands.conform.group

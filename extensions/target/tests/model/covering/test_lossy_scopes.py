@@ -22,6 +22,7 @@ import pytest
 
 from malachi_model import check
 from malachi_model.checker.check import selected_scopes
+from malachi_model.checker.check.request import Request
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.scopes.scopes import TARGET_SCOPES
@@ -690,15 +691,14 @@ def test_a_listed_plain_scope_gives_up_only_if_it_is_not_named(monkeypatch):
     small = replace(named, default_limit=10, level=Level.QUICK)
     monkeypatch.setattr(selected_scopes, "SCOPES", [small])
     monkeypatch.setattr(selected_scopes, "scope_named", lambda _: small)
-    given = {"symmetry": False, "resume": False, "checkpoint": None}
-    on_a_worker = ScopeSearch(named.name, (), given, max_states=100, max_seconds=None)
+    on_a_worker = ScopeSearch(named.name, Request(names=(named.name,), max_states=100))
 
     (unnamed,) = selected_scopes.scopes_named([])
 
     assert (named.default_limit, named.build().most_states) == (2_000_000, None)
     assert search(unnamed.build()).has_given_up
     assert on_a_worker.report(None).stopped_by == "max_states"
-    assert replace(on_a_worker, is_named=False).report(None).has_given_up
+    assert replace(on_a_worker, request=Request(max_states=100)).report(None).has_given_up
 
 
 def test_a_scope_that_is_like_a_plain_one_may_be_larger():
