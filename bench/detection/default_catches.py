@@ -39,13 +39,13 @@ from bench.arguments import new_parser, one_of
 from malachi_model.checker.check.campaigns import Campaign, campaigns_for
 from malachi_model.checker.check.edit_check import EditCheck
 from malachi_model.checker.check.searching import job_of, recorded_states
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.malachi.calls.rules import RAFT, Rules, with_changes
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
 from malachi_model.checker.model.malachi.defects.seeding import Defect
 from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 from malachi_model.checker.model.parallel.campaign import ClusterSampler, Tally
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES
 from malachi_model.checker.protocols.protocols import (
     DOCUMENTED,

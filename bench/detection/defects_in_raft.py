@@ -9,10 +9,10 @@ import sys
 from collections import Counter
 
 from bench.arguments import new_parser, one_of
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
 from malachi_model.checker.model.malachi.defects.seeding import Defect
 from malachi_model.checker.model.malachi.scopes.naming import scope_entry
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.chosen_invariants import invariant_names_of, judged_by
 from malachi_model.checker.search.explore import search
 from testbed.defects.default_scopes import defaults_for

@@ -12,8 +12,8 @@ from pathlib import Path
 from statistics import median
 
 from bench.arguments import new_parser
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.cases.replaying import replay_paths
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search import explore
 from malachi_model.checker.search.breadth_first import search

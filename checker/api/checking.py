@@ -27,6 +27,9 @@ from malachi_model.checker.library.reaching import ReachResult, negated, result_
 from malachi_model.checker.machine import user_sources
 from malachi_model.checker.machine.model import ONLY_THE_MACHINE
 from malachi_model.checker.machine.questions import as_invariant
+from malachi_model.checker.machine.scopes.lookup import IN_FILE, listed_machine_scopes
+from malachi_model.checker.machine.scopes.machine_scopes import MACHINE
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.machine.user_files import UserFiles
 from malachi_model.checker.machine.user_sources import plain_check
 from malachi_model.checker.model.common.own_design import (
@@ -45,12 +48,9 @@ from malachi_model.checker.model.scopes.added_invariants import (
     allowed_parameters,
     with_leads_to,
 )
-from malachi_model.checker.model.scopes.lookup import IN_FILE, listed_machine_scopes
-from malachi_model.checker.model.scopes.machine_scopes import MACHINE
 from malachi_model.checker.model.scopes.missing_repairs import missing_repairs
 from malachi_model.checker.model.scopes.own_scopes import Definition, definitions_in
 from malachi_model.checker.model.scopes.scope_kinds import scope_kind
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import (
     no_such_scope,
     reject_unmet_faults,

@@ -15,9 +15,9 @@ from malachi_model.checker.conform.searching.selection import select
 from malachi_model.checker.library import arguments
 from malachi_model.checker.library.experimenting import TriedChange
 from malachi_model.checker.machine.moves import start_in
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.machine.transitions import states_in
 from malachi_model.checker.model.scopes.own_scopes import Definition
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.wording import DataFileError

@@ -11,6 +11,7 @@ from malachi_model.checker.check.plan import Job, Plan, Result, Results, Subject
 from malachi_model.checker.check.run import run
 from malachi_model.checker.library.model_builders import as_value_error
 from malachi_model.checker.machine.moves import start_in
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.machine.transitions import states_in
 from malachi_model.checker.model.common.own_design import (
     limits_of_own_design,
@@ -20,7 +21,6 @@ from malachi_model.checker.model.scopes.added_invariants import (
     harm_at_end,
 )
 from malachi_model.checker.model.scopes.own_scopes import Definition
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.common.failures import broken_lines, heading_line
 from malachi_model.checker.report.common.narrators import narrator_of
 from malachi_model.checker.report.malachi.runs.known_causes import with_counterexamples

@@ -16,9 +16,9 @@ from malachi_model.checker.conform.searching.search import AdapterSearch, Budget
 from malachi_model.checker.conform.searching.search import Result as BudgetResult
 from malachi_model.checker.conform.searching.selection import Selection, select
 from malachi_model.checker.library.reaching import judge_witness, result_of
+from malachi_model.checker.machine.scopes.machine_scopes import MACHINE
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.added_invariants import Condition
-from malachi_model.checker.model.scopes.machine_scopes import MACHINE
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.protocols.protocols import protocol_of
 from malachi_model.checker.report.malachi.runs.counterexamples import displayed_trace, trace_json
 from malachi_model.checker.support.processes import REQUEST

@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING
 
 from malachi_model.checker.check.plan import Results
 from malachi_model.checker.machine.moves import actions_without_effect
+from malachi_model.checker.machine.scopes.machine_scopes import MACHINE
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.common.own_design import own_items
 from malachi_model.checker.model.malachi.scopes.name_parts import RUN, parse_name
-from malachi_model.checker.model.scopes.machine_scopes import MACHINE
 from malachi_model.checker.model.scopes.missing_repairs import missing_repairs
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.protocols.protocols import all_protocols, protocol_of
 from malachi_model.checker.report.searches import blame
 from malachi_model.checker.report.searches.search_verdicts import (

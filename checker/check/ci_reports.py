@@ -9,7 +9,7 @@ from malachi_model.checker.check.summary import (
     not_searched_lines,
     undecided_lines,
 )
-from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.report.common.failures import rule_sentence
 from malachi_model.checker.report.common.narrators import narrator_of
 from malachi_model.checker.report.lookup.citations import implementers, place_of_invariant

@@ -17,6 +17,8 @@ from malachi_model.checker.check.selected_scopes import budgets_with_bugs
 from malachi_model.checker.check.summary import PAST_BUGS_LIMIT
 from malachi_model.checker.conform.frontend.runner.fixed_bugs import changes_outside
 from malachi_model.checker.machine.model import limit_of_liveness
+from malachi_model.checker.machine.scopes.machine_scopes import MACHINE
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.machine.transitions import harm_at_end
 from malachi_model.checker.model.common.own_design import has_own_invariants
 from malachi_model.checker.model.common.scope_levels import Level
@@ -36,9 +38,7 @@ from malachi_model.checker.model.scopes.fix_trial import (
     Counterexample,
     FixTrial,
 )
-from malachi_model.checker.model.scopes.machine_scopes import MACHINE
 from malachi_model.checker.model.scopes.own_scopes import definitions_in
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.protocols import protocols
 from malachi_model.checker.report.common.failures import broken_lines
 from malachi_model.checker.report.malachi.bugs.fix_reports import (

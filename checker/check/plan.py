@@ -12,7 +12,7 @@ from malachi_model.checker.check.campaigns import Campaigns
 from malachi_model.checker.check.request import Request
 from malachi_model.checker.check.saving import OutFolder
 from malachi_model.checker.check.searching import Search, Searcher
-from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.protocols.protocols import Protocol, all_protocols
 from malachi_model.checker.report.common.played_defects import PlayedDefect
 from malachi_model.checker.report.error_reports import ErrorReport

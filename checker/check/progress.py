@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from malachi_model.checker.check import table
 from malachi_model.checker.check.plan import Plan, Results
 from malachi_model.checker.check.searching import job_of
-from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.protocols.protocols import (
     Protocol,
 )

@@ -18,6 +18,7 @@ from malachi_model.checker.machine.liveness import built_in_pairs, with_built_in
 from malachi_model.checker.machine.optional_modules import built_in_invariants, optional_modules
 from malachi_model.checker.machine.own_checks import OwnChecks
 from malachi_model.checker.machine.questions import as_invariant
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.machine.user_sources import CHECKS, OF_STATE, plain_check
 from malachi_model.checker.model.scopes.added_invariants import (
     Condition,
@@ -25,7 +26,6 @@ from malachi_model.checker.model.scopes.added_invariants import (
     leads_to_name,
     with_leads_to,
 )
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.chosen_invariants import build_without_invariants
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Report

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 
 from malachi_model.checker.check.plan import Job, Plan, Result, Results, Subject
 from malachi_model.checker.library.reaching import judge_witness, negated, result_of
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.added_invariants import Condition
 from malachi_model.checker.model.scopes.missing_repairs import missing_repairs
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.protocols.protocols import protocol_of
 from malachi_model.checker.support.output import complain
 from malachi_model.checker.support.verdicts import Checklist, Item, protocol_title

@@ -8,9 +8,9 @@ from malachi_model.checker.check import summary
 from malachi_model.checker.check.checklist import short_name
 from malachi_model.checker.check.plan import Results
 from malachi_model.checker.check.request import Request
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.common.scope_levels import Size
 from malachi_model.checker.model.scopes.counts import record_counts
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.sizes import record_sizes
 from malachi_model.checker.protocols.protocols import (
     Protocol,

@@ -15,10 +15,10 @@ from malachi_model.checker.check.plan import Job, Plan, Result, Results, Subject
 from malachi_model.checker.check.progress import Progress
 from malachi_model.checker.check.searching import Search
 from malachi_model.checker.check.turns import Turns
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.common.own_design import has_own_invariants
 from malachi_model.checker.model.parallel.parallel_searches import Searches
 from malachi_model.checker.model.scopes.counts import may_harm_more
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.protocols.protocols import DOCUMENTED, protocol_of
 from malachi_model.checker.registry import SIZE_COMPARISONS
 from malachi_model.checker.report.error_reports import error_report, show_error

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.protocols.protocols import protocol_of
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.exits import CommandError, Exit

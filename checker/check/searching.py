@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from malachi_model.checker.check.campaigns import Campaigns
 from malachi_model.checker.check.request import Request
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.common.scope_levels import Size
 from malachi_model.checker.model.parallel.parallel_searches import Job as SearchJob
 from malachi_model.checker.model.parallel.parallel_searches import Searches
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.searches.check_report import ExtraAnalyses
 from malachi_model.checker.report.searches.search_verdicts import with_milder_verdict
 from malachi_model.checker.search.audit import audit
@@ -27,8 +27,8 @@ from malachi_model.checker.support.process_memory import resident_bytes
 from malachi_model.checker.support.progress import METER
 
 if TYPE_CHECKING:
+    from malachi_model.checker.machine.scopes.past_known_bugs import Cause
     from malachi_model.checker.model.parallel.campaign import Sample
-    from malachi_model.checker.model.scopes.past_known_bugs import Cause
     from malachi_model.checker.protocols.random_runs import Playing
     from malachi_model.checker.report.malachi.bugs.expectations import ExpectedSearch
 
@@ -143,7 +143,7 @@ class Searcher:
         self, first: Search, cause_of: "Callable[[Scope, Model, Trace], Cause] | None" = None
     ) -> tuple[Search, str]:
         """Go on if known bugs explain a budget's violation. Also return why they explain none."""
-        from malachi_model.checker.model.scopes import past_known_bugs  # noqa: PLC0415 - slow to import
+        from malachi_model.checker.machine.scopes import past_known_bugs  # noqa: PLC0415 - slow to import
 
         if first.report.trace is None:
             return first, ""

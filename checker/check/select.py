@@ -16,9 +16,9 @@ from malachi_model.checker.check.sampling import sampled
 from malachi_model.checker.check.saving import OutFolder
 from malachi_model.checker.check.searching import Searcher, search_options_for
 from malachi_model.checker.machine.budgets import with_numbers
+from malachi_model.checker.machine.scopes.machine_scopes import MACHINE
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.common.scope_levels import Level
-from malachi_model.checker.model.scopes.machine_scopes import MACHINE
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.protocols.protocols import (
     TODAY,
     all_protocols,

@@ -5,23 +5,23 @@ from dataclasses import replace
 from functools import partial
 
 from malachi_model.checker.machine.budgets import with_numbers
-from malachi_model.checker.model.common.scope_levels import Level
-from malachi_model.checker.model.common.scopes_file import listed_entries, read_entries_of
-from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
-from malachi_model.checker.model.scopes.lookup import (
+from malachi_model.checker.machine.scopes.lookup import (
     IN_FILE,
     OF_A_VARIANT,
     find_among,
     listed_machine_scopes,
-    with_users_code,
 )
-from malachi_model.checker.model.scopes.machine_scopes import (
+from malachi_model.checker.machine.scopes.machine_scopes import (
     MACHINE,
     is_of_machine,
     machine_scope,
     why_left_out,
 )
-from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.machine.scopes.scope_types import Scope
+from malachi_model.checker.model.common.scope_levels import Level
+from malachi_model.checker.model.common.scopes_file import listed_entries, read_entries_of
+from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
+from malachi_model.checker.model.scopes.users_code import with_users_code
 from malachi_model.checker.protocols.protocols import (
     DOCUMENTED,
     TODAY,

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from malachi_model.checker.check.request import Request
 from malachi_model.checker.machine.budgets import with_numbers
-from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.report.malachi.runs.known_causes import causes_text
 from malachi_model.checker.report.searches import search_verdicts
 from malachi_model.checker.report.searches.check_report import (

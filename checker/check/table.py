@@ -5,8 +5,8 @@ from typing import NamedTuple
 
 from malachi_model.checker.check import summary
 from malachi_model.checker.check.plan import Results
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.malachi.invariants import UNLISTED
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.protocols.protocols import (
     DOCUMENTED,
     REPAIRED,

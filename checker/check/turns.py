@@ -13,7 +13,7 @@ from malachi_model.checker.check import table
 from malachi_model.checker.check.plan import Results
 from malachi_model.checker.check.progress import Progress, scope_seconds
 from malachi_model.checker.check.searching import recorded_states
-from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.protocols.protocols import Protocol, protocol_of
 from malachi_model.checker.report.searches.failure_report import names_line
 from malachi_model.checker.support.output import complain

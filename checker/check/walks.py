@@ -7,7 +7,7 @@ from malachi_model.checker.check.plan import Result
 from malachi_model.checker.check.request import Request
 from malachi_model.checker.check.searching import Search
 from malachi_model.checker.check.selected_scopes import with_chosen_invariants
-from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.report.searches.search_verdicts import unfinished
 from malachi_model.checker.search.report import Limits, Report, Trace
 from malachi_model.checker.support.progress import METER
@@ -26,7 +26,7 @@ def play(
     request: Request, protocols: Collection[str], numbers: Sequence[int], *, is_thorough: bool
 ) -> Result:
     """Play the walks up to the first that fails. Some try the `numbers` of an edit as sizes."""
-    from malachi_model.checker.model.scopes import machine_harms, machine_walks  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.machine.scopes import machine_harms, machine_walks  # noqa: PLC0415 - slow to import
 
     def asked_of(scope: Scope) -> Scope:
         return with_chosen_invariants([scope], request.without)[0]

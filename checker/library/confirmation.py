@@ -15,6 +15,8 @@ from malachi_model.checker.library.experimenting import TriedChange, model_of
 from malachi_model.checker.machine.budgets import MachineSettings
 from malachi_model.checker.machine.plain_walk import PlainWalk, Walk
 from malachi_model.checker.machine.questions import as_invariant
+from malachi_model.checker.machine.scopes.machine_defects import defects_named
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.machine.user_sources import (
     OF_STATE,
     Function,
@@ -22,8 +24,6 @@ from malachi_model.checker.machine.user_sources import (
     plain_check,
 )
 from malachi_model.checker.model.scopes.added_invariants import with_own_invariants
-from malachi_model.checker.model.scopes.machine_defects import defects_named
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.pool import NewPython, Serve
 from malachi_model.checker.support.verdicts import Untested

@@ -15,13 +15,13 @@ from malachi_model.checker.machine.experiments import Experiment
 from malachi_model.checker.machine.optional_modules import optional_actions
 from malachi_model.checker.machine.own_code import OwnCode
 from malachi_model.checker.machine.own_liveness import with_own_pair
+from malachi_model.checker.machine.scopes import machine_scopes
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.machine.slips import slip
 from malachi_model.checker.machine.user_files import UserFiles
 from malachi_model.checker.machine.user_sources import syntax_of
 from malachi_model.checker.model.malachi.calls.rules import Function, Rules
-from malachi_model.checker.model.scopes import machine_scopes
 from malachi_model.checker.model.scopes.added_invariants import with_own_invariants
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.contract import is_power_of_two
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.support.errors import ModelError, RuleError

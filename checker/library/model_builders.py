@@ -8,6 +8,7 @@ from typing import Any
 from malachi_model.checker.library import experimenting, replacing
 from malachi_model.checker.library.own_functions import Watch
 from malachi_model.checker.machine.budgets import MachineSettings
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.malachi.calls.rules import Function
 from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
 from malachi_model.checker.model.malachi.scopes import building, naming
@@ -17,7 +18,6 @@ from malachi_model.checker.model.scopes.added_invariants import (
     with_own_invariants,
 )
 from malachi_model.checker.model.scopes.own_scopes import Definition
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.registry import MODEL_BUILDERS
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.support.wording import DataFileError

@@ -9,12 +9,12 @@ from typing import Literal
 
 from malachi_model.checker.machine.moves import start_in
 from malachi_model.checker.machine.questions import as_condition
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.machine.transitions import states_in
 from malachi_model.checker.model.cases.case_files import case_to_toml
 from malachi_model.checker.model.cases.case_types import ScopeCase, Setup
 from malachi_model.checker.model.cases.scope_cases import case_of, with_built_in_violation
 from malachi_model.checker.model.scopes.added_invariants import with_own_invariants
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.malachi.runs.malachi_stories import story_of
 from malachi_model.checker.report.searches.search_verdicts import judge_search
 from malachi_model.checker.search.model import Model

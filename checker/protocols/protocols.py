@@ -12,10 +12,10 @@ from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.malachi.calls.repairs import protocol_adjective
 from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.registry import ADDED_PROTOCOLS
 from malachi_model.checker.report.common.played_defects import (
     PlayedDefect,

@@ -11,6 +11,7 @@ from itertools import count, takewhile
 from pathlib import Path
 from typing import Any, ClassVar, NamedTuple
 
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.malachi.cluster.registry import ACTS
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.scopes.name_parts import RUN
@@ -21,7 +22,6 @@ from malachi_model.checker.model.malachi.scopes.naming import (
     with_repairs,
 )
 from malachi_model.checker.model.parallel.campaign import ClusterSampler, Sample, Sampler, Tally
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import scope_with
 from malachi_model.checker.report.malachi.runs.counterexamples import (
     displayed_trace,

@@ -15,11 +15,11 @@ from dataclasses import replace
 from difflib import SequenceMatcher
 from functools import partial
 
+from malachi_model.checker.machine.scopes.scope_types import SMALL_STATES, Scope
 from malachi_model.checker.model.malachi.cluster.search.checked_model import JudgedRule
 from malachi_model.checker.model.malachi.cluster.search.model import answers_in
 from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS, broken_invariants
 from malachi_model.checker.model.malachi.random.replaying import call_on_recorded_rules
-from malachi_model.checker.model.scopes.scope_types import SMALL_STATES, Scope
 from malachi_model.checker.report.common.narrators import Narrator, Replay, narrator_of
 from malachi_model.checker.report.malachi.runs.answer_harm import describe_answer
 from malachi_model.checker.search.explore import search

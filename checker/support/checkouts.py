@@ -18,6 +18,7 @@ NO_SOURCE = frozenset({"__pycache__", "tests", "docs"})
 SCOPED = (
     *(f"checker/model/malachi/{each}" for each in ("mechanisms", "scopes", "defects")),
     *(f"checker/model/malachi/{each}" for each in ("bugs", "counterexamples", "fixes")),
+    "checker/machine/scopes",
     "checker/model/scopes",
     "extensions/target/model/defects",
     "extensions/target/scopes",

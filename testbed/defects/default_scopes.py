@@ -1,11 +1,11 @@
 """The default scopes in which a seeded fault should show."""
 
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.malachi.defects.seeding import Defect
 from malachi_model.checker.model.malachi.mechanisms.goals import scope_kind
 from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
 from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 from malachi_model.checker.model.malachi.scopes.naming import settings_named
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import SCOPES
 
 

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from malachi_model import check, reach
-from malachi_model.checker.model.scopes.machine_scopes import parse_machine
+from malachi_model.checker.machine.scopes.machine_scopes import parse_machine
 from malachi_model.reference.machine.state import RIGHT
 
 

@@ -12,9 +12,9 @@ from malachi_model.checker.machine import traced_graph
 from malachi_model.checker.machine.budgets import ANY, BOUNDED, BUDGETED
 from malachi_model.checker.machine.liveness import built_in_pairs, with_built_in
 from malachi_model.checker.machine.optional_modules import optional_modules
+from malachi_model.checker.machine.scopes.machine_scopes import start_of
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.scopes.added_invariants import with_leads_to, with_own_invariants
-from malachi_model.checker.model.scopes.machine_scopes import start_of
 from malachi_model.checker.model.scopes.scopes import MACHINE_SCOPES, no_such_scope, scope_named
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.support.exits import Exit

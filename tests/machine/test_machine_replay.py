@@ -4,11 +4,11 @@ import random
 
 import pytest
 
+from malachi_model.checker.machine.scopes.machine_bugs import known_bugs_in
+from malachi_model.checker.machine.scopes.machine_scopes import rules_of
 from malachi_model.checker.machine.transitions import run_of
 from malachi_model.checker.model.malachi.calls.rules import RAFT
 from malachi_model.checker.model.malachi.calls.todays_rules import rules_for_callers
-from malachi_model.checker.model.scopes.machine_bugs import known_bugs_in
-from malachi_model.checker.model.scopes.machine_scopes import rules_of
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report.malachi.bugs.expectations import broken_budgets
 from malachi_model.checker.search.explore import search

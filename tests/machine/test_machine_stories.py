@@ -8,9 +8,9 @@ import pytest
 
 from malachi_model import check
 from malachi_model.checker.commands.main import run
+from malachi_model.checker.machine.scopes.machine_scopes import model_of
 from malachi_model.checker.model.malachi.calls.calls import CALL_OF_RULE
 from malachi_model.checker.model.malachi.calls.rules import RAFT, with_changes
-from malachi_model.checker.model.scopes.machine_scopes import model_of
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.tools.traceability.broker_map import FUNCTIONS, function_named

@@ -6,8 +6,8 @@ import pytest
 
 from malachi_model.checker.check import selected_scopes, walks
 from malachi_model.checker.commands.main import run
+from malachi_model.checker.machine.scopes import machine_harms, machine_walks
 from malachi_model.checker.machine.walk_plans import KINDS, SETTINGS, draw_plan
-from malachi_model.checker.model.scopes import machine_harms, machine_walks
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.support.exits import Exit
 from tests.support.harness.checking_files import check_files  # noqa: F401 - a fixture

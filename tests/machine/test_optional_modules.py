@@ -11,9 +11,9 @@ import malachi_model
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.machine.moves import start_in
 from malachi_model.checker.machine.optional_modules import built_in_invariants, optional_modules
+from malachi_model.checker.machine.scopes.machine_scopes import model_of
 from malachi_model.checker.model.common.scopes_file import listed_entries
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS
-from malachi_model.checker.model.scopes.machine_scopes import model_of
 from malachi_model.checker.model.scopes.scopes import MACHINE_SCOPES, scope_named
 from malachi_model.checker.search.chosen_invariants import judged_by
 from malachi_model.checker.support.exits import Exit

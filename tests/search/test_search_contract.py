@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.search.audit import audit
 from malachi_model.checker.search.breadth_first import search as plain_search

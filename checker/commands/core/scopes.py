@@ -6,10 +6,10 @@ from collections.abc import Iterator, Sequence
 import click
 
 from malachi_model.checker.commands.options import Format, format_option
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.common.scopes_file import listed_entries
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import ALL_SCOPES
 from malachi_model.checker.model.scopes.symbolic_scopes import why_not_symbolic
 from malachi_model.checker.protocols.protocols import chosen_protocol, protocol_of

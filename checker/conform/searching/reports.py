@@ -5,12 +5,12 @@ from dataclasses import replace
 
 from malachi_model.checker.conform.searching.search import AdapterSearch, Result
 from malachi_model.checker.conform.searching.selection import Selection
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.machine.transitions import harm_at_end
 from malachi_model.checker.model.cases.case_files import case_to_toml
 from malachi_model.checker.model.cases.case_types import Setup
 from malachi_model.checker.model.cases.scope_cases import case_of
 from malachi_model.checker.model.scopes.missing_repairs import missing_repairs
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.common.failures import broken_lines, heading_line
 from malachi_model.checker.report.malachi.runs.malachi_stories import story_of
 from malachi_model.checker.search.chosen_invariants import build_without_invariants

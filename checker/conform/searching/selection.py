@@ -8,6 +8,21 @@ from typing import NamedTuple
 
 from malachi_model.checker.conform.frontend.checking.variants import DEMANDED_TODAY
 from malachi_model.checker.conform.searching.search import Budget, Excused, Setup
+from malachi_model.checker.machine.scopes.lookup import (
+    IN_FILE,
+    OF_A_VARIANT,
+    find_among,
+    listed_machine_scopes,
+)
+from malachi_model.checker.machine.scopes.machine_harms import broken_by_known_bugs
+from malachi_model.checker.machine.scopes.machine_scopes import (
+    MACHINE,
+    is_of_machine,
+    machine_scope,
+    parse_machine,
+    why_left_out,
+)
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.cases.case_files import CaseError, load_case
 from malachi_model.checker.model.cases.case_types import ScopeCase
 from malachi_model.checker.model.cases.migration import without_later_repairs
@@ -16,21 +31,6 @@ from malachi_model.checker.model.common.scopes_file import listed_entries
 from malachi_model.checker.model.malachi.calls.repairs import protocol_adjective
 from malachi_model.checker.model.malachi.fixes.declared_fixes import NO_FIXES, DeclaredFixes
 from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
-from malachi_model.checker.model.scopes.lookup import (
-    IN_FILE,
-    OF_A_VARIANT,
-    find_among,
-    listed_machine_scopes,
-)
-from malachi_model.checker.model.scopes.machine_harms import broken_by_known_bugs
-from malachi_model.checker.model.scopes.machine_scopes import (
-    MACHINE,
-    is_of_machine,
-    machine_scope,
-    parse_machine,
-    why_left_out,
-)
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.inputs import UnreadableError, read_toml
 from malachi_model.checker.support.verdicts import Untested, protocol_title

@@ -7,6 +7,8 @@ from typing import Any
 
 from malachi_model.checker.machine.moves import SETTLING
 from malachi_model.checker.machine.replays import moves_along, moves_to_rest
+from malachi_model.checker.machine.scopes.machine_scopes import is_of_machine
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.cases import case_types
 from malachi_model.checker.model.cases.case_files import StepError, in_step
 from malachi_model.checker.model.cases.case_types import (
@@ -36,10 +38,8 @@ from malachi_model.checker.model.malachi.scopes.naming import (
     model_named,
     tolerated_counterexamples,
 )
-from malachi_model.checker.model.scopes.lookup import with_users_code
-from malachi_model.checker.model.scopes.machine_scopes import is_of_machine
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import no_such_scope, scope_named
+from malachi_model.checker.model.scopes.users_code import with_users_code
 from malachi_model.checker.search.chosen_invariants import all_checks, judged_by
 from malachi_model.checker.search.contract import call_model_function
 from malachi_model.checker.search.model import (

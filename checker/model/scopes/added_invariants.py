@@ -13,6 +13,7 @@ from malachi_model.checker.machine.moves import (
     start_in,
 )
 from malachi_model.checker.machine.questions import as_condition
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.machine.variables import variables_of
 from malachi_model.checker.model.common import withheld
 from malachi_model.checker.model.common.own_file import (
@@ -23,7 +24,6 @@ from malachi_model.checker.model.common.own_file import (
 from malachi_model.checker.model.common.own_invariants import OWN
 from malachi_model.checker.model.common.refused_reads import failing_after_a_refusal
 from malachi_model.checker.model.common.statements import title_of
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.chosen_invariants import invariant_names_of
 from malachi_model.checker.search.model import Law, Model, Parts, StepLaw
 from malachi_model.checker.search.report import Trace

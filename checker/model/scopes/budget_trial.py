@@ -4,16 +4,16 @@ from dataclasses import replace
 from functools import cache, partial
 
 from malachi_model.checker.machine.causes import Fix, HarmfulRun
+from malachi_model.checker.machine.scopes.machine_bugs import size_of_local_fix
+from malachi_model.checker.machine.scopes.machine_scopes import model_of, start_of
+from malachi_model.checker.machine.scopes.past_known_bugs import Cause
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import bugs_left_in, fixes_of
 from malachi_model.checker.model.malachi.bugs.today import ABSENT_BUGS
 from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.fixes.declared_fixes import DeclaredFixes
 from malachi_model.checker.model.malachi.fixes.fix_check import TODAY
 from malachi_model.checker.model.scopes.fix_trial import ADDED, UNEXPLAINED, FixTrial
-from malachi_model.checker.model.scopes.machine_bugs import size_of_local_fix
-from malachi_model.checker.model.scopes.machine_scopes import model_of, start_of
-from malachi_model.checker.model.scopes.past_known_bugs import Cause
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
 from malachi_model.reference.machine.state import State

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from functools import cache
 from typing import NamedTuple
 
-from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.search.report import InvariantReport, Report
 from malachi_model.checker.support.atomic_files import locked
 from malachi_model.checker.support.checkouts import GENERATED

@@ -6,8 +6,8 @@ does alone. The option `--repairs`, in contrast, adds those that are needed.
 
 from collections.abc import Iterable, Iterator
 
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.support.verdicts import Untested
 from malachi_model.checker.support.wording import listed
 from malachi_model.reference.repair_table import REPAIRS

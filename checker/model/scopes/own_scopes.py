@@ -8,6 +8,13 @@ from functools import partial
 from typing import NamedTuple
 
 from malachi_model.checker.machine.budgets import CONSTANTS
+from malachi_model.checker.machine.scopes.machine_scopes import (
+    is_of_machine,
+    machine_scope,
+    model_of,
+    parse_machine,
+)
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.common.scopes_file import (
     ScopeError,
     Table,
@@ -28,14 +35,7 @@ from malachi_model.checker.model.malachi.scopes.idle_faults import idle_faults
 from malachi_model.checker.model.malachi.scopes.malachi_settings import malachi_mistakes
 from malachi_model.checker.model.malachi.scopes.name_parts import RUN, parse_name
 from malachi_model.checker.model.malachi.scopes.naming import rules_for
-from malachi_model.checker.model.scopes.machine_scopes import (
-    is_of_machine,
-    machine_scope,
-    model_of,
-    parse_machine,
-)
 from malachi_model.checker.model.scopes.scope_kinds import scope_kind
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import formatter_of, scope_named
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Limits

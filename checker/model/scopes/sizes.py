@@ -5,8 +5,8 @@ from collections.abc import Mapping
 from itertools import zip_longest
 from pathlib import Path
 
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.common.scopes_file import files_of_extensions
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.atomic_files import locked
 from malachi_model.checker.support.checkouts import GENERATED

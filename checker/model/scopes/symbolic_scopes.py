@@ -1,7 +1,7 @@
 """Decides which scopes can be searched with symbolic integers, without loading the solver."""
 
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.malachi.scopes.naming import settings_named
-from malachi_model.checker.model.scopes.scope_types import Scope
 
 
 def why_not_symbolic(scope: Scope) -> str | None:  # noqa: PLR0911 - one case for each reason

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 from functools import cache
 from itertools import product
 
-from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.inputs import shipped_toml
 from malachi_model.spec.premises import premises

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.search.report import InvariantReport, Trace
 from malachi_model.checker.support.wording import counted, wrapped
 from malachi_model.spec.clauses import clauses

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, replace
 
-from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.report.common.narrators import narrator_of
 from malachi_model.checker.report.common.severity import severity_of
 from malachi_model.checker.report.malachi.runs.known_causes import first_changed_step

@@ -2,7 +2,7 @@
 
 from dataclasses import asdict
 
-from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.report.malachi.runs.known_causes import bugs_behind
 from malachi_model.checker.report.searches.search_verdicts import (
     display_verdict,

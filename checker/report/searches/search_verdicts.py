@@ -3,9 +3,9 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.common.own_design import own_items
 from malachi_model.checker.model.scopes.counts import count_problem
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.sizes import depth_mismatch_text
 from malachi_model.checker.model.scopes.vacuity import coverage_problems, why_never_met, why_vacuous
 from malachi_model.checker.report.malachi.runs.known_causes import with_counterexamples

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from pathlib import Path
 
-from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.protocols.random_runs import Sampled, ShrunkRun
 from malachi_model.checker.report.searches import blame, failure_report
 from malachi_model.checker.support.errors import InternalError

@@ -8,7 +8,7 @@ steps, and `target_causes` finds those at which an edit or a seeded defect has m
 from collections.abc import Iterator, Sequence
 from dataclasses import MISSING, fields
 
-from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.report.common.story_parts import (
     SEGMENT_TERM,
     legend_sentences,

@@ -13,10 +13,10 @@ from malachi_model.checker.check.campaigns import Campaigns
 from malachi_model.checker.check.request import Request
 from malachi_model.checker.check.searching import Search, Searcher
 from malachi_model.checker.check.selected_scopes import scopes_named
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.malachi.scopes.naming import settings_named
 from malachi_model.checker.model.parallel.campaign import Sample
 from malachi_model.checker.model.parallel.parallel_searches import group_jobs
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.protocols.random_runs import Playing
 from malachi_model.checker.report.searches.check_report import ExtraAnalyses
 from malachi_model.checker.search.explore import search

@@ -21,8 +21,8 @@ import pytest
 from _pytest import runner
 from _pytest.runner import runtestprotocol
 
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.common.scope_levels import Size
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.support.checkouts import FOLDERS, folders_named

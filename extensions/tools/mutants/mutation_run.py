@@ -19,7 +19,7 @@ from math import inf
 from pathlib import Path
 from typing import Any, Literal, Self
 
-from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.report.lookup.citations import files_of_tests
 from malachi_model.checker.support.atomic_files import replace_atomically

@@ -6,8 +6,8 @@ from pathlib import Path
 
 from malachi_model.checker.conform.frontend.reports import event_stream
 from malachi_model.checker.conform.frontend.scenarios.scenarios import shipped_scenarios
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.malachi.scopes.naming import tolerated_counterexamples
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.lookup.spec_lookup import find, names
 from malachi_model.checker.report.malachi.runs.known_causes import causes_text
 from malachi_model.spec.clauses import clauses

@@ -13,6 +13,7 @@ from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
 
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
 from malachi_model.checker.model.malachi.defects.seeding import Defect
 from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS
@@ -20,7 +21,6 @@ from malachi_model.checker.model.malachi.mechanisms.goals import scope_kind
 from malachi_model.checker.model.malachi.scopes.naming import is_scripted, settings_named
 from malachi_model.checker.model.scopes.counts import recorded_counts
 from malachi_model.checker.model.scopes.defect_harms import HARMS, witness_of
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
 from malachi_model.checker.model.scopes.vacuity import why_never_met, why_vacuous
 from malachi_model.checker.report.malachi.bugs.explanations import (

@@ -6,7 +6,8 @@ from pathlib import Path
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.scopes import budget_trial, past_known_bugs
+from malachi_model.checker.machine.scopes import past_known_bugs
+from malachi_model.checker.model.scopes import budget_trial
 from malachi_model.checker.support.exits import Exit
 from tests.support.harness.checking_files import check_files  # noqa: F401 - a fixture
 from tests.support.harness.installs import PLAIN, environment, run_there

@@ -11,8 +11,8 @@ from malachi_model.checker.check import machine_jobs, selected_scopes, walks
 from malachi_model.checker.check.request import Request
 from malachi_model.checker.check.select import select
 from malachi_model.checker.commands.main import run
+from malachi_model.checker.machine.scopes import machine_harms
 from malachi_model.checker.model.common.scope_levels import Level
-from malachi_model.checker.model.scopes import machine_harms
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.protocols.protocols import RUNS
 from malachi_model.checker.prove.machine.search import SymbolicSearch

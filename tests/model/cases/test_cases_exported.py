@@ -14,6 +14,7 @@ import pytest
 
 from malachi_model.checker.check import selected_scopes
 from malachi_model.checker.commands.main import run
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.cases.call_cases import run_call_case
 from malachi_model.checker.model.cases.case_files import case_to_toml, load_case, parse
 from malachi_model.checker.model.cases.case_types import Heading, ScopeCase
@@ -31,7 +32,6 @@ from malachi_model.checker.model.cases.scope_cases import CaseModel, run_scope_c
 from malachi_model.checker.model.malachi.counterexamples.catalogue import counterexample_named
 from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
 from malachi_model.checker.model.malachi.mechanisms.variables import CommandResult
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.support.exits import Exit
 from malachi_model.spec.replies import Ok

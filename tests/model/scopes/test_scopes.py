@@ -11,10 +11,10 @@ import re
 
 import pytest
 
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS
 from malachi_model.checker.model.malachi.scopes.naming import is_scripted
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import (
     BEYOND,
     OPEN,

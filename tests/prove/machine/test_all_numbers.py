@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 from malachi_model.checker.check import machine_jobs
-from malachi_model.checker.model.scopes.machine_scopes import machine_scope
+from malachi_model.checker.machine.scopes.machine_scopes import machine_scope
 from malachi_model.checker.prove.engine.integers import unknown
 from malachi_model.checker.prove.machine import reviewed
 from malachi_model.checker.prove.machine import search as symbolic

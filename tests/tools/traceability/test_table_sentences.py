@@ -2,7 +2,7 @@
 
 from functools import partial
 
-from malachi_model.checker.model.scopes.machine_scopes import parse_machine, start_of
+from malachi_model.checker.machine.scopes.machine_scopes import parse_machine, start_of
 from malachi_model.checker.report.lookup.spec_lookup import properties
 from malachi_model.reference.machine import actions
 from malachi_model.reference.machine.invariants import run

@@ -16,6 +16,7 @@ from malachi_model.checker.commands.core.judging.checklists import (
     frozen_revision,
 )
 from malachi_model.checker.commands.file_verdicts import JudgeOutcome
+from malachi_model.checker.machine.scopes.machine_scopes import is_of_machine
 from malachi_model.checker.model.cases.call_cases import run_case
 from malachi_model.checker.model.cases.case_files import error_with_location, parse, read
 from malachi_model.checker.model.cases.case_types import Case, CaseResult, ScopeCase, TargetCase
@@ -26,7 +27,6 @@ from malachi_model.checker.model.common.terms import MalformedError
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import protocol_bug_of
 from malachi_model.checker.model.malachi.counterexamples.catalogue import counterexample_named
 from malachi_model.checker.model.malachi.defects.defects import defect_named
-from malachi_model.checker.model.scopes.machine_scopes import is_of_machine
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report.malachi.bugs.expectations import expectation_of
 from malachi_model.checker.report.malachi.runs.counterexamples import (

@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 
 from malachi_model.checker.commands.options import Format
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.malachi.bugs.suspicions import PLACES, CleanScope, SuspectedArea
 from malachi_model.checker.model.malachi.counterexamples.assumptions import (
     ASSUMPTIONS,
@@ -10,7 +11,6 @@ from malachi_model.checker.model.malachi.counterexamples.assumptions import (
 from malachi_model.checker.model.malachi.counterexamples.catalogue import (
     COUNTEREXAMPLES,
 )
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.output import say, write_json

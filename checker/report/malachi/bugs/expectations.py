@@ -9,6 +9,9 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from malachi_model.checker.machine.budgets import MachineSettings
+from malachi_model.checker.machine.scopes.machine_bugs import known_bugs_in
+from malachi_model.checker.machine.scopes.machine_scopes import model_of, why_left_out
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import fixes_of, protocol_bug_of
 from malachi_model.checker.model.malachi.counterexamples.assumptions import Assumption
 from malachi_model.checker.model.malachi.counterexamples.catalogue import (
@@ -20,9 +23,6 @@ from malachi_model.checker.model.malachi.defects.seeding import Defect
 from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
 from malachi_model.checker.model.malachi.scopes.naming import scope_entries
 from malachi_model.checker.model.parallel.parallel_searches import Job, Searches
-from malachi_model.checker.model.scopes.machine_bugs import known_bugs_in
-from malachi_model.checker.model.scopes.machine_scopes import model_of, why_left_out
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import MACHINE_SCOPES, scope_named
 from malachi_model.checker.report.common.endings import DOCUMENTED, interrupted_items, recorded_item
 from malachi_model.checker.report.common.played_defects import Titled

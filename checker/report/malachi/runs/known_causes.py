@@ -9,9 +9,9 @@ from collections.abc import Collection, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.malachi.invariants import UNLISTED
 from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.model import Law, Model, Parts, StepLaw
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.search.traces import holds_at_the_end, is_move_possible

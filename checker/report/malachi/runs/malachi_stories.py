@@ -11,10 +11,10 @@ from itertools import pairwise
 from typing import TYPE_CHECKING
 
 from malachi_model.checker.machine.model import is_machine
+from malachi_model.checker.machine.scopes.machine_bugs import known_bugs_in
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.machine.transitions import harm_at_end
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import ProtocolBug
-from malachi_model.checker.model.scopes.machine_bugs import known_bugs_in
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.common.edited_code import edited_code_lines
 from malachi_model.checker.report.common.severity import STAKES, severity_of
 from malachi_model.checker.report.common.story_parts import (

@@ -14,8 +14,8 @@ from types import FrameType
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from malachi_model.checker.machine.model import is_machine
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.malachi.calls.events import Event
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.common.story_parts import DEFECT, EDIT, Mark, Words, mark_lines
 from malachi_model.checker.report.malachi.runs.machine_steps import replay_move
 from malachi_model.checker.report.malachi.runs.notation import NAMES, record_text, script_text

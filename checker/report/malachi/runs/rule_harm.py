@@ -4,6 +4,7 @@ from collections.abc import Collection
 from contextlib import suppress
 from itertools import product
 
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.malachi.cluster.search.checked_model import JudgedRule
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.defects.seeding import Defect, build_skipping
@@ -13,7 +14,6 @@ from malachi_model.checker.model.malachi.random.player import Player
 from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 from malachi_model.checker.model.parallel.campaign import TRACED, ClusterSampler
 from malachi_model.checker.model.scopes.defect_harms import find_harm, why_harmless
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.common.severity import STAKES, severity_of
 from malachi_model.checker.report.malachi.runs.answer_harm import (
     describe_answer,

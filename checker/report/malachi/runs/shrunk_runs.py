@@ -5,6 +5,7 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.malachi.cluster.search.model import tasks_in
 from malachi_model.checker.model.malachi.cluster.search.ordered import parse_step
 from malachi_model.checker.model.malachi.cluster.settings import Script
@@ -21,7 +22,6 @@ from malachi_model.checker.model.malachi.random.shrinking import (
 from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 from malachi_model.checker.model.malachi.scopes.naming import name_of_run, rules_of
 from malachi_model.checker.model.parallel.campaign import ClusterSampler
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import scope_with
 from malachi_model.checker.search.contract import call_model_function
 from malachi_model.checker.search.explore import search

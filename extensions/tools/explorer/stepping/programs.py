@@ -14,9 +14,9 @@ from traceback import extract_tb
 
 from malachi_model.checker.api.scope_checks import FINISHED, FinishedCheck
 from malachi_model.checker.library.experimenting import TriedChange
+from malachi_model.checker.machine.scopes.machine_scopes import MACHINE, is_of_machine
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
-from malachi_model.checker.model.scopes.machine_scopes import MACHINE, is_of_machine
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.report.searches.search_verdicts import judge_search
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.report import Report

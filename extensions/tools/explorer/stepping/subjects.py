@@ -12,6 +12,8 @@ from importlib.resources import files
 from typing import NamedTuple
 
 from malachi_model.checker.machine.budgets import BUDGETED, SETTINGS
+from malachi_model.checker.machine.scopes.machine_scopes import MACHINE, is_of_machine
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.cases import scope_cases
 from malachi_model.checker.model.cases.case_files import case_to_toml, parse
 from malachi_model.checker.model.cases.case_types import (
@@ -37,8 +39,6 @@ from malachi_model.checker.model.malachi.defects.seeding import Defect
 from malachi_model.checker.model.malachi.scopes.name_parts import RUN, parse_name
 from malachi_model.checker.model.malachi.scopes.naming import is_scripted, rules_of
 from malachi_model.checker.model.scopes import scopes
-from malachi_model.checker.model.scopes.machine_scopes import MACHINE, is_of_machine
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import (
     MACHINE_SCOPES,
     SCOPES,

@@ -15,7 +15,7 @@ from extensions.tools.tests.explorer.test_explorer import END, after, look, pict
 from malachi_model.checker.commands.main import run as main
 from malachi_model.checker.machine.labels import step_text
 from malachi_model.checker.machine.moves import SETTLING
-from malachi_model.checker.model.scopes.machine_scopes import BUDGETED, start_of
+from malachi_model.checker.machine.scopes.machine_scopes import BUDGETED, start_of
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.extensions.tools.commands.explore import link_to

@@ -18,8 +18,8 @@ from types import FrameType
 import pytest
 
 from malachi_model.checker.commands.main import run
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.counts import is_claimed
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
 from malachi_model.checker.model.scopes.vacuity import (
     coverage_problems,

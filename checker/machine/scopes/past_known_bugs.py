@@ -13,8 +13,8 @@ from graphlib import CycleError, TopologicalSorter
 from operator import not_
 from typing import NamedTuple
 
-from malachi_model.checker.model.scopes.machine_bugs import KnownCauses
-from malachi_model.checker.model.scopes.scope_types import Scope
+from malachi_model.checker.machine.scopes.machine_bugs import KnownCauses
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.search.model import Law, Model, Step, StepLaw
 from malachi_model.checker.search.report import (
     GoalReport,

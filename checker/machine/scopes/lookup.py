@@ -8,15 +8,11 @@ from collections.abc import Iterable
 from dataclasses import replace
 from functools import cache
 
-from malachi_model.checker.model.common.own_design import (
-    has_own_invariants,
-    refuse_unusable_invariants,
-)
+from malachi_model.checker.machine.scopes.machine_scopes import is_of_machine, machine_scope
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.common.scope_levels import Level, Size
 from malachi_model.checker.model.common.scopes_file import Table, error_at, listed_entries
 from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
-from malachi_model.checker.model.scopes.machine_scopes import TRIED, is_of_machine, machine_scope
-from malachi_model.checker.model.scopes.scope_types import Scope
 
 IN_FILE = re.compile(r"(.+\.toml)(?::(.+))?", re.IGNORECASE)
 """Matches `FILE.toml` and `FILE.toml:NAME`, which name scopes in a user's own file."""
@@ -54,18 +50,3 @@ def with_record(name: str, scope: Scope | None, entry: Table) -> Scope:
         findings=tuple(entry.get("findings", ())),
         wants_counts=entry.get("counted", False),
     )
-
-
-def with_users_code(scope: Scope) -> Scope:
-    """Return a scope that checks `spec/own_invariants.py`, as those of the target always do.
-
-    A scope of the machine also gets the change that the command was given.
-    """
-    if scope.machine and (change := TRIED.get()):
-        scope = change.applied_to(scope)
-    if not has_own_invariants():
-        return scope
-    from malachi_model.checker.model.scopes.added_invariants import extended  # noqa: PLC0415 - slow to import
-
-    refuse_unusable_invariants()
-    return extended(scope)

@@ -15,10 +15,10 @@ from malachi_model.checker.machine.confirming import confirmed_trace
 from malachi_model.checker.machine.lists import messages_of
 from malachi_model.checker.machine.model import parts_along
 from malachi_model.checker.machine.moves import start_in
+from malachi_model.checker.machine.scopes import machine_scopes
+from malachi_model.checker.machine.scopes.lookup import listed_machine_scopes
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.machine.walks import Walker
-from malachi_model.checker.model.scopes import machine_scopes
-from malachi_model.checker.model.scopes.lookup import listed_machine_scopes
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.versions.edits import edited_definitions, old_functions
 from malachi_model.reference.machine.invariants import ALWAYS

@@ -9,11 +9,11 @@ from malachi_model.checker.machine.budgets import CONSTANTS
 from malachi_model.checker.machine.confirming import confirmed_trace, raise_slip_after
 from malachi_model.checker.machine.model import parts_along
 from malachi_model.checker.machine.moves import start_in
+from malachi_model.checker.machine.scopes import machine_scopes
+from malachi_model.checker.machine.scopes.lookup import OF_A_VARIANT
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.machine.walk_plans import WRITES, Plan, draw_plan, sizes_near
 from malachi_model.checker.machine.walks import Walker
-from malachi_model.checker.model.scopes import machine_scopes
-from malachi_model.checker.model.scopes.lookup import OF_A_VARIANT
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.errors import InternalError

@@ -28,13 +28,13 @@ from malachi_model.checker.machine.optional_modules import (
     modules_named_in,
     optional_modules,
 )
+from malachi_model.checker.machine.scopes.machine_defects import Seeded, defects_named
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.machine.slips import require_known_variables
 from malachi_model.checker.model.common.scopes_file import listed_entries as scope_entries
 from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.calls.todays_rules import CALLERS, rules_for_callers
 from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
-from malachi_model.checker.model.scopes.machine_defects import Seeded, defects_named
-from malachi_model.checker.model.scopes.scope_types import Scope
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.wording import unknown
