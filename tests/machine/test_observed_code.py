@@ -11,6 +11,7 @@ import pytest
 
 import malachi_model
 from malachi_model.checker.machine import tracer
+from malachi_model.checker.search.compiled import tree_tables
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.machine.state import ROOT
 from malachi_model.spec.typed import Typed
@@ -454,6 +455,16 @@ def test_a_plain_walk_finds_what_a_wrong_search_has_missed(check, monkeypatch):
 
     assert code == Exit.UNDETERMINED
     assert "in a plain walk, mine fails after f1: acknowledge(" in " ".join(printed.split())
+
+
+def test_a_table_that_fills_up_within_a_trace_does_not_spoil_it(check, monkeypatch):
+    monkeypatch.setattr(tree_tables, "FIRST_SLOTS", 4)
+    monkeypatch.setattr(tracer, "SAMPLED", range(10**9))
+
+    code, _, error = check(f"{ROLL},frontends=1 --no-cache")
+
+    assert code == Exit.OK
+    assert "much slower" not in error
 
 
 def test_the_library_observes_the_functions_that_it_is_given():

@@ -406,11 +406,11 @@ def run(context: int, move: int, state: int, frame: int) -> int:
     if result == DISABLED:
         return DISABLED
     for _ in range(MOST_ARRIVALS):
+        if result == ERROR or load(context, STATUS):
+            break
         if result == DISABLED:
             copy_state(context, state, frame)
             return DONE
-        if result == ERROR:
-            break
         result = deliver_one(context, frame, above)
     return ERROR
 
@@ -440,8 +440,12 @@ def deliver_one(context: int, state: int, frame: int) -> int:
 
 def execute_instruction(context: int) -> None:
     """Execute an instruction for a step that is running in Python."""
-    frame, top = load(context, FRAME), load(context, TOP)
-    store(context, RESULT, execute(context, load(context, INSTRUCTION), frame, top))
+    frame, instruction = load(context, FRAME), load(context, INSTRUCTION)
+    state = frame + (instruction >> 8 & 0xFF) * load(context, REGISTER_BYTES)
+    mail, idle = load_half(state, MAIL), load_half(state, IDLE)
+    store(context, RESULT, execute(context, instruction, frame, load(context, TOP)))
+    if load(context, STATUS):  # it will be repeated, and a full table has cut its mail short
+        put_mail(state, mail, idle)
 
 
 def add_node(context: int, trace: int, words: int) -> int:
