@@ -314,7 +314,7 @@ class Fixes(Subject):
             yield f"Open bugs violate the machine's invariants: {listed(bugs)}. {PAST_BUGS_LIMIT}"
         budgets = [scope.machine.budget for scope in self.plan.scopes if scope.machine]
         if budgets and not self.is_whole:
-            yield limit_of_liveness(budgets)
+            yield limit_of_liveness(budgets, self.request.without)
         if costs := [COSTS[cost] for cost in Harm if any(cost in each.costs for each in tried)]:
             yield f"The fixes have a cost: in some run {', or '.join(costs)}."
 

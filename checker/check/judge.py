@@ -50,9 +50,8 @@ def _checklist(results: Results, items: Sequence[Item]) -> Checklist:
     if is_pass:
         limits = list(_limits_of_a_pass(results, protocols))
         if results.request.is_named and any(scope.machine for scope in results.plan.scopes):
-            limits.append(
-                limit_of_liveness(it.machine.budget for it in results.plan.scopes if it.machine)
-            )
+            budgets = (it.machine.budget for it in results.plan.scopes if it.machine)
+            limits.append(limit_of_liveness(budgets, results.request.without))
         next_step = _further_reading(results, has_known_bugs=has_known_bugs)
         if results.plan.experiment is not None:
             limits.insert(0, ONLY_THE_MACHINE)

@@ -6,8 +6,6 @@ shared. So a method still calls the original: `Redirection.bypassed` notes where
 """
 
 import dis
-import sys
-import sysconfig
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from functools import partial, update_wrapper, wraps
@@ -16,9 +14,8 @@ from typing import Any
 
 from malachi_model.checker.model.malachi.calls.rules import Function
 from malachi_model.checker.support.rule_loader import codes_in
+from malachi_model.checker.versions.observing.snapshots import is_users
 from malachi_model.checker.versions.tracing import tracing_calls
-
-LIBRARIES = tuple(sysconfig.get_path(name) for name in ("stdlib", "purelib", "platlib"))
 
 
 class Redirection:
@@ -168,11 +165,7 @@ def named_by(value: object) -> Iterator[object]:
 
 def may_call_rules(names: Mapping[str, Any]) -> bool:
     """Whether the module with these globals is the project's or the user's, and no library."""
-    package = str(names.get("__name__")).partition(".")[0]
-    if package == "malachi_model":
-        return True
-    is_installed = str(names.get("__file__")).startswith(LIBRARIES)
-    return not is_installed and package not in sys.stdlib_module_names
+    return str(names.get("__name__")).partition(".")[0] == "malachi_model" or is_users(names)
 
 
 def _can_be_copied(function: FunctionType) -> bool:

@@ -219,15 +219,15 @@ def _added_to(before: Sequence[str]) -> list[str]:
 
 
 def _folder_with(name: str, path: Sequence[str]) -> Path | None:
-    """Return the user's folder in which `import name` looks. That hides no installed module."""
-    is_standard = name == "malachi_model" or name in sys.stdlib_module_names
-    if is_standard or PathFinder.find_spec(name, _LIBRARIES):
+    """Return the user's folder in which `import name` looks. That hides no standard module."""
+    if name == "malachi_model" or name in sys.stdlib_module_names:
         return None
     PathFinder.invalidate_caches()
     specs = {entry: PathFinder.find_spec(name, [entry]) for entry in path}
-    found = [entry for entry, spec in specs.items() if spec is not None]
+    found = [entry for entry, spec in specs.items() if spec and spec.origin]
     # A folder without `__init__.py` counts only if there is nothing else.
-    found.sort(key=lambda entry: getattr(specs[entry], "origin", None) is None)
+    if not PathFinder.find_spec(name, _LIBRARIES):
+        found += (entry for entry, spec in specs.items() if spec)
     return next((Path(it) for it in found if not (name in FOLDERS and has_sources(Path(it)))), None)
 
 

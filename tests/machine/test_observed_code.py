@@ -3,6 +3,8 @@
 In each file, `# here` marks the line that the refusal has to name.
 """
 
+import subprocess
+import sys
 from dataclasses import dataclass, field
 from decimal import Decimal
 from typing import NamedTuple
@@ -356,6 +358,7 @@ def test_an_unused_container_of_functions_is_undecided(check, container):
 @pytest.mark.parametrize(
     "line",
     [
+        "from click import MOST",
         "import design; MOST = design.limits.MOST",
         "from design import *",
         "import sys; sys.path.insert(0, 'design'); from limits import MOST",
@@ -368,6 +371,7 @@ def test_imports_find_what_python_finds(check, line, tmp_path):
     (tmp_path / "design" / "__init__.py").write_text("from .limits import MOST", "utf-8")
     files = {
         "limits_py": "MOST = 0",
+        "click_py": "MOST = 1",
         "design__limits_py": "MOST = 1",
         "design__beside_py": "MOST = 1",
     }
@@ -400,7 +404,8 @@ def test_a_loop_fails_for_unknown_numbers_too_and_can_be_left_out(check):
     code, printed, _ = check(f"{line} --data symbolic", a_py=AGAIN)
 
     assert (code, "violates runs_come_to_rest" in printed) == (Exit.BROKEN, True)
-    assert check(f"{line} --without runs_come_to_rest")[0] == Exit.OK
+    code, printed, _ = check(f"{line} --without runs_come_to_rest")
+    assert (code, "each run comes to rest" in printed) == (Exit.OK, False)
 
 
 def test_a_retry_that_a_fair_message_ends_is_no_violation(check):
@@ -481,3 +486,31 @@ def test_the_library_observes_the_functions_that_it_is_given():
         malachi_model.check(ONE, invariants=[has_a_roll])
     with pytest.raises(malachi_model.FunctionError, match="enclosed variable seen"):
         malachi_model.check(ONE, rules={"append": remembering})
+
+
+def test_a_function_whose_assert_pytest_has_rewritten_is_observed():
+    def is_never_sealed(state):
+        for segment in state.metadata.segments.values():
+            assert segment.state != "sealed"
+
+    with pytest.raises(malachi_model.FunctionError, match="compares"):
+        malachi_model.check(ROLL, invariants=[is_never_sealed])
+
+
+PROGRAM = f"""
+import malachi_model
+def mine(state):
+    return all(ack.value != "rec-1" for ack in state.acknowledged)
+print(malachi_model.check({ONE!r}, invariants=[mine]))
+"""
+
+
+@pytest.mark.parametrize(
+    ("arguments", "said"), [(["-c", PROGRAM, "more"], "mine compares"), (["-"], "slips in mine")]
+)
+def test_a_program_without_a_file_is_observed_or_says_that_it_is_not(arguments, said):
+    done = subprocess.run(
+        [sys.executable, *arguments], input=PROGRAM, capture_output=True, text=True, check=False
+    )
+
+    assert said in done.stdout + done.stderr

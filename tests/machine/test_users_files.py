@@ -44,10 +44,10 @@ def test_files_in_two_folders_get_their_own_neighbours(check, line):
     assert (code, "violates strict" in printed) == (Exit.BROKEN, True)
 
 
-def test_a_neighbour_hides_no_installed_module(check):
-    source = f"import json, click\nassert json.dumps and click.echo\n{TRUE}"
+def test_a_neighbour_hides_no_standard_module(check):
+    source = f"import json\nassert json.dumps\n{TRUE}"
 
-    assert check(f"{ONE} --invariant a.py", a_py=source, json_py="", click_py="")[0] == Exit.OK
+    assert check(f"{ONE} --invariant a.py", a_py=source, json_py="")[0] == Exit.OK
 
 
 @pytest.mark.parametrize(

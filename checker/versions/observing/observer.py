@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from functools import partial
+from operator import attrgetter
 from types import CodeType, FrameType, FunctionType, GeneratorType, MethodType, ModuleType
 from typing import Any, NoReturn, TypeVar
 
@@ -43,6 +44,7 @@ SEARCHING = frozenset({"count", "discard", "get", "index", "remove", "__contains
 VIEWS = frozenset({"keys", "values", "items"})
 SCALARS = frozenset({int, bool, float, type(None)})
 INVARIANTS = tuple(f"malachi_model.reference.machine.{it}" for it in ("invariants", "optional"))
+COMMAND = "<string>"
 RESULTS_OF_CACHE = 64
 """So many results of a cached function are watched for changes."""
 _CACHE_IGNORES = ("NOW", "sys")  # they only lead to a refusal, which has no result
@@ -431,28 +433,56 @@ def observer_of(function: object) -> Observer | None:
 
 
 @contextmanager
-def observing(roots: Sequence[object]) -> Iterator[None]:
-    """Within the block, put hooks into the user's functions that some values lead to."""
+def observing(roots: Sequence[object]) -> Iterator[list[FunctionType]]:
+    """Within the block, put hooks into the user's functions that some values lead to.
+
+    Yields those that can get none, because their source cannot be read.
+    """
     observer = Observer(roots)
     with ExitStack() as undo:
-        _put_hooks(observer, Snapshot(roots).functions, undo)
+        _keep_source_of_command(undo)
+        left = _put_hooks(observer, Snapshot(roots).functions, undo)
         # Without its source, a function has no hook that would take the snapshot.
         observer.take_snapshot()
-        yield
+        # Libraries generate such methods, as for a dataclass.
+        yield [it for it in left if not it.__name__.startswith("__")]
         observer.require_unchanged()
 
 
-def _put_hooks(observer: Observer, functions: Iterable[FunctionType], undo: ExitStack) -> None:
-    """Give hooks to those of some functions that Python has imported without any."""
+def _keep_source_of_command(undo: ExitStack) -> None:
+    """Let the program of `python -c` be read like a file."""
+    if sys.argv[:1] == ["-c"] and COMMAND not in linecache.cache:
+        text = sys.orig_argv[-len(sys.argv)]
+        linecache.cache[COMMAND] = len(text), None, text.splitlines(keepends=True), COMMAND
+        undo.callback(linecache.cache.pop, COMMAND, None)
+
+
+def _put_hooks(
+    observer: Observer, functions: Iterable[FunctionType], undo: ExitStack
+) -> list[FunctionType]:
+    """Give hooks to the functions that Python has imported without any. Return those left."""
     plain = [it for it in functions if observer_of(it) is None]
     codes: dict[CodeType, CodeType] = {}
     for file in {function.__code__.co_filename for function in plain}:
         codes |= _hooked_codes(file, undo)
-    for function in (it for it in plain if it.__code__ in codes):
+    left = []
+    for function in plain:
+        if (hooked := codes.get(function.__code__) or _before_pytest(function, codes)) is None:
+            left.append(function)
+            continue
         function.__globals__[OBSERVER] = observer
         undo.callback(function.__globals__.pop, OBSERVER, None)
         undo.callback(assign, function, "__code__", function.__code__)
-        assign(function, "__code__", codes[function.__code__])
+        assign(function, "__code__", hooked)
+    return left
+
+
+def _before_pytest(function: FunctionType, codes: dict[CodeType, CodeType]) -> CodeType | None:
+    """Return the code with hooks for a function whose `assert` pytest has rewritten."""
+    if "@pytest_ar" not in function.__globals__:
+        return None
+    place = attrgetter("co_filename", "co_qualname", "co_firstlineno", "co_freevars")
+    return next((it for it in codes.values() if place(it) == place(function.__code__)), None)
 
 
 def observe_if_impure(module: ModuleType) -> None:
