@@ -100,6 +100,7 @@ def test_state_outside_the_state_is_refused_by_its_name(check, line, preamble, s
         action("state.note = max({B1, B2}, key=len)  # here"),
         action("state.note = [*state.copies(min(state.disks)).items()][0][0]  # here"),
         action("for state.note in set(state.live): pass  # here"),
+        action("state.note = (next(iter({0, 1})) + next(iter({2, 3}))) % 2  # here"),
         action(
             "state.note = _first(frozenset(state.live))",
             "@functools.cache\ndef _first(some):\n    return list(some)[0]  # here",

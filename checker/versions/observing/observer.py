@@ -58,8 +58,8 @@ class Activity:
     only: Place | None = None
     """With a place, only the collections there get the other order."""
     ran: set["Observer"] = field(default_factory=set)
-    sizes: dict[Place, set[int]] = field(default_factory=dict)
-    """Where it has gone through a set or a Map, and how many members those had."""
+    unordered: dict[Place, set[frozenset[Any]]] = field(default_factory=dict)
+    """Where it has gone through a set or a Map, and which members those had."""
     refusal: RuleError | None = None
     """It stands even if the user's code has caught it."""
 
@@ -114,7 +114,7 @@ def _in_this_order(collection: Any) -> Any:  # noqa: ANN401 - any value
     if type(collection) not in UNORDERED or len(collection) <= 1:
         return collection
     activity, place = NOW.activity, _place()
-    activity.sizes.setdefault(place, set()).add(len(collection))
+    activity.unordered.setdefault(place, set()).add(frozenset(collection))
     if activity.order is None or activity.only not in {None, place}:
         return collection
     return rearranged(collection, activity.order)
@@ -393,12 +393,13 @@ def observed(call: Callable[[], Value], repeats: Callable[[Value], bool]) -> tup
     """
     first = Activity()
     result = _during(first, call)
-    if not first.sizes:
+    if not first.unordered:
         return result, bool(first.ran)
-    for order in other_orders(set().union(*first.sizes.values())):
+    for order in other_orders(set().union(*first.unordered.values())):
         differs = partial(_differs, first.ran, partial(repeats, result), order)
         if differs(None):
-            raise error_at(next(filter(differs, first.sizes), next(iter(first.sizes))), ARBITRARY)
+            places = [*first.unordered]
+            raise error_at(next(filter(differs, places), places[0]), ARBITRARY)
     return result, True
 
 
@@ -422,7 +423,7 @@ def observe_file(module: ModuleType, run: Callable[[], None]) -> None:
     activity, observer.is_loading = Activity(), True
     _during(activity, run)
     observer.is_loading = False
-    for place in activity.sizes:  # to run a file again could repeat its side effects
+    for place in activity.unordered:  # to run a file again could repeat its side effects
         raise error_at(place, ARBITRARY)
 
 

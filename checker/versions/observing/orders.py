@@ -1,7 +1,7 @@
 """The other orders in which a set or a `Map` could give its members.
 
 Python's own order depends on the hash seed, which differs in each process. An `Order` rearranges
-every collection of one size alike, so that the keys of a map still line up with its values.
+collections with equal members alike, so that the keys of a map still line up with its values.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -17,10 +17,17 @@ PERMUTED = 4
 """Up to so many members, every order is tried. Beyond that, each member comes first and last."""
 
 
-def other_orders(sizes: set[int]) -> Iterator[Order]:
-    """Yield the orders to try for code that has gone through collections of these sizes."""
-    for number in range(1, max(len(_arrangements(size)) for size in sizes)):
+def other_orders(collections: set[frozenset[Any]]) -> Iterator[Order]:
+    """Yield the orders to try for code that has gone through collections with these members."""
+    for number in range(1, max(len(_arrangements(len(it))) for it in collections)):
         yield partial(_arranged, number)
+    # Two choices may cancel out while both collections are rearranged alike.
+    if len(collections) > 1:
+        yield from (partial(_reversed_alone, it) for it in collections)
+
+
+def _reversed_alone(chosen: frozenset[Any], members: Sequence[Any]) -> Sequence[Any]:
+    return members[::-1] if chosen == frozenset(members) else members
 
 
 @cache
