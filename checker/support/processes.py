@@ -92,6 +92,23 @@ def map_in_workers(
     return _map_in_forks(work, tasks, workers, batches)
 
 
+def map_in_order(
+    work: Callable[[Task], Answer], tasks: Sequence[Task], workers: int, together: int = 1
+) -> Generator[Answer, None, None]:
+    """Do what `map_in_workers` does, but yield the results in the order of the tasks.
+
+    So whoever stops at the first failure finds the same one with any number of workers.
+    """
+    batches = [range(len(tasks))[at : at + together] for at in range(0, len(tasks), together)]
+    ended, due = dict[int, Answer](), 0
+    with closing(map_in_workers(work, tasks, workers, batches)) as answers:
+        for index, answer in answers:
+            ended[index] = answer
+            while due in ended:
+                yield ended.pop(due)
+                due += 1
+
+
 def _map_in_forks(
     work: Callable[[Task], Answer],
     tasks: Sequence[Task],
