@@ -114,13 +114,16 @@ def _search_scopes(results: Results, progress: Progress, *, plays_runs: bool) ->
     scopes = plan.scopes
     if REQUEST.is_made:  # what has finished is reported
         scopes = sorted(scopes, key=lambda each: each.name not in results.ahead)
-    for scope in scopes:
-        is_dropped = results.request.is_fail_fast or scope.name in turns.overgrown
-        is_left = searcher.is_only_for_workers(scope) and not REQUEST.is_made
-        if scope.name not in results.ahead and (is_left or (is_dropped and results.is_broken)):
-            continue
-        if not check_scope(results, progress, scope):
-            return False
+    changed = searcher.changed_budgets([it for it in scopes if it.name not in results.ahead])
+    with closing(searcher.clear_in_workers(changed)) as cleared:
+        for scope in scopes:
+            is_dropped = results.request.is_fail_fast or scope.name in turns.overgrown
+            is_left = searcher.is_only_for_workers(scope) and not REQUEST.is_made
+            if scope.name not in results.ahead and (is_left or (is_dropped and results.is_broken)):
+                continue
+            found = next(cleared, None) if any(scope is it for it in changed) else None
+            if not check_scope(results, progress, scope, found):
+                return False
     return True
 
 
@@ -128,15 +131,17 @@ def _has_work(plan: Plan) -> bool:
     return bool(plan.scopes or plan.records())
 
 
-def check_scope(results: Results, progress: Progress, scope: Scope) -> bool:
-    """Search one scope and add its result to the check. Return whether the check may go on."""
+def check_scope(
+    results: Results, progress: Progress, scope: Scope, found: Search | None = None
+) -> bool:
+    """Add a scope's search to the check, which may be `found` already. Return whether to go on."""
     plan, ahead = results.plan, results.ahead.get(scope.name)
-    if REQUEST.is_made and ahead is None:
+    if REQUEST.is_made and ahead is None and found is None:
         complain(f"interrupted before {scope.name}")
         return False
     try:
         with METER.running(), plan.blaming():
-            search = plan.searcher.search(scope, ahead)
+            search = found or plan.searcher.search(scope, ahead)
     except (Exception, KeyboardInterrupt) as error:
         if not results.reports or isinstance(error, DataFileError):
             raise

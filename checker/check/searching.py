@@ -2,28 +2,38 @@
 
 import math
 from collections.abc import Callable, Collection, Generator, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, closing, suppress
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from malachi_model.checker.check.campaigns import Campaigns
 from malachi_model.checker.check.request import Request
+from malachi_model.checker.machine.scopes.machine_scopes import MACHINE
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.common.scope_levels import Size
 from malachi_model.checker.model.parallel.parallel_searches import Job as SearchJob
-from malachi_model.checker.model.parallel.parallel_searches import Searches
+from malachi_model.checker.model.parallel.parallel_searches import Searches, load_machine_code
 from malachi_model.checker.report.searches.check_report import ExtraAnalyses
 from malachi_model.checker.report.searches.search_verdicts import with_milder_verdict
 from malachi_model.checker.search.audit import audit
 from malachi_model.checker.search.explore import PLAIN_STATES, Options, search
 from malachi_model.checker.search.model import Model
-from malachi_model.checker.search.report import Limits, Progress, Report, Trace, with_evidence
+from malachi_model.checker.search.report import (
+    Limits,
+    Progress,
+    Report,
+    Trace,
+    collector_paused,
+    with_evidence,
+)
 from malachi_model.checker.search.traces import all_shortest_traces
 from malachi_model.checker.support import output
+from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.output import complain
 from malachi_model.checker.support.process_memory import resident_bytes
+from malachi_model.checker.support.processes import map_in_order
 from malachi_model.checker.support.progress import METER
 
 if TYPE_CHECKING:
@@ -32,6 +42,8 @@ if TYPE_CHECKING:
     from malachi_model.checker.protocols.random_runs import Playing
     from malachi_model.checker.report.malachi.bugs.expectations import ExpectedSearch
 
+TOGETHER = 4
+"""So many budgets share a worker, since each new one has to fill its memos."""
 GROWTH, SLACK = 2, 2_000
 """A scope waits for the others once it has `GROWTH` times its recorded states, plus `SLACK`."""
 
@@ -95,6 +107,31 @@ class Searcher:
         jobs = [job_of(it, is_bounded=not (may_grow or it.name in overgrown)) for it in scopes]
         jobs += [record.job for record in records]
         yield from self.cache.run_all(jobs, self.request.workers, samples, stages)
+
+    def changed_budgets(self, scopes: Sequence[Scope]) -> list[Scope]:
+        """Return the default budgets that have lost their recorded size, as to a user's change."""
+        request = self.request
+        is_default = not request.level and (not request.names or MACHINE in request.names)
+        is_special = (
+            request.is_shared or request.is_symbolic or any(request.engine_options.values())
+        )
+        if request.workers == 1 or is_special or not is_default:
+            return []
+        return [it for it in scopes if it.machine and not it.size and it.name not in request.names]
+
+    def clear_in_workers(self, budgets: Sequence[Scope]) -> Generator[Search | None, None, None]:
+        """Yield each budget's search in turn; None if it has to be repeated, to report on it."""
+
+        def cleared(budget: Scope) -> tuple[Report, ExtraAnalyses] | None:
+            with suppress(ModelError, CommandError), collector_paused():
+                _, report, analyses = self.search(budget)
+                return None if report.trace or report.stuck else (report, analyses)
+            return None
+
+        load_machine_code()
+        with closing(map_in_order(cleared, budgets, self.request.workers, TOGETHER)) as answers:
+            for budget, answer in zip(budgets, answers, strict=False):
+                yield answer and Search(budget, *answer)
 
     def search(self, scope: Scope, ahead: Report | None = None) -> Search:
         """Search a scope for violations, unless a worker has done that `ahead`."""

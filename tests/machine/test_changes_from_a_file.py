@@ -1,6 +1,7 @@
 """One file holds a change of the design, and `check machine --with` gives the right verdict."""
 
 import json
+import re
 import sys
 from importlib import import_module
 from pathlib import Path
@@ -288,3 +289,16 @@ def test_the_library_searches_the_default_budgets_up_to_a_violation(tmp_path):
     (tmp_path / "a.py").write_text(ELECTION.replace("< 2", "< 1"), "utf-8")
 
     assert malachi_model.check("machine", files=[tmp_path / "a.py"]).invariant == "one_leader"
+
+
+@pytest.mark.parametrize(
+    ("body", "code"), [("state.disks = type(state.disks)()", Exit.BROKEN), ("1 / 0", Exit.USAGE)]
+)
+def test_the_budgets_of_a_file_end_alike_with_any_number_of_jobs(check, body, code):
+    line, source = "machine --protocol documented -x --with a.py", f"def restart(state): {body}"
+
+    reports = [check(f"{line} --jobs {jobs}", a_py=source) for jobs in (1, 2)]
+
+    one, two = ((found, re.sub(r"[\d.]+ s\b", "", printed)) for found, printed, _ in reports)
+    assert one == two
+    assert (one[0], "machine-heal: holds" in one[1]) == (code, True)

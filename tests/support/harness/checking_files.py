@@ -22,6 +22,7 @@ def check_files(tmp_path, monkeypatch, capsys):
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(text, "utf-8")
         capsys.readouterr()
-        return run(["check", *shlex.split(line), "--jobs", "1"]), *capsys.readouterr()
+        jobs = [] if "--jobs" in line else ["--jobs", "1"]
+        return run(["check", *shlex.split(line), *jobs]), *capsys.readouterr()
 
     return checked
