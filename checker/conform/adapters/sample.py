@@ -245,6 +245,7 @@ def digest(broker: object) -> str:
     """Return a text that identifies all that a frontend holds.
 
     If yours has callbacks, cycles or readings of a clock, leave them out in its `__getstate__`.
+    This misses the variables of a class or a module, so add those.
     """
     written = io.BytesIO()
     pickler = pickle.Pickler(written)

@@ -148,8 +148,9 @@ defmodule Harness.Calls do
   # FILL IN: the state of a broker, once you want to be judged at L3.
   def shown(_broker), do: raise("not filled in")
 
-  # A text that identifies all that a broker holds. Add what it keeps in tables or processes, and
-  # leave out readings of a clock.
+  # A text that identifies all that a broker holds. This sees only the reference of an ETS table,
+  # a process, :counters or :atomics, and no named table or :persistent_term. Add what they hold,
+  # and leave out readings of a clock.
   def digest(broker), do: Base.encode16(:erlang.md5(:erlang.term_to_binary(broker)))
 end
 

@@ -9,8 +9,8 @@ calls of it. So each is made once, through the adapter. In the order in which th
     rules.py       gives the machine that function in the place of our frontend's
     unmerged.py    tests the digest, with a small search that merges no states
     open_bugs.py   excuses the harms that the reference has too
-    replays.py     plays the steps of a counterexample again
     strict.py      turns the calls of a search into scenarios of `conform run`
+    differences.py names the first call of a counterexample that differs from ours
     search.py      searches a budget, and confirms its counterexample in a new process
     selection.py   says which budgets an adapter gets
     suites.py      searches them for `conform run --exhaustive`

@@ -8,6 +8,7 @@ No names do that for all segments. The others are *misplaced*, which `rules` and
 """
 
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from itertools import takewhile
 
 from malachi_model.checker.conform.frontend.checking.session import (
@@ -19,6 +20,8 @@ from malachi_model.checker.conform.frontend.checking.session import (
 )
 from malachi_model.checker.conform.searching.process import FrontendError, Process, malformed
 from malachi_model.checker.model.common.terms import MalformedError, Term
+from malachi_model.checker.model.common.wire_codecs import Codec
+from malachi_model.checker.model.malachi.calls.wire_values import codec_of
 from malachi_model.checker.support.verdicts import Untested
 from malachi_model.reference import hashing, placing
 from malachi_model.reference.frontend import Options
@@ -32,6 +35,9 @@ to r6. To find so good a set takes far more candidates than a check has time for
 CANDIDATES = tuple(Broker(f"node-{number}") for number in range(1_000))
 KEY_CANDIDATES = tuple(bytes([code]) for code in (*range(ord("a"), 256), *range(ord("a"))))
 """They have one byte, as the machine's keys do, so that a segment is full just as soon."""
+VALUE_START = b"r"
+"""The first byte of the machine's values, such as rec-1."""
+VALUE: Codec[bytes] = codec_of(bytes)
 
 
 def first_segments(start: int) -> list[SegmentId]:
@@ -85,6 +91,16 @@ class Names:
     def rank_of(self, segment_id: SegmentId, broker: Broker) -> int:
         """Stand in for the frontend's hash in the reference."""
         return -self.order(segment_id).index(broker)
+
+    def with_own_hash(self, options: Options) -> Options:
+        """Return options with which our frontend hashes the wire's names as the user's does."""
+        return replace(
+            options,
+            rank_fun=lambda segment_id, broker: self.rank_of(
+                segment_id, self._brokers_back[broker]
+            ),
+            position_fun=self._position,
+        )
 
     def intended(self, segment_id: SegmentId) -> tuple[Broker, ...]:
         """Return the brokers as the machine ranks them for a segment."""
@@ -153,7 +169,7 @@ class Names:
             raise malformed("rank", MalformedError("it must return exactly the given brokers"))
         return ranked
 
-    def _position(self, key: bytes | None, size: int) -> int:
+    def _position(self, key: bytes | None, size: int) -> words.Position:
         if self._process.welcome.capabilities.position == "phash2":
             return hashing.position_of(key, size)
         args = {"key": KEY.encode(key), "size": SIZE.encode(size)}
@@ -173,6 +189,13 @@ def _renamed(
     if not isinstance(term, dict):
         return term
     if "key" in term:  # a record
-        key = KEY.decode(term["key"], "key")
-        return {**term, "key": KEY.encode(keys.get(key, key))}
+        # The frontend's hash decides which key is left out. If a record gains or loses its key
+        # that way, its value makes up for that byte, so that it fills a segment just as soon.
+        key, value = KEY.decode(term["key"], "key"), VALUE.decode(term.get("value"), "value")
+        renamed = keys.get(key, key)
+        if key and not renamed:
+            value = VALUE_START + value
+        elif renamed and not key:
+            value = value.removeprefix(VALUE_START)
+        return {**term, "key": KEY.encode(renamed), "value": VALUE.encode(value)}
     return {name: _renamed(it, brokers, keys) for name, it in term.items()}

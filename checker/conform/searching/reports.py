@@ -24,7 +24,8 @@ LIMIT = (
 PARTIAL_FIX = " A partial fix can pass, since a bug's budget shows only one form of that bug."
 ADD_A_DIGEST = (
     "Let each reply to a call with `digest` identify all that the frontend holds. `conform init`"
-    ' writes that line for your language; in Go it is answer["digest"] = fmt.Sprint(*broker).'
+    " writes a function `digest` for your language. Its comment says what it misses, such as what"
+    " a frontend keeps in a closure, a channel, an atomic or a named table."
 )
 
 

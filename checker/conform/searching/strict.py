@@ -10,6 +10,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from malachi_model.checker.conform.frontend.checking.logged_views import command_log
+from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, Fork, Step
 from malachi_model.checker.conform.frontend.checking.variants import OF_FRONTENDS, local_fixes_of
 from malachi_model.checker.conform.frontend.runner.configuration import AdapterSpec
@@ -114,23 +115,20 @@ class Scenarios:
         return self._views[told]
 
 
-def first_difference(
+def first_mismatch(
     adapter: AdapterSpec, process: Process, frontend: ForeignFrontend
-) -> list[str]:
-    """Return lines on the first call of a replay that the specification does not allow, if any."""
+) -> CallMismatch | None:
+    """Return the first call of a replay that the specification does not allow, if any."""
     bench = process.bench
     bench.today, bench.fixes = adapter.today, local_fixes_of(adapter.fixed)
     bench.declared = frozenset()
     scenarios = Scenarios(process, frozenset(adapter.repairs))
     demanded = (OF_FRONTENDS | OF_PLANE).intersection(adapter.repairs)
+    level = max(process.welcome.level, "L2")  # every adapter shows its requests
     found = {}
     for run in scenarios.covering([it.call for it in frontend.made]):
         scenario = Scenario("", BACKEND, tuple(step for _, step in run), demanded=demanded)
-        mismatch = bench.play(scenario, scenario.steps, process.welcome.level).mismatch
+        mismatch = bench.play(scenario, scenario.steps, level).mismatch
         if mismatch and mismatch.step < len(run) and (call := run[mismatch.step][0]):
             found[call.number] = mismatch
-    if not found:
-        return ["No call of this run differs from the reference."]
-    first = found[min(found)]
-    lines = [f"The first call that differs from the reference is {first.op}:"]
-    return lines + [frontend.names.in_words(f"  {line}") for line in first.lines()]
+    return found[min(found)] if found else None

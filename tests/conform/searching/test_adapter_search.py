@@ -12,9 +12,13 @@ from malachi_model import check
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.searching.search import AdapterSearch, configured
 from malachi_model.checker.conform.searching.selection import select
+from malachi_model.checker.model.malachi.calls.wire_values import codec_of
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.processes import REQUEST
 from malachi_model.checker.support.verdicts import Failed, Passed, Untested
+from malachi_model.reference.machine.state import KEYS
+from malachi_model.reference.producing import encoded_size
+from malachi_model.spec.vocabulary import Record
 from testbed.javascript_port import port_command
 from tests.support.adapters import searched_frontends
 from tests.support.adapters.javascript_port import needs_node
@@ -85,6 +89,37 @@ def test_a_counterexample_names_the_call_and_becomes_a_regression_test(checked):
     assert checked(saved)[0] == Exit.OK
 
 
+@pytest.mark.parametrize(
+    ("quirks", "budget", "words"),
+    [
+        (("harmful", "L1"), SMALL, "differs from the reference is record_fence"),
+        (("blind", "own-hash"), "machine:produce=1", "differs from the reference is read_consume"),
+        ((), "machine:produce=1,fail_over=1", "No call of this run differs"),
+    ],
+)
+def test_no_call_is_said_to_differ_only_if_none_does(checked, quirks, budget, words):
+    configure(*quirks)
+
+    code, said = checked(budget)
+
+    assert (code, words in said) == (Exit.BROKEN, True), said
+
+
+def test_a_record_has_the_same_size_on_the_wire_with_or_without_a_key():
+    configure()
+    selection = select(configured(CONFIG), [f"{SMALL},keys=3"], None, ())
+    codec, records = codec_of(Record), [Record(key, b"rec-1") for key in KEYS]
+
+    with AdapterSearch(selection.setup) as engine:
+        names = engine.frontend_for(selection.budgets[0].scope.machine).names
+    sent = [names.to_wire(codec.encode(record)) for record in records]
+
+    received = [codec.decode(it, "record") for it in sent]
+    assert None in [record.key for record in received]
+    assert [*map(encoded_size, received)] == [*map(encoded_size, records)]
+    assert [codec.decode(names.from_wire(it), "record") for it in sent] == records
+
+
 @pytest.mark.parametrize("quirks", [(), ("own-hash",)])
 def test_a_fault_hits_the_primary_and_a_named_budget_fails_for_a_known_bug(quirks):
     configure(*quirks)
@@ -111,7 +146,7 @@ def test_a_default_budget_excuses_only_the_harms_of_the_reference(quirks, kind):
 @pytest.mark.parametrize(
     ("quirks", "expected", "words"),
     [
-        (("no-digest",), Exit.UNDETERMINED, 'answer["digest"] ='),
+        (("no-digest",), Exit.UNDETERMINED, "a function `digest`"),
         (("no-digest", "harmful"), Exit.BROKEN, "A new process"),
         (("hidden",), Exit.UNDETERMINED, "fences_to_send"),
         (("missing",), Exit.UNDETERMINED, "record_fence: the adapter does not have this call"),

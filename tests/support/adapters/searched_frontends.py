@@ -18,6 +18,7 @@ from malachi_model.checker.conform.frontend.stand_ins.serving import (
 from malachi_model.checker.conform.transport import messages
 from malachi_model.checker.model.malachi.calls.operations import OPERATIONS, operation_with
 from malachi_model.checker.model.malachi.fixes.declared_fixes import read_fixes
+from malachi_model.spec.replies import Eof
 
 CAPABILITIES = {
     "no-fork": {"fork": False, "brokers": 3},
@@ -41,6 +42,11 @@ def seal_too_short(original, front, roll, end, *given):
     return original(front, roll, max(roll.start_offset, end - 1), *given)
 
 
+def read_nothing(original, front, *given):
+    """Answer as if no store had a record, without asking one."""
+    return original(front, *given[:-1], lambda *_: Eof())
+
+
 class Quirky:
     """An adapter of the reference."""
 
@@ -50,6 +56,8 @@ class Quirky:
         operations = dict(OPERATIONS)
         if "harmful" in quirks:
             operations["record_fence"] = operation_with("record_fence", seal_too_short)
+        if "blind" in quirks:
+            operations["read_consume"] = operation_with("read_consume", read_nothing)
         if "missing" in quirks:
             del operations["record_fence"]
         self.adapter = reference_adapter(operations)

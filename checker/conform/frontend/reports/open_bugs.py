@@ -151,8 +151,7 @@ def todays_bug_lines(
     left = [name for name in BUGS if name not in gone]
     names = ", ".join(left) if is_verbose else f"{len(left)} (-v lists them)"
     yield f"open bugs of Malachi, whose own wrong answers are expected: {names}"
-    if results.absent_bugs:
-        absent = ", ".join(results.absent_bugs)
+    if absent := ", ".join(bug for bug in results.absent_bugs if bug not in fixed):
         yield f"not found, but free to return until `fixed` names them: {absent}"
 
 
