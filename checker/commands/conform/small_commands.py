@@ -5,21 +5,12 @@ from pathlib import Path
 
 import click
 
-from malachi_model.checker.commands.conform.adapter_start import (
-    WelcomeError,
-    read_welcome,
-    start_error,
-)
 from malachi_model.checker.commands.conform.run import limit_option, tcp_option
-from malachi_model.checker.commands.conform.run_reports import today
 from malachi_model.checker.commands.options import role_option
-from malachi_model.checker.conform.frontend.checking.mismatches import summarise
-from malachi_model.checker.conform.frontend.checking.steps import BrokerCall
 from malachi_model.checker.conform.frontend.reports import event_stream
 from malachi_model.checker.conform.frontend.reports.event_stream import read_events
 from malachi_model.checker.conform.frontend.reports.summary import claim_in_words, shell_command
 from malachi_model.checker.conform.frontend.reports.terminal import ending_lines
-from malachi_model.checker.conform.frontend.runner.bench import Bench, PlayResult
 from malachi_model.checker.conform.frontend.runner.configuration import AdapterSpec
 from malachi_model.checker.conform.frontend.runner.coverage import measure_coverage
 from malachi_model.checker.conform.frontend.runner.diagnosis import earliest_catch as where_caught
@@ -29,7 +20,6 @@ from malachi_model.checker.conform.frontend.runner.known_failures import (
 )
 from malachi_model.checker.conform.frontend.scenarios.defensive import DEFENSIVE
 from malachi_model.checker.conform.frontend.scenarios.scenarios import (
-    shipped_scenario,
     shipped_scenarios,
 )
 from malachi_model.checker.conform.frontend.scenarios.selected_walks import selected_walk_names
@@ -43,6 +33,12 @@ from malachi_model.checker.conform.frontend.skeletons import (
     why_not_today,
 )
 from malachi_model.checker.conform.frontend.stand_ins.defective import FAULTY_BROKERS
+from malachi_model.checker.conform.running.adapter_start import (
+    WelcomeError,
+    start_error,
+)
+from malachi_model.checker.conform.running.reports import today
+from malachi_model.checker.conform.running.smoke import try_first_calls
 from malachi_model.checker.conform.transport.messages import PROTOCOL, Limits
 from malachi_model.checker.conform.transport.pipes_and_sockets import StartError
 from malachi_model.checker.model.malachi.calls.calls import PROFILES
@@ -53,16 +49,10 @@ from malachi_model.checker.support.exits import CommandError, Exit, unknown_name
 from malachi_model.checker.support.output import complain, say
 from malachi_model.checker.support.verdicts import (
     Checklist,
-    Failed,
-    Item,
-    Passed,
-    Untested,
     protocol_title,
 )
 from malachi_model.checker.support.wording import counted, listed, printable
 
-FIRST = frozenset({"open", "create_topic"})
-"""The calls that `conform smoke` makes to see whether an adapter speaks the protocol."""
 FEW = 6
 """`conform list --caught` counts the defects that a run of at most this many calls shows."""
 CHOSE_TODAY = (
@@ -109,32 +99,6 @@ def smoke_command(argv: tuple[str, ...], start_ms: int, turn_ms: int, *, tcp: bo
         limits="This tries only `open` and `create_topic`. `conform run` tests the rules.",
     )
     return end_with_verdict(checklist)
-
-
-def try_first_calls(adapter: AdapterSpec, bench: Bench) -> Item:
-    """Greet an adapter and make the first calls. Raises StartError or WelcomeError."""
-    name = "the first calls"
-    welcome = read_welcome(adapter, bench)
-    count = len(welcome.ops & OPERATIONS.keys())
-    say(printable(f"{welcome.implementation}: {count} of {len(OPERATIONS)} calls"))
-    if missing := sorted(FIRST - welcome.ops):
-        return Untested(name, f"the adapter's welcome does not list {', '.join(missing)} in `ops`")
-    played = run_smoke_test(bench)
-    if played.mismatch is None:
-        return Passed(name, played.calls, "call")
-    for line in played.mismatch.lines():
-        say(printable(line))
-    return Failed(name, summarise(played.mismatch))
-
-
-def run_smoke_test(bench: Bench) -> PlayResult:
-    """Run the smoke test: open a frontend and create a topic. Only the replies are checked."""
-    name = "core-a-topic-is-created-with-one-range"
-    scenario = shipped_scenario(name)
-    first = tuple(
-        step for step in scenario.steps if isinstance(step, BrokerCall) and step.op in FIRST
-    )
-    return bench.play(scenario, first, "L1")
 
 
 @click.command("list")

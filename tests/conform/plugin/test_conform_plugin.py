@@ -13,9 +13,9 @@ from pathlib import Path
 
 import pytest
 
-from malachi_model.checker.commands.conform import run_results
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.plugin import items
+from malachi_model.checker.conform.running import results as run_results
 from tests.support.adapters.conformance import SERVE
 
 pytest_plugins = ["pytester"]

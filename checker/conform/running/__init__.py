@@ -1,0 +1,1 @@
+"""One `conform run`: its options, the playing of its scenarios, and its reports."""

@@ -1,0 +1,99 @@
+"""Does one `conform run`, from its options to its exit code."""
+
+import fnmatch
+from dataclasses import replace
+from functools import partial
+
+from malachi_model.checker.conform.frontend import selection
+from malachi_model.checker.conform.frontend.runner import known_failures
+from malachi_model.checker.conform.frontend.scenarios.scenarios import (
+    Scenario,
+)
+from malachi_model.checker.conform.running.adapter_start import (
+    WelcomeError,
+    start_error,
+)
+from malachi_model.checker.conform.running.options import (
+    RunOptions,
+    refuse_unknown_scopes,
+    selection_phrase,
+)
+from malachi_model.checker.conform.running.reports import (
+    EarlierKnown,
+    read_earlier_known,
+    show_verdict,
+    write_report_files,
+    write_reports,
+)
+from malachi_model.checker.conform.running.results import (
+    RunResults,
+    empty_results,
+    play_selected,
+)
+from malachi_model.checker.conform.transport.pipes_and_sockets import StartError
+from malachi_model.checker.support.exits import CommandError, Exit
+from malachi_model.checker.support.garbage import infrequent_gc
+from malachi_model.checker.support.output import (
+    complain,
+    flush_stdout,
+    say,
+)
+from malachi_model.checker.support.pool import WorkerError
+from malachi_model.checker.support.wording import printable, unknown
+
+
+def run_test(asked: RunOptions) -> Exit:
+    """Test a frontend, and write the reports. Raises CommandError."""
+    if asked.config is not None:
+        say(f"configuration: {printable(str(asked.config))}")
+        for line in asked.adapter.fixed.lines():
+            say(printable(line))
+        flush_stdout()
+    if asked.jobs < 1 or (asked.jobs > 1 and asked.adapter.address is not None):
+        raise CommandError("-j must be 1 or more, and exactly 1 with --connect")
+    refuse_unknown_scopes(asked.scopes)
+    known = selection.load_known_failures(asked.known_path, asked.adapter.fixed)
+    in_output = read_earlier_known(asked.reports.write_known)
+    before = [entry for entry in known if entry not in in_output]
+    with infrequent_gc():
+        every = asked.available_scenarios()
+    selection.check_known_names(known, every)
+    make = partial(asked.adapter.new_bench, asked.limits, keep_lines=asked.reports.need_messages)
+    bench = make()
+    try:
+        with infrequent_gc():
+            found = play_selected(asked, bench, make, every, known_failures.index_entries(known))
+    except StartError as error:
+        nothing = empty_results(asked, error, len(asked.select(every)))
+        write_report_files(asked.reports, *nothing, before)
+        raise start_error(error) from None
+    except WelcomeError as error:
+        summary, stream = empty_results(asked, error, len(asked.select(every)))
+        summary = replace(summary, errors=(error.item,))
+        write_report_files(asked.reports, summary, stream, before)
+        complain(str(error), error.details)
+        return show_verdict(summary)
+    finally:
+        bench.close()
+    return report_results(asked, found, before, every)
+
+
+def report_results(
+    asked: RunOptions, found: RunResults, before: EarlierKnown, every: list[Scenario]
+) -> Exit:
+    """Write all reports. Then raise the error that has ended the run, or return its exit code."""
+    summary, trouble = found.summary, found.trouble
+    if isinstance(trouble, KeyboardInterrupt):
+        complain(summary.interruption)
+    code = write_reports(asked.reports, summary, found.stream, before, is_verbose=asked.verbose)
+    if isinstance(trouble, WorkerError):
+        raise trouble
+    if isinstance(trouble, StartError):
+        raise start_error(trouble, summary)
+    if code is Exit.NOTHING and not summary.weighed and not summary.left_out:
+        names = [each.id for each in every]
+        unmatched = [pattern for pattern in asked.only if not fnmatch.filter(names, pattern)]
+        hints = [unknown("scenario", it, names, "malachi-model conform list") for it in unmatched]
+        said = f"no scenario is selected{selection_phrase(asked)}"
+        raise CommandError("; ".join([said, *hints[:1]]), Exit.NOTHING)
+    return code
