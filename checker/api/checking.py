@@ -10,7 +10,7 @@ from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from malachi_model.checker.api.scope_checks import CheckResult, Scopes
+from malachi_model.checker.api.scope_checks import CheckResult, FinishedCheck, Scopes
 from malachi_model.checker.check.checklist import requiring_all_code
 from malachi_model.checker.check.plan import Plan
 from malachi_model.checker.check.request import Request
@@ -25,10 +25,11 @@ from malachi_model.checker.library.own_functions import FunctionError, Watch
 from malachi_model.checker.library.own_invariants import Invariant
 from malachi_model.checker.library.reaching import ReachResult, negated, result_of
 from malachi_model.checker.machine import user_sources
+from malachi_model.checker.machine.experiments import Experiment
 from malachi_model.checker.machine.model import ONLY_THE_MACHINE
 from malachi_model.checker.machine.questions import as_invariant
 from malachi_model.checker.machine.scopes.lookup import IN_FILE, listed_machine_scopes
-from malachi_model.checker.machine.scopes.machine_scopes import MACHINE
+from malachi_model.checker.machine.scopes.machine_scopes import MACHINE, with_change
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.machine.user_files import UserFiles
 from malachi_model.checker.machine.user_sources import plain_check
@@ -104,6 +105,30 @@ def check(
     If one of your functions raises an exception or returns a value of the wrong type, `check`
     raises `FunctionError`.
     """
+    return checked(
+        scope,
+        invariants=invariants,
+        rules=rules,
+        roles=roles,
+        max_states=max_states,
+        leads_to=leads_to,
+        files=files,
+        adapter=adapter,
+    )[0]
+
+
+def checked(
+    scope: str | os.PathLike[str],
+    *,
+    invariants: Iterable[Invariant] = (),
+    rules: Mapping[str, Callable[..., Any]] | None = None,
+    roles: object = None,
+    max_states: int | None = None,
+    leads_to: Iterable[tuple[Condition, Condition]] = (),
+    files: Iterable[str | os.PathLike[str]] = (),
+    adapter: str | os.PathLike[str] | None = None,
+) -> tuple[CheckResult, Sequence[FinishedCheck]]:
+    """Return the result of `check`, and its searches for a tool that shows them."""
     request = replace(_request_with(max_states), names=(MACHINE,) * (scope == MACHINE))
     functions = own_invariants.by_name(arguments.many("invariants", invariants))
     pairs = [
@@ -111,9 +136,9 @@ def check(
         for it in arguments.many("leads_to", leads_to)
     ]
     change = _change_in(files, is_imported=bool(functions or pairs or rules))
-    return _check(
-        request, _subject_of(scope, adapter, change), change, functions, pairs, rules, roles
-    )
+    subject = _subject_of(scope, adapter, change)
+    result = _check(request, subject, change, functions, pairs, rules, roles)
+    return result, subject.searched if isinstance(subject, Scopes) else ()
 
 
 def _check(
@@ -157,7 +182,8 @@ def _check(
         ]
         if result and (given or change.experiment.files) and isinstance(subject, Scopes):
             with watch.blaming(), _blaming(change):
-                items += confirmation(change, {}, subject.searched, has_other_code=bool(replaced))
+                searched = [(it.scope, it.report) for it in subject.searched]
+                items += confirmation(change, {}, searched, has_other_code=bool(replaced))
     if MACHINE in request.names:
         items = [*map(requiring_all_code, items)]
     if result.verdict != "broken":
@@ -259,17 +285,16 @@ def _blaming(change: TriedChange) -> Iterator[None]:
 
 
 def _definitions_of(given: str | os.PathLike[str], change: TriedChange) -> list[Definition]:
-    with change.naming_scopes():
-        if given == MACHINE:
-            defaults = (it for it in listed_machine_scopes() if it.level is Level.QUICK)
-            found = [Definition(scope, scope.machine) for scope in defaults]
-        else:
-            found = [_definition_of(given)]
+    if given == MACHINE:
+        defaults = (it for it in listed_machine_scopes() if it.level is Level.QUICK)
+        found = [Definition(scope, scope.machine) for scope in defaults]
+    else:
+        found = [_definition_of(given, change.experiment)]
     if not change.experiment.files:
         return found
     if not found[0].scope.machine:
         raise ValueError(f"files need a scope of the machine: name one, or give {given} `rules`")
-    scopes = [change.applied_to(it.scope) for it in found]
+    scopes = [with_change(it.scope, change.experiment) for it in found]
     return [Definition(scope, scope.machine) for scope in scopes]
 
 
@@ -336,22 +361,24 @@ def _reject_unmet_faults(scope: Scope, rules: Mapping[str, Function], watch: Wat
     as_value_error(partial(reject_unmet_faults, scope, changed))
 
 
-def _definition_of(given: str | os.PathLike[str]) -> Definition:
+def _definition_of(given: str | os.PathLike[str], experiment: Experiment) -> Definition:
     name = os.fspath(given) if isinstance(given, os.PathLike) else given
     if in_file := IN_FILE.fullmatch(arguments.of_type("scope", name, str)):
-        found: list[Definition] = as_value_error(lambda: definitions_in(*in_file.groups()))
+        found: list[Definition] = as_value_error(
+            lambda: definitions_in(in_file[1], in_file[2], experiment)
+        )
         if len(found) > 1:
             first = f"{name}:{found[0].scope.name}"
             raise ValueError(f"{name} has {len(found)} scopes: name one, as in {first!r}")
         return found[0]
-    scope = scope_named(name)
+    scope = scope_named(name, experiment)
     if scope is None and repairs_of_bug(name) is not None:
         raise ValueError(
             f"{name} is the name of a bug, not of a scope: `malachi-model findings {name}` shows"
             " its run, and `malachi-model scopes` lists the scopes"
         )
     if scope is None:
-        raise ValueError(no_such_scope(name))
+        raise ValueError(no_such_scope(name, experiment))
     if scope.extension:
         return Definition(scope, scope_kind(scope.extension).settings_of(scope.name, {}))
     if scope.machine:

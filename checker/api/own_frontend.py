@@ -15,6 +15,7 @@ from malachi_model.checker.conform.searching.selection import select
 from malachi_model.checker.library import arguments
 from malachi_model.checker.library.experimenting import TriedChange
 from malachi_model.checker.machine.moves import start_in
+from malachi_model.checker.machine.scopes.machine_scopes import with_change
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.machine.transitions import states_in
 from malachi_model.checker.model.scopes.own_scopes import Definition
@@ -31,8 +32,8 @@ class Frontend:
     ) -> None:
         self._change = change
         name, path = _text_of("scope", scope), Path(_text_of("adapter", config))
-        with _as_value_error(), change.naming_scopes():
-            self._selection = select(configured(path), [name], None, ())
+        with _as_value_error():
+            self._selection = select(configured(path), [name], None, (), change.experiment)
         self.first = self._selection.budgets[0].scope
 
     def results(
@@ -41,11 +42,11 @@ class Frontend:
         """Search until the first failure. `model_of` adds the call's invariants and rules."""
 
         def asked_of(plain: Scope) -> Scope:
-            scope = self._change.applied_to(plain)
+            scope = with_change(plain, self._change.experiment)
             assert scope.machine is not None, "it is a budget"
             return replace(scope, build=partial(model_of, Definition(scope, scope.machine)))
 
-        with _as_value_error(), self._change.naming_scopes():
+        with _as_value_error():
             plan = adapter.with_frontend(plan, self._selection, asked_of, {})
             results, conclusion = judged(plan)
             assert isinstance(plan.subject, adapter.Frontend), "`with_frontend` has made it"

@@ -1,7 +1,6 @@
 """The searches of one call of `check`, as jobs of the stages, and their results for a program."""
 
 from collections.abc import Callable, Iterator, Sequence
-from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Literal, NamedTuple
@@ -77,10 +76,6 @@ class FinishedCheck(NamedTuple):
     invariants: list[Harm]
 
 
-FINISHED: ContextVar[list[FinishedCheck]] = ContextVar("FINISHED")
-"""A tool that runs a user's program sets this, to collect that program's checks."""
-
-
 def judged(plan: Plan) -> tuple[Results, Conclusion]:
     """Run a plan and judge it. Raises the error that has ended it."""
     results = run(plan)
@@ -96,7 +91,7 @@ class Scopes(Subject):
 
     def __init__(self, definitions: Sequence[Definition]) -> None:
         self._definitions, self.first = definitions, definitions[0].scope
-        self.searched: list[tuple[Scope, Report]] = []
+        self.searched: list[FinishedCheck] = []
 
     def results(
         self, plan: Plan, model_of: Callable[[Definition], Model], own: list[Harm]
@@ -122,7 +117,7 @@ def _search(
     definition: Definition,
     model_of: Callable[[Definition], Model],
     own: list[Harm],
-    searched: list[tuple[Scope, Report]],
+    searched: list[FinishedCheck],
 ) -> Result:
     model = model_of(definition)
     names = [invariant.name for invariant in all_checks(model)]
@@ -133,9 +128,8 @@ def _search(
         replace(definition.scope, build=lambda: model),
         plan.searcher.search_model(model),
     )
-    searched.append((scope, report))
+    searched.append(FinishedCheck(scope, report, own))
     item = judge_search(scope.name, scope, report)
-    FINISHED.get([]).append(FinishedCheck(scope, report, own))
     if report.trace is not None:
         steps = tuple(move.label for move in report.trace.moves)
         states = states_in(start_in(model), report.trace) if scope.machine else ()

@@ -16,6 +16,7 @@ from malachi_model.checker.conform.searching.search import AdapterSearch, Budget
 from malachi_model.checker.conform.searching.search import Result as BudgetResult
 from malachi_model.checker.conform.searching.selection import Selection, select
 from malachi_model.checker.library.reaching import judge_witness, result_of
+from malachi_model.checker.machine.experiments import NO_EXPERIMENT, Experiment
 from malachi_model.checker.machine.scopes.machine_scopes import MACHINE
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.added_invariants import Condition
@@ -34,7 +35,9 @@ if TYPE_CHECKING:
 def plan_for_frontend(plan: Plan, questions: "Questions | None") -> Plan:
     """Choose the budgets, and start the adapter. Raises CommandError."""
     request = plan.request
-    selection, broken = _budgets_for(plan)
+    selection, broken = _budgets_for(
+        plan, questions.change.experiment if questions else NO_EXPERIMENT
+    )
     scopes = [budget.scope for budget in selection.budgets]
     if questions is not None:
         plan = questions.added_to(plan, scopes)
@@ -50,20 +53,20 @@ def plan_for_frontend(plan: Plan, questions: "Questions | None") -> Plan:
     return with_frontend(plan, selection, asked_of, questions.conditions if questions else {})
 
 
-def _budgets_for(plan: Plan) -> tuple[Selection, dict[str, str]]:
+def _budgets_for(plan: Plan, experiment: Experiment) -> tuple[Selection, dict[str, str]]:
     """Return the budgets, and those that the name `machine` omits since known bugs break them."""
     request, names = plan.request, plan.request.names or (MACHINE,)
     setup = configured(request.config)
-    selection = select(setup, names, request.protocol_name, request.repairs)
+    selection = select(setup, names, request.protocol_name, request.repairs, experiment)
     broken: dict[str, str] = {}
     if MACHINE in names:
         scopes = [budget.scope for budget in selection.budgets]
         protocols = {protocol_of(it.scope) for it in selection.budgets if it.is_default}
         for protocol in protocols:
-            broken |= selected_scopes.budgets_with_bugs(protocol, scopes)
+            broken |= selected_scopes.budgets_with_bugs(protocol, scopes, experiment)
     if not request.goes_past_bugs:
         return selection, broken
-    selection = select(setup, [*names, *broken], request.protocol_name, request.repairs)
+    selection = select(setup, [*names, *broken], request.protocol_name, request.repairs, experiment)
     budgets = [
         it._replace(excused="the reference's harms") if it.excused == "nothing" else it
         for it in selection.budgets

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from malachi_model.checker.check import selected_scopes, walks
 from malachi_model.checker.check.plan import Job, Plan, Result
 from malachi_model.checker.check.searching import Searcher
+from malachi_model.checker.machine.experiments import NO_EXPERIMENT
 from malachi_model.checker.machine.scopes.lookup import OF_A_VARIANT
 from malachi_model.checker.machine.scopes.machine_scopes import MACHINE, machine_scope
 from malachi_model.checker.machine.scopes.scope_types import Scope
@@ -51,7 +52,8 @@ def machine_jobs(plan: Plan, scopes: Sequence[Scope], questions: "Questions | No
         of_edit = _numbers_of_edit(plan)
         is_thorough = bool(request.level or request.files or of_edit is not None)
         numbers = sorted({*(of_edit or ()), *(questions.change.numbers() if questions else ())})
-        play = partial(walks.play, request, protocols, numbers, is_thorough=is_thorough)
+        experiment = questions.change.experiment if questions else NO_EXPERIMENT
+        play = partial(walks.play, request, experiment, protocols, numbers, is_thorough=is_thorough)
         jobs.append(Job(walks.NAME, play))
         if not request.names:
             names = symbolic_budgets(protocols, is_thorough=is_thorough)

@@ -26,7 +26,8 @@ from malachi_model.checker.model.scopes.added_invariants import (
     leads_to_name,
     with_leads_to,
 )
-from malachi_model.checker.search.chosen_invariants import build_without_invariants
+from malachi_model.checker.model.scopes.users_code import with_users_code
+from malachi_model.checker.search.chosen_invariants import model_without
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.exits import CommandError
@@ -35,18 +36,15 @@ from malachi_model.checker.support.wording import unknown
 from malachi_model.checker.versions.probed_invariants import noting_calls
 
 Functions = dict[str, Callable[..., Any]]
-Rebuild = Callable[[Callable[[], Model]], Model]
+Rebuild = Callable[[Model], Model]
 
 
 class Questions:
-    """The files of one `check`. Until its `resources` end, its budgets have their change."""
+    """The files of one `check`. Their code is watched until its `resources` end."""
 
     def __init__(self, request: Request, resources: ExitStack) -> None:
         self._request, self._resources = request, resources
         self.change = TriedChange(request.files)
-        self.naming = resources.enter_context(ExitStack())
-        """Once it is closed, a scope of the machine is no longer given the change."""
-        self.naming.enter_context(self.change.naming_scopes())
         self.invariants: Functions = {}
         self.conditions: dict[str, Condition] = {}
         """Those of `--reach`."""
@@ -117,9 +115,9 @@ class Questions:
             self._left_out["the other built-in invariants"] = "left out by --invariant"
         for name in sorted(built_in_pairs().keys() & values):
             self.liveness += (name,)
-            self._rebuilds.append(((), partial(_build_with_liveness, name=name)))
+            self._rebuilds.append(((), partial(with_built_in, name=name, is_asked=True)))
         if words := [word for value in values for word in ("--invariant", value)]:
-            self._rebuilds.append((words, partial(build_without_invariants, invariants=left_out)))
+            self._rebuilds.append((words, partial(model_without, invariants=left_out)))
 
     def _require_module_of(self, invariant: str) -> None:
         """Raise CommandError if no budget has the optional module that checks an invariant."""
@@ -137,7 +135,7 @@ class Questions:
         if twice := [name for name in names if names.count(name) > 1]:
             raise CommandError(f"{twice[0]} is given twice: rename a function, or leave it out")
         if words := [word for pair in values for word in ("--leads-to", *pair)]:
-            self._rebuilds.append((words, lambda build: with_leads_to(build(), pairs)))
+            self._rebuilds.append((words, partial(with_leads_to, pairs=pairs)))
 
     def _condition_in(self, value: str) -> Condition:
         (name, function), *others = self.conditions_in([value]).items()
@@ -146,16 +144,13 @@ class Questions:
         return function
 
     def asked_of(self, scope: Scope) -> Scope:
-        """Return a scope that also checks the invariants and the liveness properties."""
+        """Return a scope that has the change, and also checks the invariants and liveness."""
+        scope = with_users_code(scope, self.change.experiment)
         checks = (plain_check(name, it) for name, it in self.invariants.items())
         if own := [as_invariant(noting_calls(it.__name__, it)) for it in checks]:
             scope = extended(scope, own)
         for words, rebuild in self._rebuilds:
             # What is recorded of a scope applies only to its own invariants.
             scope = replace(scope, size=None, level=None, options=(*scope.options, *words))
-            scope = replace(scope, build=partial(rebuild, scope.build))
+            scope = scope.changed_by(rebuild)
         return scope
-
-
-def _build_with_liveness(build: Callable[[], Model], name: str) -> Model:
-    return with_built_in(build(), name, is_asked=True)

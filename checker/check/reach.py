@@ -40,7 +40,7 @@ def plan_for_conditions(
 
 def negation_of(scope: Scope, condition: Condition) -> Scope:
     """Return a budget whose counterexamples are the runs to a state that meets a condition."""
-    return replace(scope, build=lambda: negated(scope.build(), condition), size=None)
+    return replace(scope.changed_by(partial(negated, condition=condition)), size=None)
 
 
 def _answer(plan: Plan, negation: Scope, name: str) -> Result:

@@ -32,7 +32,6 @@ from malachi_model.checker.versions.recorded_rules import current_sources, recor
 def in_all_models(plan: Plan, questions: Questions) -> Plan:
     """Take the files over from the machine. Raises CommandError or RuleError if they do not fit."""
     request, experiment = plan.request, questions.change.experiment
-    questions.naming.close()
     request.refuse_conflicts(WITH_EVERYWHERE)
     if experiment.changes_machine:
         command = shlex.join(["malachi-model", "check", "machine", *experiment.options])

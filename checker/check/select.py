@@ -15,7 +15,7 @@ from malachi_model.checker.check.request import FIXED, PAST_BUGS, SYMBOLIC, Requ
 from malachi_model.checker.check.sampling import sampled
 from malachi_model.checker.check.saving import OutFolder
 from malachi_model.checker.check.searching import Searcher, search_options_for
-from malachi_model.checker.machine.budgets import with_numbers
+from malachi_model.checker.machine.experiments import NO_EXPERIMENT
 from malachi_model.checker.machine.scopes.machine_scopes import MACHINE
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.common.scope_levels import Level
@@ -80,7 +80,9 @@ def select(request: Request, resources: ExitStack) -> Plan:
 def _with_scopes(plan: Plan, questions: "Questions | None") -> Plan:
     """Add the protocols, and the scopes that the names or the level mean in them."""
     request, names = plan.request, plan.request.names
-    scopes = selected_scopes.scopes_named(names, request.level or Level.QUICK, reads_files=True)
+    experiment = questions.change.experiment if questions else NO_EXPERIMENT
+    level = request.level or Level.QUICK
+    scopes = selected_scopes.scopes_named(names, level, reads_files=True, experiment=experiment)
     protocol = chosen_protocol(request.protocol_name, request.repairs)
     plan = replace(plan, scopes=scopes, protocols=[protocol] if protocol else all_protocols())
     if questions and request.files and not (names and all(scope.machine for scope in scopes)):
@@ -90,13 +92,15 @@ def _with_scopes(plan: Plan, questions: "Questions | None") -> Plan:
     _refuse_options_for_files(request, plan.scopes)
     scopes = tuple(plan.scopes)
     if protocol:
-        scopes = selected_scopes.with_protocol(protocol, scopes, names)
+        scopes = selected_scopes.with_protocol(protocol, scopes, names, experiment)
     if request.goes_past_bugs:
         selected_scopes.require_machine(PAST_BUGS, scopes)
     misfits: list[Untested] = []
     if not names or MACHINE in names:
-        scopes, misfits = selected_scopes.without_misfits(scopes, names)
-    broken = selected_scopes.budgets_with_bugs(protocol, scopes) if MACHINE in names else {}
+        scopes, misfits = selected_scopes.without_misfits(scopes, names, experiment)
+    broken = {}
+    if MACHINE in names:
+        broken = selected_scopes.budgets_with_bugs(protocol, scopes, experiment)
     if request.goes_past_bugs and broken:
         scopes, broken = (*scopes, *selected_scopes.scopes_named([*broken])), {}
     if request.goes_past_bugs:  # what is recorded of a scope applies only to a plain search
@@ -169,7 +173,7 @@ def _why_not_symbolic(request: Request, scope: Scope) -> str | None:
         return why_not_symbolic(scope)
     if not request.is_named:
         return "a budget is searched only if you name it"
-    has_liveness = with_numbers(scope.build, {}).progress and not request.conditions
+    has_liveness = scope.build_with({}).progress and not request.conditions
     return "a symbolic search checks no liveness" if has_liveness else None
 
 

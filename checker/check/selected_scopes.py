@@ -4,7 +4,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 
-from malachi_model.checker.machine.budgets import with_numbers
+from malachi_model.checker.machine.experiments import NO_EXPERIMENT, Experiment
 from malachi_model.checker.machine.scopes.lookup import (
     IN_FILE,
     OF_A_VARIANT,
@@ -30,8 +30,8 @@ from malachi_model.checker.protocols.protocols import (
     protocol_of,
 )
 from malachi_model.checker.search.chosen_invariants import (
-    build_without_invariants,
     invariant_names_of,
+    model_without,
 )
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.support.exits import CommandError, unknown_name
@@ -56,24 +56,30 @@ SCOPES: Iterable[Scope] = _ListedScopes()
 """The scopes from which a check takes those of its level."""
 
 
-def scope_named(name: str) -> Scope | None:
+def scope_named(name: str, experiment: Experiment = NO_EXPERIMENT) -> Scope | None:
     """Return the scope of this name, or None. A scope of the machine loads no other model."""
     if is_of_machine(name):
-        return find_among(listed_machine_scopes(), name) or machine_scope(name, OF_A_VARIANT)
+        return find_among(listed_machine_scopes(), name) or machine_scope(
+            name, OF_A_VARIANT, experiment
+        )
     from malachi_model.checker.model.scopes import scopes  # noqa: PLC0415 - slow to import
 
     return scopes.scope_named(name)
 
 
 def scopes_named(
-    names: Sequence[str], level: Level = Level.QUICK, *, reads_files: bool = False
+    names: Sequence[str],
+    level: Level = Level.QUICK,
+    *,
+    reads_files: bool = False,
+    experiment: Experiment = NO_EXPERIMENT,
 ) -> tuple[Scope, ...]:
     """Return the named scopes, or else all of `level`. Raises CommandError for a bad name."""
     if not names:
         return tuple(with_default_limit(each) for each in SCOPES if each.is_searched_at(level))
     chosen: dict[str, Scope] = {}
     for name in names:
-        for scope in _scopes_meant_by(name, reads_files=reads_files):
+        for scope in _scopes_meant_by(name, experiment, reads_files=reads_files):
             if (earlier := chosen.setdefault(scope.name, scope)).file != scope.file:
                 both = f"{earlier.file} and {scope.file}"
                 raise CommandError(f"{both} both have a scope {scope.name}: rename one")
@@ -101,38 +107,43 @@ def _build_limited(build: Callable[[], Model], most_states: int) -> Model:
     return replace(build(), most_states=most_states)
 
 
-def _scopes_meant_by(name: str, *, reads_files: bool) -> list[Scope]:
+def _scopes_meant_by(name: str, experiment: Experiment, *, reads_files: bool) -> list[Scope]:
     if reads_files and (in_file := IN_FILE.fullmatch(name)):
         from malachi_model.checker.model.scopes.own_scopes import definitions_in  # noqa: PLC0415 - slow to import
 
-        return [each.scope for each in definitions_in(*in_file.groups())]
+        return [each.scope for each in definitions_in(in_file[1], in_file[2], experiment)]
     if name == MACHINE:
         return [scope for scope in listed_machine_scopes() if scope.level is Level.QUICK]
-    scope = scope_named(name)
+    scope = scope_named(name, experiment)
     if scope is None:
         from malachi_model.checker.model.scopes.scopes import no_such_scope  # noqa: PLC0415 - slow to import
 
-        raise CommandError(no_such_scope(name))
+        raise CommandError(no_such_scope(name, experiment))
     return [scope]
 
 
 def with_protocol(
-    protocol: Protocol, scopes: Sequence[Scope], names: Sequence[str]
+    protocol: Protocol,
+    scopes: Sequence[Scope],
+    names: Sequence[str],
+    experiment: Experiment = NO_EXPERIMENT,
 ) -> tuple[Scope, ...]:
     """Return the scopes that `names` mean in a protocol. Raises CommandError if one has another."""
     # `machine` stands for scopes of three protocols, among which the options may choose.
     are_named = any(name != MACHINE for name in names)
     if are_named and protocol == TODAY:
-        scopes = scopes_named([*map(_argument_for_today, scopes)], reads_files=True)
+        scopes = scopes_named(
+            [*map(_argument_for_today, scopes)], reads_files=True, experiment=experiment
+        )
     chosen = protocol.scopes_among(scopes, are_named=are_named)
     if not protocol.repairs:
         return chosen
-    repaired = with_repairs(protocol.repairs, chosen, are_named=are_named)
+    repaired = with_repairs(protocol.repairs, chosen, experiment, are_named=are_named)
     if repaired or not names:
         return repaired
     # No default budget is listed with just these repairs.
     documented = DOCUMENTED.scopes_among(chosen, are_named=False)
-    return with_repairs(protocol.repairs, documented, are_named=True)
+    return with_repairs(protocol.repairs, documented, experiment, are_named=True)
 
 
 def _argument_for_today(scope: Scope) -> str:
@@ -172,7 +183,11 @@ def _names_its_protocol(scope: Scope) -> CommandError:
 
 
 def with_repairs(
-    repairs: Collection[str], scopes: Sequence[Scope], *, are_named: bool
+    repairs: Collection[str],
+    scopes: Sequence[Scope],
+    experiment: Experiment = NO_EXPERIMENT,
+    *,
+    are_named: bool,
 ) -> tuple[Scope, ...]:
     """Return the scopes with the given repairs, and warn where a repair must be left out.
 
@@ -191,7 +206,7 @@ def with_repairs(
                 complain(f"{scope.name} asks for what {refusing} refuses: searched without it")
         elif scope.machine and scope.machine.repairs == {*repairs}:
             names.append(scope.name)
-    return scopes_named(names, reads_files=True) if names else ()
+    return scopes_named(names, reads_files=True, experiment=experiment) if names else ()
 
 
 def _has_no_other_repairs(repairs: Collection[str], scope: Scope) -> bool:
@@ -204,22 +219,18 @@ def with_chosen_invariants(
     without: tuple[str, ...],
     asking: Callable[[Scope], Scope] | None = None,
 ) -> tuple[Scope, ...]:
-    """Return the scopes with a user's change, invariants and questions, but not `without`."""
-    extended = tuple(map(with_users_code, scopes))
-    extended = tuple(map(asking, extended)) if asking else extended
-    if not without:
-        return extended
-    # That builds each model only for its invariants, so `segment_records=any` is no mistake yet.
-    return with_numbers(partial(without_invariants, without, extended), {})
+    """Return the scopes with a user's code, but not `without`. `asking` adds the options' code."""
+    extended = tuple(map(asking or with_users_code, scopes))
+    return without_invariants(without, extended) if without else extended
 
 
 def without_misfits(
-    scopes: Sequence[Scope], names: Collection[str]
+    scopes: Sequence[Scope], names: Collection[str], experiment: Experiment
 ) -> tuple[tuple[Scope, ...], list[Untested]]:
     """Leave out the default budgets whose optional modules do not fit the user's change."""
     misfits: dict[str, list[Scope]] = {}
     for scope in (it for it in scopes if it.name not in names):
-        if scope.machine and (reason := why_left_out(scope.machine.budget)):
+        if scope.machine and (reason := why_left_out(scope.machine.budget, experiment)):
             misfits.setdefault(reason, []).append(scope)
     kept = tuple(it for it in scopes if not any(it in some for some in misfits.values()))
     return kept, [
@@ -235,12 +246,14 @@ def require_machine(option: str, scopes: Sequence[Scope]) -> None:
         raise CommandError(f"{option} needs the machine: name only scopes like {example}")
 
 
-def budgets_with_bugs(protocol: Protocol | None, chosen: Sequence[Scope]) -> dict[str, str]:
+def budgets_with_bugs(
+    protocol: Protocol | None, chosen: Sequence[Scope], experiment: Experiment = NO_EXPERIMENT
+) -> dict[str, str]:
     """Return each listed budget that a known bug breaks, with that bug, unless it is chosen."""
     found, names = {}, {scope.name for scope in chosen}
     for scope in (it for it in listed_machine_scopes() if it.name not in names):
         shown = listed_entries()[scope.name].get("shows")
-        is_fit = scope.machine and not why_left_out(scope.machine.budget)
+        is_fit = scope.machine and not why_left_out(scope.machine.budget, experiment)
         if shown and is_fit and protocol in {None, protocol_of(scope)}:
             found[scope.name] = shown["bug"]
     return found
@@ -253,27 +266,25 @@ def without_invariants(invariants: tuple[str, ...], scopes: Sequence[Scope]) -> 
         # `--invariant` may have taken one of these out of the scopes already.
         known.update(it.__name__ for it in (*ALWAYS, *AT_REST))
     if not known.issuperset(invariants):
-        known.update(*(invariant_names_of(scope.build()) for scope in scopes if scope.machine))
+        # Unlike `build`, this takes `segment_records=any`.
+        known.update(*(invariant_names_of(it.build_with({})) for it in scopes if it.machine))
     if not known.issuperset(invariants):
         from malachi_model.checker.model.malachi.invariants.bindings import all_invariants  # noqa: PLC0415 - slow to import
 
         known.update(all_invariants())
     if not known.issuperset(invariants):
-        known.update(*(invariant_names_of(scope.build()) for scope in scopes))
+        known.update(*(invariant_names_of(it.build()) for it in scopes if not it.machine))
     for invariant in invariants:
         if invariant not in known:
             raise unknown_name(
                 "invariant", invariant, sorted(known), "malachi-model check SCOPE -v"
             )
-    return tuple(
-        replace(scope, build=_build_without(scope, invariants), without=invariants)
-        for scope in scopes
-    )
+    return tuple(replace(_without(scope, invariants), without=invariants) for scope in scopes)
 
 
-def _build_without(scope: Scope, invariants: tuple[str, ...]) -> Callable[[], Model]:
+def _without(scope: Scope, invariants: tuple[str, ...]) -> Scope:
     if scope.machine:
-        return partial(build_without_invariants, scope.build, invariants)
+        return scope.changed_by(partial(model_without, invariants=invariants))
     from malachi_model.checker.model.malachi.defects.seeding import build_skipping  # noqa: PLC0415 - slow to import
 
-    return partial(build_skipping, scope.build, invariants)
+    return replace(scope, build=partial(build_skipping, scope.build, invariants))

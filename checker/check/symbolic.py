@@ -6,7 +6,6 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from malachi_model.checker.check.request import Request
-from malachi_model.checker.machine.budgets import with_numbers
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.report.malachi.runs.known_causes import causes_text
 from malachi_model.checker.report.searches import search_verdicts
@@ -43,7 +42,7 @@ class SymbolicBudget:
         from malachi_model.checker.prove.machine.unknowns import Unknowns  # noqa: PLC0415 - as above
 
         assert plain.machine is not None, "it is a budget"
-        self._build = plain.build
+        self._build = plain.build_with
         self._constants = {"segment_records": 0, **plain.machine.constants}
         self.outcome: Outcome = Outcome(Unknowns.of(plain.machine))
         self.scope = replace(
@@ -56,7 +55,7 @@ class SymbolicBudget:
         )
 
     def _model(self) -> Model:
-        return with_numbers(self._build, self._constants)
+        return self._build(self._constants)
 
     def search(self, limits: Limits, options: Options) -> Report:
         """Search each case, and return one report for all."""

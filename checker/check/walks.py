@@ -7,6 +7,8 @@ from malachi_model.checker.check.plan import Result
 from malachi_model.checker.check.request import Request
 from malachi_model.checker.check.searching import Search
 from malachi_model.checker.check.selected_scopes import with_chosen_invariants
+from malachi_model.checker.machine.experiments import Experiment
+from malachi_model.checker.machine.scopes.machine_scopes import with_change
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.report.searches.search_verdicts import unfinished
 from malachi_model.checker.search.report import Limits, Report, Trace
@@ -23,23 +25,28 @@ NAME = "the machine's random walks"
 
 
 def play(
-    request: Request, protocols: Collection[str], numbers: Sequence[int], *, is_thorough: bool
+    request: Request,
+    experiment: Experiment,
+    protocols: Collection[str],
+    numbers: Sequence[int],
+    *,
+    is_thorough: bool,
 ) -> Result:
     """Play the walks up to the first that fails. Some try the `numbers` of an edit as sizes."""
     from malachi_model.checker.machine.scopes import machine_harms, machine_walks  # noqa: PLC0415 - slow to import
 
     def asked_of(scope: Scope) -> Scope:
-        return with_chosen_invariants([scope], request.without)[0]
+        return with_chosen_invariants([with_change(scope, experiment)], request.without)[0]
 
     METER.show("random walks of the machine")
     limits, walks = (
         Limits(max_seconds=request.max_seconds),
-        machine_walks.Walks(protocols, asked_of),
+        machine_walks.Walks(protocols, asked_of, experiment),
     )
     seeds = range(
         request.first_seed, request.first_seed + (THOROUGH_WALKS if is_thorough else WALKS)
     )
-    with_bugs = machine_harms.broken_by_known_bugs(protocols if is_thorough else ())
+    with_bugs = machine_harms.broken_by_known_bugs(protocols if is_thorough else (), experiment)
     failures = chain(
         (machine_harms.added_harm(scope, asked_of) for scope in with_bugs),
         starmap(walks.failure_of, machine_walks.draws(seeds, numbers[-MOST_NUMBERS:])),

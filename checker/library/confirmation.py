@@ -11,11 +11,12 @@ from functools import partial
 from itertools import zip_longest
 from pathlib import Path
 
-from malachi_model.checker.library.experimenting import TriedChange, model_of
+from malachi_model.checker.library.experimenting import TriedChange
 from malachi_model.checker.machine.budgets import MachineSettings
 from malachi_model.checker.machine.plain_walk import PlainWalk, Walk
 from malachi_model.checker.machine.questions import as_invariant
 from malachi_model.checker.machine.scopes.machine_defects import defects_named
+from malachi_model.checker.machine.scopes.machine_scopes import model_of
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.machine.user_sources import (
     OF_STATE,

@@ -5,9 +5,10 @@ from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
 from typing import Any
 
-from malachi_model.checker.library import experimenting, replacing
+from malachi_model.checker.library import replacing
 from malachi_model.checker.library.own_functions import Watch
 from malachi_model.checker.machine.budgets import MachineSettings
+from malachi_model.checker.machine.scopes import machine_scopes
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.malachi.calls.rules import Function
 from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
@@ -44,8 +45,8 @@ class ModelBuilder:
         if roles is not None:
             raise ValueError(f"{name} is no scope of the target, and has no roles: replace `rules`")
         if isinstance(settings, MachineSettings):
-            changed = replacing.rules_replacing(experimenting.rules_of(settings), rules, watch)
-            model = experimenting.model_of(name, settings, changed)
+            changed = replacing.rules_replacing(machine_scopes.rules_of(settings), rules, watch)
+            model = machine_scopes.model_of(name, settings, changed)
         else:
             assert isinstance(settings, ScopeSettings)
             changed = replacing.rules_replacing(naming.rules_for(name, settings), rules, watch)

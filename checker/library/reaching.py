@@ -84,9 +84,7 @@ def result_of(
         heading = f"{subject} is reached. The shortest run has {counted(len(steps), 'step')}."
         text = "\n".join([heading, *wrapped(story.legend(lines)), *lines])
         run = states_in(start_in(model), trace)
-        experiment = scope.machine.experiment if scope.machine else None
-        files = tuple(experiment.files) if experiment else ()
-        setup = Setup(scope.full_name or scope.name, files=files)
+        setup = Setup(scope.full_name or scope.name).with_change_of(scope)
         case = case_of(trace, setup, scope.show, question.name, question.sentence)
         return ReachResult("reached", report.states, text, steps, run[-1], case, run)
     text = f"{subject} is true in none of {'at least ' * report.is_reduced}"

@@ -1,10 +1,10 @@
 """The change of the design that some files describe: an *experiment*."""
 
 import shlex
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from malachi_model.checker.machine.layers import Layer, Version, class_of, variables_added_by
 from malachi_model.checker.machine.questions import as_invariant
@@ -41,6 +41,8 @@ class Experiment:
     files: list[str] = field(default_factory=list)
     rules: dict[str, Function] = field(default_factory=dict)
     """Each takes `original` first."""
+    put_rules_into: Callable[[Any], Any] = lambda rules: rules
+    """Returns a protocol's rules with those. The library, which checks types, supplies it."""
     kinds: list[type[State]] = field(default_factory=list)
     spontaneous: dict[Action, list[tuple[object, ...]]] = field(default_factory=dict)
     to_brokers: list[Action] = field(default_factory=list)
@@ -145,6 +147,7 @@ class Experiment:
         if name not in self.always:
             self.at_rest.pop(name, None)
             (self.at_rest if is_at_rest else self.always)[name] = function
+            vars(self).pop("layer", None)
 
 
 def _checks(functions: Mapping[str, Function], form: Sequence[str]) -> list[Function]:

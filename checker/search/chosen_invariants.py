@@ -24,7 +24,11 @@ def judged_by(model: Model, invariants: Collection[str]) -> Model:
 
 def build_without_invariants(build: Callable[[], Model], invariants: Collection[str]) -> Model:
     """Build a model, and remove the named invariants and progress goals from it."""
-    model = build()
+    return model_without(build(), invariants)
+
+
+def model_without(model: Model, invariants: Collection[str]) -> Model:
+    """Return a model without the named invariants and progress goals."""
     judged = judged_by(model, invariant_names_of(model) - {*invariants})
     return replace(judged, goals=model.goals, limits=model.limits)
 

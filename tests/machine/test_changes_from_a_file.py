@@ -15,6 +15,7 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.library.experimenting import TriedChange
 from malachi_model.checker.machine import lists
 from malachi_model.checker.machine.moves import start_in
+from malachi_model.checker.machine.scopes.machine_scopes import with_change
 from malachi_model.checker.model.scopes.scopes import MACHINE_SCOPES, scope_named
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.machine import actions, invariants
@@ -101,10 +102,8 @@ def few_budgets(monkeypatch):
 def test_a_search_with_a_file_finds_what_a_plain_walk_finds(tmp_path, source, budget, engine):
     (tmp_path / "a.py").write_text(source, "utf-8")
     change, ((action, times),) = TriedChange([tmp_path / "a.py"]), budget.items()
-    with change.naming_scopes():
-        model = change.applied_to(
-            scope_named(f"machine-repaired:produce=1,{action}={times}")
-        ).build()
+    scope = scope_named(f"machine-repaired:produce=1,{action}={times}", change.experiment)
+    model = with_change(scope, change.experiment).build()
     start = start_in(model)
     its_actions = SimpleNamespace(**vars(actions) | {"MESSAGES": lists.messages_of(start)})
     its_invariants = SimpleNamespace(**vars(invariants) | {"ALWAYS": lists.always_of(start)})

@@ -49,7 +49,7 @@ def few_budgets(monkeypatch):
     monkeypatch.setattr(
         selected_scopes, "listed_machine_scopes", lambda: [scope_named("machine-timeout")]
     )
-    monkeypatch.setattr(machine_harms, "broken_by_known_bugs", lambda _: [])
+    monkeypatch.setattr(machine_harms, "broken_by_known_bugs", lambda *_: [])
     monkeypatch.setattr(walks, "THOROUGH_WALKS", 10)
 
 
@@ -93,7 +93,7 @@ def test_beside_a_known_bug_a_change_is_blamed_for_added_harm_but_not_for_a_choi
     check, monkeypatch, text, code
 ):
     monkeypatch.setattr(
-        machine_harms, "broken_by_known_bugs", lambda _: [scope_named("machine-move")]
+        machine_harms, "broken_by_known_bugs", lambda *_: [scope_named("machine-move")]
     )
 
     found, out, _ = check("machine --with mine.py", mine_py=text)

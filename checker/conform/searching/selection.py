@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from malachi_model.checker.conform.frontend.checking.variants import DEMANDED_TODAY
 from malachi_model.checker.conform.searching.search import Budget, Excused, Setup
+from malachi_model.checker.machine.experiments import NO_EXPERIMENT, Experiment
 from malachi_model.checker.machine.scopes.lookup import (
     IN_FILE,
     OF_A_VARIANT,
@@ -50,7 +51,11 @@ class Selection(NamedTuple):
 
 
 def select(
-    setup: Setup, names: Sequence[str], protocol: str | None, repairs: Collection[str]
+    setup: Setup,
+    names: Sequence[str],
+    protocol: str | None,
+    repairs: Collection[str],
+    experiment: Experiment = NO_EXPERIMENT,
 ) -> Selection:
     """Return the budgets of some names. By default they have the adapter's protocol."""
     if protocol == "target":
@@ -66,7 +71,7 @@ def select(
         untested.append(Untested("`fixed`", "it needs today's protocol", is_optional=True))
     for name in dict.fromkeys(names):
         if name == MACHINE:
-            for found in (*_of_fixed_bugs(fixed), *_defaults(protocol, repairs)):
+            for found in (*_of_fixed_bugs(fixed), *_defaults(protocol, repairs, experiment)):
                 budgets += [found] if isinstance(found, Budget) else []
                 untested += [found] if isinstance(found, Untested) else []
         elif case := saved_run(name):
@@ -76,10 +81,13 @@ def select(
                 Untested(f"{name} as it is written", f"migrated: {note}", is_optional=True)
                 for note in case.migrations
             )
-            budgets.append(Budget(_budgets(case.setup.scope)[0], excused, saved=(name, steps)))
+            budgets.append(
+                Budget(_budgets(case.setup.scope, experiment)[0], excused, saved=(name, steps))
+            )
         else:
-            for scope in _budgets(name):
-                (chosen,) = _budgets(scope.argument_for(_in_protocol(scope, protocol, repairs)))
+            for scope in _budgets(name, experiment):
+                argument = scope.argument_for(_in_protocol(scope, protocol, repairs))
+                (chosen,) = _budgets(argument, experiment)
                 is_judged = fixed and _protocol_of(chosen) == "today"
                 budgets.append(Budget(chosen, "open bugs" if is_judged else "nothing"))
     title = listed([*dict.fromkeys(_title_of(it.scope) for it in budgets)])
@@ -100,17 +108,19 @@ def saved_run(name: str) -> ScopeCase | None:
     return None
 
 
-def _budgets(name: str) -> Sequence[Scope]:
+def _budgets(name: str, experiment: Experiment = NO_EXPERIMENT) -> Sequence[Scope]:
     if in_file := IN_FILE.fullmatch(name):
         from malachi_model.checker.model.scopes.own_scopes import definitions_in  # noqa: PLC0415 - slow to import
 
-        scopes = [it.scope for it in definitions_in(*in_file.groups())]
+        scopes = [it.scope for it in definitions_in(in_file[1], in_file[2], experiment)]
     elif not is_of_machine(name):
         scopes = []
-    elif scope := find_among(listed_machine_scopes(), name) or machine_scope(name, OF_A_VARIANT):
+    elif scope := find_among(listed_machine_scopes(), name) or machine_scope(
+        name, OF_A_VARIANT, experiment
+    ):
         scopes = [scope]
     else:
-        raise CommandError(f"{name}: {parse_machine(name)}")
+        raise CommandError(f"{name}: {parse_machine(name, experiment)}")
     if not scopes or not all(scope.machine for scope in scopes):
         raise CommandError(
             f"an adapter needs the machine, and {name} is none of its budgets: name `machine`, or a"
@@ -141,16 +151,18 @@ def _in_protocol(scope: Scope, protocol: str, repairs: Collection[str]) -> str:
     return f"{base}:{','.join(filter(None, (given, *added)))}".removesuffix(":")
 
 
-def _defaults(protocol: str, repairs: Collection[str]) -> Iterator[Budget | Untested]:
+def _defaults(
+    protocol: str, repairs: Collection[str], experiment: Experiment
+) -> Iterator[Budget | Untested]:
     """Yield those of `check machine`, and then the small ones that an open bug breaks."""
     quick = (it for it in listed_machine_scopes() if it.level is Level.QUICK)
     scopes = [it for it in quick if _protocol_of(it) == protocol]
     scopes.sort(key=lambda it: it.size.states if it.size else 0)
     excused: Excused = "nothing" if protocol == "repaired" else "the reference's harms"
-    for listed_scope in (*scopes, *broken_by_known_bugs([protocol])):
+    for listed_scope in (*scopes, *broken_by_known_bugs([protocol], experiment)):
         (scope,) = _budgets(_in_protocol(listed_scope, protocol, repairs))
         assert scope.machine is not None, "it is a budget"
-        if reason := why_left_out(scope.machine.budget):
+        if reason := why_left_out(scope.machine.budget, experiment):
             yield Untested(scope.name, reason, is_optional=True)
         else:  # an excuse is narrower than to leave out an invariant
             checked = replace(scope, machine=replace(scope.machine, unchecked=()))

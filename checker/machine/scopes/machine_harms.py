@@ -12,6 +12,7 @@ from dataclasses import replace
 from functools import partial
 
 from malachi_model.checker.machine.confirming import confirmed_trace
+from malachi_model.checker.machine.experiments import NO_EXPERIMENT, Experiment
 from malachi_model.checker.machine.lists import messages_of
 from malachi_model.checker.machine.model import parts_along
 from malachi_model.checker.machine.moves import start_in
@@ -29,7 +30,9 @@ MOST_STATES = 6_000
 OF_RECORDS = {it.__name__ for it in ALWAYS}
 
 
-def broken_by_known_bugs(protocols: Collection[str]) -> Iterator[Scope]:
+def broken_by_known_bugs(
+    protocols: Collection[str], experiment: Experiment = NO_EXPERIMENT
+) -> Iterator[Scope]:
     """Yield the small default budgets of the repaired protocol in those that do without them."""
     defaults = {it.name: it for it in listed_machine_scopes() if it.is_counted}
     for name, scope in defaults.items():
@@ -38,7 +41,8 @@ def broken_by_known_bugs(protocols: Collection[str]) -> Iterator[Scope]:
             for protocol, other in ("documented", base), ("today", f"{base}:callers=today"):
                 found = machine_scopes.machine_scope(other, scope.sentence)
                 if found and found.machine and protocol in protocols and other not in defaults:
-                    yield from [] if machine_scopes.why_left_out(found.machine.budget) else [found]
+                    is_misfit = machine_scopes.why_left_out(found.machine.budget, experiment)
+                    yield from [] if is_misfit else [found]
 
 
 def added_harm(plain: Scope, asked_of: Callable[[Scope], Scope]) -> tuple[Scope, Trace] | None:

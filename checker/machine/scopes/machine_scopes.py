@@ -4,49 +4,47 @@ For example, `machine-roll:produce=3,callers=today` has the budget of `machine-r
 produces, and today's rules. `machine:produce=2,stop=1` has only the budget in its name.
 """
 
-from collections.abc import Collection
-from contextvars import ContextVar
+from collections.abc import Collection, Mapping
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Protocol, cast
+from typing import cast
 
 from malachi_model.checker.machine.budgets import (
     BUDGETED,
     CONSTANTS,
-    NUMBERS,
     SENT_BY,
     MachineSettings,
     mistake_in_number,
     times_of,
 )
+from malachi_model.checker.machine.experiments import NO_EXPERIMENT, Experiment
 from malachi_model.checker.machine.labels import format_state
 from malachi_model.checker.machine.layers import extended
 from malachi_model.checker.machine.model import machine_model
-from malachi_model.checker.machine.moves import Arriving
+from malachi_model.checker.machine.moves import SETTLING_RULE, Arriving, Stepping, start_in
 from malachi_model.checker.machine.optional_modules import (
     layers_for,
     modules_named_in,
     optional_modules,
 )
+from malachi_model.checker.machine.own_liveness import with_own_pair
 from malachi_model.checker.machine.scopes.machine_defects import Seeded, defects_named
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.machine.slips import require_known_variables
 from malachi_model.checker.model.common.scopes_file import listed_entries as scope_entries
-from malachi_model.checker.model.malachi.calls.rules import Rules
+from malachi_model.checker.model.common.statements import title_of
+from malachi_model.checker.model.malachi.calls.rules import Function, Rules
 from malachi_model.checker.model.malachi.calls.todays_rules import CALLERS, rules_for_callers
 from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
-from malachi_model.checker.search.model import Model
+from malachi_model.checker.search.model import Model, StepLaw
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.wording import unknown
 from malachi_model.reference.machine import rules as machine_rules  # noqa: TC001 - for `cast`
 from malachi_model.reference.machine.state import REPLICAS, State, initial
 from malachi_model.reference.repair_table import REPAIRS
 
-if TYPE_CHECKING:
-    from malachi_model.checker.machine.experiments import Experiment
-
 # These only refuse a model, which then has no result, or serve a search that is never cached.
-_CACHE_IGNORES = ("NUMBERS", "require_known_variables")
+_CACHE_IGNORES = ("require_known_variables", "_with_checks_of")
 
 MACHINE = "machine"
 """The name that `check` takes for all default scopes of the machine."""
@@ -54,27 +52,9 @@ TODAY = "-today"
 """A likely guess at a suffix, which gets a hint."""
 
 
-class Change(Protocol):
-    """A change of the design that a user's files describe."""
-
-    experiment: "Experiment"
-
-    def applied_to(self, scope: Scope) -> Scope:
-        """Return a scope of the machine with the change."""
-
-
-TRIED: ContextVar[Change | None] = ContextVar("TRIED", default=None)
-"""The change that the running command has been given, by `--with`."""
-
-
-def further_actions() -> list[str]:
-    """Return the new actions of the user's files."""
-    return [] if (change := TRIED.get()) is None else change.experiment.new_actions
-
-
-def why_left_out(words: Collection[str]) -> str:
-    """Return why a default budget with these words does not fit the user's change, or ""."""
-    own = None if (change := TRIED.get()) is None else change.experiment.layer
+def why_left_out(words: Collection[str], experiment: Experiment = NO_EXPERIMENT) -> str:
+    """Return why a default budget with these words does not fit a user's change, or ""."""
+    own = experiment.layer if experiment.files else None
     return next(filter(None, (it.misfit_with(own) for it in modules_named_in(words))), "")
 
 
@@ -84,8 +64,8 @@ def is_of_machine(name: str) -> bool:
     return base == MACHINE or "budget" in scope_entries().get(base, {})
 
 
-def parse_machine(name: str) -> MachineSettings | str:
-    """Return the settings in the name of a scope of the machine, or what is wrong with it."""
+def parse_machine(name: str, experiment: Experiment = NO_EXPERIMENT) -> MachineSettings | str:  # noqa: PLR0911 - one case for each mistake
+    """Return the settings in a budget's name, or what is wrong. It may name a user's actions."""
     parsed = parse_name(name)
     if parsed.base.endswith(TODAY):
         return "write today's protocol as a setting, as in machine:produce=1,callers=today"
@@ -94,7 +74,9 @@ def parse_machine(name: str) -> MachineSettings | str:
     given: dict[str, str] = {}
     for setting in filter(None, parsed.settings[1:].split(",")):
         word, _, value = setting.partition("=")
-        if mistake := f"{word} is given twice" if word in given else _mistake_in(word, value):
+        if word in given:
+            return f"{word} is given twice"
+        if mistake := _mistake_in(word, value, experiment.new_actions):
             return mistake
         given[word] = value
     if is_any_size := given.get("segment_records") == "any":
@@ -112,7 +94,8 @@ def parse_machine(name: str) -> MachineSettings | str:
     # A user's new action is in no budget yet, and would never be searched.
     added = tuple(action for action in _unlisted_actions() if action not in budget)
     settings = MachineSettings(budget, added, callers, parsed.repairs, constants, defects)
-    settings = replace(settings, is_any_size=is_any_size)
+    own_actions = tuple(action for action in experiment.new_actions if action in budget)
+    settings = replace(settings, own_actions=own_actions, is_any_size=is_any_size)
     if unchecked := scope_entries().get(name, {}).get("unchecked"):
         settings = replace(settings, unchecked=tuple(unchecked))
     return _mistake_in_cluster(settings) or settings
@@ -150,7 +133,7 @@ def _mistake_in_nodes(frontends: int, brokers: int, leaders: int) -> str:
     return ""
 
 
-def _mistake_in(word: str, value: str) -> str:
+def _mistake_in(word: str, value: str, own_actions: Collection[str]) -> str:
     """Return what is wrong with a setting, or "". `parse_name` has taken out the valid repairs."""
     if word == "callers":
         return "" if value in CALLERS else "write callers=today, or leave it out"
@@ -162,7 +145,7 @@ def _mistake_in(word: str, value: str) -> str:
         return (
             f"{word} is a message and needs no budget: write {SENT_BY[word]}=1, which leads to it"
         )
-    known = (*BUDGETED, *further_actions(), *CONSTANTS, "defects")
+    known = (*BUDGETED, *own_actions, *CONSTANTS, "defects")
     if word not in known:
         known += tuple(action for module in optional_modules() for action in module.actions)
     if word not in known:
@@ -170,34 +153,76 @@ def _mistake_in(word: str, value: str) -> str:
     return "" if (word, value) == ("segment_records", "any") else mistake_in_number(word, value)
 
 
-def machine_scope(name: str, sentence: str) -> Scope | None:
+def machine_scope(name: str, sentence: str, experiment: Experiment = NO_EXPERIMENT) -> Scope | None:
     """Return the scope of the machine that has this name, or None if the name is wrong."""
-    settings = parse_machine(name)
+    settings = parse_machine(name, experiment)
     if isinstance(settings, str):
         return None
     build = partial(model_of, name, settings)
     return Scope(name, sentence, build, show=format_state, mode="raft", machine=settings)
 
 
+def with_change(scope: Scope, experiment: Experiment) -> Scope:
+    """Return a budget with a user's change. A new action that its budget lacks may happen once."""
+    settings = scope.machine
+    if settings is None or not (experiment.files or experiment.at_rest):
+        return scope
+    new = (action for action in experiment.new_actions if action not in settings.budget)
+    settings = replace(settings, experiment=experiment, added=(*settings.added, *new))
+    return replace(
+        scope,
+        build=partial(model_of, scope.name, settings),
+        machine=settings,
+        size=None,  # what is recorded of a scope applies only to the unchanged machine
+        level=None,
+        options=(*experiment.options, *scope.options),
+    )
+
+
 def rules_of(settings: MachineSettings) -> Rules:
-    """Return the rules of a scope's protocol, without its seeded defects."""
+    """Return the rules of a scope, with those of a user's files, but without its seeded defects."""
     rules = rules_for_callers(settings.callers, settings.repairs)
-    return settings.adapt(rules) if settings.adapt else rules
+    rules = settings.adapt(rules) if settings.adapt else rules
+    return settings.experiment.put_rules_into(rules) if settings.experiment else rules
 
 
-def model_of(name: str, settings: MachineSettings, rules: Rules | None = None) -> Model:
-    """Return a scope's model, which runs `rules` if they are given."""
+def model_of(
+    name: str,
+    settings: MachineSettings,
+    rules: Rules | None = None,
+    *,
+    numbers: Mapping[str, int] | None = None,
+) -> Model:
+    """Return a scope's model. Any `rules` and `numbers` replace those of the settings."""
     require_known_variables()
-    if settings.is_any_size and NUMBERS.get() is None:
+    if settings.is_any_size and numbers is None:
         raise CommandError(f"{name}: segment_records=any needs `check --data symbolic`")
-    seeded = Seeded(settings.defects)
-    start = start_of(replace(settings, defects={}), seeded.put_into(rules or rules_of(settings)))
+    seeded, constants = Seeded(settings.defects), {**settings.constants, **(numbers or {})}
+    seeded_rules = seeded.put_into(rules or rules_of(settings))
+    start = start_of(replace(settings, constants=constants, defects={}), seeded_rules)
     model = seeded.watching(machine_model(name, start, settings.budget, settings.added))
     if settings.unchecked:
         model = replace(
             model, laws=tuple(it for it in model.laws if it.name not in settings.unchecked)
         )
+    return _with_checks_of(settings, model)
+
+
+def _with_checks_of(settings: MachineSettings, model: Model) -> Model:
+    """Add the liveness and action properties of a user's files."""
+    if settings.experiment:
+        for pair in settings.experiment.leads_to.values():
+            model = with_own_pair(model, pair, settings.budget)
+        for action_property in settings.experiment.action_properties:
+            model = with_action_property(model, action_property)
     return model
+
+
+def with_action_property(model: Model, invariant: Function) -> Model:
+    """Return a model that checks a user's function on the states around each step."""
+    rules = frozenset(step.rule_name for step in model.steps) - {SETTLING_RULE}
+    of_steps = StepLaw(*title_of(invariant), rules, Stepping(start_in(model), invariant))
+    return replace(model, step_laws=(*model.step_laws, of_steps))
 
 
 def without_arrival_goals(model: Model) -> Model:
@@ -211,7 +236,6 @@ def start_of(settings: MachineSettings, rules: Rules | None = None) -> State:
     rules = Seeded(settings.defects).put_into(rules or rules_of(settings))
     # A frozen class fits no protocol with attributes, so a test compares the two classes instead.
     chosen = cast("machine_rules.Rules", rules)
-    constants = {**settings.constants, **(NUMBERS.get() or {})}
-    start = initial(chosen, is_today=settings.callers == "today", **constants)
+    start = initial(chosen, is_today=settings.callers == "today", **settings.constants)
     layers = layers_for(settings.budget, settings.experiment.layer if settings.experiment else None)
     return extended(start, layers) if layers else start

@@ -7,6 +7,7 @@ from random import Random
 
 from malachi_model.checker.machine.budgets import CONSTANTS
 from malachi_model.checker.machine.confirming import confirmed_trace, raise_slip_after
+from malachi_model.checker.machine.experiments import NO_EXPERIMENT, Experiment
 from malachi_model.checker.machine.model import parts_along
 from malachi_model.checker.machine.moves import start_in
 from malachi_model.checker.machine.scopes import machine_scopes
@@ -46,16 +47,26 @@ def draws(seeds: range, numbers: Sequence[int]) -> Iterator[Draw]:
 class Walks:
     """The walks of one command."""
 
-    def __init__(self, protocols: Collection[str], asked_of: Callable[[Scope], Scope]) -> None:
+    def __init__(
+        self,
+        protocols: Collection[str],
+        asked_of: Callable[[Scope], Scope],
+        experiment: Experiment = NO_EXPERIMENT,
+    ) -> None:
         self._protocols, self._asked_of = protocols, asked_of
+        self._experiment = experiment
         self.played = 0
 
     def failure_of(self, seed: int, sizes: Plan) -> tuple[Scope, Trace] | None:
         """Play a walk, if its protocol is checked. Raises ModelError if some code goes wrong."""
         protocol = TURNS[seed % len(TURNS)]
         dice = Random(seed)  # noqa: S311 - repeatable, and no secret
-        plan = draw_plan(dice, sizes, machine_scopes.further_actions(), protocol)
-        plan = {word: it for word, it in plan.items() if not machine_scopes.why_left_out([word])}
+        plan = draw_plan(dice, sizes, self._experiment.new_actions, protocol)
+        plan = {
+            word: it
+            for word, it in plan.items()
+            if not machine_scopes.why_left_out([word], self._experiment)
+        }
         if protocol not in self._protocols or plan.keys().isdisjoint(WRITES):
             return None
         self.played += 1
@@ -72,7 +83,7 @@ class Walks:
 
     def _scope(self, protocol: str, plan: Plan) -> Scope | None:
         name = NAMES[protocol].format(",".join(f"{word}={it}" for word, it in plan.items()))
-        scope = machine_scopes.machine_scope(name, OF_A_VARIANT)
+        scope = machine_scopes.machine_scope(name, OF_A_VARIANT, self._experiment)
         return scope and self._asked_of(scope)
 
     def _walker(self, protocol: str, plan: Plan) -> tuple[Model, Walker]:

@@ -2,7 +2,8 @@
 
 import shlex
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import TYPE_CHECKING
 
 from malachi_model.checker.machine.budgets import MachineSettings
@@ -32,7 +33,8 @@ class Scope:
     name: str
     sentence: str
     """The purpose of the scope, in one sentence."""
-    build: Callable[[], Model]
+    build: Callable[..., Model]
+    """Returns its model. Only `build_with` passes it an argument."""
     size: Size | None = None
     """The size that a complete search must find; None if no size is recorded."""
     level: Level | None = None
@@ -81,6 +83,14 @@ class Scope:
     """For a budget in a file, the name that means the same without that file."""
     options: tuple[str, ...] = ()
     """The words of the command line that have added invariants to it."""
+
+    def build_with(self, numbers: Mapping[str, int]) -> Model:
+        """Return the model of a budget with other constants, which may be symbolic."""
+        return self.build(numbers=numbers)
+
+    def changed_by(self, change: Callable[[Model], Model]) -> "Scope":
+        """Return this scope with a change of its model, such as a further invariant."""
+        return replace(self, build=partial(_changed, self.build, change))
 
     @property
     def extension(self) -> str:
@@ -137,3 +147,9 @@ class Scope:
         """Return whether a check of the given level searches this scope."""
         levels = tuple(Level)
         return self.level is not None and levels.index(self.level) <= levels.index(level)
+
+
+def _changed(
+    build: Callable[..., Model], change: Callable[[Model], Model], **given: object
+) -> Model:
+    return change(build(**given))

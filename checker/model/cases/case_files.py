@@ -13,6 +13,7 @@ from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 
+from malachi_model.checker.machine.experiments import NO_EXPERIMENT
 from malachi_model.checker.model.cases import case_types
 from malachi_model.checker.model.cases import recordings as trace
 from malachi_model.checker.model.cases.case_types import Case, MessageStep, ReplicaStep, ScopeCase
@@ -198,6 +199,7 @@ def parse_scope_table(term: dict[str, terms.Term]) -> case_types.Setup:
     if len(named) > len(("scope", "change")):
         raise terms.MalformedError("[world] may have only one of defect, finding and remedy")
     return case_types.Setup(
+        experiment=NO_EXPERIMENT,
         **named,
         all_repairs=_texts(term, "all_repairs") if "all_repairs" in term else None,
         files=_texts(term, "with"),

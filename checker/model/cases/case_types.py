@@ -2,9 +2,11 @@
 
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Literal, NamedTuple
 
+from malachi_model.checker.machine.experiments import NO_EXPERIMENT, Experiment
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.cases.value_paths import path_text
 from malachi_model.checker.model.common.terms import Term
 from malachi_model.checker.model.malachi.calls.calls import Mode
@@ -49,6 +51,14 @@ class Setup:
     """Whether the run was played with a user's frontend."""
     excuses_open_bugs: bool = False
     """Whether that frontend may do the harm that the bugs do which it has not fixed."""
+    experiment: Experiment = field(default=NO_EXPERIMENT, compare=False, repr=False)
+    """The change that the command has loaded, to play the case with. It is not saved."""
+
+    def with_change_of(self, scope: Scope) -> "Setup":
+        """Return the setup of a run in a scope that may have a user's change."""
+        if scope.machine and (experiment := scope.machine.experiment):
+            return replace(self, files=tuple(experiment.files), experiment=experiment)
+        return self
 
 
 @dataclass(frozen=True, slots=True)

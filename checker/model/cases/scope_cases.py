@@ -89,9 +89,9 @@ def case_model(setup: Setup, invariant: str = "") -> CaseModel:
     counterexample. A violation of `invariant` is reported even if it is a known counterexample,
     except in a script with `steps`.
     """
-    scope = scope_named(setup.scope)
+    scope = scope_named(setup.scope, setup.experiment)
     if scope is None:
-        raise MalformedError(no_such_scope(setup.scope))
+        raise MalformedError(no_such_scope(setup.scope, setup.experiment))
     model, own = model_and_target(setup, scope)
     # The scope's own version of the invariant excuses known counterexamples, so swap in the strict
     # one.
@@ -132,7 +132,7 @@ def model_and_target(setup: Setup, scope: Scope) -> tuple[Model, str]:
         return defect.put_into(scope.name), defect.caught_by
     name = setup.remedy if setup.finding is None else setup.finding
     if name is None:
-        return with_users_code(scope).build(), ""
+        return with_users_code(scope, setup.experiment).build(), ""
     counterexample = require_counterexample(name)
     require_fit(counterexample.name, counterexample.scope, scope.name)
     if counterexample.remedy is not None:

@@ -7,12 +7,11 @@ from functools import partial, wraps
 from malachi_model.checker.machine.liveness import with_pair
 from malachi_model.checker.machine.model import is_machine
 from malachi_model.checker.machine.moves import (
-    SETTLING_RULE,
     Asking,
-    Stepping,
     start_in,
 )
 from malachi_model.checker.machine.questions import as_condition
+from malachi_model.checker.machine.scopes.machine_scopes import with_action_property
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.machine.variables import variables_of
 from malachi_model.checker.model.common import withheld
@@ -25,7 +24,7 @@ from malachi_model.checker.model.common.own_invariants import OWN
 from malachi_model.checker.model.common.refused_reads import failing_after_a_refusal
 from malachi_model.checker.model.common.statements import title_of
 from malachi_model.checker.search.chosen_invariants import invariant_names_of
-from malachi_model.checker.search.model import Law, Model, Parts, StepLaw
+from malachi_model.checker.search.model import Law, Model, Parts
 from malachi_model.checker.search.report import Trace
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend
@@ -62,12 +61,10 @@ def extended(scope: Scope, given: Sequence[Harm] = ()) -> Scope:
     own = given or OWN.of_malachi
     if scope.extension or not own:
         return scope
-    build = partial(_build_with, scope.build, own, is_scripted=scope.script is not None)
-    return replace(scope, build=build)
+    return scope.changed_by(partial(_with_fitting, own=own, is_scripted=scope.script is not None))
 
 
-def _build_with(build: Callable[[], Model], own: Sequence[Harm], *, is_scripted: bool) -> Model:
-    model = build()
+def _with_fitting(model: Model, own: Sequence[Harm], *, is_scripted: bool) -> Model:
     if not isinstance(model.initial.get(CONTROL), View):
         own = [invariant for invariant in own if "metadata" not in parameters_of(invariant)]
     taken = invariant_names_of(model)
@@ -90,9 +87,7 @@ def with_own_invariants(model: Model, own: Sequence[Harm], *, is_scripted: bool)
             invariants.append(Law(*title_of(invariant), variables_of(start), asking))
             continue
         if names == OF_STEP:
-            rules = frozenset(step.rule_name for step in model.steps) - {SETTLING_RULE}
-            of_steps = StepLaw(*title_of(invariant), rules, Stepping(start_in(model), invariant))
-            model = replace(model, step_laws=(*model.step_laws, of_steps))
+            model = with_action_property(model, invariant)
             continue
         if "metadata" in names and not isinstance(model.initial.get(CONTROL), View):
             raise ValueError(f"{model.name} has no control plane for {invariant.__name__}")

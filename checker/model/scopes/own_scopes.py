@@ -8,6 +8,7 @@ from functools import partial
 from typing import NamedTuple
 
 from malachi_model.checker.machine.budgets import CONSTANTS
+from malachi_model.checker.machine.experiments import NO_EXPERIMENT, Experiment
 from malachi_model.checker.machine.scopes.machine_scopes import (
     is_of_machine,
     machine_scope,
@@ -57,7 +58,9 @@ class Definition(NamedTuple):
     tolerated: tuple[str, ...] = ()
 
 
-def definitions_in(file: str, chosen: str | None = None) -> list[Definition]:
+def definitions_in(
+    file: str, chosen: str | None = None, experiment: Experiment = NO_EXPERIMENT
+) -> list[Definition]:
     """Return all scopes of a file, or the chosen one. Raises DataFileError for any mistake.
 
     The chosen name may select a mode or repairs, as `mine-repaired` does.
@@ -73,7 +76,7 @@ def definitions_in(file: str, chosen: str | None = None) -> list[Definition]:
             if stem not in entries:
                 raise DataFileError(f"{file}: {unknown('scope', stem, entries)}")
             if "budget" in entries[stem]:
-                definition = _of_budget(file, name, entries[stem])
+                definition = _of_budget(file, name, entries[stem], experiment)
             elif isinstance(own := settings[stem], ScopeSettings):
                 definition = _of_settings(file, name, entries[stem], own)
             else:
@@ -154,7 +157,7 @@ def _mistakes_in_tolerated(entry: Table) -> Iterator[tuple[str, str]]:
                 yield each, unknown("finding", each, known, "malachi-model findings")
 
 
-def _of_budget(file: str, name: str, entry: Table) -> Definition:
+def _of_budget(file: str, name: str, entry: Table, experiment: Experiment) -> Definition:
     """Return a scope of the machine. A setting in its name overrides that of its `budget`."""
     stem = parse_name(name).base
     suffix, _, added = name.removeprefix(stem).partition(":")
@@ -172,9 +175,9 @@ def _of_budget(file: str, name: str, entry: Table) -> Definition:
         elif word not in overridden and value != []:
             settings.append(f"{word}={text}")
     full_name = f"machine{suffix}:{','.join(filter(None, [*settings, added]))}"
-    scope = machine_scope(full_name, entry.get("sentence", SENTENCE))
+    scope = machine_scope(full_name, entry.get("sentence", SENTENCE), experiment)
     if scope is None or scope.machine is None:
-        raise error_at(stem, "budget", str(parse_machine(full_name)))
+        raise error_at(stem, "budget", str(parse_machine(full_name, experiment)))
     build = partial(model_of, name, scope.machine)
     own = replace(scope, name=name, build=build, file=file, full_name=full_name)
     return Definition(own, scope.machine)

@@ -1,6 +1,7 @@
 """Puts a user's code into a scope, and loads nothing for a user who has none."""
 
-from malachi_model.checker.machine.scopes.machine_scopes import TRIED
+from malachi_model.checker.machine.experiments import NO_EXPERIMENT, Experiment
+from malachi_model.checker.machine.scopes.machine_scopes import with_change
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.common.own_design import (
     has_own_invariants,
@@ -8,13 +9,12 @@ from malachi_model.checker.model.common.own_design import (
 )
 
 
-def with_users_code(scope: Scope) -> Scope:
+def with_users_code(scope: Scope, experiment: Experiment = NO_EXPERIMENT) -> Scope:
     """Return a scope that checks `spec/own_invariants.py`, as those of the target always do.
 
-    A scope of the machine also gets the change that the command was given.
+    A scope of the machine also gets the user's change.
     """
-    if scope.machine and (change := TRIED.get()):
-        scope = change.applied_to(scope)
+    scope = with_change(scope, experiment)
     if not has_own_invariants():
         return scope
     from malachi_model.checker.model.scopes.added_invariants import extended  # noqa: PLC0415 - slow to import

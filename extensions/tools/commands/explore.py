@@ -5,7 +5,7 @@ import re
 import sys
 import webbrowser
 from collections.abc import Iterable, Iterator
-from contextlib import nullcontext, suppress
+from contextlib import suppress
 from dataclasses import replace
 from itertools import islice
 from pathlib import Path
@@ -22,6 +22,7 @@ from malachi_model.checker.commands.options import (
     with_option,
 )
 from malachi_model.checker.library.experimenting import TriedChange
+from malachi_model.checker.machine.experiments import NO_EXPERIMENT, Experiment
 from malachi_model.checker.machine.scopes.lookup import IN_FILE
 from malachi_model.checker.machine.scopes.machine_scopes import MACHINE, is_of_machine
 from malachi_model.checker.model.cases.case_files import CaseError, case_to_toml, load_case
@@ -157,14 +158,13 @@ def explore(
         return serve_explorer("", port, is_opened=not no_open)
     try:
         change = TriedChange(files)
-        with change.naming_scopes() if files else nullcontext():
-            if has_adapter:
-                from malachi_model.extensions.tools.explorer.stepping import own_frontend  # noqa: PLC0415 - slow to import
+        if has_adapter:
+            from malachi_model.extensions.tools.explorer.stepping import own_frontend  # noqa: PLC0415 - slow to import
 
-                opened = own_frontend.opened(what[0], config, repairs, change)
-                link = click.get_current_context().with_resource(opened)
-            else:
-                link = link_to_model(what, mapping, repairs, change, protocol_name)
+            opened = own_frontend.opened(what[0], config, repairs, change)
+            link = click.get_current_context().with_resource(opened)
+        else:
+            link = link_to_model(what, mapping, repairs, change, protocol_name)
         text = str(replace(link, beside=beside or link.beside))
         screen = handle_request(ScreenRequest(text))
     except (links.ExplorerError, CaseError) as error:
@@ -186,16 +186,16 @@ def link_to_model(
     protocol_name: str | None,
 ) -> links.Link:
     """Return the link for the arguments of a command that starts no adapter."""
-    files = change.experiment.files
+    experiment, files = change.experiment, change.experiment.files
     is_target, is_today = protocol_name == "target", protocol_name == "today"
     if mapping or len(what) > 1:
         link = link_to_log([Path(each) for each in what], mapping)
     else:
         first = subjects.SANDBOX if is_target else OPEN if repairs else next(iter(lessons()))
-        link = link_to("".join(what) or (MACHINE if files or is_today else first))
+        link = link_to("".join(what) or (MACHINE if files or is_today else first), experiment)
     refuse_other_protocol(link, is_target=is_target, has_repairs=bool(repairs))
-    link = in_todays_protocol(link) if is_today else link
-    link = with_repairs(link, repairs) if repairs else link
+    link = in_todays_protocol(link, experiment) if is_today else link
+    link = with_repairs(link, repairs, experiment) if repairs else link
     return link_to_change(link, change) if files else link
 
 
@@ -210,28 +210,28 @@ def refuse_other_protocol(link: links.Link, *, is_target: bool, has_repairs: boo
         raise CommandError("the target protocol has no repairs: leave out that option")
 
 
-def in_todays_protocol(link: links.Link) -> links.Link:
+def in_todays_protocol(link: links.Link, experiment: Experiment) -> links.Link:
     """Return a link to the same scope in today's protocol. A run has to be of that already."""
     is_other = link.log or subjects.is_of_target(link.open, link.case)
-    subject = None if is_other else subjects.subject_of(link)
+    subject = None if is_other else subjects.subject_of(link, experiment)
     if subject is not None and subject.scope:
-        scope = subjects.require_scope(subject.scope)
+        scope = subjects.require_scope(subject.scope, experiment)
         if protocol_of(scope) == TODAY:
             return link
         if not (subject.recorded or link.steps or link.open in subjects.PROGRAMS):
-            (todays,) = with_protocol(TODAY, [scope], [scope.name])
+            (todays,) = with_protocol(TODAY, [scope], [scope.name], experiment)
             return replace(link, open=todays.name)
     raise CommandError("this is no run of today's protocol: leave out --protocol today")
 
 
-def link_to(what: str) -> links.Link:
+def link_to(what: str, experiment: Experiment = NO_EXPERIMENT) -> links.Link:
     """Return the explorer link for a command-line argument: a file, a name or a link."""
     path = Path(what)
     is_file = os.path.isfile(what)  # noqa: PTH113 - a link is too long a name for Path
     if path.suffix == ".py" and (is_file or not re.search("[#=]", what)):
         return link_to_program(path)
     if (in_file := IN_FILE.fullmatch(what)) and has_budget(in_file[1]):
-        return link_to_budget(in_file[1], in_file[2])
+        return link_to_budget(in_file[1], in_file[2], experiment)
     if what == "-" or (is_file and is_event_log(path)):
         return link_to_log([path])
     if not is_file and (
@@ -254,9 +254,9 @@ def has_budget(file: str) -> bool:
     return False
 
 
-def link_to_budget(file: str, name: str | None) -> links.Link:
+def link_to_budget(file: str, name: str | None, experiment: Experiment) -> links.Link:
     """Return a link to a saved budget, which opens without its file."""
-    budgets = [it.scope for it in definitions_in(file, name) if it.scope.machine]
+    budgets = [it.scope for it in definitions_in(file, name, experiment) if it.scope.machine]
     if not budgets:
         raise CommandError(f"{file}: {name} has no `budget`: name a scope of the machine")
     if budgets[1:]:
@@ -264,12 +264,12 @@ def link_to_budget(file: str, name: str | None) -> links.Link:
     return links.Link(budgets[0].full_name)
 
 
-def with_repairs(link: links.Link, repairs: tuple[str, ...]) -> links.Link:
+def with_repairs(link: links.Link, repairs: tuple[str, ...], experiment: Experiment) -> links.Link:
     """Return a link to the same scope with repairs; raise CommandError if it takes none.
 
     For a recorded run, the repaired rules are shown next to the run's own rules.
     """
-    subject = None if link.log else subjects.subject_of(link)
+    subject = None if link.log else subjects.subject_of(link, experiment)
     if subject is None or not (is_scripted(subject.scope) or is_of_machine(subject.scope)):
         counterexample = counterexample_named(subject.rule) if subject else None
         way = f"{OPEN} --repaired"
@@ -281,7 +281,7 @@ def with_repairs(link: links.Link, repairs: tuple[str, ...]) -> links.Link:
         )
     if subject.recorded or link.steps or link.open in subjects.PROGRAMS:
         return replace(link, beside=subjects.rule_set_name(repairs))
-    return links.Link(repaired_scope(subjects.require_scope(subject.scope), repairs)[0])
+    return links.Link(repaired_scope(subjects.require_scope(subject.scope, experiment), repairs)[0])
 
 
 def is_event_log(path: Path) -> bool:

@@ -50,7 +50,7 @@ def few_budgets(monkeypatch):
     """Let the machine have one default budget, one that a known bug breaks, and a few walks."""
     listed = [scope_named("machine-timeout"), scope_named("machine:bind=2,look_up=1,callers=today")]
     monkeypatch.setattr(selected_scopes, "listed_machine_scopes", lambda: listed)
-    monkeypatch.setattr(machine_harms, "broken_by_known_bugs", lambda _: [])
+    monkeypatch.setattr(machine_harms, "broken_by_known_bugs", lambda *_: [])
     monkeypatch.setattr(walks, "WALKS", 3)
     monkeypatch.setattr(walks, "THOROUGH_WALKS", 3)
     return listed[1].name

@@ -202,7 +202,7 @@ def test_pinned_unknowns_give_the_verdict_of_the_concrete_budget(budget, batch, 
         for atom in (at_most(unknown(name), value), at_most(value, unknown(name)))
     ]
 
-    report = symbolic.SymbolicSearch(scope.build, outcome).run(tuple(pins))
+    report = symbolic.SymbolicSearch(scope.build_with, outcome).run(tuple(pins))
 
     concrete = search(machine_scope(f"{budget},batch={batch},start={start}", "").build())
     assert (report.verdict, report.doubts) == (concrete.verdict, ())

@@ -8,14 +8,13 @@ from dataclasses import asdict, replace
 from itertools import chain
 from pathlib import Path
 
-import click
-
 from malachi_model.checker.commands.core.judging.checklists import (
     case_item,
     cases_checklist,
     frozen_revision,
 )
 from malachi_model.checker.commands.file_verdicts import JudgeOutcome
+from malachi_model.checker.machine.experiments import NO_EXPERIMENT
 from malachi_model.checker.machine.scopes.machine_scopes import is_of_machine
 from malachi_model.checker.model.cases.call_cases import run_case
 from malachi_model.checker.model.cases.case_files import error_with_location, parse, read
@@ -73,10 +72,6 @@ def run_cases(
 ) -> JudgeOutcome:
     """Run the case files and return the outcome. `copies` maps each pipe to its saved content."""
     run, edits = CaseRunner(folder, files), WatchedEdits()
-    if files:
-        from malachi_model.checker.library.experimenting import TriedChange  # noqa: PLC0415 - slow to import
-
-        click.get_current_context().with_resource(TriedChange(files).naming_scopes())
     with edits.probing(), gathering() as evidence:
         for path in find_case_files(paths, run):
             run.run_case(path, copies.get(str(path), path))
@@ -105,8 +100,12 @@ class CaseRunner:
 
     def __init__(self, folder: Path | None, files: Sequence[Path]) -> None:
         self.folder = folder
-        self.files = files
-        """The files of `--with`."""
+        self.experiment = NO_EXPERIMENT
+        """What the files of `--with` change."""
+        if files:
+            from malachi_model.checker.library.experimenting import TriedChange  # noqa: PLC0415 - slow to import
+
+            self.experiment = TriedChange(files).experiment
         self.results: list[tuple[Path, CaseResult]] = []
         self.unreadable: list[str] = []
         self.unplayed: list[Untested] = []
@@ -142,9 +141,10 @@ class CaseRunner:
         """
         if not isinstance(case, ScopeCase):
             return run_case(case)
+        case = replace(case, setup=replace(case.setup, experiment=self.experiment))
         if case.setup.is_of_adapter:
             lacking, advice = "your frontend", "give it to `check`, with --adapter"
-        elif case.setup.files and not self.files:
+        elif case.setup.files and not self.experiment.files:
             options = (word for file in case.setup.files for word in ("--with", file))
             lacking, advice = listed(case.setup.files), f"add {shlex.join(options)}"
         else:
@@ -238,7 +238,7 @@ def told_lines(result: CaseResult) -> Iterator[str]:
 
 def story_of_case(case: ScopeCase) -> tuple[RunStory, bool]:
     """Return the story of a case in a scope, and whether the run ends with its violation."""
-    scope, run = scope_named(case.setup.scope), new_scope_run(case)
+    scope, run = scope_named(case.setup.scope, case.setup.experiment), new_scope_run(case)
     assert scope is not None, "the case has been run"
     broken = {(each.invariant, each.step) for each in run.result().broken}
     trace = run.trace()

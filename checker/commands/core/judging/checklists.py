@@ -138,7 +138,7 @@ def protocol_of_case(case: Case) -> str:
         case CallCase():
             return protocol_title("documented")
         case ScopeCase():
-            scope = scope_named(case.setup.scope)
+            scope = scope_named(case.setup.scope, case.setup.experiment)
             if scope is not None:
                 return protocol_title(protocol_of(scope).adjective)
             return protocol_title(protocol_adjective(parse_name(case.setup.scope).repairs))

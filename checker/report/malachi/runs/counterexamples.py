@@ -124,9 +124,7 @@ def save_trace(
     from malachi_model.checker.model.cases.scope_cases import case_of, with_built_in_violation  # noqa: PLC0415 - slow to import
 
     stem = safe_file_stem(name)
-    if scope.machine and scope.machine.experiment:
-        setup = replace(setup, files=tuple(scope.machine.experiment.files))
-    case = case_of(trace, setup, scope.show, name, about)
+    case = case_of(trace, setup.with_change_of(scope), scope.show, name, about)
     if scope.options or scope.without:
         if not trace.moves:
             complain(f"{stem} is not saved: the initial state violates your invariant")

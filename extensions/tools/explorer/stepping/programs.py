@@ -11,10 +11,13 @@ from contextlib import redirect_stdout, suppress
 from io import StringIO
 from pathlib import Path
 from traceback import extract_tb
+from typing import Any
+from unittest.mock import patch
 
-from malachi_model.checker.api.scope_checks import FINISHED, FinishedCheck
+from malachi_model.checker.api.checking import checked
+from malachi_model.checker.api.scope_checks import CheckResult, FinishedCheck
 from malachi_model.checker.library.experimenting import TriedChange
-from malachi_model.checker.machine.scopes.machine_scopes import MACHINE, is_of_machine
+from malachi_model.checker.machine.scopes.machine_scopes import MACHINE, is_of_machine, with_change
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 from malachi_model.checker.report.searches.search_verdicts import judge_search
@@ -61,10 +64,10 @@ def link_to_program(path: Path) -> Link:
 
 def link_to_change(link: Link, change: TriedChange) -> Link:
     """Open a budget or a case with a change. A budget shows its counterexample, if it has one."""
-    subject = None if link.log else subject_of(link)
+    subject = None if link.log else subject_of(link, change.experiment)
     if subject is None or not is_of_machine(subject.scope):
         raise ExplorerError("--with needs the machine: open a budget such as machine:produce=1")
-    scope = change.applied_to(require_scope(subject.scope))
+    scope = with_change(require_scope(subject.scope, change.experiment), change.experiment)
     stage, recorded, found = MachineStepper(scope.build(), None), subject.recorded, ""
     if not recorded and link.open != MACHINE:
         with change.blaming():
@@ -106,12 +109,17 @@ def _checks_in(path: Path) -> list[FinishedCheck]:
     if not path.is_file():
         raise ExplorerError(f"{path} is not a file: name a Python program that calls check")
     checks: list[FinishedCheck] = []
-    collecting = FINISHED.set(checks)
+
+    def check(*given: Any, **named: Any) -> CheckResult:  # noqa: ANN401 - those of `checked`
+        result, searches = checked(*given, **named)
+        checks.extend(searches)
+        return result
+
     arguments = sys.argv
     sys.argv = [str(path)]
     sys.path.insert(0, str(path.resolve().parent))  # it stays, as a rule may import when it runs
     try:
-        with redirect_stdout(StringIO()), suppress(SystemExit):
+        with patch("malachi_model.check", check), redirect_stdout(StringIO()), suppress(SystemExit):
             runpy.run_path(str(path), run_name="__main__")
     except Exception as error:  # noqa: BLE001 - it is the user's code
         # `assert check(...)` fails on the very counterexample that the user wants to see.
@@ -119,7 +127,6 @@ def _checks_in(path: Path) -> list[FinishedCheck]:
             raise ExplorerError(_error_line(path, error)) from None
     finally:
         sys.argv = arguments
-        FINISHED.reset(collecting)
     return checks
 
 

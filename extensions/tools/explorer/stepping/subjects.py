@@ -12,7 +12,8 @@ from importlib.resources import files
 from typing import NamedTuple
 
 from malachi_model.checker.machine.budgets import BUDGETED, SETTINGS
-from malachi_model.checker.machine.scopes.machine_scopes import MACHINE, is_of_machine
+from malachi_model.checker.machine.experiments import NO_EXPERIMENT, Experiment
+from malachi_model.checker.machine.scopes.machine_scopes import MACHINE, is_of_machine, with_change
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.cases import scope_cases
 from malachi_model.checker.model.cases.case_files import case_to_toml, parse
@@ -169,11 +170,11 @@ def takes_repairs(scope: str, repairs: Collection[str]) -> bool:
     return is_scripted(scope)
 
 
-def require_scope(name: str) -> Scope:
+def require_scope(name: str, experiment: Experiment = NO_EXPERIMENT) -> Scope:
     """Return the scope with this name. Raises ExplorerError if there is none."""
-    scope = scope_named(name)
+    scope = scope_named(name, experiment)
     if scope is None:
-        raise ExplorerError(scopes.no_such_scope(name))
+        raise ExplorerError(scopes.no_such_scope(name, experiment))
     return scope
 
 
@@ -329,23 +330,25 @@ def is_of_target(name: str, packed_case: str = "") -> bool:
     return re.fullmatch(rf"{SANDBOX}|{TARGET}(-.*)?|T\d+", name, re.IGNORECASE) is not None
 
 
-def subject_of(link: Link) -> ExplorerSubject:
-    """Return what a link opens."""
-    return PROGRAMS.get(link.open) or open_subject(link.open or link.scope, link.case)
+def subject_of(link: Link, experiment: Experiment = NO_EXPERIMENT) -> ExplorerSubject:
+    """Return what a link opens. Its budget or its run may have the actions of a user's change."""
+    return PROGRAMS.get(link.open) or open_subject(link.open or link.scope, link.case, experiment)
 
 
 @lru_cache(maxsize=16)
-def open_subject(name: str, packed_case: str = "") -> ExplorerSubject:
+def open_subject(
+    name: str, packed_case: str = "", experiment: Experiment = NO_EXPERIMENT
+) -> ExplorerSubject:
     """Return what the explorer opens: the case file embedded in a link, if any, or else `name`.
 
     The name is that of a lesson, a bug, a defect, a known counterexample, an assumption or a scope.
     """
     if packed_case:
-        return case_subject(parse(unpack(packed_case)))
+        return case_subject(parse(unpack(packed_case)), experiment)
     if name.endswith(".py"):
         raise ExplorerError(f"a link cannot run a program: run `{PROGRAM} explore {name}` first")
     if name == EXAMPLE or is_of_machine(name):
-        return machine_subject(name)
+        return machine_subject(name, experiment)
     if name in lessons():
         return lesson_subject(name, lessons()[name])
     if name.lower() in BUGS:
@@ -373,7 +376,7 @@ def scope_subject(name: str) -> ExplorerSubject:
     return ExplorerSubject(f"Scope {name}", require_scope(name).sentence, name)
 
 
-def machine_subject(name: str) -> ExplorerSubject:
+def machine_subject(name: str, experiment: Experiment) -> ExplorerSubject:
     """Open a scope of the machine. If its name has no budget, every action may happen."""
     if name == EXAMPLE:
         subject = ExplorerSubject("The machine", EXAMPLE_STORY, f"{MACHINE}:produce=1,roll=1")
@@ -382,7 +385,7 @@ def machine_subject(name: str) -> ExplorerSubject:
     settings = list(filter(None, given.split(",")))
     has_budget = any(setting.partition("=")[0] not in SETTINGS for setting in settings)
     if has_budget or parse_name(name).base != MACHINE:
-        return ExplorerSubject(f"Scope {name}", ANY_ACTION, require_scope(name).name)
+        return ExplorerSubject(f"Scope {name}", ANY_ACTION, require_scope(name, experiment).name)
     settings += (f"{action}={OFTEN.get(action, 1)}" for action in dict.fromkeys(BUDGETED))
     scope = scope_named(f"{base}:{','.join(settings)}") or require_scope(name)
     return ExplorerSubject("The machine", ANY_ACTION, scope.name)
@@ -494,7 +497,7 @@ def evidence_subject(found: Evidence) -> ExplorerSubject:
     return with_recorded_run(subject, case)
 
 
-def case_subject(case: Case) -> ExplorerSubject:
+def case_subject(case: Case, experiment: Experiment = NO_EXPERIMENT) -> ExplorerSubject:
     """Return the subject that replays a case. Raises ExplorerError if the case is too long."""
     name, about = case.heading.name, case.heading.about
     refuse_long_run(len(case.steps))
@@ -504,7 +507,11 @@ def case_subject(case: Case) -> ExplorerSubject:
         return replace(subject, recorded=(NEXT,) * len(case.steps))
     setup = case.setup
     rule = setup.defect or setup.finding or (setup.remedy + REMEDY if setup.remedy else SPECIFIED)
-    return with_recorded_run(ExplorerSubject(name, about, setup.scope, rule), case)
+    subject = ExplorerSubject(name, about, setup.scope, rule)
+    if experiment.files and is_of_machine(setup.scope):
+        changed = with_change(require_scope(setup.scope, experiment), experiment)
+        subject.stages[rule] = MachineStepper(changed.build(), None)
+    return with_recorded_run(subject, case)
 
 
 def failure_in(case: CallCase) -> SavedFailure | None:
