@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Any, Literal
 
 from malachi_model.checker.check import edit_effects, edit_functions
 from malachi_model.checker.check.campaigns import Campaign, shrunk_and_saved
-from malachi_model.checker.check.request import ProveContracts
 from malachi_model.checker.check.saving import OutFolder
 from malachi_model.checker.model.edits.near_edit import Difference, NearEdit
 from malachi_model.checker.model.parallel.campaign import Tally
@@ -201,7 +200,7 @@ class EditCheck:
         compared = self.comparison.compared if self.comparison else ()
         return [result for result in compared if result.difference]
 
-    def prove(self, workers: int, prove_contracts: ProveContracts) -> None:
+    def prove(self, workers: int) -> None:
         """If nothing is violated, try the proofs. That does not change the outcome."""
         if self.outcome in {*VIOLATED, "unfinished"}:
             return
@@ -209,7 +208,11 @@ class EditCheck:
             for each in self.runs:
                 protocol = each.protocol
                 if protocol.is_of_malachi and protocol.proves_edits:
-                    each.proof = prove_contracts(protocol.name, protocol.repairs, workers)
+                    from malachi_model.checker.prove.reports import after_edit  # noqa: PLC0415 - slow to import
+
+                    each.proof = after_edit.contracts_after_edit(
+                        protocol.name, protocol.repairs, workers
+                    )
                 else:
                     each.proof = protocol.prove_edit(workers)
                 if self.proof_verdict == "refuted":

@@ -126,7 +126,7 @@ def _is_repeatable(results: Results, conclusion: Conclusion) -> bool:
     if results.is_broken or results.error or REQUEST.is_made or Exit.UNFINISHED in codes:
         return False
     has_proof = any(runs.protocol.proves_edits for runs in plan.guided)
-    is_proof_due = has_proof and results.request.prove_contracts is not None
+    is_proof_due = has_proof and not results.request.skips_proof
     # The solver has time limits, so an undecided proof may be decided next time.
     is_decided = not is_proof_due or results.proof_verdict in {"proved", "refuted"}
     return is_decided and plan.searcher.cache.is_all_cacheable

@@ -1,20 +1,16 @@
 """What a user has asked `check` for, and the one table of the options that do not go together."""
 
-from collections.abc import Callable, Collection
+from collections.abc import Collection
 from dataclasses import dataclass, field, fields
 from itertools import product
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeVar
+from typing import Any, Literal, NamedTuple, TypeVar
 
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.shards import Shard
 
-if TYPE_CHECKING:
-    from malachi_model.checker.protocols.protocols import ProofNews
-
 Value = TypeVar("Value")
-ProveContracts = Callable[[str, tuple[str, ...], int], "ProofNews"]
 
 SYMBOLIC, PAST_BUGS = "--data symbolic", "--past-known-bugs"
 NAMED = "a named SCOPE"
@@ -150,8 +146,7 @@ class Request:
 
     is_recording: bool = option("--record", False)
     records_rules: bool = option("--record-rules", False)
-    prove_contracts: ProveContracts | None = None
-    """Runs the part of `prove` that an edit touches. With `--no-proof`, it is None."""
+    skips_proof: bool = False
 
     form: Literal["text", "json"] = "text"
     is_verbose: bool = False

@@ -367,8 +367,8 @@ def _record(results: Results, progress: Progress) -> None:
 def _prove_edit(results: Results) -> None:
     """Try the proof of an edit. The proofs read the source, and so cannot run a user's files."""
     plan, request = results.plan, results.request
-    if plan.edit_check and request.prove_contracts and not (plan.rule_files or REQUEST.is_made):
-        plan.edit_check.prove(request.workers, request.prove_contracts)
+    if plan.edit_check and not (request.skips_proof or plan.rule_files or REQUEST.is_made):
+        plan.edit_check.prove(request.workers)
 
 
 def _locate_size_change(results: Results) -> None:

@@ -51,7 +51,7 @@ PLACES = {
     "judge": "core.judge:judge",
     "spec": "core.spec:spec_command",
     "schema": "core.spec:schema",
-    "prove": "proofs.prove:prove",
+    "prove": "core.prove:prove",
     "conform": "conform.group:conform",
 }
 """The module in this package and the function of each command of the core."""

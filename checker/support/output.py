@@ -11,7 +11,7 @@ from contextlib import contextmanager, suppress
 from itertools import count
 from pathlib import Path
 from tempfile import TemporaryFile
-from typing import TypeVar
+from typing import Literal, TypeVar
 
 from malachi_model.checker.support.atomic_files import locked, replace_atomically
 from malachi_model.checker.support.exits import CommandError
@@ -22,6 +22,7 @@ from malachi_model.checker.support.wording import counted, printable
 
 Task = TypeVar("Task")
 Answer = TypeVar("Answer")
+Format = Literal["text", "json"]
 Show = Callable[[str], None]
 """The type of a function that shows a line of progress."""
 

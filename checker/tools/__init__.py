@@ -1,1 +1,1 @@
-"""`explain`, and the links from each rule to its code and tests."""
+"""`explain`, `findings`, and the links from each rule to its code and tests."""

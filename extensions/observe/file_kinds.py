@@ -15,7 +15,7 @@ from pathlib import Path
 
 import orjson
 
-from malachi_model.checker.commands.core.judging.inputs import BY_FORMAT, NAMED_FORMAT, Input, Kind
+from malachi_model.checker.judging.inputs import BY_FORMAT, NAMED_FORMAT, Input, Kind
 from malachi_model.checker.model.common.terms import MalformedError
 from malachi_model.checker.support import inputs
 from malachi_model.checker.support.inputs import FILE_BYTES, encoding_of, read_batches

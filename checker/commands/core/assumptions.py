@@ -4,8 +4,7 @@ from collections.abc import Iterator
 
 import click
 
-from malachi_model.checker.commands.core.known_bugs.findings_searches import recorded_checklist
-from malachi_model.checker.commands.options import Format, format_option
+from malachi_model.checker.commands.options import format_option
 from malachi_model.checker.model.malachi.counterexamples.assumptions import (
     ASSUMPTIONS,
     assumption_named,
@@ -18,8 +17,9 @@ from malachi_model.checker.report.malachi.bugs import expectations
 from malachi_model.checker.report.malachi.bugs.expectations import print_results
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.inputs import shipped_toml
-from malachi_model.checker.support.output import say
+from malachi_model.checker.support.output import Format, say
 from malachi_model.checker.support.wording import counted
+from malachi_model.checker.tools.known_bugs.findings_searches import recorded_checklist
 
 PARTS = shipped_toml("malachi_model.checker.model.malachi.bugs", "checklist.toml")["part"]
 

@@ -9,7 +9,19 @@ from typing import TYPE_CHECKING, Any, get_args
 
 import click
 
-from malachi_model.checker.commands.core.judging.inputs import (
+from malachi_model.checker.commands.options import (
+    FILE,
+    format_option,
+    output_option,
+    protocol_name_options,
+    with_option,
+)
+from malachi_model.checker.judging.file_verdicts import (
+    UNKNOWN_PROTOCOL,
+    JudgeOutcome,
+    combined_checklist,
+)
+from malachi_model.checker.judging.inputs import (
     IN_FOLDERS,
     OF_ONE_RUN,
     WORDS,
@@ -21,22 +33,9 @@ from malachi_model.checker.commands.core.judging.inputs import (
     is_folder,
     is_regular_file,
 )
-from malachi_model.checker.commands.file_verdicts import (
-    UNKNOWN_PROTOCOL,
-    JudgeOutcome,
-    combined_checklist,
-)
-from malachi_model.checker.commands.options import (
-    FILE,
-    Format,
-    format_option,
-    output_option,
-    protocol_name_options,
-    with_option,
-)
 from malachi_model.checker.registry import OPTIONS
 from malachi_model.checker.support.exits import CommandError, Exit
-from malachi_model.checker.support.output import complain, flush_stdout, say, write_json
+from malachi_model.checker.support.output import Format, complain, flush_stdout, say, write_json
 from malachi_model.checker.support.processes import INTERRUPTED
 from malachi_model.checker.support.verdicts import (
     Checklist,
@@ -264,7 +263,7 @@ def judge_group(group: FileGroup, options: Mapping[str, Any]) -> JudgeOutcome:
     if refusal := next((each.refusal for each in group.inputs if each.refusal), None):
         raise CommandError(refusal)
     if group.kind in IN_FOLDERS:
-        from malachi_model.checker.commands.core.judging import cases, recordings  # noqa: PLC0415 - slow to import
+        from malachi_model.checker.judging import cases, recordings  # noqa: PLC0415 - slow to import
 
         names = [each.name for each in group.inputs]
         copies = {each.name: each.content_path for each in group.inputs if each.pipe}

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 
 import click
 
-from malachi_model.checker.commands.options import Format, format_option
+from malachi_model.checker.commands.options import format_option
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.common.scopes_file import listed_entries
@@ -14,7 +14,7 @@ from malachi_model.checker.model.scopes.scopes import ALL_SCOPES
 from malachi_model.checker.model.scopes.symbolic_scopes import why_not_symbolic
 from malachi_model.checker.protocols.protocols import chosen_protocol, protocol_of
 from malachi_model.checker.report.malachi.runs.modes import MEANINGS, mode_in_words
-from malachi_model.checker.support.output import say, write_json
+from malachi_model.checker.support.output import Format, say, write_json
 from malachi_model.checker.support.wording import counted
 
 MARKS: dict[Level | None, str] = {

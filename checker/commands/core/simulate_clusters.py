@@ -8,7 +8,6 @@ from functools import partial
 from pathlib import Path
 
 from malachi_model.checker.check.summary import pass_claim
-from malachi_model.checker.commands.options import Format
 from malachi_model.checker.model.common.own_design import (
     own_items,
     with_overruled,
@@ -26,7 +25,7 @@ from malachi_model.checker.report.common.endings import end_with_json, end_with_
 from malachi_model.checker.report.searches.long_runs import abridged
 from malachi_model.checker.report.searches.search_verdicts import unfinished
 from malachi_model.checker.support.exits import CommandError, Exit
-from malachi_model.checker.support.output import say
+from malachi_model.checker.support.output import Format, say
 from malachi_model.checker.support.processes import REQUEST, cores, map_in_workers
 from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.shards import Shard

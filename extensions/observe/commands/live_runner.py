@@ -14,11 +14,11 @@ from secrets import token_urlsafe
 from tempfile import TemporaryDirectory
 from typing import Any, Generic, NoReturn, TypeVar
 
-from malachi_model.checker.commands.options import Format, split_command
+from malachi_model.checker.commands.options import split_command
 from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.job_logs import is_on_github
-from malachi_model.checker.support.output import complain
+from malachi_model.checker.support.output import Format, complain
 from malachi_model.checker.support.processes import REQUEST, handle_signal
 from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.wording import printable

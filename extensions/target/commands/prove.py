@@ -7,23 +7,22 @@ from contextlib import suppress
 from functools import cache, partial
 from typing import Any
 
-from malachi_model.checker.commands.options import Format
-from malachi_model.checker.commands.proofs.arguments import TargetOptions
-from malachi_model.checker.commands.proofs.checklists import (
+from malachi_model.checker.prove import proof_run
+from malachi_model.checker.prove.engine.proxies import PREMISES
+from malachi_model.checker.prove.proof_run import Plain, ProofSetup, crashed_result
+from malachi_model.checker.prove.reports.arguments import TargetOptions
+from malachi_model.checker.prove.reports.checklists import (
     IF_UNDECIDED,
     obligation_items,
     with_defect,
 )
-from malachi_model.checker.commands.proofs.durability import print_limits, print_wrapped
-from malachi_model.checker.commands.proofs.outcome import ProofOutcome
-from malachi_model.checker.commands.proofs.reports import print_invariant_table, print_open_points
-from malachi_model.checker.prove import proof_run
-from malachi_model.checker.prove.engine.proxies import PREMISES
-from malachi_model.checker.prove.proof_run import Plain, ProofSetup, crashed_result
+from malachi_model.checker.prove.reports.durability import print_limits, print_wrapped
+from malachi_model.checker.prove.reports.inductive import print_invariant_table, print_open_points
+from malachi_model.checker.prove.reports.outcome import ProofOutcome
 from malachi_model.checker.report.common.edited_code import edited_code_lines
 from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.support.exits import CommandError
-from malachi_model.checker.support.output import complain, say
+from malachi_model.checker.support.output import Format, complain, say
 from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.verdicts import (
     Checklist,

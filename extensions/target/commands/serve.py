@@ -10,9 +10,9 @@ from pathlib import Path
 import click
 
 from malachi_model.checker.commands import options
-from malachi_model.checker.commands.options import FOLDER, Format, format_option_for, int_option
+from malachi_model.checker.commands.options import FOLDER, format_option_for, int_option
 from malachi_model.checker.support.exits import CommandError, Exit
-from malachi_model.checker.support.output import complain, flush_stdout, say
+from malachi_model.checker.support.output import Format, complain, flush_stdout, say
 from malachi_model.checker.support.processes import REQUEST
 from malachi_model.checker.support.wording import printable
 from malachi_model.extensions.target.commands.serve_status import show_status

@@ -3,9 +3,8 @@
 from collections.abc import Iterator
 from pathlib import Path
 
-from malachi_model.checker.commands.options import Format
 from malachi_model.checker.support.exits import Exit
-from malachi_model.checker.support.output import say, write_json
+from malachi_model.checker.support.output import Format, say, write_json
 from malachi_model.checker.support.wording import counted, printable
 from malachi_model.extensions.target.runtime.folders import VNODE
 from malachi_model.extensions.target.runtime.status import status_of

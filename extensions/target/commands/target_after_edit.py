@@ -2,9 +2,9 @@
 
 from typing import Any
 
-from malachi_model.checker.commands.proofs.after_edit import COMMAND, MOST_NAMED
 from malachi_model.checker.protocols.protocols import ProofNews
 from malachi_model.checker.prove.proof_run import ProofSetup
+from malachi_model.checker.prove.reports.after_edit import COMMAND, MOST_NAMED
 from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.support.wording import counted
 from malachi_model.extensions.target.commands import prove as target

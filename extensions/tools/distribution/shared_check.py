@@ -284,7 +284,7 @@ class Sharing(Searcher):
                     yield from ((at, report) for at, report in pairs if report is not None)
 
     def _remote(self, scope: Scope) -> ScopeSearch:
-        return ScopeSearch(scope.name, replace(self.request, workers=1, prove_contracts=None))
+        return ScopeSearch(scope.name, replace(self.request, workers=1))
 
     # Parts
 

@@ -7,7 +7,6 @@ from pathlib import Path
 from typing import Literal
 
 from malachi_model.checker.commands.core.defects import results_json, search_defects
-from malachi_model.checker.commands.options import Format
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS, defect_named
 from malachi_model.checker.prove.contracts.worker import is_refuted, rules_of
 from malachi_model.checker.prove.documented.refuting import (
@@ -23,7 +22,7 @@ from malachi_model.checker.report.malachi.bugs.expectations import (
     select_named,
 )
 from malachi_model.checker.support.exits import Exit
-from malachi_model.checker.support.output import say
+from malachi_model.checker.support.output import Format, say
 from malachi_model.checker.support.verdicts import Checklist, Failed, Passed
 from malachi_model.checker.support.wording import counted
 

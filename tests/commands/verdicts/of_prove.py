@@ -2,7 +2,9 @@
 
 from functools import cache
 
-from malachi_model.checker.commands.proofs import obligation_runs, prove, reports
+from malachi_model.checker.commands.core import prove
+from malachi_model.checker.prove.reports import inductive as reports
+from malachi_model.checker.prove.reports import obligation_runs
 from tests.commands.verdicts.example import Example
 
 TARGET = ["--protocol=target", "--jobs=1", "--runs=0"]

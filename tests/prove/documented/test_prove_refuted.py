@@ -17,9 +17,6 @@ from typing import Any
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.commands.proofs import obligation_runs
-from malachi_model.checker.commands.proofs.outcome import ProofOutcome
-from malachi_model.checker.commands.proofs.reports import print_authoritative_report
 from malachi_model.checker.model.malachi.calls.rules import REFERENCE, Rules, with_changes
 from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
 from malachi_model.checker.prove.documented.obligations import invariant_names, obligations
@@ -39,6 +36,9 @@ from malachi_model.checker.prove.documented.refuting import (
 from malachi_model.checker.prove.documented.start_states import TAKEN_OUT
 from malachi_model.checker.prove.proof_run import ProofSetup
 from malachi_model.checker.prove.proof_run import run_obligation as run_task
+from malachi_model.checker.prove.reports import obligation_runs
+from malachi_model.checker.prove.reports.inductive import print_authoritative_report
+from malachi_model.checker.prove.reports.outcome import ProofOutcome
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.support import pool
 from malachi_model.checker.support.exits import Exit

@@ -17,9 +17,8 @@ from inspect import signature
 
 import pytest
 
+from malachi_model.checker.commands.core import prove as command
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.commands.proofs import obligation_runs
-from malachi_model.checker.commands.proofs import prove as command
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.calls.rules import REFERENCE
 from malachi_model.checker.model.malachi.invariants import abstract_log
@@ -39,6 +38,7 @@ from malachi_model.checker.prove.repaired.symbols import (
     runs_of,
     symbolic_records,
 )
+from malachi_model.checker.prove.reports import obligation_runs
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference import store
 from malachi_model.reference.repair_table import REPAIRS

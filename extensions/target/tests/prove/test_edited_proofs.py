@@ -36,7 +36,7 @@ def copy(tmp_path_factory):
 def news_after_edit(copy):
     """Repeat the proof for the edits in the copied project, and return the result as JSON."""
     program = (
-        "import json; from malachi_model.checker.commands.proofs import after_edit;"
+        "import json; from malachi_model.checker.prove.reports import after_edit;"
         "print(json.dumps(after_edit.proof_after_edit(1)._asdict()))"
     )
     variables = os.environ | copy.variables
@@ -133,7 +133,7 @@ def test_an_older_proof_names_an_edited_branch_that_no_path_takes(copy):
     """
     rolling, line = "reference/rolling.py", "if front is None: return ()"
     program = """
-from malachi_model.checker.commands.proofs.obligation_runs import with_untried_edits
+from malachi_model.checker.prove.reports.obligation_runs import with_untried_edits
 from malachi_model.checker.prove.proof_run import Proofs, ProofSetup, obligations
 asked = ProofSetup(segments=1)
 proofs = Proofs(asked, asked.rules(None))

@@ -11,11 +11,11 @@ from typing import Literal
 
 import pytest
 
-from malachi_model.checker.commands.proofs import after_edit
 from malachi_model.checker.prove.engine.branches import branches_of
 from malachi_model.checker.prove.engine.paths import Explorer
 from malachi_model.checker.prove.engine.type_hints import alternatives
 from malachi_model.checker.prove.proof_run import ProofSetup
+from malachi_model.checker.prove.reports import after_edit
 from malachi_model.extensions.target.commands import prove as command
 from malachi_model.extensions.target.commands import reaching
 from malachi_model.extensions.target.commands.prove import prove_until_refuted

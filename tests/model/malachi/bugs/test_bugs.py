@@ -16,7 +16,6 @@ from pathlib import Path
 import pytest
 from docutils import nodes
 
-from malachi_model.checker.commands.core import findings as command
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.frontend.scenarios.scenarios import shipped_scenarios
 from malachi_model.checker.model.cases.deviations import known_deviations
@@ -48,6 +47,7 @@ from malachi_model.checker.report.malachi.bugs.bug_reports import bug_report
 from malachi_model.checker.report.malachi.bugs.bug_tests import reach_of_test, server_test
 from malachi_model.checker.report.malachi.bugs.expectations import RecordResults
 from malachi_model.checker.search.explore import search
+from malachi_model.checker.tools.known_bugs import findings_reports as command
 from malachi_model.extensions.tools.site.evidence import known_bugs_page
 from malachi_model.reference.repair_table import REPAIRS
 from tests.support.outputs.schemas import validator

@@ -11,7 +11,6 @@ from pathlib import Path
 
 import pytest
 
-from malachi_model.checker.commands.core import findings as command
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.frontend.reports.open_bugs import bug_verdicts
 from malachi_model.checker.conform.frontend.scenarios.probes import ProbeResults, probes
@@ -31,6 +30,7 @@ from malachi_model.checker.report.malachi.bugs.bug_reports import bug_report
 from malachi_model.checker.report.malachi.bugs.expectations import RecordResults
 from malachi_model.checker.report.malachi.bugs.explanations import counterexample_facts
 from malachi_model.checker.tools.explain.known_ids import describe_repair
+from malachi_model.checker.tools.known_bugs import findings_reports as command
 from malachi_model.extensions.tools.site.evidence import known_bugs_page
 from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.today_table import ADOPTED

@@ -12,7 +12,6 @@ from dataclasses import replace
 import pytest
 
 from malachi_model.checker.commands.core import assumptions as command
-from malachi_model.checker.commands.core.known_bugs.findings_areas import scope_of
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.malachi.counterexamples.assumptions import (
     ASSUMPTIONS,
@@ -27,6 +26,7 @@ from malachi_model.checker.report.malachi.runs.messages import replay_steps
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Goal
 from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.tools.known_bugs.findings_areas import scope_of
 from malachi_model.reference.store import Log
 from malachi_model.spec.clauses import clause_of
 from malachi_model.spec.truth import Acknowledged

@@ -12,7 +12,6 @@ from functools import partial
 
 import pytest
 
-from malachi_model.checker.commands.core.known_bugs import findings_remedies
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import protocol_bug_of
 from malachi_model.checker.model.malachi.bugs.suspicions import PLACES, SuspectedArea
@@ -36,6 +35,7 @@ from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Goal
 from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.tools.known_bugs import findings_remedies
 from malachi_model.reference import vnodes
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.clauses import clause_of

@@ -12,8 +12,6 @@ from itertools import combinations
 
 import pytest
 
-from malachi_model.checker.commands.core.findings import show_any_bug
-from malachi_model.checker.commands.core.known_bugs import findings_fixes
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.edits import fix_steps
 from malachi_model.checker.model.edits.fix_watcher import FixWatcher, try_guided_runs
@@ -50,6 +48,8 @@ from malachi_model.checker.model.scopes.fix_trial import FixTrial
 from malachi_model.checker.report.malachi.bugs.bug_reports import bug_report
 from malachi_model.checker.report.malachi.bugs.fix_reports import trials_in_words
 from malachi_model.checker.search.explore import search
+from malachi_model.checker.tools.known_bugs import findings_fixes
+from malachi_model.checker.tools.known_bugs.findings_reports import show_any_bug
 from malachi_model.reference import local_fixes
 from malachi_model.reference.controlplane import sealed_edge
 from testbed.checkouts import ROOT

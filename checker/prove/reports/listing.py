@@ -3,19 +3,18 @@
 from collections.abc import Sequence
 from typing import Any
 
-from malachi_model.checker.commands.options import Format
-from malachi_model.checker.commands.proofs.arguments import not_proved_message
 from malachi_model.checker.prove.contracts.names import (
     invariant_names,
     invariant_rule_id,
 )
 from malachi_model.checker.prove.proof_run import Plain
+from malachi_model.checker.prove.reports.arguments import not_proved_message
 from malachi_model.checker.report.malachi.bugs.explanations import (
     searched_invariants as known_invariants,
 )
 from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import CommandError
-from malachi_model.checker.support.output import say
+from malachi_model.checker.support.output import Format, say
 from malachi_model.checker.support.wording import counted
 
 

@@ -5,27 +5,7 @@ from pathlib import Path
 import click
 
 from malachi_model.checker.commands import options
-from malachi_model.checker.commands.options import FILE, FOLDER, Format, seconds
-from malachi_model.checker.commands.proofs.arguments import (
-    TargetOptions,
-    contract_named,
-    covered_defect_name,
-    exact_defect_name,
-    excluded_invariants,
-    invariants_named,
-    prepare_smtlib_folder,
-    repairs_without,
-    selects_contracts,
-)
-from malachi_model.checker.commands.proofs.checklists import THEOREMS, authoritative_checklist
-from malachi_model.checker.commands.proofs.listing import list_invariants
-from malachi_model.checker.commands.proofs.obligation_runs import prove_all
-from malachi_model.checker.commands.proofs.outcome import ProofOutcome, filter_result
-from malachi_model.checker.commands.proofs.reports import (
-    print_authoritative_report,
-    report_durability,
-    write_ci_files,
-)
+from malachi_model.checker.commands.options import FILE, FOLDER, seconds
 from malachi_model.checker.model.malachi.scopes.name_parts import MODES
 from malachi_model.checker.prove.contracts.claims import CLAIMS
 from malachi_model.checker.prove.documented.closure import SHAPE
@@ -40,9 +20,30 @@ from malachi_model.checker.prove.documented.refuting import (
 )
 from malachi_model.checker.prove.proof_run import ProofSetup
 from malachi_model.checker.prove.repaired.proof import REPLICAS
+from malachi_model.checker.prove.reports.arguments import (
+    TargetOptions,
+    contract_named,
+    covered_defect_name,
+    exact_defect_name,
+    excluded_invariants,
+    invariants_named,
+    prepare_smtlib_folder,
+    repairs_without,
+    selects_contracts,
+)
+from malachi_model.checker.prove.reports.checklists import THEOREMS, authoritative_checklist
+from malachi_model.checker.prove.reports.inductive import (
+    print_authoritative_report,
+    report_durability,
+    write_ci_files,
+)
+from malachi_model.checker.prove.reports.listing import list_invariants
+from malachi_model.checker.prove.reports.obligation_runs import prove_all
+from malachi_model.checker.prove.reports.outcome import ProofOutcome, filter_result
 from malachi_model.checker.registry import OPTIONS
 from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import CommandError, Exit
+from malachi_model.checker.support.output import Format
 from malachi_model.checker.support.processes import cores
 from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.verdicts import conclude
@@ -249,7 +250,7 @@ def prove(  # noqa: C901, PLR0912, PLR0915 - one case for each proof
         is_plain = not (mode or repairs or without or defect or is_sized)
         wants_contracts = selects_contracts(names, None if repairs else defect, is_plain=is_plain)
     if wants_contracts:
-        from malachi_model.checker.commands.proofs import contracts  # noqa: PLC0415 - the other proofs start sooner
+        from malachi_model.checker.prove.reports import contracts  # noqa: PLC0415 - the other proofs start sooner
 
         kept = repairs_without(repairs, without)
         changed = exact_defect_name(defect) if defect else None

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from malachi_model.checker.commands.file_verdicts import joined_protocols
+from malachi_model.checker.judging.file_verdicts import joined_protocols
 from malachi_model.checker.model.cases.case_types import (
     REMOVE_BREAKS,
     CallCase,

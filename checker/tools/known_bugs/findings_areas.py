@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator
 
-from malachi_model.checker.commands.options import Format
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.malachi.bugs.suspicions import PLACES, CleanScope, SuspectedArea
 from malachi_model.checker.model.malachi.counterexamples.assumptions import (
@@ -13,7 +12,7 @@ from malachi_model.checker.model.malachi.counterexamples.catalogue import (
 )
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.support.exits import Exit
-from malachi_model.checker.support.output import say, write_json
+from malachi_model.checker.support.output import Format, say, write_json
 from malachi_model.checker.support.wording import counted
 
 

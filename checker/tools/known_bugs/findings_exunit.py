@@ -4,10 +4,6 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from shlex import quote
 
-from malachi_model.checker.commands.core.known_bugs.findings_searches import (
-    require_pass,
-    search_with_todays_callers,
-)
 from malachi_model.checker.model.malachi.bugs.bugs import (
     BUGS,
     RANKED_PROTOCOL_BUGS,
@@ -27,6 +23,10 @@ from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.output import say
 from malachi_model.checker.support.wording import counted, listed, printable
+from malachi_model.checker.tools.known_bugs.findings_searches import (
+    require_pass,
+    search_with_todays_callers,
+)
 
 
 def write_exunit_tests(

@@ -8,12 +8,12 @@ from dataclasses import asdict, replace
 from itertools import chain
 from pathlib import Path
 
-from malachi_model.checker.commands.core.judging.checklists import (
+from malachi_model.checker.judging.checklists import (
     case_item,
     cases_checklist,
     frozen_revision,
 )
-from malachi_model.checker.commands.file_verdicts import JudgeOutcome
+from malachi_model.checker.judging.file_verdicts import JudgeOutcome
 from malachi_model.checker.machine.experiments import NO_EXPERIMENT
 from malachi_model.checker.machine.scopes.machine_scopes import is_of_machine
 from malachi_model.checker.model.cases.call_cases import run_case

@@ -7,11 +7,6 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
 
-from malachi_model.checker.commands.options import Format
-from malachi_model.checker.commands.proofs.checklists import THEOREMS, obligation_items, with_defect
-from malachi_model.checker.commands.proofs.durability import print_wrapped
-from malachi_model.checker.commands.proofs.outcome import ProofOutcome
-from malachi_model.checker.commands.proofs.reports import print_invariant_table, print_open_points
 from malachi_model.checker.prove.contracts import guards
 from malachi_model.checker.prove.contracts.claims import INVARIANTS_OF, NOT_RUN, READING, Claims
 from malachi_model.checker.prove.contracts.large_runs import ON_LARGE, scenes
@@ -20,10 +15,14 @@ from malachi_model.checker.prove.contracts.record import PROVER_FILES, Record
 from malachi_model.checker.prove.contracts.worker import contract_prover
 from malachi_model.checker.prove.engine.proxies import PREMISES
 from malachi_model.checker.prove.proof_run import ProofSetup, crashed_result, prove_in_parallel
+from malachi_model.checker.prove.reports.checklists import THEOREMS, obligation_items, with_defect
+from malachi_model.checker.prove.reports.durability import print_wrapped
+from malachi_model.checker.prove.reports.inductive import print_invariant_table, print_open_points
+from malachi_model.checker.prove.reports.outcome import ProofOutcome
 from malachi_model.checker.report.lookup.spec_lookup import properties
 from malachi_model.checker.report.malachi.runs.protocol_titles import protocol_with
 from malachi_model.checker.support.exits import CommandError
-from malachi_model.checker.support.output import complain, say
+from malachi_model.checker.support.output import Format, complain, say
 from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.verdicts import (
     MOST_NAMED,

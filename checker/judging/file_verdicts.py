@@ -3,10 +3,9 @@
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from malachi_model.checker.commands.options import Format
 from malachi_model.checker.report.common.endings import end_with_json, end_with_verdict
 from malachi_model.checker.support.exits import Exit
-from malachi_model.checker.support.output import complain, flush_stdout, say
+from malachi_model.checker.support.output import Format, complain, flush_stdout, say
 from malachi_model.checker.support.verdicts import Checklist, Conclusion, Item, conclude
 
 UNKNOWN_PROTOCOL = "protocol unknown"

@@ -4,7 +4,6 @@ from collections.abc import Collection, Iterator, Sequence
 from functools import partial
 from pathlib import Path
 
-from malachi_model.checker.commands.options import Format
 from malachi_model.checker.model.edits import fix_steps
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS, Bug
 from malachi_model.checker.model.malachi.bugs.plan import FIX_ORDER, OMISSIONS, FixStep, step_of
@@ -30,6 +29,7 @@ from malachi_model.checker.report.malachi.bugs.fix_reports import (
 )
 from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.support.output import Format
 from malachi_model.checker.support.processes import REQUEST
 from malachi_model.checker.support.verdicts import Checklist, Failed, Item, Passed, Untested
 

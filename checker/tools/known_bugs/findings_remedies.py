@@ -5,8 +5,6 @@ A *remedy* is an experimental fix: the smallest change of a rule that removes on
 
 from collections.abc import Iterator, Sequence
 
-from malachi_model.checker.commands.core.known_bugs.findings_selection import select_counterexamples
-from malachi_model.checker.commands.options import Format
 from malachi_model.checker.model.malachi.counterexamples.catalogue import (
     COUNTEREXAMPLES,
     KnownCounterexample,
@@ -23,12 +21,13 @@ from malachi_model.checker.report.common.endings import (
 )
 from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import Exit
-from malachi_model.checker.support.output import say
+from malachi_model.checker.support.output import Format, say
 from malachi_model.checker.support.verdicts import (
     Checklist,
     Untested,
 )
 from malachi_model.checker.support.wording import counted
+from malachi_model.checker.tools.known_bugs.findings_selection import select_counterexamples
 
 
 def try_remedies(names: Sequence[str], chosen: Sequence[KnownCounterexample], form: Format) -> Exit:

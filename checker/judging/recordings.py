@@ -6,11 +6,11 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from malachi_model.checker.commands.core.judging.checklists import (
+from malachi_model.checker.judging.checklists import (
     replay_checklist,
     unrecorded_repairs,
 )
-from malachi_model.checker.commands.file_verdicts import JudgeOutcome
+from malachi_model.checker.judging.file_verdicts import JudgeOutcome
 from malachi_model.checker.model.cases.deviations import DeviationsError
 from malachi_model.checker.model.cases.replaying import ROWS, ReplayResult, replay_paths
 from malachi_model.checker.support.exits import CommandError

@@ -5,10 +5,6 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from malachi_model.checker.commands.options import Format
-from malachi_model.checker.commands.proofs import durability
-from malachi_model.checker.commands.proofs.checklists import raft_checklist
-from malachi_model.checker.commands.proofs.outcome import ProofOutcome
 from malachi_model.checker.model.malachi.mechanisms.formatting import format_one_range
 from malachi_model.checker.prove.documented.closure import SHAPE
 from malachi_model.checker.prove.documented.obligations import (
@@ -19,11 +15,14 @@ from malachi_model.checker.prove.documented.unknown_batches import collapse_batc
 from malachi_model.checker.prove.engine.proxies import PREMISES
 from malachi_model.checker.prove.proof_run import Plain, ProofSetup
 from malachi_model.checker.prove.repaired.proof import PARTS
+from malachi_model.checker.prove.reports import durability
+from malachi_model.checker.prove.reports.checklists import raft_checklist
+from malachi_model.checker.prove.reports.outcome import ProofOutcome
 from malachi_model.checker.report.malachi.runs.counterexamples import format_trace
 from malachi_model.checker.search.model import Parts
 from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import Exit
-from malachi_model.checker.support.output import say
+from malachi_model.checker.support.output import Format, say
 from malachi_model.checker.support.verdicts import Conclusion, conclude
 from malachi_model.checker.support.wording import counted
 

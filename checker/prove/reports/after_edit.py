@@ -1,10 +1,10 @@
 """The part of a proof that `check` runs after an edit in which it found no harm."""
 
-from malachi_model.checker.commands.proofs.contracts import ContractProof, refutation_in_words
 from malachi_model.checker.protocols.protocols import ProofNews
 from malachi_model.checker.prove.contracts.claims import CLAIMS
 from malachi_model.checker.prove.contracts.record import Record
 from malachi_model.checker.prove.proof_run import ProofSetup
+from malachi_model.checker.prove.reports.contracts import ContractProof, refutation_in_words
 from malachi_model.checker.registry import PROOFS
 from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.support.output import complain

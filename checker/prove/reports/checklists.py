@@ -4,8 +4,8 @@ The items are the proof's obligations, and not its invariants. An obligation hol
 whereas an induction proves no invariant until all of its obligations hold.
 """
 
-from malachi_model.checker.commands.proofs.outcome import ProofOutcome
 from malachi_model.checker.prove.proof_run import ProofSetup
+from malachi_model.checker.prove.reports.outcome import ProofOutcome
 from malachi_model.checker.report.malachi.runs.protocol_titles import protocol_with
 from malachi_model.checker.support.verdicts import (
     Checklist,

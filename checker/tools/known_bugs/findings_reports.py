@@ -1,0 +1,238 @@
+"""`malachi-model findings`: describes the bugs, and reproduces their counterexamples."""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from pathlib import Path
+
+from malachi_model.checker.model.common.scopes_file import listed_entries
+from malachi_model.checker.model.malachi.bugs.bugs import (
+    BUGS,
+    Bug,
+)
+from malachi_model.checker.model.malachi.bugs.plan import step_of
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
+    ProtocolBug,
+)
+from malachi_model.checker.model.malachi.bugs.today import status_of
+from malachi_model.checker.model.malachi.counterexamples.catalogue import (
+    KnownCounterexample,
+    counterexample_named,
+)
+from malachi_model.checker.model.malachi.fixes.declared_fixes import NO_FIXES, DeclaredFixes
+from malachi_model.checker.registry import LIVE_SCENARIOS
+from malachi_model.checker.report.common.endings import (
+    end_listing,
+    end_with_json,
+)
+from malachi_model.checker.report.malachi.bugs import expectations
+from malachi_model.checker.report.malachi.bugs.bug_overview import (
+    SUBJECTS,
+    all_descriptions,
+    brief_lines,
+    description_lines,
+    overview_lines,
+    plan_lines,
+    summary_lines,
+    table_lines,
+)
+from malachi_model.checker.report.malachi.bugs.bug_reports import (
+    bug_report,
+    model_run_lines,
+    run_lines,
+    run_picture,
+)
+from malachi_model.checker.report.malachi.bugs.expectations import RecordResults, print_results
+from malachi_model.checker.report.malachi.exunit.todays_runs import HarmfulRun
+from malachi_model.checker.search.report import Trace
+from malachi_model.checker.support import output
+from malachi_model.checker.support.exits import CommandError, Exit
+from malachi_model.checker.support.output import Format, say, write_json
+from malachi_model.checker.support.progress import METER
+from malachi_model.checker.support.report_files import mention_ignored_fixes
+from malachi_model.checker.support.wording import counted, printable
+from malachi_model.checker.tools.known_bugs.findings_json import (
+    bugs_json,
+    plan_json,
+    protocol_bugs_json,
+)
+from malachi_model.checker.tools.known_bugs.findings_searches import (
+    play_model_runs,
+    recorded_checklist,
+    require_pass,
+    search_with_todays_callers,
+)
+from malachi_model.checker.tools.known_bugs.findings_selection import (
+    bug_named,
+    statuses_of,
+)
+
+COUNTEREXAMPLES_AND_BUGS = "Each shows a bug or flaw, and a bug can have several."
+
+
+def show_fixes(
+    fixed: DeclaredFixes, config: Path | None, form: Format, *, is_ignored: bool
+) -> None:
+    """Begin a report with the declared fixes, or with a warning that it does not apply them."""
+    if is_ignored:
+        mention_ignored_fixes("this report", config)
+    elif form == "text":
+        say("\n".join(map(printable, (*fixed.lines(), f"Next: {fixed.advice()}", ""))))
+
+
+def reproduce_and_show(
+    names: Sequence[str],
+    chosen: Sequence[KnownCounterexample],
+    folder: Path | None,
+    form: Format,
+    *,
+    is_whole: bool,
+    fixed: DeclaredFixes = NO_FIXES,
+) -> Exit:
+    """Search for the chosen counterexamples again, and describe what `names` asks for."""
+    subjects = [SUBJECTS[each] for each in dict.fromkeys(map(str.lower, names)) if each in SUBJECTS]
+    statuses = statuses_of(chosen)
+    if form == "text" and not names:
+        # The overview needs no search, so the reader has it while the searches run.
+        say("\n".join(listing_lines(fixed, is_whole=is_whole)))
+        if not (is_whole or folder):
+            return Exit.OK
+        say("")
+    if chosen:
+        METER.announce(f"searching the model for {counted(len(chosen), 'known counterexample')}")
+    searched = expectations.search_recorded([expectations.expectation_of(each) for each in chosen])
+    runs, of_callers = search_with_todays_callers([] if searched.unsearched else statuses)
+    played, of_runs = play_model_runs(subjects if names else [*BUGS.values()])
+    items = [*searched.checklist_items(), *of_callers, *of_runs]
+    expectations.save_counterexamples(searched.caught, folder)
+    save_pictures(subjects, runs, folder)
+    if form == "json":
+        content: dict[str, object] = {"gone": searched.missed, "unsearched": searched.unsearched}
+        content |= protocol_bugs_json(chosen) | bugs_json(
+            chosen, subjects if names else [*BUGS.values()]
+        )
+        content = {"findings": searched.rows(), **content}
+        if fixed:
+            content["fixed"] = fixed.as_json()
+        if items:
+            return end_with_json(recorded_checklist(items), "findings", content)
+        write_json("findings", content)
+        return Exit.OK
+    for subject in subjects:
+        show_any_bug(subject, runs, played, is_whole=is_whole)
+    show_counterexamples(names, searched, is_whole=is_whole)
+    # A bug without a run in the model is only described, so there is nothing to conclude.
+    return end_listing(recorded_checklist(items)) if items else Exit.OK
+
+
+def listing_lines(fixed: DeclaredFixes, *, is_whole: bool) -> Iterable[str]:
+    """Return the list of all bugs, or of those that are not fixed."""
+    if is_whole:
+        return *overview_lines(), *all_descriptions()
+    if not fixed:
+        return brief_lines()
+    left = [bug for bug in BUGS.values() if bug.name not in fixed.bugs]
+    heading = f"{len(left)} of the {len(BUGS)} known bugs are left, the worst first:"
+    return heading, "", *table_lines(left, "trigger")
+
+
+def save_pictures(
+    named: Sequence[Bug | ProtocolBug], runs: Mapping[str, HarmfulRun], folder: Path | None
+) -> None:
+    """Write an SVG picture of each named bug's run into `folder`, if a folder is given."""
+    for bug in (each for each in named if isinstance(each, Bug)):
+        if (
+            folder
+            and bug.protocol_bug
+            and (status := status_of(bug.protocol_bug)).counterexample in runs
+        ):
+            picture = run_picture(status, runs[status.counterexample], bug.title)
+            output.replace_file(output.make_folder(folder) / f"{bug.name}.svg", picture)
+
+
+def show_any_bug(
+    subject: Bug | ProtocolBug,
+    runs: Mapping[str, HarmfulRun],
+    played: Mapping[str, Trace],
+    *,
+    is_whole: bool,
+) -> None:
+    """Describe a bug of Malachi or of the protocol.
+
+    With `is_whole`, a bug gets its main counterexample's run or its own, if it has one.
+    """
+    if isinstance(subject, ProtocolBug):
+        say("\n".join(description_lines(subject)))
+        return
+    command = f"malachi-model findings {subject.name}"
+    if is_whole:
+        say("\n".join(description_lines(subject, is_run_below=subject.name in played)))
+        status = status_of(subject.protocol_bug) if subject.protocol_bug else None
+        if status and status.counterexample in runs:
+            say("\n".join(("", *run_lines(status, runs[status.counterexample]), "")))
+        if subject.name in played:
+            say("\n".join(("", *model_run_lines(subject, played[subject.name]), "")))
+        say(f"As a report: {command} --issue")
+    else:
+        say("\n".join(summary_lines(subject)))
+        say(f"Every place, option, caveat and run: {command} --all. As a report: --issue")
+    for line in (*machine_lines(subject), *scenario_lines(subject)):
+        say(line)
+    if step_of(subject) or subject.warning:
+        say(f"Compare again: {command} --fixes. The order: findings --plan")
+
+
+def machine_lines(bug: Bug) -> Iterator[str]:
+    """Yield the command that shows a bug in the machine, if a listed budget of today's does."""
+    for name, entry in listed_entries().items():
+        if entry.get("shows", {}).get("bug") == bug.name and "callers=today" in name:
+            yield f"In the machine: malachi-model check {name}"
+
+
+def scenario_lines(bug: Bug) -> Iterator[str]:
+    """Yield the commands that look for a bug in a running cluster, if it has a scenario."""
+    if any(bug.name in names() for names in LIVE_SCENARIOS.parts()):
+        command = f"malachi-model conform live --scenario {bug.name}"
+        yield f"In your cluster: {command} --user app --faults FILE HOST:PORT..."
+        yield f"Without a cluster: {command} --demo"
+
+
+def show_counterexamples(names: Sequence[str], searched: RecordResults, *, is_whole: bool) -> None:
+    """Print the runs of the named counterexamples, any results that changed, and the total.
+
+    With `is_whole`, the name of a bug also prints the runs of all its counterexamples.
+    """
+    named = {it.name for each in names if (it := counterexample_named(each))}
+    shown = [
+        each
+        for each in searched.caught
+        if each.problem or each.record.name in named or (is_whole and names)
+    ]
+    print_results(shown, is_told=bool(names))
+    gone = f", {len(searched.missed)} no longer found" if searched.missed else ""
+    if searched.caught or searched.unsearched:
+        total = f"{counted(len(searched.caught), 'counterexample')} reproduced in the model{gone}"
+        say(total if names else f"{total}. {COUNTEREXAMPLES_AND_BUGS}")
+
+
+def show_plan(names: Sequence[str], form: Format = "text") -> Exit:
+    """Print the repairs in order of adoption; raise CommandError if any name is given."""
+    if names:
+        raise CommandError("--plan lists all repairs, and takes no NAME")
+    if form == "json":
+        write_json("plan", plan_json())
+    else:
+        say("\n".join(plan_lines()))
+    return Exit.OK
+
+
+def show_bug_report(names: Sequence[str]) -> Exit:
+    """Print the report on the one named bug, unless a search contradicts `today.toml`."""
+    if len(names) != 1:
+        raise CommandError(f"--issue needs one bug, as in: findings {next(iter(BUGS))} --issue")
+    bug = bug_named(names[0])
+    runs, of_callers = search_with_todays_callers(
+        [status_of(bug.protocol_bug)] if bug.protocol_bug else []
+    )
+    _, of_runs = play_model_runs([bug])
+    require_pass([*of_callers, *of_runs])
+    say(bug_report(bug, next(iter(runs.values()), None)))
+    return Exit.OK
