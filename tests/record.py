@@ -204,8 +204,6 @@ def record_proof() -> None:
 def main(limit: int | None = None) -> str | None:
     """Record the sizes, listed mutants, pictures, pages and proof; return why not, or None."""
     records = [ROOT / each for each in (*RECORDS, recorded_rules.FILE)]
-    if recorded_rules.ZIP_PATH.exists():
-        records.append(recorded_rules.ZIP_PATH)
     try:
         with restored_on_error(records):
             left = record_sizes(limit)

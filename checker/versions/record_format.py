@@ -22,9 +22,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from difflib import SequenceMatcher
 from hashlib import sha256
-from io import BytesIO
 from typing import NamedTuple
-from zipfile import ZipFile
 
 _SECTION = re.compile(
     rb"(?:module|before the last edit, lines (?P<start>\d+):(?P<end>\d+) of) (?P<name>.+)\n"
@@ -93,15 +91,3 @@ def decode_record(text: bytes) -> RulesRecord:
     replaced = {name: b"\n".join(lines) for name, lines in old.items()}
     unproved = re.match(rb"accepted without a proof: (\w+)", body)
     return RulesRecord(sources, replaced, unproved[1].decode() if unproved else "")
-
-
-def decode_zip_record(content: bytes) -> RulesRecord:
-    """Return the record in a zip file, the format of earlier releases."""
-    sources, replaced = {}, {}
-    with ZipFile(BytesIO(content)) as archive:
-        for name in archive.namelist():
-            if name.startswith("replaced/"):
-                replaced[name.removeprefix("replaced/")] = archive.read(name)
-            else:
-                sources[name] = archive.read(name)
-    return RulesRecord(sources, replaced)

@@ -13,11 +13,9 @@ committed.
 
 import json
 import sys
-import zlib
 from collections.abc import Mapping
 from contextlib import suppress
 from functools import cache
-from zipfile import BadZipFile
 
 from malachi_model.checker.support.atomic_files import locked
 from malachi_model.checker.support.checkouts import (
@@ -30,22 +28,10 @@ from malachi_model.checker.support.output import write_file
 from malachi_model.checker.versions.definitions import form_of, parse_stripped
 from malachi_model.checker.versions.loading import Importer, Source
 from malachi_model.checker.versions.own_rules import OWN
-from malachi_model.checker.versions.record_format import (
-    RulesRecord,
-    decode_record,
-    decode_zip_record,
-    encode_record,
-)
+from malachi_model.checker.versions.record_format import RulesRecord, decode_record, encode_record
 
 FILE = "checker/generated/recorded_rules.txt"
 PATH = INSTALLED / FILE
-ZIP_FILE = "checker/model/findings/recorded_rules.zip"
-"""Where earlier releases keep the record.
-
-If a user has recorded an edit with one of them, git leaves this file in place during an upgrade.
-It then holds what that user has accepted, so it is the record until the next one is written.
-"""
-ZIP_PATH = INSTALLED / ZIP_FILE
 TARGET = "target/"
 _IMPORTED: dict[str, Source] = {}
 """The recorded modules that this process imports in place of the current ones, by name."""
@@ -84,13 +70,12 @@ def lack_a_proof() -> bool:
 
 
 def _read_record() -> RulesRecord:
-    """Read the record, in either format. Raises CommandError."""
-    path, decode = (ZIP_PATH, decode_zip_record) if ZIP_PATH.exists() else (PATH, decode_record)
+    """Read the record. Raises CommandError."""
     try:
-        return decode(path.read_bytes())
-    except (OSError, BadZipFile, EOFError, RuntimeError, ValueError, zlib.error) as error:
+        return decode_record(PATH.read_bytes())
+    except (OSError, ValueError) as error:
         raise CommandError(
-            f"{path} cannot be read ({error}): restore the whole file from one commit, or accept"
+            f"{PATH} cannot be read ({error}): restore the whole file from one commit, or accept"
             " today's rules unchecked with `malachi-model check --record-rules`"
         ) from None
 
@@ -146,17 +131,10 @@ def record_rules(sources: Mapping[str, bytes], unproved: str = "") -> None:
     with locked(PATH):
         replaced: dict[str, bytes] = {}
         with suppress(CommandError):  # a damaged record is overwritten
-            if recorded_sources() == sources and not ZIP_PATH.exists():
+            if recorded_sources() == sources:
                 return
             replaced = _replaced_by(sources)
         write_file(PATH, encode_record(RulesRecord(sources, replaced, unproved)))
-        try:
-            ZIP_PATH.unlink(missing_ok=True)
-        except OSError as error:
-            raise CommandError(
-                f"{ZIP_PATH} hides the new record, and cannot be removed ({error.strerror}):"
-                " delete it"
-            ) from None
     is_reference_edited.cache_clear()
 
 

@@ -2,11 +2,9 @@
 
 import pytest
 
-from malachi_model.checker.versions import recorded_rules
 from malachi_model.checker.versions.recorded_rules import edited_files
 
 
 @pytest.mark.slow
 def test_the_recorded_rules_are_the_reference():
     assert not edited_files(), "run `make record`"
-    assert not recorded_rules.ZIP_PATH.exists(), "run `make record`"

@@ -3,7 +3,6 @@
 import os
 import shutil
 import subprocess
-from zipfile import ZIP_DEFLATED, ZipFile
 
 import pytest
 from hypothesis import given
@@ -15,7 +14,6 @@ from malachi_model.checker.versions.record_format import RulesRecord, decode_rec
 from malachi_model.checker.versions.recorded_rules import (
     record_rules,
     recorded_sources,
-    sources_before_last_edit,
 )
 from testbed.checkouts import ROOT
 
@@ -32,7 +30,6 @@ MODULES = st.dictionaries(st.sampled_from(["a.py", "b/ü c.py"]), st.lists(PIECE
 def folder(tmp_path, monkeypatch):
     """A folder in which the rules `BASE` are recorded."""
     monkeypatch.setattr(recorded_rules, "PATH", tmp_path / recorded_rules.PATH.name)
-    monkeypatch.setattr(recorded_rules, "ZIP_PATH", tmp_path / recorded_rules.ZIP_PATH.name)
     record_rules(BASE)
     return tmp_path
 
@@ -95,42 +92,3 @@ def test_a_record_that_was_merged_line_by_line_is_refused(options, exit_code, gi
         recorded_sources()
     record_rules(OURS)
     assert recorded_sources() == OURS
-
-
-def write_zip_record():
-    """Record the edit from `BASE` to `OURS` as earlier releases do."""
-    with ZipFile(recorded_rules.ZIP_PATH, "w", ZIP_DEFLATED) as archive:
-        for name, source in {**OURS, "replaced/store.py": BASE["store.py"]}.items():
-            archive.writestr(name, source)
-
-
-@pytest.mark.usefixtures("folder")
-def test_the_record_of_an_earlier_release_is_read_and_then_migrated():
-    """Recording the same rules again replaces the old zip file, and keeps both versions that it
-    held.
-    """
-    write_zip_record()
-    assert (recorded_sources(), sources_before_last_edit()) == (OURS, BASE)
-
-    record_rules(OURS)
-
-    assert not recorded_rules.ZIP_PATH.exists()
-    assert (recorded_sources(), sources_before_last_edit()) == (OURS, BASE)
-
-
-@pytest.mark.usefixtures("folder")
-def test_a_record_whose_compressed_data_is_damaged_is_refused_and_replaced():
-    """In a zip file, the compressed data begins right after the entry's name.
-
-    That byte is overwritten.
-    """
-    write_zip_record()
-    content = bytearray(recorded_rules.ZIP_PATH.read_bytes())
-    content[content.index(b"store.py") + len("store.py")] = 0xFF  # no such kind of block
-    recorded_rules.ZIP_PATH.write_bytes(content)
-
-    with pytest.raises(CommandError, match="zip cannot be read"):
-        recorded_sources()
-    record_rules(THEIRS)
-
-    assert recorded_sources() == THEIRS
