@@ -26,7 +26,7 @@ from tests.support.searches.toy_models import diners, locked_box, relay
 def stands_for(monkeypatch: pytest.MonkeyPatch, model: Model) -> None:
     """Make every scope name resolve to this model."""
     scope = Scope("toy", "a toy", lambda: model)
-    monkeypatch.setattr(selected_scopes, "scope_named", lambda _: scope)
+    monkeypatch.setattr(selected_scopes, "scope_named", lambda *_: scope)
 
 
 def said_as_json(command: str, capsys: pytest.CaptureFixture[str]) -> dict[str, object]:

@@ -280,7 +280,7 @@ def test_a_node_of_the_machine_is_labelled_with_what_has_changed(capsys) -> None
 def stands_for(monkeypatch: pytest.MonkeyPatch, model: Model) -> None:
     """Make every scope name resolve to this model."""
     scope = Scope("toy", "a toy", lambda: model)
-    monkeypatch.setattr(selected_scopes, "scope_named", lambda _: scope)
+    monkeypatch.setattr(selected_scopes, "scope_named", lambda *_: scope)
 
 
 def test_the_command_writes_json_that_keeps_to_its_schema(

@@ -330,7 +330,7 @@ def test_a_search_saves_its_counterexample_as_a_case_and_a_trace(
     """
     model = fencecore(2, 2, 2, has_defect=True)
     scope = Scope("toy", "a toy", lambda: model)
-    monkeypatch.setattr(selected_scopes, "scope_named", lambda _: scope)
+    monkeypatch.setattr(selected_scopes, "scope_named", lambda *_: scope)
 
     code = run([*command, "--out", str(tmp_path)])
 

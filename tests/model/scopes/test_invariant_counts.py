@@ -75,7 +75,7 @@ def test_an_invariant_that_is_dropped_fails_the_check_until_it_is_recorded(
     record, monkeypatch, capsys, golden
 ):
     weaker = replace(SCOPE, build=lambda: build_without_invariants(SCOPE.build, [INVARIANT]))
-    monkeypatch.setattr(selected_scopes, "scope_named", lambda _: weaker)
+    monkeypatch.setattr(selected_scopes, "scope_named", lambda *_: weaker)
     before = record.read_text().splitlines()
 
     assert run(["check", NAME]) == Exit.BROKEN

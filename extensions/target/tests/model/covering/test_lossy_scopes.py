@@ -690,7 +690,7 @@ def test_a_listed_plain_scope_gives_up_only_if_it_is_not_named(monkeypatch):
     (named,) = selected_scopes.scopes_named(["target-service"])
     small = replace(named, default_limit=10, level=Level.QUICK)
     monkeypatch.setattr(selected_scopes, "SCOPES", [small])
-    monkeypatch.setattr(selected_scopes, "scope_named", lambda _: small)
+    monkeypatch.setattr(selected_scopes, "scope_named", lambda *_: small)
     on_a_worker = ScopeSearch(named.name, Request(names=(named.name,), max_states=100))
 
     (unnamed,) = selected_scopes.scopes_named([])
