@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 SELF_TEST = "the self-test"
 """The searches and runs that have to find each seeded defect and each known bug again."""
 BROKEN_BY_BUGS = "known bugs break them, and `--past-known-bugs` searches them"
-UNSAMPLED = "Malachi's unedited rules get a sample; `--all-defects` has all"
+UNSAMPLED = "as recorded, so left to `--all-defects`"
 
 
 def items_of(results: Results) -> Iterator[Item]:
@@ -245,23 +245,27 @@ def _self_test_items(results: Results) -> Iterator[Item]:
         yield Passed(SELF_TEST, len(problems), "self-test")
 
 
-def _left_out_items(results: Results) -> Iterator[Untested]:
-    """Yield what the sample or the user has left out, and the repairs that a scope cannot take."""
-    unsampled = {
-        "slow scope": len(results.plan.left_out.scopes),
-        "further random run": results.plan.left_out.runs,
-    }
-    for unit, count in unsampled.items():
-        if count:
-            yield Untested(counted(count, unit), UNSAMPLED, is_optional=True)
-    if omitted := omitted_budgets(results):
-        yield Untested(counted(len(omitted), "further budget"), BROKEN_BY_BUGS, is_optional=True)
-    for invariant in dict.fromkeys(results.request.without):
-        yield Untested(invariant, "left out by --without", is_optional=True)
+def routine_omissions(results: Results) -> Iterator[Untested]:
+    """Yield what a check leaves out by itself, whatever the user has written."""
+    left_out = results.plan.left_out
+    names = [the_protocol(protocol.adjective) for protocol in left_out.protocols]
+    names += ["the seeded defects"] * left_out.has_defects
+    counts = {"slow scope": len(left_out.scopes), "further random run": left_out.runs}
+    names += (counted(count, unit) for unit, count in counts.items() if count)
+    yield from (Untested(name, UNSAMPLED, is_optional=True) for name in names)
     for scope in results.plan.scopes:
         if scope.machine and (count := len(scope.machine.unchecked)):
             name = f"{counted(count, 'invariant')} in {scope.name}"
             yield Untested(name, "left out, since an open bug violates them", is_optional=True)
+
+
+def _left_out_items(results: Results) -> Iterator[Untested]:
+    """Yield what the check or the user has left out, and the repairs that a scope cannot take."""
+    if omitted := omitted_budgets(results):
+        yield Untested(counted(len(omitted), "further budget"), BROKEN_BY_BUGS, is_optional=True)
+    for invariant in dict.fromkeys(results.request.without):
+        yield Untested(invariant, "left out by --without", is_optional=True)
+    yield from routine_omissions(results)
     if len(results.plan.protocols) == 1:
         yield from refused_repairs(results.plan.protocols[0].repairs, results.plan.scopes)
 

@@ -4,9 +4,10 @@
 """
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
 from malachi_model.checker.check import summary, table
-from malachi_model.checker.check.checklist import items_of
+from malachi_model.checker.check.checklist import items_of, routine_omissions
 from malachi_model.checker.check.plan import Results
 from malachi_model.checker.machine.model import ARRIVES, ONLY_THE_MACHINE, limit_of_liveness
 from malachi_model.checker.machine.scopes.machine_scopes import MACHINE
@@ -37,7 +38,21 @@ from malachi_model.checker.versions.watched_edits import NOT_EXERCISED
 def judge(results: Results) -> Conclusion:
     """Return the verdict on all that a check has found so far."""
     items, subject = list(items_of(results)), results.plan.subject
-    return conclude(subject.checklist(results, items) if subject else _checklist(results, items))
+    checklist = subject.checklist(results, items) if subject else _checklist(results, items)
+    conclusion = conclude(checklist)
+    if conclusion.verdict != "PASS" or not _is_routine(results):
+        return conclusion
+    # The line of limits sums up what is left out. `-v` and the JSON report have each item.
+    details: list[Item] = [*routine_omissions(results)]
+    details += (it for it in items if isinstance(it, Passed) and it.unit not in table.UNITS)
+    shown = [item for item in items if item not in details]
+    return replace(conclusion, lines=conclude(replace(checklist, items=shown)).lines)
+
+
+def _is_routine(results: Results) -> bool:
+    """Return whether this is a plain check of code that is as recorded."""
+    plan = results.plan
+    return plan.left_out.has_defects and len(plan.protocols) > 1 and not plan.request.is_verbose
 
 
 def _checklist(results: Results, items: Sequence[Item]) -> Checklist:
@@ -65,7 +80,8 @@ def _checklist(results: Results, items: Sequence[Item]) -> Checklist:
     if results.request.shard is not None:
         limits.insert(0, f"{results.request.shard.partial_warning().capitalize()}.")
     claim = summary.pass_claim(has_known_bugs=has_known_bugs, causes=causes)
-    checklist = Checklist(_title(protocols), claim, items, " ".join(limits), next_step)
+    title = _title(protocols, results.plan.left_out.protocols)
+    checklist = Checklist(title, claim, items, " ".join(limits), next_step)
     return with_overruled(checklist, results.evidence)
 
 
@@ -110,24 +126,28 @@ def _protocols_of(results: Results) -> list[Protocol]:
     return sorted(dict.fromkeys(found or results.plan.protocols), key=table.rank_of)
 
 
-def _title(protocols: Sequence[Protocol]) -> str:
+def _title(protocols: Sequence[Protocol], left_out: Sequence[Protocol]) -> str:
     if set(protocols) >= set(all_protocols()):
         return f"all {len(protocols)} protocols"
+    if {*protocols, *left_out} >= set(all_protocols()):
+        return f"{len(protocols)} protocols"
     names = list(dict.fromkeys(protocol.adjective for protocol in protocols))
     return protocol_title(names[0]) if len(names) == 1 else f"{listed(names)} protocols"
 
 
 def _limits_of_a_pass(results: Results, protocols: Sequence[Protocol]) -> Iterator[str]:
-    if any(protocol.is_of_malachi for protocol in protocols):
-        yield "This checks a model, not Malachi's code."
-    is_sampled = results.plan.campaigns.results
-    yield f"Larger clusters were {'only sampled' if is_sampled else 'not tried'}."
+    if _is_routine(results):
+        left_out = results.plan.left_out
+        skipped = [*(f"the {it.name}" for it in left_out.protocols), "seeded defects"]
+        skipped += ["slow work"] * bool(left_out.scopes or left_out.runs)
+        yield f"It checks a model, not Malachi's code, and skips {listed(skipped)}."
+    else:
+        if any(protocol.is_of_malachi for protocol in protocols):
+            yield "This checks a model, not Malachi's code."
+        is_sampled = results.plan.campaigns.results
+        yield f"Larger clusters were {'only sampled' if is_sampled else 'not tried'}."
     if results.request.goes_past_bugs and any(report.but_for for _, report in results.reports):
         yield f"Known bugs violate invariants. {summary.PAST_BUGS_LIMIT}"
-    if results.plan.left_out.has_target:
-        yield "The target got only a sample of its scopes and runs; `--protocol target` has all."
-    if results.plan.left_out.defects:
-        yield "Only a sample of the seeded defects was played; `--all-defects` plays all."
     if any(scope.file for scope in results.plan.scopes):
         total = len({invariant.name for _, report in results.reports for invariant in report.laws})
         if results.invariants < total:
@@ -158,7 +178,8 @@ def _further_reading(results: Results, *, has_known_bugs: bool) -> str:
     ):  # such a report has already named the commands
         return ""
     bugs = "`malachi-model findings` lists the bugs, and " if has_known_bugs else ""
-    return f"{bugs}`-v` adds the details."
+    more = "`--all-defects` skips nothing" if _is_routine(results) else "`-v` adds the details"
+    return f"{bugs}{more}."
 
 
 def _remedy(results: Results, items: Sequence[Item]) -> str:

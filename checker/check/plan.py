@@ -103,12 +103,12 @@ class Subject(ABC):
 class LeftOut(NamedTuple):
     """What is not in the sample of a plain check."""
 
-    defects: frozenset[str] = frozenset()
+    protocols: tuple[Protocol, ...] = ()
+    has_defects: bool = False
+    """Whether the seeded defects are left out."""
     scopes: tuple[str, ...] = ()
     runs: int = 0
-    """The scopes and runs are those of Malachi's protocols."""
-    has_target: bool = False
-    """Whether some of the target's scopes or runs are left out too."""
+    """The scopes and runs are those of the protocols that are checked."""
 
 
 @dataclass(frozen=True)
@@ -177,8 +177,8 @@ class Plan:
             search
             for protocol in self.protocols
             for search in protocol.expected_searches()
-            if search.name not in self.left_out.defects and search.name not in self.in_other_shards
-            if not (self.rule_files and search.kind == "defect")
+            if search.name not in self.in_other_shards
+            if not ((self.rule_files or self.left_out.has_defects) and search.kind == "defect")
         ]
 
 

@@ -325,10 +325,10 @@ def _run_self_test(results: Results, progress: Progress, *, is_due: bool) -> Non
         _search_records(results, progress)
     METER.skip_rest()
     # Of several shards, the one with the first random run of a protocol plays its defects.
-    protocols = plan.campaigns.begun_here
+    protocols = [] if plan.left_out.has_defects else plan.campaigns.begun_here
     if is_due and not (results.is_broken or REQUEST.is_made):
         METER.show("replaying the seeded defects")
-        played = (protocol.play_defects(plan.left_out.defects) for protocol in protocols)
+        played = (protocol.play_defects() for protocol in protocols)
         results.target_defects = [result for some in played for result in some]
     else:
         results.are_defects_left = not all(protocol.is_of_malachi for protocol in protocols)

@@ -26,6 +26,8 @@ KNOWN_LIMITS = "has known limits, none new"
 """Stored runs, which a check does not play, violate guarantees even with all repairs."""
 LOSS_IN_THE_MACHINE = "acknowledged_is_durable"
 """The machine's invariant that a lost record violates. An edit may remove it, so it is a name."""
+UNITS = ("scope", "random run")
+"""What the table counts."""
 EDIT_RESULTS = {
     "changed": "edited, no new violation found",
     "not exercised": UNDECIDED,

@@ -158,10 +158,9 @@ class Protocol(ABC):
         """Return its defects and known counterexamples that a search has to show."""
         return []
 
-    def play_defects(self, skipped: Collection[str] = (), /) -> Sequence[PlayedDefect]:
+    def play_defects(self) -> Sequence[PlayedDefect]:
         """Play its defects that an arranged run has to show, and return their results."""
-        names = [defect.name for defect in self.defects() if defect.name not in skipped]
-        return self.play_chosen(names, is_told=False)
+        return self.play_chosen([defect.name for defect in self.defects()], is_told=False)
 
     def play_chosen(self, _names: Sequence[str], /, *, is_told: bool) -> Sequence[PlayedDefect]:  # noqa: ARG002 - for subclasses
         """Play those of them that have these ids. With `is_told`, shrink their runs."""

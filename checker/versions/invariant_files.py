@@ -1,7 +1,8 @@
-"""Hashes of the invariants, as the last whole `check --record` found them.
+"""Hashes of the invariants and seeded defects, as the last whole `check --record` found them.
 
-A plain check only samples the scopes and runs, which is not enough for a stricter invariant. Git
-cannot always show such an edit: in CI it is already committed, and the history may be missing.
+A plain check samples the scopes and runs, which is not enough for a stricter invariant. It plays no
+seeded defect, and only those show a weaker one. Git cannot always show such an edit: in CI it is
+already committed, and the history may be missing.
 """
 
 from dataclasses import dataclass
@@ -13,7 +14,7 @@ from malachi_model.checker.support.output import write_file
 
 @dataclass(frozen=True, slots=True)
 class InvariantFiles:
-    """The source files of a protocol's invariants."""
+    """The source files of a protocol's invariants, and of the seeded defects that test them."""
 
     hash_file: str
     """The generated file that holds their recorded hash."""
@@ -37,5 +38,10 @@ class InvariantFiles:
 
 MALACHI_INVARIANTS = InvariantFiles(
     "checker/generated/malachi_invariants.txt",
-    ("spec/laws", "checker/model/malachi/guarantees", "checker/model/malachi/invariants"),
+    (
+        "spec/laws",
+        "checker/model/malachi/guarantees",
+        "checker/model/malachi/invariants",
+        "checker/model/malachi/defects",
+    ),
 )

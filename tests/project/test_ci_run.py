@@ -75,6 +75,7 @@ def test_without_arguments_every_listed_part_runs_with_the_commands_of_the_readm
     assert (done.called.count("lowest "), done.called.count("elixir today")) == (1, 1)
     targets = Counter(line.split()[1] for line in done.called if line.startswith("make "))
     assert [targets[each] for each in ("lint", "test", "check")] == [1, 1, 1]
+    assert "make check CHECK=--all-defects" in done.called, "a plain check leaves much out"
     assert targets.keys().isdisjoint({"test-long", "mutants"})
     assert f"{3 * sum('--list-times' in line for line in done.called)} s  tests/a\n" in done.stdout
 

@@ -216,7 +216,7 @@ def test_an_interrupt_just_before_the_self_test_is_no_pass(monkeypatch, capsys):
         running, "_conclude_edit", lambda _: monkeypatch.setattr(REQUEST, "is_made", True)
     )
 
-    assert run(["check", "--protocol", "target", "--jobs", "1"]) == Exit.UNFINISHED
+    assert run(["check", "--protocol", "target", "--all-defects", "--jobs=1"]) == Exit.UNFINISHED
     assert "\nUNDECIDED (unfinished): the self-test: " in capsys.readouterr().out
 
 
