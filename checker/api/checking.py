@@ -18,7 +18,7 @@ from malachi_model.checker.check.searching import Searcher
 from malachi_model.checker.check.selected_scopes import budgets_with_bugs
 from malachi_model.checker.library import arguments, own_invariants, replacing
 from malachi_model.checker.library.bug_names import repairs_of_bug
-from malachi_model.checker.library.confirmation import confirmation
+from malachi_model.checker.library.confirmation import Confirmation
 from malachi_model.checker.library.experimenting import TriedChange
 from malachi_model.checker.library.model_builders import as_value_error, builder_of
 from malachi_model.checker.library.own_functions import FunctionError, Watch
@@ -180,10 +180,10 @@ def _check(
             *own_items(evidence, ran_target=bool(first.extension)),
             *edits.untested(evidence),
         ]
-        if result and (given or change.experiment.files) and isinstance(subject, Scopes):
-            with watch.blaming(), _blaming(change):
-                searched = [(it.scope, it.report) for it in subject.searched]
-                items += confirmation(change, {}, searched, has_other_code=bool(replaced))
+    if result and (given or change.experiment.files):  # the functions have their own code again
+        asked = [*functions.values(), *chain.from_iterable(leads_to)]
+        with watch.blaming(), _blaming(change):
+            items += Confirmation(change, asked, replaced)(subject.to_confirm())
     if MACHINE in request.names:
         items = [*map(requiring_all_code, items)]
     if result.verdict != "broken":
@@ -228,8 +228,13 @@ def reach(
             builder.model_of(definition, [], _checked_rules(rules), None, watch), watched
         )
         report = searcher.search_model(model)
-        idle = (f"{name}: {reason}" for name, reason in code.idle_changes(evidence))
-        result = result_of(definition.scope, model, report, [*watch.doubts(), *idle])
+    doubts = [*watch.doubts(), *(f"{it}: {why}" for it, why in code.idle_changes(evidence))]
+    with watch.blaming(), _blaming(change):
+        if report.trace is None:  # a witness is replayed plainly
+            searched = [(replace(definition.scope, build=lambda: model), report)]
+            found = Confirmation(change, [condition], _checked_rules(rules))(searched)
+            doubts += (it.reason for it in found if not it.is_optional)
+        result = result_of(definition.scope, model, report, doubts)
     text = watch.with_warnings(str(result))
     return replace(result, _text=text, _case=None) if rules or change.experiment.files else result
 

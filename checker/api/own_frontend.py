@@ -36,6 +36,10 @@ class Frontend:
             self._selection = select(configured(path), [name], None, (), change.experiment)
         self.first = self._selection.budgets[0].scope
 
+    def to_confirm(self) -> list[tuple[Scope, None]]:
+        """Return a budget with our own frontend, in which plain walks try the call's functions."""
+        return [(self._asked_of(self.first), None)]
+
     def results(
         self, plan: Plan, model_of: Callable[[Definition], Model], _own: object
     ) -> list[CheckResult]:
@@ -46,6 +50,7 @@ class Frontend:
             assert scope.machine is not None, "it is a budget"
             return replace(scope, build=partial(model_of, Definition(scope, scope.machine)))
 
+        self._asked_of = asked_of
         with _as_value_error():
             plan = adapter.with_frontend(plan, self._selection, asked_of, {})
             results, conclusion = judged(plan)

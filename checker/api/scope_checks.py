@@ -107,6 +107,10 @@ class Scopes(Subject):
             found.append(CheckResult("undecided", 0, None, (), conclusion.lines[0]))
         return found
 
+    def to_confirm(self) -> list[tuple[Scope, Report]]:
+        """Return the searches, of which plain walks repeat one."""
+        return [(it.scope, it.report) for it in self.searched]
+
     def checklist(self, _results: Results, items: Sequence[Item], /) -> Checklist:
         """Return the checklist."""
         return Checklist("your scope", "no invariant was violated", items)

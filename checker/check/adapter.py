@@ -90,6 +90,8 @@ def with_frontend(
         Job(it.scope.name, partial(frontend.search, it), is_asked_for=True)
         for it in selection.budgets
     ]
+    if plan.confirm and jobs:
+        jobs[0] = replace(jobs[0], budget=asked_of(selection.budgets[0].scope))
     if conditions:
         jobs = [
             Job(f"{name} in {it.scope.name}", partial(frontend.reach, it, name, condition))

@@ -59,7 +59,7 @@ def requiring_all_code(item: Item) -> Item:
 
 def _items_of_subject(results: Results) -> Iterator[Item]:
     plan, request = results.plan, results.request
-    yield from plan.untested
+    yield from (*plan.untested, *results.untested)
     yield from _left_out_items(results)
     yield from _job_items(results)
     yield from results.closing.items

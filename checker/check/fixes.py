@@ -10,12 +10,15 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
+from malachi_model.checker.check.configured_fixes import configured_fixes
 from malachi_model.checker.check.judge import allows_a_pass
 from malachi_model.checker.check.plan import Job, Plan, Result, Results, Subject
 from malachi_model.checker.check.request import FIXED, FIXED_EVERYWHERE
 from malachi_model.checker.check.selected_scopes import budgets_with_bugs
 from malachi_model.checker.check.summary import PAST_BUGS_LIMIT
 from malachi_model.checker.conform.frontend.runner.fixed_bugs import changes_outside
+from malachi_model.checker.library.confirmation import Confirmation
+from malachi_model.checker.library.experimenting import TriedChange
 from malachi_model.checker.machine.model import limit_of_liveness
 from malachi_model.checker.machine.scopes.machine_scopes import MACHINE
 from malachi_model.checker.machine.scopes.scope_types import Scope
@@ -23,6 +26,7 @@ from malachi_model.checker.machine.transitions import harm_at_end
 from malachi_model.checker.model.common.own_design import has_own_invariants
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.edits.fix_watcher import try_guided_runs
+from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.fixes.declared_fixes import (
     DeclaredFixes,
     label,
@@ -104,6 +108,24 @@ def with_fixed_scopes(plan: Plan, fixed: DeclaredFixes, todays: Sequence[Scope])
     return replace(plan, scopes=scopes, untested=untested, broken_budgets=broken)
 
 
+def with_confirmation(plan: Plan, fixed: DeclaredFixes) -> Plan:
+    """Let the plain walks that confirm a user's code run the fixes too."""
+    if not (plan.confirm or fixed.own):
+        return plan
+    confirm = replace(
+        plan.confirm or Confirmation(TriedChange(())),
+        fixes=partial(_load_rules, plan.request.config),
+        fix_labels=[label(fix.file, rule) for fix in fixed.own for rule in fix.functions],
+    )
+    return replace(plan, confirm=confirm)
+
+
+def _load_rules(config: Path | None, repairs: frozenset[str]) -> Rules:
+    fixed = configured_fixes(config)
+    assert fixed is not None, "the first process has found the setting"
+    return fixed.rules(repairs)
+
+
 def plan_for_fixes(plan: Plan, fixed: DeclaredFixes) -> Plan:
     """Return a plan that tries the fixes on its scopes, and on more unless those are named."""
     fixes = Fixes(plan, fixed)
@@ -134,7 +156,7 @@ class Fixes(Subject):
             yield from self.single_runs()
         for scope in self.plan.scopes:
             if scope.machine:
-                yield Job(scope.name, partial(self._try_budget, scope))
+                yield Job(scope.name, partial(self._try_budget, scope), budget=scope)
             else:
                 name = "the script" if scope.is_one_run else scope.name
                 yield self._job(Passed(name, 1, "scope"), partial(_try_scope, scope))
@@ -204,7 +226,10 @@ class Fixes(Subject):
             # A fix may rightly keep an action of a default budget from happening.
             item = replace(item, is_optional=True)
         tried = Tried(bugs=report.but_for)
-        return Result([item], lines, isinstance(item, Failed), evidence=evidence, details=tried)
+        if isinstance(item, Failed):
+            return Result([item], lines, is_violation=True, evidence=evidence, details=tried)
+        passed = replace(report, evidence=evidence)
+        return Result([item], lines, evidence=evidence, passed=passed, details=tried)
 
     def _budget_story(self, scope: Scope, trace: Trace) -> list[str]:
         model = scope.build()

@@ -1,7 +1,7 @@
 """The values between the stages: the `Plan` that `select` makes, and the `Results` of `run`."""
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 from functools import cached_property
@@ -29,6 +29,7 @@ from malachi_model.checker.versions.watched_edits import WatchedEdits
 
 if TYPE_CHECKING:
     from malachi_model.checker.check.edit_check import EditCheck, EditRuns
+    from malachi_model.checker.library.confirmation import Confirmation
     from malachi_model.checker.library.rule_files import RuleFiles
     from malachi_model.checker.machine.experiments import Experiment
     from malachi_model.checker.machine.own_code import OwnCode
@@ -53,6 +54,8 @@ class Result:
     """A search that is judged and reported like that of one of the plan's scopes."""
     evidence: Evidence = field(default_factory=Evidence)
     """What the user's own code has done in it."""
+    passed: Report | None = None
+    """The report of its search of `Job.budget`, if that has found no violation."""
     details: Any = None
     """What only the plan's `Subject` reads."""
 
@@ -62,7 +65,8 @@ class Result:
         object.__setattr__(self, "lines", lines)
 
 
-class Job(NamedTuple):
+@dataclass(frozen=True, eq=False)
+class Job:
     """A piece of work other than the plain search of a scope, such as the machine's walks."""
 
     name: str
@@ -70,6 +74,8 @@ class Job(NamedTuple):
     """Returns None if an interrupt has left it without a result."""
     is_asked_for: bool = False
     """Whether the verdict says that it is left undone, even if a violation is the reason."""
+    budget: Scope | None = None
+    """The budget that it searches, with our own frontend. Plain walks may confirm that."""
 
 
 class Subject(ABC):
@@ -144,7 +150,7 @@ class Plan:
     """The names of the liveness properties that the user has asked for."""
     blaming: Callable[[], AbstractContextManager[None]] = nullcontext
     """Returns the block in which an error of a search points to the user's files."""
-    confirm: "Callable[[Sequence[tuple[Scope, Report]]], Iterable[Untested]] | None" = None
+    confirm: "Confirmation | None" = None
     """Repeats one search of the user's code without short cuts, and yields any disagreement."""
     rule_files: "RuleFiles | None" = None
     """The files of `--with`, if they are in force in all models and not only in the machine."""

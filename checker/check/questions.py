@@ -3,7 +3,7 @@
 Such a file may read anything, so neither the cache nor a checkpoint keeps an answer.
 """
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from dataclasses import replace
 from functools import partial
@@ -12,7 +12,7 @@ from typing import Any
 from malachi_model.checker.check.plan import Plan
 from malachi_model.checker.check.request import QUESTIONS, Request
 from malachi_model.checker.check.selected_scopes import require_machine
-from malachi_model.checker.library.confirmation import confirmation
+from malachi_model.checker.library.confirmation import Confirmation
 from malachi_model.checker.library.experimenting import TriedChange
 from malachi_model.checker.machine.liveness import built_in_pairs, with_built_in
 from malachi_model.checker.machine.optional_modules import built_in_invariants, optional_modules
@@ -29,7 +29,6 @@ from malachi_model.checker.model.scopes.added_invariants import (
 from malachi_model.checker.model.scopes.users_code import with_users_code
 from malachi_model.checker.search.chosen_invariants import model_without
 from malachi_model.checker.search.model import Model
-from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.verdicts import Untested
 from malachi_model.checker.support.wording import unknown
@@ -50,6 +49,7 @@ class Questions:
         """Those of `--reach`."""
         self.liveness: tuple[str, ...] = ()
         """The names of the properties of liveness that the user has asked for."""
+        self._asked: list[Callable[..., Any]] = []
         self._words: set[str] = set()
         """The actions in the budgets."""
         self._left_out: dict[str, str] = {}
@@ -72,16 +72,17 @@ class Questions:
             plan,
             own_code=self._resources.enter_context(self.change.watch(self.invariants)),
             blaming=self.change.blaming,
-            confirm=self.confirm,
+            confirm=self.confirmation,
             liveness=tuple(name for name in self.liveness if name not in request.without),
             untested=[*left_out, *plan.untested],
         )
 
-    def confirm(self, searched: Sequence[tuple[Scope, Report]]) -> Iterable[Untested]:
-        """Return how plain walks disagree with the searches. Symbolic ones confirm themselves."""
+    @property
+    def confirmation(self) -> Confirmation | None:
+        """What confirms the searches of these files. Symbolic ones confirm themselves."""
         if self._request.is_symbolic or not self.change.files.modules:
-            return ()
-        return confirmation(self.change, self.invariants, searched)
+            return None
+        return Confirmation(self.change, self._asked)
 
     def _checks_in(self, values: Sequence[str], *, is_invariant: bool) -> OwnChecks:
         checks = OwnChecks(CHECKS if is_invariant else [OF_STATE], self.change.files)
@@ -93,6 +94,7 @@ class Questions:
                 raise CommandError(said + other * is_invariant)
             checks.add(value)
         self._left_out |= checks.left_out
+        self._asked += (*checks.functions.values(), *checks.at_rest.values())
         return checks
 
     def conditions_in(self, values: Sequence[str]) -> dict[str, Condition]:

@@ -47,6 +47,8 @@ def _answer(plan: Plan, negation: Scope, name: str) -> Result:
     scope, report, analyses = plan.searcher.search_once(negation)
     idle = plan.own_code.idle_changes(report.evidence) if plan.own_code else ()
     doubts = [f"{what}: {reason}" for what, reason in idle]
+    if plan.confirm and report.trace is None:  # a witness is replayed plainly
+        doubts += (it.reason for it in plan.confirm([(scope, report)]) if not it.is_optional)
     answer = result_of(scope, scope.build(), report, doubts)
     lines = [str(answer)]
     if analyses.fields:

@@ -45,7 +45,7 @@ def in_all_models(plan: Plan, questions: Questions) -> Plan:
     protocols = [protocol for protocol in plan.protocols if protocol.is_of_malachi]
     files = RuleFiles(experiment)
     return replace(
-        plan, scopes=kept, protocols=protocols, rule_files=files, confirm=questions.confirm
+        plan, scopes=kept, protocols=protocols, rule_files=files, confirm=questions.confirmation
     )
 
 

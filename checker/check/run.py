@@ -59,6 +59,8 @@ def _check_subject(subject: Subject, results: Results, progress: Progress) -> No
         _run_jobs(results, progress, results.request.workers if subject.is_parallel else 1)
     with results.plan.blaming():
         results.closing = subject.finish(results)
+    done = zip(results.plan.jobs, results.done, strict=False)
+    _confirm(results, [(job.budget, result.passed) for job, result in done if job.budget])
     progress.show_lines(results.closing.lines)
 
 
@@ -75,11 +77,7 @@ def _check_our_rules(results: Results, progress: Progress) -> None:
         _finish_random_runs(results, playing)
         if not (results.is_broken or results.error):
             _try_excused_runs(results, progress)
-        if plan.confirm and not (results.is_broken or results.error or REQUEST.is_made):
-            with plan.blaming():
-                # A search past known bugs is a plain walk already.
-                fast = [it for it in results.reports if not (it[0].machine and it[1].but_for)]
-                results.untested += plan.confirm(fast)
+        _confirm(results, results.reports)
         if request.is_verbose and playing is None and request.is_plain_search:
             _measure_coverage(results)
         _conclude_edit(results)
@@ -90,6 +88,14 @@ def _check_our_rules(results: Results, progress: Progress) -> None:
     if not request.is_recording:
         _prove_edit(results)
     _explain_violation(results)
+
+
+def _confirm(results: Results, searched: Sequence[tuple[Scope, Report | None]]) -> None:
+    """Repeat one search of the user's code without short cuts, unless the check has failed."""
+    plan = results.plan
+    if plan.confirm and not (results.is_broken or results.error or REQUEST.is_made):
+        with plan.blaming():
+            results.untested += plan.confirm(searched)
 
 
 def _cache_for(plan: Plan) -> Searches:

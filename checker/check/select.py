@@ -66,6 +66,10 @@ def select(request: Request, resources: ExitStack) -> Plan:
     plan = _with_users_code(plan, None if plan.rule_files else questions)
     if request.is_symbolic:
         plan = _with_symbolic_scopes(plan)
+    elif fixed is not None:
+        from malachi_model.checker.check import fixes
+
+        plan = fixes.with_confirmation(plan, fixed)
     if questions is not None and request.conditions:
         from malachi_model.checker.check import reach
 

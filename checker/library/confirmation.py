@@ -5,94 +5,99 @@ is taken by a new Python with another hash seed, and has to find the same steps 
 """
 
 import os
-from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import replace
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import zip_longest
 from pathlib import Path
 
+from malachi_model.checker.library import replacing, sending
 from malachi_model.checker.library.experimenting import TriedChange
+from malachi_model.checker.library.own_functions import Watch
 from malachi_model.checker.machine.budgets import MachineSettings
 from malachi_model.checker.machine.plain_walk import PlainWalk, Walk
-from malachi_model.checker.machine.questions import as_invariant
 from malachi_model.checker.machine.scopes.machine_defects import defects_named
-from malachi_model.checker.machine.scopes.machine_scopes import model_of
+from malachi_model.checker.machine.scopes.machine_scopes import model_of, rules_of
 from malachi_model.checker.machine.scopes.scope_types import Scope
-from malachi_model.checker.machine.user_sources import (
-    OF_STATE,
-    Function,
-    parameters_of,
-    plain_check,
-)
-from malachi_model.checker.model.scopes.added_invariants import with_own_invariants
+from malachi_model.checker.machine.user_sources import Function
+from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.pool import NewPython, Serve
 from malachi_model.checker.support.verdicts import Untested
 
 KIND = "unconfirmed"
-Named = list[tuple[str, str]]
-"""Some functions, each as its file and its name there."""
+Searched = Sequence[tuple[Scope, Report | None]]
+"""Some scopes, each with the report of its search, unless that ran a user's frontend."""
 
 
-def confirmation(
-    change: TriedChange,
-    invariants: Mapping[str, Function],
-    searched: Sequence[tuple[Scope, Report]],
-    *,
-    has_other_code: bool = False,
-) -> Iterator[Untested]:
-    """Yield why the searches that have passed cannot be trusted, if a plain walk disagrees.
+@dataclass(frozen=True)
+class Confirmation:
+    """A user's code, from which another process can build a budget again."""
 
-    `has_other_code` says that a program has passed rules, which no other process could load.
-    """
-    passed = [
-        (scope, report)
-        for scope, report in searched
-        if scope.machine and not (scope.machine.adapt or scope.machine.is_any_size)
-        if not (report.trace or report.stopped_by)
-    ]
-    if not passed:
-        return
-    scope, report = min(passed, key=lambda it: (-_parts_run(change, it[1]), it[1].states))
-    named = list(_places_of(change, invariants))
-    is_portable = (change.experiment.files or named) and not has_other_code
-    if reason := _disagreement(scope, report, change, named if is_portable else None):
-        yield Untested(f"the search of {scope.name}", reason, kind=KIND)
+    change: TriedChange
+    asked: Sequence[Function] = ()
+    """The invariants and conditions that are in none of the change's lists."""
+    rules: Mapping[str, Function] = field(default_factory=dict)
+    """Those that a program has passed."""
+    fixes: Callable[[frozenset[str]], Rules] | None = None
+    """Loads the rules of the setting `fixed`, on top of some repairs."""
+    fix_labels: Collection[str] = ()
+    """The evidence that those leave."""
 
+    def __call__(self, searched: Searched) -> Iterator[Untested]:
+        """Yield why the searches cannot be trusted, if a plain walk disagrees."""
+        passed = [
+            (scope, report)
+            for scope, report in searched
+            if scope.machine and not scope.machine.is_any_size
+            if self.fixes or not scope.machine.adapt
+            if not (report and (report.trace or report.stopped_by))
+        ]
+        if passed:
+            yield from self._doubts(*min(passed, key=self._rank))
 
-def _parts_run(change: TriedChange, report: Report) -> int:
-    """Return how many of the replaced rules and actions a search has run."""
-    replaced = change.experiment.changes["replaces"].items()
-    return sum(f"{kind} {name}" in report.evidence for kind, names in replaced for name in names)
+    def _rank(self, searched: tuple[Scope, Report | None]) -> tuple[int, int]:
+        """Prefer a budget that runs much of the user's code, and then a small one."""
+        _, report = searched
+        replaced = self.change.experiment.changes["replaces"].items()
+        labels = {f"{kind} {name}" for kind, names in replaced for name in names}
+        labels.update(self.fix_labels)
+        return (-len(labels.intersection(report.evidence)), report.states) if report else (0, 0)
 
+    def _doubts(self, scope: Scope, report: Report | None) -> Iterator[Untested]:
+        model = scope.build()
+        walk = PlainWalk(model, self.asked).walk
+        there: Walk | Exception | str
+        try:
+            other = self._start_other(scope, {invariant.name for invariant in model.laws})
+        except Exception as error:  # noqa: BLE001 - to pickle a user's value may raise anything
+            here, there = walk(), str(error)
+        else:
+            try:
+                here, there = walk(), other.receive()
+            finally:
+                other.stop()
+        # A search past known bugs is a plain walk already.
+        reason = _against_search(here, report) if report and not report.but_for else ""
+        if isinstance(there, str):
+            why = f"your functions cannot be sent to another process: {there}"
+            yield Untested("another hash seed", why, is_optional=True)
+        else:
+            reason = reason or _against_walk(here, there)
+        if reason:
+            yield Untested(f"the search of {scope.name}", reason, kind=KIND)
 
-def _places_of(
-    change: TriedChange, invariants: Mapping[str, Function]
-) -> Iterator[tuple[str, str]]:
-    for name, function in invariants.items():
-        homes = (it for it in change.files.modules if vars(it).get(name) is function)
-        if parameters_of(function) == OF_STATE and (home := next(homes, None)):
-            yield str(home.__file__), name
-
-
-def _disagreement(scope: Scope, report: Report, change: TriedChange, named: Named | None) -> str:
-    model = scope.build()
-    if named is None:
-        return _against_search(PlainWalk(model).walk(), report)
-    assert scope.machine is not None, "it is a budget"
-    settings = replace(
-        scope.machine, experiment=None, defects={name: {} for name in scope.machine.defects}
-    )
-    checked = {invariant.name for invariant in model.laws}
-    task = partial(_walk_anew, change.experiment.files, named, settings, checked)
-    seed = "1" if os.environ.get("PYTHONHASHSEED") != "1" else "2"
-    other = NewPython(task, hash_seed=seed, is_quiet=True)
-    try:
+    def _start_other(self, scope: Scope, checked: set[str]) -> NewPython:
+        assert scope.machine is not None, "it is a budget"
+        defects: dict[str, dict[str, Function]] = {name: {} for name in scope.machine.defects}
+        settings = replace(scope.machine, experiment=None, adapt=None, defects=defects)
+        fixes = self.fixes if scope.machine.adapt else None
+        sent = sending.packed((self.asked, self.rules), self.change.files)
+        task = partial(_walk_anew, self.change.experiment.files, sent, fixes, settings, checked)
+        seed = "1" if os.environ.get("PYTHONHASHSEED") != "1" else "2"
+        other = NewPython(task, hash_seed=seed, is_quiet=True)
         other.send("walk")
-        here = PlainWalk(model).walk()
-        return _against_search(here, report) or _against_walk(here, other.receive())
-    finally:
-        other.stop()
+        return other
 
 
 def _against_search(walk: Walk, report: Report) -> str:
@@ -110,8 +115,6 @@ def _against_search(walk: Walk, report: Report) -> str:
 def _against_walk(here: Walk, there: Walk | Exception) -> str:
     if isinstance(there, Exception):
         return f"a plain walk in another process fails: {there}"
-    if there.harm:
-        return f"with another hash seed, {there.harm}"
     for ours, theirs in zip_longest(here.steps, there.steps):
         if ours != theirs:
             step = min(it[0] for it in (ours, theirs) if it)
@@ -120,15 +123,28 @@ def _against_walk(here: Walk, there: Walk | Exception) -> str:
 
 
 def _walk_anew(
-    files: Sequence[str], named: Named, settings: MachineSettings, checked: set[str], serve: Serve
+    files: Sequence[str],
+    sent: bytes,
+    fixes: Callable[[frozenset[str]], Rules] | None,
+    settings: MachineSettings,
+    checked: set[str],
+    serve: Serve,
 ) -> None:
-    """Be the other process: load the files again, and walk."""
+    """Be the other process: load the user's code again, and walk."""
     change = TriedChange([*map(Path, files)])
+    try:
+        asked, own = sending.unpacked(sent, change.files)
+    except Exception as error:  # noqa: BLE001 - as when it is pickled
+        serve(lambda _, reason=str(error): reason)  # type: ignore[misc] # it has a default
+        return
     defects = defects_named("+".join(settings.defects)) if settings.defects else {}
     assert not isinstance(defects, str), "the first process has accepted them"
-    experiment = change.experiment if files else None
-    model = model_of("", replace(settings, experiment=experiment, defects=defects))
-    own = [plain_check(name, vars(change.files.load(Path(file)))[name]) for file, name in named]
-    model = with_own_invariants(model, [*map(as_invariant, own)], is_scripted=False)
+    settings = replace(
+        settings,
+        experiment=change.experiment if files else None,
+        adapt=(lambda _: fixes(settings.repairs)) if fixes else None,
+        defects=defects,
+    )
+    model = model_of("", settings, replacing.rules_replacing(rules_of(settings), own, Watch()))
     model = replace(model, laws=tuple(it for it in model.laws if it.name in checked))
-    serve(lambda _: PlainWalk(model).walk())
+    serve(lambda _: PlainWalk(model, asked).walk())

@@ -6,6 +6,7 @@ in another process.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from enum import Enum
 from hashlib import blake2b
 from types import FunctionType
@@ -21,8 +22,15 @@ from malachi_model.checker.machine.moves import (
     failures_at_rest,
     start_in,
 )
+from malachi_model.checker.machine.user_sources import (
+    OF_STATE,
+    Function,
+    parameters_of,
+    plain_check,
+)
 from malachi_model.checker.machine.variables import key_of
 from malachi_model.checker.search.model import Model
+from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.support.values import values_in
 from malachi_model.reference.machine import actions
 from malachi_model.reference.machine.state import State
@@ -37,7 +45,7 @@ class Walk(NamedTuple):
     layers: list[int]
     """The number of states at each depth that it has finished. A last 0 means that none is left."""
     steps: list[tuple[str, bytes]]
-    """Each transition, with a digest of the state after it."""
+    """Each transition with a digest of the state after it, and what each function says of that."""
     harm: str
     """Which invariant fails after which step, or ""."""
 
@@ -52,16 +60,20 @@ class Node(NamedTuple):
 class PlainWalk:
     """One walk of a model of the machine."""
 
-    def __init__(self, model: Model) -> None:
+    def __init__(self, model: Model, asked: Sequence[Function] = ()) -> None:
+        """`asked` has a user's further invariants and conditions, whose answers are noted."""
+        self._asked = [
+            plain_check(getattr(it, "__name__", "your function"), it)
+            for it in asked
+            if parameters_of(it) == OF_STATE
+        ]
         self._start = start = start_in(model)
         rules = (step.rule for step in model.steps if isinstance(step.rule, Acting))
         self._moves = list(dict.fromkeys((rule.action, rule.frontend) for rule in rules))
-        checks = [it.holds for it in model.laws if isinstance(it.holds, Holding | Asking)]
-        self._always = [
-            it.invariant
-            for it in checks
-            if isinstance(it, Asking) or it.invariant in always_of(start)
-        ]
+        checks = [it.holds for it in model.laws]
+        holding = (it.invariant for it in checks if isinstance(it, Holding))
+        self._always = [it for it in holding if it in always_of(start)]
+        self._added = [it.invariant for it in checks if isinstance(it, Asking)]
         self._checked = {invariant.name for invariant in model.laws}
         left = ((name, times) for name, times in model.initial.items() if name.endswith(" left"))
         self._first = Node(start, tuple((name, it) for name, it in left if isinstance(it, int)))
@@ -74,14 +86,14 @@ class PlainWalk:
         layer, layers = [self._first], [1]
         seen = {(key_of(self._start), self._first.left)}
         self._judge(self._start, "the start")
-        while layer and len(seen) < STATES and not self._harm:
+        while layer and len(seen) < STATES:
             found = []
             for node in layer:
                 for text, after in self._successors(node):
                     if (key := (key_of(after.state), after.left)) not in seen:
                         seen.add(key)
-                        found.append(after)
-                        self._judge(after.state, text)
+                        if self._judge(after.state, text):
+                            found.append(after)
                 if len(seen) > STATES:
                     break
             else:
@@ -93,10 +105,11 @@ class PlainWalk:
 
     def _dive(self, node: Node, number: int) -> None:
         for taken in range(DIVE_STEPS):
-            if self._harm or not (found := self._successors(node)):
+            if not (found := self._successors(node)):
                 return
             text, node = found[(number + 1) * taken % len(found)]
-            self._judge(node.state, text)
+            if not self._judge(node.state, text):
+                return
 
     def _successors(self, node: Node) -> list[tuple[str, Node]]:
         """Return the transitions from a state, in an order that is the same in each process."""
@@ -119,11 +132,18 @@ class PlainWalk:
                     (after, left) for after in actions.outcomes(node.state, action, frontend)
                 )
 
-    def _judge(self, state: State, step: str) -> None:
-        broken = [it.__name__ for it in self._always if fails(state, it)]
-        broken += self._checked.intersection(failures_at_rest(state))
+    def _judge(self, state: State, step: str) -> bool:
+        """Note what fails in a state, and return whether the walk goes on from it."""
+        always = [it.__name__ for it in self._always if fails(state, it)]
+        own = [*always, *self._checked.intersection(failures_at_rest(state))]
+        self._steps += ((name, b"fails") for name in sorted(own))
+        for function in self._asked:
+            with suppress(ModelError):  # it may be meant only for states at rest
+                self._steps.append((function.__name__, bytes(fails(state, function))))
+        broken = own + [it.__name__ for it in self._added if fails(state, it)]
         if broken and not self._harm:
             self._harm = f"{min(broken)} fails after {step}"
+        return not always
 
     def _digest_of(self, value: object) -> bytes:
         """Return a hash of a value that depends on no order of a set, and on no address."""

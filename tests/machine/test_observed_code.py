@@ -3,9 +3,11 @@
 In each file, `# here` marks the line that the refusal has to name.
 """
 
+import functools
+import itertools
 import subprocess
 import sys
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from decimal import Decimal
 from typing import NamedTuple
 
@@ -443,14 +445,60 @@ TO_FRONTENDS = [again]
     assert "`again` keeps growing" in printed
 
 
-def test_a_walk_with_another_hash_seed_names_the_step_that_differs(check, monkeypatch):
-    monkeypatch.setenv("PYTHONHASHSEED", "7")
-    source = action("state.note = SEED", "SEED = os.environ['PYTHONHASHSEED']")
+SEEDED = "SEED = os.environ['PYTHONHASHSEED']"
+ELSEWHERE = "does something else in another process"
 
-    code, printed, _ = check(f"{ONE},replicas=1 --with a.py", a_py=source)
+
+@pytest.mark.parametrize("options", ["", "--reach b.py", "--config today.toml"])
+def test_a_walk_with_another_hash_seed_names_the_step_that_differs(check, monkeypatch, options):
+    monkeypatch.setenv("PYTHONHASHSEED", "7")
+    files = {
+        "a_py": action("state.note = SEED", SEEDED),
+        "b_py": "def never(state):\n    return state.produced > 1",
+        "today_toml": 'protocol = "today"\nfixed = ["stale-head"]',
+    }
+    budget = f"{ONE},replicas=1" + ",callers=today" * ("today" in options)
+
+    code, printed, _ = check(f"{budget} --with a.py {options}", **files)
 
     assert code == Exit.UNDETERMINED
-    assert "f1: mine() does something else in another process" in " ".join(printed.split())
+    assert f"f1: mine() {ELSEWHERE}" in " ".join(printed.split())
+
+
+def test_a_fix_in_python_gets_another_hash_seed_too(check, monkeypatch):
+    monkeypatch.setenv("PYTHONHASHSEED", "7")
+    fix = f"""import dataclasses, os
+{SEEDED}.encode()
+def append(original, log, records):
+    return original(log, tuple(dataclasses.replace(it, headers=((SEED, b""),)) for it in records))
+"""
+    settings = 'protocol = "today"\nfixed = ["stale-head:a.py"]'
+
+    code, printed, _ = check(
+        f"{ONE},replicas=1,callers=today --config a.toml", a_py=fix, a_toml=settings
+    )
+
+    assert (code, ELSEWHERE in " ".join(printed.split())) == (Exit.UNDETERMINED, True)
+
+
+@functools.cache
+def _halves():
+    return (frozenset(map(str, range(50))),)
+
+
+def test_the_functions_of_a_program_get_another_hash_seed_too():
+    def stamped(original, log, records):
+        # A library takes the set out of the tuple, where no hook sees it.
+        stamp = "".join(itertools.chain.from_iterable(_halves())).encode()
+        return original(log, tuple(replace(it, headers=((b"", stamp),)) for it in records))
+
+    def is_short(state):
+        return len(_halves()) > state.produced - 1
+
+    result = malachi_model.check(f"{ONE},replicas=1", rules={"append": stamped})
+
+    assert (result.verdict, ELSEWHERE in str(result)) == ("undecided", True)
+    assert malachi_model.check(ONE, invariants=[is_short]).not_tested == ()
 
 
 def test_a_plain_walk_finds_what_a_wrong_search_has_missed(check, monkeypatch):
