@@ -30,3 +30,21 @@ class Additions:
 
 
 NOTHING = Additions()
+
+
+@dataclass(frozen=True, slots=True)
+class Usage:
+    """What budgets and walks have to know of an optional action. Its module has it in `USAGE`."""
+
+    needs: tuple[str, ...] = ()
+    """The actions and settings without which it can hardly happen. A walk draws them with it."""
+    is_endless: bool = False
+    """Whether its budget may be `any`, as for a timer or a read. A request or fault has to end."""
+    takes_broker_down: bool = False
+    """If so, liveness needs the timers in `AFTER_A_STOP` too."""
+    is_beyond_limits: bool = False
+    """Whether it does harm in every protocol, as a stated limit. Walks leave it out."""
+    sends: tuple[Function, ...] = ()
+    """The module's messages that it leads to."""
+    steers: tuple[Function, ...] = ()
+    """The actions that it performs with other inputs. A file's version has to take `original`."""

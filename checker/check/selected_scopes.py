@@ -234,8 +234,7 @@ def without_misfits(
             misfits.setdefault(reason, []).append(scope)
     kept = tuple(it for it in scopes if not any(it in some for some in misfits.values()))
     return kept, [
-        Untested(counted(len(some), "default budget"), reason, is_optional=True)
-        for reason, some in misfits.items()
+        Untested(counted(len(some), "default budget"), reason) for reason, some in misfits.items()
     ]
 
 

@@ -7,7 +7,7 @@ action with the budget `any`. A fair action with a number could spend that too e
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 
-from malachi_model.checker.machine.budgets import ANY
+from malachi_model.checker.machine.budgets import ANY, usage_of
 from malachi_model.checker.machine.lists import messages_of
 from malachi_model.checker.machine.moves import Acting, Asking, start_in
 from malachi_model.checker.machine.variables import variables_of
@@ -23,7 +23,6 @@ Pair = tuple[Condition, Condition]
 
 RULE_ID = "machine"
 """What a report prints in place of the id of a built-in property's rule."""
-STOPPING = frozenset({"stop", "pause"})
 
 
 def built_in_pairs() -> dict[str, Pair]:
@@ -39,8 +38,14 @@ def timers_of(name: str, actions: Collection[str] = ()) -> list[str]:
 
 def fair_in(budget: Mapping[str, int], timers: Iterable[str]) -> list[str]:
     """Return a property's timers, with those that it needs too if the budget lets a broker stop."""
-    further = invariants.AFTER_A_STOP if any(map(budget.get, STOPPING)) else ()
+    may_stop = any(takes_broker_down(word) for word, times in budget.items() if times)
+    further = invariants.AFTER_A_STOP if may_stop else ()
     return [*timers, *(timer.__name__ for timer in further)]
+
+
+def takes_broker_down(word: str) -> bool:
+    """Return whether a word of a budget lets a broker stop, for good or for a while."""
+    return word == "stop" if (usage := usage_of(word)) is None else usage.takes_broker_down
 
 
 def lacking_in(budget: Mapping[str, int], name: str) -> list[str]:

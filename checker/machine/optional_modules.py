@@ -14,20 +14,12 @@ from typing import NamedTuple
 from malachi_model.checker.machine.experiment_files import LISTS, Reader, kinds_in
 from malachi_model.checker.machine.experiments import Experiment
 from malachi_model.checker.machine.layers import Layer, variables_added_by
+from malachi_model.checker.machine.usages import usages
 from malachi_model.checker.machine.user_sources import Function, UserSource
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.versions.observing.observer import observe_if_impure
 from malachi_model.reference.machine import actions, invariants, optional
 from malachi_model.reference.machine.state import State
-
-STANDS_FOR = {
-    "moves": {"heal", "relist", "expire"},
-    "requests": {
-        *("produce", "append", "replicate", "acknowledge", "refuse"),
-        *("roll", "send_fences", "fence", "seal", "split", "merge"),
-    },
-}
-"""The actions of the machine whose work a module does in one step, without performing them."""
 
 
 class OptionalModule(NamedTuple):
@@ -44,15 +36,13 @@ class OptionalModule(NamedTuple):
     def misfit_with(self, own: Layer | None) -> str:
         """Return why a default budget cannot have the module beside a user's change, or ""."""
         if clash := self.clash_with(own):
-            return f"the optional {self.name}.py has a {clash} too"
-        replaced = [it.action.__name__ for it in own.versions] if own else []
-        bypassed = [it for it in replaced if it in STANDS_FOR.get(self.name, ())]
-        is_adapted = any(it in self.actions for it in replaced)
-        return (
-            f"the optional {self.name}.py bypasses your {bypassed[0]}"
-            if bypassed and not is_adapted
-            else ""
-        )
+            return f"the optional {self.name}.py has a {clash} too: rename yours"
+        steered = {action for word in self.actions for action in usages()[word].steers}
+        for version in own.versions if own else ():
+            if version.action in steered and not version.takes_original:
+                name = version.action.__name__
+                return f"the optional {self.name}.py needs your {name} to take and call `original`"
+        return ""
 
     def clash_with(self, own: Layer | None) -> str:
         """Return a name of the module that the machine or a user's files have too, or ""."""
@@ -109,6 +99,8 @@ def layers_for(budget: Collection[str], own: Layer | None) -> list[Layer]:
                 raise CommandError(
                     f"{word} needs {module.name}.py, which has a {clash}: rename yours"
                 )
+            if misfit := module.misfit_with(own):
+                raise CommandError(misfit)
             layers.append(module.layer)
     return [*layers, own] if own else layers
 

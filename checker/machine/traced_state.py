@@ -26,7 +26,7 @@ from malachi_model.reference.machine.state import Action, State, Step
 from malachi_model.spec.maps import Map
 
 HELPERS = {
-    actions: ("_catch_up", "_recover", "_consume_range"),
+    actions: ("catch_up", "_recover", "_consume_range"),
     variants: ("replica_ends", "confirm_end"),
 }
 """Functions of a state that get trees of their own. Their callers then branch on their results, and

@@ -78,6 +78,10 @@ class Rules(Protocol):
     bind_topic_policy: Callable[..., Commanded]
     topic_policy_name: Callable[..., object]
     topics_bound_to: Callable[..., tuple[TopicName, ...]]
+    create_topic: Callable[[Frontend, TopicName, int, CommandFun], Commanded]
+    set_broker_attributes: Callable[..., Frontend]
+    domain_violations: Callable[[Frontend], Map[TopicName, Count]]
+    domain_violations_over: Callable[[Frontend, View], Map[TopicName, Count]]
 
     # rolling.py
     active_roll: Callable[[Frontend, RangeId], Roll | None]
@@ -85,6 +89,7 @@ class Rules(Protocol):
     fences_to_send: Callable[[Frontend, Millis, Millis], tuple[Frontend, tuple[Roll, ...]]]
     due_rolls: Callable[[Frontend], tuple[Roll, ...]]
     is_awaiting_fence: Callable[[Frontend, RangeId, SegmentId, Millis, Millis], bool]
+    range_awaiting_fence: Callable[[Frontend, TopicName, Millis, Millis], RangeId | None]
     forget_fence: Callable[[Frontend, Roll], Frontend]
     record_fence: Callable[[Frontend, Roll, Offset, ByteSize, Millis, CommandFun], Commanded]
     record_seal: Callable[[Frontend, Roll, Offset, ByteSize, Millis, CommandFun], Commanded]

@@ -9,7 +9,7 @@ import pytest
 from malachi_model import check
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.machine import traced_graph
-from malachi_model.checker.machine.budgets import ANY, BOUNDED, BUDGETED
+from malachi_model.checker.machine.budgets import ANY, BUDGETED, has_to_end
 from malachi_model.checker.machine.liveness import built_in_pairs, with_built_in
 from malachi_model.checker.machine.optional_modules import optional_modules
 from malachi_model.checker.machine.scopes.machine_scopes import start_of
@@ -135,9 +135,9 @@ def test_a_timer_that_never_fires_is_undecided():
 def test_only_timers_and_reading_can_be_any():
     words = {*BUDGETED, *(word for module in optional_modules() for word in module.actions)}
 
-    assert words - BOUNDED == {
+    assert {word for word in words if not has_to_end(word)} == {
         *("roll", "send_fences", "refresh", "notice", "fail_over", "seal_orphans", "heal"),
-        *("expire", "tick", "resume", "consume", "audit", "look_up"),
+        *("expire", "tick", "resume", "consume", "audit", "look_up", "retain"),
     }
     assert "has to end" in no_such_scope("machine:produce=1,lose=any")
 

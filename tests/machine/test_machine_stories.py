@@ -1,4 +1,4 @@
-"""What `spec/machine.md` says of the API document: its stories, and the functions left out."""
+"""What `spec/machine.md` says of the API document: its stories and its functions."""
 
 import re
 from functools import partial
@@ -13,7 +13,7 @@ from malachi_model.checker.model.malachi.calls.calls import CALL_OF_RULE
 from malachi_model.checker.model.malachi.calls.rules import RAFT, with_changes
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search.explore import search
-from malachi_model.checker.tools.traceability.broker_map import FUNCTIONS, function_named
+from malachi_model.checker.tools.traceability.broker_map import FUNCTIONS
 from malachi_model.checker.tools.traceability.machine_stories import all_stories, stories_about
 from malachi_model.reference.machine import actions, invariants
 from malachi_model.reference.machine.state import initial
@@ -123,7 +123,7 @@ def test_the_search_of_a_waiting_produce_finds_what_a_plain_walk_finds():
 
 
 @pytest.mark.slow
-def test_the_chapter_lists_the_functions_that_are_never_called_with_a_scope_for_each():
+def test_the_chapter_is_right_that_the_machine_calls_every_function():
     called = set()
 
     def note(name, original, *given):
@@ -132,17 +132,12 @@ def test_the_chapter_lists_the_functions_that_are_never_called_with_a_scope_for_
 
     rules = with_changes(RAFT, {rule: partial(note, it.name) for rule, it in CALL_OF_RULE.items()})
     optional = "machine:write=1,audit=1,commit=1,bind=1,look_up=1,frontends=1"
-    for name in ("machine-split", "machine-unrecovered", "machine-wait", optional):
+    listed = ("split", "unrecovered", "wait", "clock", "topics", "racks")
+    for name in (*(f"machine-{it}" for it in listed), optional):
         search(model_of(name, scope_named(name).machine, rules))
-    rows = re.findall(r"(?m)^\| (`.*/\d`) \| `(.*)` \|$", page("machine"))
-    listed = {name.strip("`"): scope for names, scope in rows for name in names.split(", ")}
-    source = "".join(Sources().texts.values())
 
-    assert {*listed} == {it.signature for it in FUNCTIONS if it.call.name not in called}
-    assert f"calls {len(FUNCTIONS) - len(listed)} of the {len(FUNCTIONS)}" in page("machine")
-    for name, scope in listed.items():
-        assert scope in function_named(name).races(), name
-        assert not re.search(rf"rules\.{function_named(name).name_in_spec}\b", source)
+    assert [it.signature for it in FUNCTIONS if it.call.name not in called] == []
+    assert f"calls all {len(FUNCTIONS)} functions" in page("machine")
 
 
 def test_the_machine_stays_small():
@@ -150,4 +145,4 @@ def test_the_machine_stays_small():
 
     assert lines["state"] + lines["actions"] + lines["invariants"] < 1_200
     files = Path(actions.__file__).parent.rglob("*.py")
-    assert sum(path.read_text("utf-8").count("\n") for path in files) < 2_300
+    assert sum(path.read_text("utf-8").count("\n") for path in files) < 2_700

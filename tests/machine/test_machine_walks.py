@@ -111,17 +111,3 @@ def test_a_rule_that_raises_in_a_walk_is_reported_with_its_line_and_the_run(chec
     assert code == Exit.USAGE
     assert "mine.py:2" in error
     assert "write(key=" in error
-
-
-@pytest.mark.usefixtures("few_budgets")
-def test_a_module_that_would_bypass_a_replaced_action_is_left_out_and_named(check, monkeypatch):
-    scopes = [scope_named("machine-timeout"), scope_named("machine-wait")]
-    monkeypatch.setattr(selected_scopes, "listed_machine_scopes", lambda: scopes)
-
-    code, out, _ = check(
-        "machine --with mine.py",
-        mine_py="def fence(original, state, head):\n    original(state, head)\n",
-    )
-
-    assert code == Exit.OK
-    assert "1 default budget (the optional requests.py bypasses your fence)" in out

@@ -7,19 +7,21 @@ from pathlib import Path
 
 import pytest
 
-import malachi_model
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.machine.moves import start_in
 from malachi_model.checker.machine.optional_modules import built_in_invariants, optional_modules
-from malachi_model.checker.machine.scopes.machine_scopes import model_of
+from malachi_model.checker.machine.scopes.machine_scopes import model_of, rules_of
 from malachi_model.checker.model.common.scopes_file import listed_entries
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS
+from malachi_model.checker.model.malachi.calls.rules import with_changes
 from malachi_model.checker.model.scopes.scopes import MACHINE_SCOPES, scope_named
 from malachi_model.checker.search.chosen_invariants import judged_by
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.machine import actions, invariants, optional
 from malachi_model.reference.machine.optional import groups
 from malachi_model.reference.machine.optional.requests import close, write
+from malachi_model.reference.vnodes import merged
+from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Failed
 from tests.support.harness.checking_files import check_files  # noqa: F401 - a fixture
 from tests.support.machine.comparing import searched
@@ -40,12 +42,29 @@ def backwards(original, *given):
     return replace(history, records=history.records[::-1])
 
 
+def ahead(original, *given):
+    return Map({key: it._replace(offset=it.offset + 1) for key, it in original(*given).items()})
+
+
+def a_day_early(original, metadata, policy, now):
+    return original(metadata, policy, now + 1)
+
+
+def without_size(original, front, roll, end, _size, *rest):
+    return original(front, roll, end, 0, *rest)
+
+
+def only_growing(original, front, view, *rest):
+    is_smaller = len(merged(view).topics) < len(merged(front.view).topics)
+    return front if is_smaller else original(front, view, *rest)
+
+
 CATCHES = {
     "pages_keep_their_size": "machine-keys:defects=D55",
-    "reads_fail_only_for_a_cause": {"read_history": lambda *_: Failed("busy")},
+    "reads_fail_only_for_a_cause": (GAPS, {"read_history": lambda *_: Failed("busy")}),
     "nothing_is_read_twice": "machine-keys:defects=D53",
     "ranges_keep_to_their_keys": "machine-keys:defects=D68",
-    "reads_keep_the_order": {"read_history": backwards},
+    "reads_keep_the_order": (GAPS, {"read_history": backwards}),
     "skips_are_true": f"{GAPS},defects=D53",
     "horizon_is_on_a_majority": "machine:produce=1,audit=1",
     "reads_return_every_record": f"{GAPS},defects=page_leads_back",
@@ -59,18 +78,26 @@ CATCHES = {
     "a_refresh_brings_the_settings": f"{GROUP},defects=D35",
     "writes_fail_only_for_a_cause": "machine-lineage-repaired:defects=D78",
     "retries_leave_a_sealed_segment": SHOWN["closed-head"],
+    "awaited_fences_are_shown": ("machine-clock", {"range_awaiting_fence": lambda *_: None}),
+    "group_catches_up": ("machine-rejoin", {"committed_offsets": ahead}),
+    "nothing_expires_early": ("machine-retention", {"retention_expired": a_day_early}),
+    "retention_keeps_to_its_limits": ("machine-retention", {"record_seal": without_size}),
+    "views_have_the_topics": ("machine-topics", {"put_cache": only_growing}),
+    "segments_are_spread": ("machine-racks", {"set_broker_attributes": lambda _, front, __: front}),
+    "crowded_segments_are_counted": ("machine-racks", {"domain_violations": lambda *_: Map()}),
 }
-"""For each optional invariant, a budget that violates it, or else some rules that do."""
+"""For each optional invariant, a budget that violates it, perhaps only with some rules."""
 
 
 @pytest.mark.parametrize(
     "name", [name for name, it in built_in_invariants().items() if "optional" in it.__module__]
 )
 def test_each_optional_invariant_can_fail(name):
-    if isinstance(CATCHES[name], str):
-        assert searched(judged_by(scope_named(CATCHES[name]).build(), {name})).broken == {name}
-    else:
-        assert malachi_model.check(GAPS, rules=CATCHES[name]).invariant == name
+    budget, rules = (CATCHES[name], {}) if isinstance(CATCHES[name], str) else CATCHES[name]
+    settings = scope_named(budget).machine
+    model = model_of(budget, settings, with_changes(rules_of(settings), rules))
+
+    assert searched(judged_by(model, {name})).broken == {name}
 
 
 def test_a_cached_segment_refuses_one_write_although_the_view_is_current():

@@ -163,7 +163,7 @@ def _defaults(
         (scope,) = _budgets(_in_protocol(listed_scope, protocol, repairs))
         assert scope.machine is not None, "it is a budget"
         if reason := why_left_out(scope.machine.budget, experiment):
-            yield Untested(scope.name, reason, is_optional=True)
+            yield Untested(scope.name, reason)
         else:  # an excuse is narrower than to leave out an invariant
             checked = replace(scope, machine=replace(scope.machine, unchecked=()))
             yield Budget(checked, excused, is_default=True)

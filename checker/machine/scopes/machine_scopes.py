@@ -12,9 +12,9 @@ from typing import cast
 from malachi_model.checker.machine.budgets import (
     BUDGETED,
     CONSTANTS,
-    SENT_BY,
     MachineSettings,
     mistake_in_number,
+    sender_of,
     times_of,
 )
 from malachi_model.checker.machine.experiments import NO_EXPERIMENT, Experiment
@@ -141,10 +141,8 @@ def _mistake_in(word: str, value: str, own_actions: Collection[str]) -> str:
         return found if isinstance(found := defects_named(value), str) else ""
     if word in {"repairs", "without"}:
         return f"{word}={value} does not fit: `malachi-model spec repairs` lists the repairs"
-    if word in SENT_BY and word not in BUDGETED:
-        return (
-            f"{word} is a message and needs no budget: write {SENT_BY[word]}=1, which leads to it"
-        )
+    if word not in own_actions and (sender := sender_of(word)):
+        return f"{word} is a message and needs no budget: write {sender}=1, which leads to it"
     known = (*BUDGETED, *own_actions, *CONSTANTS, "defects")
     if word not in known:
         known += tuple(action for module in optional_modules() for action in module.actions)

@@ -246,6 +246,8 @@ def _new_batch(original: NewBatch, state: State, key: bytes | None) -> tuple[Rec
     batches, produced = state.constants.batch, state.produced
     if not isinstance(batches, Batches):
         return original(state, key)
+    if state.constants.record_bytes and batches.marks is not None:
+        doubt("has large records in a batch of unknown size")
     number, left = 0, produced
     while left > 0:
         number, left = number + 1, left - batches.size_of(number)

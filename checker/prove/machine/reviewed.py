@@ -35,10 +35,10 @@ REVIEWED = {
     "today.open_stream": "1a02de12",
     "machine.actions.note_order": "bb378fc8",
     "machine.actions.tell_producer": "40c027c3",
-    "machine.actions._remove_segments": "37336972",
+    "machine.actions.expire": "85cb08b8",
     "machine.actions.consume": "8d2c7ffd",
-    "machine.actions.read_page": "0517fa6a",
-    "machine.optional.requests.write": "c6c447e5",
+    "machine.actions.read_page": "0e019223",
+    "machine.optional.requests.write": "fa8e1d67",
     # They stop at an offset, and `batches.STOPS` sees to it that a run ends there.
     "store.read": "411c316c",
     "store.cut": "782a4b9a",
@@ -50,12 +50,12 @@ REVIEWED = {
     "machine.invariants.keys_keep_their_order": "1913288f",
     "machine.invariants.own_writes_are_served": "32b35d46",
     "machine.invariants.consumer_catches_up": "d7b8905b",
-    "machine.invariants.produce_succeeds": "919eb9f0",
+    "machine.invariants._unwritable_place": "f93e5595",
     # It sorts messages by their text, and any order will do.
     "machine.invariants._after_next_message": "733e2c1a",
     # They run within a read, and deliver the same records wherever a page ends.
     "machine.actions._consume_range": "9d77c0f9",
-    "machine.actions._read": "3fb97ae6",
+    "machine.actions.read_copy": "8c3f7f43",
     "machine.state.State.copies": "545e1d20",
     "machine.state.State.front": "c4cfe8ba",
     "machine.state.position_of": "63d87b76",
@@ -87,8 +87,8 @@ REVIEWED = {
     "local_fixes.wait_for_ancestors": "ea772096",
     # They give all records of a batch one key, and the values rec-1, rec-2 and so on.
     "producing.encoded_size": "4b40dbc3",
-    "machine.actions.new_batch": "986da8bb",
-    "machine.actions._new_record": "84f16e7d",
+    "machine.actions.new_batch": "827129e5",
+    "machine.actions._new_record": "56e2dffc",
     "machine.variants.keys_of_batch": "c401a5e7",
 }
 """Renew a hash only if the comment above it is still true of the edited function."""

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from malachi_model.reference.machine import invariants
 from malachi_model.reference.machine.state import B1, B2, B3, State, require
 from malachi_model.reference.store import Log
+from malachi_model.spec.additions import Usage
 from malachi_model.spec.vocabulary import Broker
 
 
@@ -53,3 +54,8 @@ def settled(original: Callable[[State], State], state: WithPauses) -> State:
 
 FIRST_THREE = [(B1,), (B2,), (B3,)]
 SPONTANEOUS = {pause: FIRST_THREE, resume: FIRST_THREE, wipe: [(B1,), (B2,)]}
+USAGE = {
+    pause: Usage(needs=("resume",), takes_broker_down=True),
+    resume: Usage(needs=("pause",), is_endless=True),
+    wipe: Usage(is_beyond_limits=True),
+}

@@ -14,6 +14,7 @@ from malachi_model.reference.machine import actions
 from malachi_model.reference.machine.state import TOPIC, State, require
 from malachi_model.reference.repairs import Versions
 from malachi_model.reference.vnodes import View
+from malachi_model.spec.additions import Usage
 from malachi_model.spec.commands import Command
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import CommandReply, Failed
@@ -110,3 +111,4 @@ SPONTANEOUS = {
 }
 TO_BROKERS = (land,)
 ALWAYS = (topic_stays_known,)
+USAGE = {delay_command: Usage(sends=(land,))}

@@ -1,17 +1,36 @@
 """The coordinator's jobs on a single sealed segment: it moves a replica, or lets it expire."""
 
+from dataclasses import dataclass
+
 from malachi_model.reference import calling, repairs
 from malachi_model.reference.calling import Healing
 from malachi_model.reference.controlplane import Metadata
-from malachi_model.reference.machine import actions, variants
+from malachi_model.reference.machine import actions, shortcuts, variants
 from malachi_model.reference.machine.state import State, require
+from malachi_model.spec.additions import Usage
 from malachi_model.spec.commands import SetSegmentReplicas
 from malachi_model.spec.vocabulary import Broker, Segment, SegmentId
 
 
-def drop(state: State, place: int) -> None:
+@dataclass
+class WithGaps(State):
+    """A state in which retention may pick any segment."""
+
+    dropping: int | None = None
+    """The argument of `drop`, during that step."""
+
+    def too_old(self, metadata: Metadata) -> tuple[SegmentId, ...]:
+        """Return the segments that retention removes now."""
+        if self.dropping is None:
+            return super().too_old(metadata)
+        return (_sealed(metadata, self.dropping),)
+
+
+def drop(state: WithGaps, place: int) -> None:
     """Retention removes one sealed segment. If that is not the oldest, it leaves a gap."""
-    actions._remove_segments(state, [_sealed(actions._catch_up(state), place)])
+    state.dropping = place
+    state.do(actions.expire)
+    state.dropping = None
 
 
 def _sealed(metadata: Metadata, place: int) -> SegmentId:
@@ -35,11 +54,18 @@ def move(state: State, place: int, spare: int) -> None:
 
 def name_copy(state: State, plan: Healing, seen: Segment) -> None:
     """The scrubber lists the new copy, and then orders the old one to be deleted."""
-    if state.rules.may_name(plan) and variants.is_as_planned(state, plan, seen):
+    is_replaced = False
+    if shortcuts.bypasses(state, name_copy, actions.relist):
+        before = state.metadata.segments.get(plan.segment_id)
+        state.do(actions.relist, plan, seen)
+        after = state.metadata.segments.get(plan.segment_id)
+        is_replaced = after is not None and after != before and plan.dead not in after.replica_set
+    elif state.rules.may_name(plan) and variants.is_as_planned(state, plan, seen):
         command = SetSegmentReplicas(plan.segment_id, state.rules.healed_set(plan))
         state.front, reply = state.rules.apply_heal_reply(state.front, (command,), state.tell)
-        if state.rules.may_clear_old_copy(reply):
-            state.send(clear, plan.segment_id, plan.dead, repairs.next_move(seen))
+        is_replaced = state.rules.may_clear_old_copy(reply)
+    if is_replaced:
+        state.send(clear, plan.segment_id, plan.dead, repairs.next_move(seen))
 
 
 def clear(state: State, segment_id: SegmentId, broker: Broker, number: int) -> None:
@@ -52,3 +78,7 @@ def clear(state: State, segment_id: SegmentId, broker: Broker, number: int) -> N
 SPONTANEOUS = {drop: [(0,), (1,)], move: [(0, 0), (0, 1), (1, 0)]}
 TO_BROKERS = (clear,)
 TO_FRONTENDS = (name_copy,)
+USAGE = {
+    drop: Usage(needs=("close",), steers=(actions.expire,)),
+    move: Usage(needs=("close",), sends=(name_copy, clear)),
+}

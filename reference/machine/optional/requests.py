@@ -1,13 +1,21 @@
 """Requests that wait for their answers. Each is one step, so a small budget has a long history."""
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 
-from malachi_model.reference.machine import actions, variants
-from malachi_model.reference.machine.state import RIGHT, TOPIC, DisabledError, State, require
+from malachi_model.reference.machine import actions, shortcuts, variants
+from malachi_model.reference.machine.state import (
+    RIGHT,
+    TOPIC,
+    Action,
+    DisabledError,
+    State,
+    require,
+)
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command
 from malachi_model.spec.replies import CommandReply, Failed, Refusal, ReplicateReply, Sealed
-from malachi_model.spec.vocabulary import Dispatch, Record, SegmentId
+from malachi_model.spec.vocabulary import Dispatch, RangeId, Record, SegmentId
 
 
 @dataclass
@@ -32,12 +40,18 @@ def may_fail(state: State) -> bool:
 
 def write(state: WithFailures, key: bytes | None) -> None:
     """A client calls `produce/4`, which waits for the live replicas. It retries a `sealed` once."""
+    steps = actions.produce, actions.append, actions.replicate, actions.acknowledge
+    if shortcuts.bypasses(state, write, *steps, actions.refuse, actions.retry):
+        shortcuts.complete(state, actions.produce, key)
+        return
     require(key in state.constants.keys or RIGHT in state.metadata.ranges)
     records = actions.new_batch(state, key)
     actions.note_order(state, records)
     if not variants.open_stream(state, records[0]):
         return
-    is_excused = may_fail(state)
+    options = state.front.options
+    racks = {options.broker_attributes.get(broker) for broker in options.brokers}
+    is_excused = may_fail(state) or len(racks) < (options.min_domains or 0)
     call = Call(state, records)
     if isinstance(call.reply, Sealed):
         refused = call.sent[-1].segment_id
@@ -55,8 +69,19 @@ def write(state: WithFailures, key: bytes | None) -> None:
             return
     if isinstance(call.reply, Refusal) and not (is_excused or call.has_timed_out):
         state.needless |= {call.reply}
-    for head in state.rules.due_rolls(state.front):
-        actions._seal_head(state, head.range_id)
+    due = [head.range_id for head in state.rules.due_rolls(state.front)]
+    if due and shortcuts.bypasses(state, write, actions.send_fences):
+        shortcuts.complete(state, actions.send_fences)
+    else:
+        _seal_heads(state, write, due)
+
+
+def _seal_heads(state: State, shortcut: Action, ranges: Iterable[RangeId]) -> None:
+    for range_id in ranges:
+        if not shortcuts.bypasses(state, shortcut, actions.fence, actions.seal):
+            actions.seal_head(state, range_id)
+        elif head := state.rules.active_roll(state.front, range_id):
+            shortcuts.complete(state, actions.fence, head)
 
 
 def _is_taken_again(state: State, record: Record) -> bool:
@@ -100,8 +125,10 @@ def close(state: State) -> None:
     """A frontend fences and seals the active segments that it knows."""
     ranges = state.rules.active_range_ids(state.front, TOPIC)
     require(any(state.rules.active_roll(state.front, range_id) for range_id in ranges))
-    for range_id in ranges:
-        actions._seal_head(state, range_id)
+    if shortcuts.bypasses(state, close, actions.roll, actions.send_fences):
+        shortcuts.complete(state, actions.roll)
+    else:
+        _seal_heads(state, close, ranges)
 
 
 def reshape(state: State, place: int, parents: int) -> None:
@@ -110,7 +137,7 @@ def reshape(state: State, place: int, parents: int) -> None:
     active = state.rules.active_range_ids(state.front, TOPIC)
     chosen = sorted(active, key=lambda it: ranges[it].key_start)[place : place + parents]
     require(len(chosen) == parents)
-    actions._reshape(state, tuple(chosen))
+    state.do(actions.split if parents == 1 else actions.merge, *chosen)
 
 
 def writes_fail_only_for_a_cause(state: WithFailures) -> str | None:

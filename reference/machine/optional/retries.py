@@ -5,6 +5,7 @@ from dataclasses import dataclass
 
 from malachi_model.reference.machine import actions
 from malachi_model.reference.machine.state import State, require
+from malachi_model.spec.additions import Usage
 from malachi_model.spec.vocabulary import Record
 
 
@@ -26,7 +27,8 @@ def produce(original: Callable[..., None], state: WithRetries, key: bytes | None
 def resend(state: WithRetries) -> None:
     """The producer sends its last batch again, unless all of it is acknowledged."""
     require({record.value for record in state.last_batch} - {it.value for it in state.acknowledged})
-    actions._dispatch(state, state.last_batch)
+    actions.dispatch(state, state.last_batch)
 
 
 SPONTANEOUS = {resend: [()]}
+USAGE = {resend: Usage(needs=("produce",), is_beyond_limits=True)}

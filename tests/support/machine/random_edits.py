@@ -24,7 +24,7 @@ SITES = {
 }
 """Actions, each with what a budget needs beside a produce to run it."""
 HELPERS = {
-    "actions._catch_up": "seal_orphans",
+    "actions.catch_up": "seal_orphans",
     "actions._recover": "restart",
     "variants.replica_ends": "restart",
     "variants.confirm_end": "refresh",

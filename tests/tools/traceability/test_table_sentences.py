@@ -18,7 +18,7 @@ def test_both_halves_report_an_expired_offset_and_a_history_passes_it():
     produce = (actions.produce, b"0")
     for step in (produce, (actions.roll,), (actions.expire,), produce, (actions.split, ROOT)):
         state = run(state, F1, *step)
-    read = partial(actions._read, state)  # noqa: SLF001 - no action shows skips
+    read = partial(actions.read_copy, state)
 
     history = state.rules.stream_history(state.front, LEFT, START, 9, read)
     pages = [state.rules.read_consume(state.front, half, START, 9, read) for half in (LEFT, RIGHT)]
