@@ -13,7 +13,7 @@ from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario,
 from malachi_model.checker.conform.frontend.scenarios.selected_walks import FRONTEND
 from malachi_model.checker.model.cases.case_types import Heading
 from malachi_model.checker.model.cases.counterexample_calls import transcript_of
-from malachi_model.checker.model.cases.scope_cases import NO_INVARIANT
+from malachi_model.checker.model.cases.scope_runs import NO_INVARIANT
 from malachi_model.checker.model.cases.transcripts import RecordingError
 from malachi_model.checker.model.malachi.calls.environment import CommandEffect, ReplicateEffect
 from malachi_model.checker.model.malachi.random.shrinking import script_of

@@ -13,7 +13,11 @@ from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.machine.transitions import states_in
 from malachi_model.checker.model.cases.case_files import case_to_toml
 from malachi_model.checker.model.cases.case_types import ScopeCase, Setup
-from malachi_model.checker.model.cases.scope_cases import case_of, with_built_in_violation
+from malachi_model.checker.model.cases.scope_runs import (
+    budget_model,
+    case_of,
+    with_built_in_violation,
+)
 from malachi_model.checker.model.scopes.added_invariants import with_own_invariants
 from malachi_model.checker.report.malachi.runs.malachi_stories import story_of
 from malachi_model.checker.report.searches.search_verdicts import judge_search
@@ -56,7 +60,7 @@ class ReachResult:
             raise ValueError("there is no witness with a step, and so nothing to save")
         if self._case is None:
             raise ValueError("a case cannot hold your `rules`: print the witness instead")
-        return case_to_toml(with_built_in_violation(self._case))
+        return case_to_toml(with_built_in_violation(self._case, budget_model(self._case.setup)))
 
 
 def negated(model: Model, condition: Callable[[State], object]) -> Model:

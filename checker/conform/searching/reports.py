@@ -9,7 +9,7 @@ from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.machine.transitions import harm_at_end
 from malachi_model.checker.model.cases.case_files import case_to_toml
 from malachi_model.checker.model.cases.case_types import Setup
-from malachi_model.checker.model.cases.scope_cases import case_of
+from malachi_model.checker.model.cases.scope_runs import case_of
 from malachi_model.checker.model.scopes.missing_repairs import missing_repairs
 from malachi_model.checker.report.common.failures import broken_lines, heading_line
 from malachi_model.checker.report.malachi.runs.malachi_stories import story_of

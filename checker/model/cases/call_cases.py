@@ -207,7 +207,7 @@ class SavedMessages:
             for item, one in enumerate(several)
             for verb in STAGES[one.stage]
         ]
-        from malachi_model.checker.model.cases.scope_cases import possible_steps_text  # noqa: PLC0415 - it loads the small models
+        from malachi_model.checker.model.cases.scope_runs import possible_steps_text  # noqa: PLC0415 - it loads the small models
 
         said = f"cannot {step.verb} {step.message!r}: it is {message.stage}"
         return f"{said}; of messages, {possible_steps_text(can)}"

@@ -11,7 +11,7 @@ from itertools import combinations, count
 
 from malachi_model.checker.model.cases.case_files import StepError, case_to_toml, parse
 from malachi_model.checker.model.cases.case_types import Heading, TargetCase
-from malachi_model.checker.model.cases.scope_cases import NO_INVARIANT
+from malachi_model.checker.model.cases.scope_runs import NO_INVARIANT
 from malachi_model.checker.search.traces import trace_of_moves
 from malachi_model.checker.support.wording import unknown
 from malachi_model.extensions.target.explorer import target_sandbox

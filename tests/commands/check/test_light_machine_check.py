@@ -49,7 +49,9 @@ def test_a_passing_search_loads_no_other_model(tmp_path):
         assert "llvmlite" not in loaded  # this cache has no machine code
 
 
-@pytest.mark.parametrize("options", ["", "--with a.py --without split_succeeds --junit a.xml"])
+@pytest.mark.parametrize(
+    "options", ["--out runs", "--with a.py --without split_succeeds --junit a.xml --out runs"]
+)
 def test_a_failing_search_loads_neither_the_cluster_nor_a_small_model(options, tmp_path):
     """The copy has no history, in which a report would look for edits of those models."""
     checkout = Checkout(tmp_path)
@@ -63,6 +65,8 @@ def test_a_failing_search_loads_neither_the_cluster_nor_a_small_model(options, t
     )
 
     assert "FAIL (broken)" in done.stdout, done.stderr
+    saved = {it.suffix for it in (checkout.root / "runs").iterdir()}
+    assert saved == {".toml", ".json", ".svg", ".mmd"}
     loaded = {it.rpartition(".model.")[2] for it in done.stdout.splitlines()[-1].split()}
     assert {it for it in loaded if it.startswith(OLDER_MODELS)} == set()
 

@@ -19,16 +19,16 @@ from malachi_model.checker.model.cases.call_cases import run_call_case
 from malachi_model.checker.model.cases.case_files import case_to_toml, load_case, parse
 from malachi_model.checker.model.cases.case_types import Heading, ScopeCase
 from malachi_model.checker.model.cases.counterexample_calls import transcript_of
-from malachi_model.checker.model.cases.exporting import (
+from malachi_model.checker.model.cases.exporting import export_case, export_trace
+from malachi_model.checker.model.cases.replaying import replay_paths
+from malachi_model.checker.model.cases.scope_cases import run_scope_case
+from malachi_model.checker.model.cases.scope_runs import CaseModel
+from malachi_model.checker.model.cases.state_traces import (
     ExportedRun,
     encode_value,
-    export_case,
-    export_trace,
     itf_text,
     trace_in_itf,
 )
-from malachi_model.checker.model.cases.replaying import replay_paths
-from malachi_model.checker.model.cases.scope_cases import CaseModel, run_scope_case
 from malachi_model.checker.model.malachi.counterexamples.catalogue import counterexample_named
 from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
 from malachi_model.checker.model.malachi.mechanisms.variables import CommandResult

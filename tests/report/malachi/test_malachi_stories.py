@@ -11,7 +11,7 @@ from dataclasses import replace
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.cases.scope_cases import NO_INVARIANT
+from malachi_model.checker.model.cases.scope_runs import NO_INVARIANT
 from malachi_model.checker.model.malachi.defects.seeding import model_with
 from malachi_model.checker.model.scopes.scopes import scope_with
 from malachi_model.checker.report.malachi.runs.malachi_stories import story_of

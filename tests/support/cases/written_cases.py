@@ -7,7 +7,8 @@ from malachi_model.checker.model.cases.call_cases import run_case
 from malachi_model.checker.model.cases.case_files import case_to_toml, parse
 from malachi_model.checker.model.cases.case_types import Setup
 from malachi_model.checker.model.cases.exporting import export_case
-from malachi_model.checker.model.cases.scope_cases import case_model, case_of
+from malachi_model.checker.model.cases.scope_cases import case_model
+from malachi_model.checker.model.cases.scope_runs import case_of
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import protocol_bug_of
 from malachi_model.checker.model.malachi.scopes.naming import is_scripted
 from malachi_model.checker.model.scopes.scopes import scope_named

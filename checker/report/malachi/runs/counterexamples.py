@@ -35,7 +35,8 @@ from malachi_model.spec.clauses import clauses
 
 if TYPE_CHECKING:
     from malachi_model.checker.model.cases.case_types import Setup
-    from malachi_model.checker.model.cases.exporting import ExportedRun
+    from malachi_model.checker.model.cases.scope_runs import CaseModel
+    from malachi_model.checker.model.cases.state_traces import ExportedRun
 
 
 def format_trace(trace: Trace) -> str:
@@ -120,8 +121,7 @@ def save_trace(
 ) -> None:
     """Write a counterexample in each format that applies, named by the first word of `name`."""
     from malachi_model.checker.model.cases.case_files import case_to_toml  # noqa: PLC0415 - slow to import
-    from malachi_model.checker.model.cases.exporting import export_trace  # noqa: PLC0415 - slow to import
-    from malachi_model.checker.model.cases.scope_cases import case_of, with_built_in_violation  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.model.cases.scope_runs import case_of, with_built_in_violation  # noqa: PLC0415 - slow to import
 
     stem = safe_file_stem(name)
     case = case_of(trace, setup.with_change_of(scope), scope.show, name, about)
@@ -129,9 +129,9 @@ def save_trace(
         if not trace.moves:
             complain(f"{stem} is not saved: the initial state violates your invariant")
             return
-        case = with_built_in_violation(case)
+        case = with_built_in_violation(case, _model_of_case(case.setup, scope))
     replace_file(folder / f"{stem}.toml", case_to_toml(case))
-    exported = export_trace(scope.build(), trace, name, about)
+    exported = _exported(scope, trace, name, about)
     save_exported(folder, stem, exported, has_defect=setup.defect is not None)
     if scope.machine:
         try:
@@ -140,6 +140,27 @@ def save_trace(
             complain(f"{stem} is not drawn: the checker could not explain it", [repr(error)])
         else:
             save_diagram(folder, stem, story, is_violation=True)
+
+
+def _model_of_case(setup: "Setup", scope: Scope) -> "CaseModel":
+    if scope.machine:
+        from malachi_model.checker.model.cases.scope_runs import budget_model  # noqa: PLC0415 - slow to import
+
+        return budget_model(setup)
+    from malachi_model.checker.model.cases.scope_cases import case_model  # noqa: PLC0415 - it loads the older models
+
+    return case_model(setup)
+
+
+def _exported(scope: Scope, trace: Trace, name: str, about: str) -> "ExportedRun":
+    if scope.machine:
+        from malachi_model.checker.model.cases import state_traces  # noqa: PLC0415 - slow to import
+
+        states = state_traces.states_of(scope.build(), trace, name, about)
+        return state_traces.ExportedRun(states, None, state_traces.NO_CALLS)
+    from malachi_model.checker.model.cases.exporting import export_trace  # noqa: PLC0415 - it loads the older models
+
+    return export_trace(scope.build(), trace, name, about)
 
 
 def save_diagram(folder: Path, stem: str, story: RunStory, *, is_violation: bool) -> None:

@@ -18,7 +18,7 @@ from malachi_model.checker.machine.lists import code_of, messages_of
 from malachi_model.checker.machine.moves import SETTLING, Acting, Settling
 from malachi_model.checker.machine.scopes.machine_bugs import known_bugs_in
 from malachi_model.checker.machine.variables import state_of
-from malachi_model.checker.model.cases.scope_cases import NO_INVARIANT
+from malachi_model.checker.model.cases.scope_runs import NO_INVARIANT
 from malachi_model.checker.model.scopes import added_invariants
 from malachi_model.checker.search.model import Model, Parts, Step
 from malachi_model.checker.search.report import Trace

@@ -5,7 +5,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from difflib import SequenceMatcher
 
-from malachi_model.checker.model.cases import scope_cases
+from malachi_model.checker.model.cases import scope_cases, scope_runs
 from malachi_model.checker.model.cases.case_files import case_to_toml
 from malachi_model.checker.model.cases.case_types import Breaks, Heading, ScopeCase, Violated
 from malachi_model.checker.model.cases.old_labels import in_old_wording, with_old_records
@@ -323,7 +323,7 @@ class Walk:
             breaks = own.breaks if own is not None and breaks.step == self.at else None
         trace = stages.trace_of(self.past)
         setup = setup_for(self.subject.scope, self.rule)
-        case = scope_cases.case_of(trace, setup, self.stage.show, heading.name, heading.about)
+        case = scope_runs.case_of(trace, setup, self.stage.show, heading.name, heading.about)
         # A twin is a later outcome with the same label. A case names outcomes by their labels.
         twins = [at for at, each in enumerate(self.past) if each.token.endswith(stages.TWIN)]
         if twins and not replays_as_trace(case, trace):

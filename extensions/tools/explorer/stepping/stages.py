@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
-from malachi_model.checker.model.cases import scope_cases
+from malachi_model.checker.model.cases import scope_runs
 from malachi_model.checker.model.cases.case_types import Heading, ScopeCase, Setup, Violated
 from malachi_model.checker.model.cases.old_labels import in_old_wording, with_old_records
 from malachi_model.checker.model.malachi.cluster.state import Surroundings, Task
@@ -82,7 +82,7 @@ Path = Sequence[Visit]
 def trace_of(path: Path) -> Trace:
     """Return a run of a model as a trace, which names no violated invariant."""
     moves = tuple(Move(each.step, each.label, each.variables) for each in path[1:])
-    return Trace(path[0].variables, moves, scope_cases.NO_INVARIANT)
+    return Trace(path[0].variables, moves, scope_runs.NO_INVARIANT)
 
 
 def slug(words: str) -> str:
@@ -132,7 +132,7 @@ class ModelStepper:
         self.has_ranges = "logs" in model.initial or "disks" in model.initial
         """Whether the picture shows the range even while there is only one range."""
         case = ScopeCase(Heading(""), Setup(model.name), ())
-        self._checker = scope_cases.ScopeRun(case, scope_cases.CaseModel(model, show))
+        self._checker = scope_runs.ScopeRun(case, scope_runs.CaseModel(model, show))
         self._known: dict[Visit, dict[str, tuple[Choice, Step, Parts, str]]] = {}
         self.first = Visit(
             model.initial, broken=tuple(self._checker.state_violations(model.initial))

@@ -15,7 +15,7 @@ from malachi_model.checker.machine.budgets import BUDGETED, SETTINGS
 from malachi_model.checker.machine.experiments import NO_EXPERIMENT, Experiment
 from malachi_model.checker.machine.scopes.machine_scopes import MACHINE, is_of_machine, with_change
 from malachi_model.checker.machine.scopes.scope_types import Scope
-from malachi_model.checker.model.cases import scope_cases
+from malachi_model.checker.model.cases import scope_cases, scope_runs
 from malachi_model.checker.model.cases.case_files import case_to_toml, parse
 from malachi_model.checker.model.cases.case_types import (
     CallCase,
@@ -407,7 +407,7 @@ def with_steps(subject: ExplorerSubject, labels: Iterable[str], source: str) -> 
         tokens = {readable(each.label): each.token for each in stage.choices(path)}
         visit = stage.take(path, tokens.get(label, ""))
         if visit is None:
-            said = scope_cases.possible_steps_text([repr(each) for each in tokens])
+            said = scope_runs.possible_steps_text([repr(each) for each in tokens])
             raise ExplorerError(f"{source} needs the step {label!r}; {said}")
         path.append(visit)
     return replace(subject, recorded=tuple(each.token for each in path[1:]))
@@ -451,7 +451,7 @@ def script_subject(bug: Bug) -> ExplorerSubject:
     trace = search(model_of(scope, SPECIFIED)).trace
     if trace is None:
         return subject
-    case = scope_cases.case_of(trace, Setup(scope.name), scope.show, bug.name)
+    case = scope_runs.case_of(trace, Setup(scope.name), scope.show, bug.name)
     return with_recorded_run(subject, case)
 
 
@@ -472,7 +472,7 @@ def scenario_subject(bug: Bug) -> ExplorerSubject:
 def counterexample_case(found: Evidence, trace: Trace) -> str:
     """Return the run of a defect, known counterexample or assumption as the text of a case."""
     show = require_scope(found.scope).show
-    return case_to_toml(scope_cases.case_of(trace, Setup(found.scope), show, found.name))
+    return case_to_toml(scope_runs.case_of(trace, Setup(found.scope), show, found.name))
 
 
 def evidence_subject(found: Evidence) -> ExplorerSubject:
@@ -550,8 +550,8 @@ def with_recorded_run(subject: ExplorerSubject, case: ScopeCase) -> ExplorerSubj
     # Play up to the first step that the model lacks, and without invariants, so that a violation
     # does not end the run. The stepper checks them when it replays the moves.
     known = next((at for at, e in enumerate(case.steps) if e.step not in names), len(case.steps))
-    unjudged = scope_cases.CaseModel(replace(stage.model, laws=(), step_laws=()), stage.show)
-    run = scope_cases.ScopeRun(replace(case, steps=case.steps[:known]), unjudged)
+    unjudged = scope_runs.CaseModel(replace(stage.model, laws=(), step_laws=()), stage.show)
+    run = scope_runs.ScopeRun(replace(case, steps=case.steps[:known]), unjudged)
     with suppress(MalformedError):  # a step that cannot be taken is told when it is tried
         run.result()
     path = stage.replay(stage.first, run.moves)
