@@ -13,7 +13,9 @@ from typing import TYPE_CHECKING, Any
 from malachi_model.checker.api.scope_checks import CheckResult, FinishedCheck, Scopes
 from malachi_model.checker.check.checklist import requiring_all_code
 from malachi_model.checker.check.plan import Plan
+from malachi_model.checker.check.reach import plan_for_conditions
 from malachi_model.checker.check.request import Request
+from malachi_model.checker.check.run import judged
 from malachi_model.checker.check.searching import Searcher
 from malachi_model.checker.check.selected_scopes import budgets_with_bugs
 from malachi_model.checker.library import arguments, own_invariants, replacing
@@ -23,7 +25,7 @@ from malachi_model.checker.library.experimenting import TriedChange
 from malachi_model.checker.library.model_builders import as_value_error, builder_of
 from malachi_model.checker.library.own_functions import FunctionError, Watch
 from malachi_model.checker.library.own_invariants import Invariant
-from malachi_model.checker.library.reaching import ReachResult, negated, result_of
+from malachi_model.checker.library.reaching import ReachResult
 from malachi_model.checker.machine import user_sources
 from malachi_model.checker.machine.experiments import Experiment
 from malachi_model.checker.machine.model import ONLY_THE_MACHINE
@@ -210,31 +212,26 @@ def reach(
     No invariant is checked, so a run goes on after a known bug has done harm. The other arguments
     and the errors are those of `check`.
     """
-    searcher = Searcher(_request_with(max_states), ExitStack())
+    request = _request_with(max_states)
     change = _change_in(files, is_imported=True)
     definition, *others = _definitions_of(scope, change)
     if others:
         raise ValueError(f"{scope} stands for several budgets: name one, as in machine:produce=1")
     watch = _watch_for(definition.scope)
     watched = _watched_condition(watch, definition.scope, condition)
-    with (
-        watch.blaming(),
-        _blaming(change),
-        change.watch({}, [condition, *_checked_rules(rules).values()]) as code,
-        gathering() as evidence,
-    ):
-        builder = builder_of(definition.scope)
-        model = negated(
-            builder.model_of(definition, [], _checked_rules(rules), None, watch), watched
+    replaced = _checked_rules(rules)
+    with watch.blaming(), _blaming(change), ExitStack() as resources:
+        code = resources.enter_context(change.watch({}, [condition, *replaced.values()]))
+        model = builder_of(definition.scope).model_of(definition, [], replaced, None, watch)
+        budget = replace(definition.scope, build=lambda: model)
+        plan = Plan(request, Searcher(request, resources), scopes=[budget], own_code=code)
+        plan = replace(plan, confirm=Confirmation(change, [condition], replaced))
+        results, conclusion = judged(
+            plan_for_conditions(plan, {watched.__name__: watched}, doubts=watch.doubts)
         )
-        report = searcher.search_model(model)
-    doubts = [*watch.doubts(), *(f"{it}: {why}" for it, why in code.idle_changes(evidence))]
-    with watch.blaming(), _blaming(change):
-        if report.trace is None:  # a witness is replayed plainly
-            searched = [(replace(definition.scope, build=lambda: model), report)]
-            found = Confirmation(change, [condition], _checked_rules(rules))(searched)
-            doubts += (it.reason for it in found if not it.is_optional)
-        result = result_of(definition.scope, model, report, doubts)
+    if not results.done:
+        return ReachResult("undecided", 0, conclusion.lines[0])
+    result: ReachResult = results.done[0].details[-1]
     text = watch.with_warnings(str(result))
     return replace(result, _text=text, _case=None) if rules or change.experiment.files else result
 

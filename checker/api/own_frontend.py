@@ -7,9 +7,10 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from malachi_model.checker.api.scope_checks import WORDS, CheckResult, judged
+from malachi_model.checker.api.scope_checks import WORDS, CheckResult
 from malachi_model.checker.check import adapter
 from malachi_model.checker.check.plan import Plan
+from malachi_model.checker.check.run import judged
 from malachi_model.checker.conform.searching.search import configured
 from malachi_model.checker.conform.searching.selection import select
 from malachi_model.checker.library import arguments

@@ -5,9 +5,8 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Literal, NamedTuple
 
-from malachi_model.checker.check.judge import judge
 from malachi_model.checker.check.plan import Job, Plan, Result, Results, Subject
-from malachi_model.checker.check.run import run
+from malachi_model.checker.check.run import judged
 from malachi_model.checker.library.model_builders import as_value_error
 from malachi_model.checker.machine.moves import start_in
 from malachi_model.checker.machine.scopes.scope_types import Scope
@@ -31,7 +30,6 @@ from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Limits, Report, Trace
 from malachi_model.checker.support.verdicts import (
     Checklist,
-    Conclusion,
     Item,
     Passed,
     Verdict,
@@ -74,14 +72,6 @@ class FinishedCheck(NamedTuple):
     scope: Scope
     report: Report
     invariants: list[Harm]
-
-
-def judged(plan: Plan) -> tuple[Results, Conclusion]:
-    """Run a plan and judge it. Raises the error that has ended it."""
-    results = run(plan)
-    if results.raised is not None:
-        raise results.raised
-    return results, judge(results)
 
 
 class Scopes(Subject):

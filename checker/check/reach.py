@@ -1,6 +1,6 @@
 """`check --reach`: searches budgets for a state that meets a user's condition."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from itertools import product
@@ -21,15 +21,24 @@ if TYPE_CHECKING:
     from malachi_model.checker.model.malachi.fixes.declared_fixes import DeclaredFixes
     from malachi_model.checker.search.report import Trace
 
+Doubts = Callable[[], Iterable[str]]
+"""Returns, after a search, what speaks against the answer "unreachable"."""
+
 
 def plan_for_conditions(
-    plan: Plan, conditions: Mapping[str, Condition], fixed: "DeclaredFixes | None"
+    plan: Plan,
+    conditions: Mapping[str, Condition],
+    fixed: "DeclaredFixes | None" = None,
+    doubts: Doubts = tuple,
 ) -> Plan:
     """Return a plan that searches each of the plan's budgets for each condition."""
     titles = sorted({protocol_title(protocol_of(scope).adjective) for scope in plan.scopes})
     subject = Conditions([*conditions], ", ".join(titles) + (f"; {fixed.title}" if fixed else ""))
     jobs = [
-        Job(f"{name} in {scope.name}", partial(_answer, plan, negation_of(scope, condition), name))
+        Job(
+            f"{name} in {scope.name}",
+            partial(_answer, plan, negation_of(scope, condition), name, doubts),
+        )
         for scope, (name, condition) in product(plan.scopes, conditions.items())
     ]
     untested = [*plan.untested, *missing_repairs(plan.scopes)]
@@ -43,10 +52,10 @@ def negation_of(scope: Scope, condition: Condition) -> Scope:
     return replace(scope.changed_by(partial(negated, condition=condition)), size=None)
 
 
-def _answer(plan: Plan, negation: Scope, name: str) -> Result:
+def _answer(plan: Plan, negation: Scope, name: str, further: Doubts) -> Result:
     scope, report, analyses = plan.searcher.search_once(negation)
     idle = plan.own_code.idle_changes(report.evidence) if plan.own_code else ()
-    doubts = [f"{what}: {reason}" for what, reason in idle]
+    doubts = [*further(), *(f"{what}: {reason}" for what, reason in idle)]
     if plan.confirm and report.trace is None:  # a witness is replayed plainly
         doubts += (it.reason for it in plan.confirm([(scope, report)]) if not it.is_optional)
     answer = result_of(scope, scope.build(), report, doubts)
@@ -55,9 +64,8 @@ def _answer(plan: Plan, negation: Scope, name: str) -> Result:
         lines += [report.trace.remark] if report.trace else analyses.text[1:]
     if report.trace is not None and answer.steps:
         _save_witness(plan, f"{scope.name}-{name}", scope, report.trace, answer)
-    found = {"verdict": answer.verdict, "states": answer.states, "steps": [*answer.steps]}
     item = judge_witness(f"{name} in {scope.name}", scope, report, doubts)
-    return Result([item], [*lines, ""], details={"scope": scope.name, "condition": name, **found})
+    return Result([item], [*lines, ""], details=(scope.name, name, answer))
 
 
 def _save_witness(
@@ -91,4 +99,14 @@ class Conditions(Subject):
 
     def as_json(self, results: Results, /) -> dict[str, object]:
         """Return the field `reach`."""
-        return {"reach": [result.details for result in results.done]}
+        answers = [
+            {
+                "scope": scope,
+                "condition": name,
+                "verdict": it.verdict,
+                "states": it.states,
+                "steps": [*it.steps],
+            }
+            for scope, name, it in (result.details for result in results.done)
+        ]
+        return {"reach": answers}

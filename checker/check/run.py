@@ -29,7 +29,7 @@ from malachi_model.checker.support.errors import InternalError
 from malachi_model.checker.support.output import complain
 from malachi_model.checker.support.processes import REQUEST, map_in_workers
 from malachi_model.checker.support.progress import METER
-from malachi_model.checker.support.verdicts import Untested
+from malachi_model.checker.support.verdicts import Conclusion, Untested
 from malachi_model.checker.support.wording import DataFileError
 from malachi_model.checker.versions.recorded_rules import are_rules_edited
 
@@ -51,6 +51,14 @@ def run(plan: Plan) -> Results:
     except BaseException as error:  # noqa: BLE001 - `report` raises it, after what was found
         results.error, results.raised = error_report(error), error
     return results
+
+
+def judged(plan: Plan) -> tuple[Results, Conclusion]:
+    """Run and judge a plan for a caller that words the report itself. Raises the run's error."""
+    results = run(plan)
+    if results.raised is not None:
+        raise results.raised
+    return results, judge(results)
 
 
 def _check_subject(subject: Subject, results: Results, progress: Progress) -> None:

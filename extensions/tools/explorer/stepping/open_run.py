@@ -5,6 +5,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from difflib import SequenceMatcher
 
+from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.cases import scope_cases, scope_runs
 from malachi_model.checker.model.cases.case_files import case_to_toml
 from malachi_model.checker.model.cases.case_types import Breaks, Heading, ScopeCase, Violated
@@ -12,10 +13,12 @@ from malachi_model.checker.model.cases.old_labels import in_old_wording, with_ol
 from malachi_model.checker.model.common.terms import MalformedError
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.report.malachi.runs.known_causes import causes_text
+from malachi_model.checker.report.searches.search_verdicts import judge_search
 from malachi_model.checker.search.chosen_invariants import judged_by
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
+from malachi_model.checker.support.verdicts import Untested
 from malachi_model.checker.support.wording import counted
 from malachi_model.extensions.tools.explorer.stepping import stages
 from malachi_model.extensions.tools.explorer.stepping.case_stepping import CallStepper
@@ -266,6 +269,10 @@ class Walk:
             return ViolationSearch(
                 said, longer=int(max(SECONDS, seconds * 4)) * (seconds < MOST_SECONDS)
             )
+        scope = Scope(from_here.name, "", lambda: from_here)
+        # Where a run has ended, nothing is left to search, and that is no doubt.
+        if report.states > 1 and isinstance(item := judge_search("", scope, report), Untested):
+            return ViolationSearch(f"Not known after {states}: {item.reason}.")
         said = (
             f"No. Every{other} invariant holds in the {states} that this scope reaches from here."
         )

@@ -6,8 +6,9 @@ command line does that. A link names a program that has run, and never runs one.
 
 import runpy
 import sys
-from collections.abc import Collection
-from contextlib import redirect_stdout, suppress
+from collections.abc import Collection, Sequence
+from contextlib import ExitStack, redirect_stdout, suppress
+from dataclasses import replace
 from io import StringIO
 from pathlib import Path
 from traceback import extract_tb
@@ -16,14 +17,18 @@ from unittest.mock import patch
 
 from malachi_model.checker.api.checking import checked
 from malachi_model.checker.api.scope_checks import CheckResult, FinishedCheck
+from malachi_model.checker.check.plan import Plan
+from malachi_model.checker.check.request import Request
+from malachi_model.checker.check.run import judged
+from malachi_model.checker.check.searching import Searcher
+from malachi_model.checker.library.confirmation import Confirmation
 from malachi_model.checker.library.experimenting import TriedChange
 from malachi_model.checker.machine.scopes.machine_scopes import MACHINE, is_of_machine, with_change
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 from malachi_model.checker.report.searches.search_verdicts import judge_search
-from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.report import Report
-from malachi_model.checker.support.verdicts import Failed, Passed, Untested
+from malachi_model.checker.support.verdicts import Failed, Item, Untested
 from malachi_model.checker.support.wording import counted
 from malachi_model.extensions.tools.explorer.stepping.machine_stepping import MachineStepper
 from malachi_model.extensions.tools.explorer.stepping.subjects import (
@@ -48,7 +53,7 @@ def link_to_program(path: Path) -> Link:
     scope, report, invariants = next((it for it in checks if it.report.trace), checks[0])
     stage = MachineStepper(scope.build(), None, invariants)
     visits = stage.replay(stage.first, report.trace.moves if report.trace else ())
-    found = _result_text(scope, report)
+    found = _result_text(report, [judge_search(scope.name, scope, report)])
     if invariants:
         found += " Other rules beside it are checked without your invariants."
     PROGRAMS[path.name] = ExplorerSubject(
@@ -70,11 +75,9 @@ def link_to_change(link: Link, change: TriedChange) -> Link:
     scope = with_change(require_scope(subject.scope, change.experiment), change.experiment)
     stage, recorded, found = MachineStepper(scope.build(), None), subject.recorded, ""
     if not recorded and link.open != MACHINE:
-        with change.blaming():
-            report = search(stage.model, max_states=MOST_STATES)
+        report, found = _checked(scope, change)
         visits = stage.replay(stage.first, report.trace.moves if report.trace else ())
         recorded = tuple(visit.token for visit in visits[1:])
-        found = _result_text(scope, report)
     name = Path(change.experiment.files[-1]).name
     about = f"{change.experiment.summary()} {found}".rstrip()
     unchanged = _without_actions(subject.scope, change.experiment.new_actions)
@@ -84,15 +87,28 @@ def link_to_change(link: Link, change: TriedChange) -> Link:
     return Link(name)
 
 
-def _result_text(scope: Scope, report: Report) -> str:
+def _checked(scope: Scope, change: TriedChange) -> tuple[Report, str]:
+    """Search and judge a budget as `check --with` does, and word the result."""
+    request = Request(names=(scope.name,), max_states=MOST_STATES, is_fresh=True, form="json")
+    with ExitStack() as resources, change.watch({}) as code:
+        plan = Plan(request, Searcher(request, resources), scopes=[scope])
+        plan = replace(plan, own_code=code, blaming=change.blaming, confirm=Confirmation(change))
+        results, conclusion = judged(plan)
+    if not results.reports:
+        raise KeyboardInterrupt  # nothing else ends a check before its first search
+    report = results.reports[0][1]
+    return report, _result_text(report, conclusion.items)
+
+
+def _result_text(report: Report, items: Sequence[Item]) -> str:
     states = counted(report.states, "state")
-    match judge_search(scope.name, scope, report):
-        case Failed():
-            return "This is its shortest counterexample."
-        case Passed():
-            return f"No counterexample was found in {states}."
-        case Untested(reason=reason):
-            return f"Whether it has a counterexample is not known after {states}: {reason}."
+    if any(isinstance(item, Failed) for item in items):
+        return "This is its shortest counterexample."
+    for item in items:
+        if isinstance(item, Untested) and not item.is_optional:
+            why = item.reason if item.name == report.model else f"{item.name}: {item.reason}"
+            return f"Whether it has a counterexample is not known after {states}: {why}."
+    return f"No counterexample was found in {states}."
 
 
 def _without_actions(scope: str, actions: Collection[str]) -> str:

@@ -86,6 +86,15 @@ def test_a_search_that_is_cut_off_has_not_found_no_counterexample(explore, tmp_p
     assert "is not known" in programs.PROGRAMS["cut.py"].about
 
 
+def test_a_rule_that_never_ran_has_not_been_found_harmless(explore, tmp_path):
+    path = tmp_path / "idle.py"
+    path.write_text("def merge_ranges(original, *given):\n    return original(*given)\n")
+
+    explore("machine:produce=1", "--with", path)
+
+    assert re.search("is not known.*merge_ranges", programs.PROGRAMS["idle.py"].about)
+
+
 @pytest.mark.parametrize("name", ["machine:rol=1", "machine:produce=1,rol=1"])
 def test_a_wrong_budget_gets_the_hint_of_check(explore, name):
     code, printed = explore(name)
