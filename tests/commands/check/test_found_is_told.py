@@ -38,6 +38,16 @@ def produce_plan(original, front, *given):
         return original(front, *given)
     return original(front, *given)
 """
+ECHO = """
+def call(state):
+    state.send(ping)
+def ping(state):
+    state.send(pong)
+def pong(state):
+    {}
+SPONTANEOUS = {{call: [()]}}
+TO_FRONTENDS = [ping, pong]
+"""
 
 
 @pytest.fixture(autouse=True)
@@ -148,6 +158,26 @@ def test_a_search_past_known_bugs_finds_what_none_of_them_explains(text, expecte
 
     said = "apart from the known bugs" if expected == Exit.OK else "a run violates late"
     assert said in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    ("answer", "more", "expected"),
+    [
+        ("pass", "", Exit.OK),
+        ("state.send(ping)", "", Exit.UNFINISHED),
+        ("state.send(ping)", "--without runs_come_to_rest", Exit.OK),
+    ],
+    ids=["no loop", "loop", "allowed loop"],
+)
+def test_a_search_past_known_bugs_does_not_pass_messages_that_loop(answer, more, expected, capsys):
+    """The known bug ends the fast search before that looks for loops."""
+    Path("echo.py").write_text(ECHO.format(answer), "utf-8")
+    budget = "machine:bind=2,look_up=1,produce=0,call=1,callers=today"
+
+    code = run(["check", budget, "--with", "echo.py", "--past-known-bugs", *more.split()])
+
+    said = "apart from the known bugs" if expected == Exit.OK else "before it could check liveness"
+    assert (code, said in " ".join(capsys.readouterr().out.split())) == (expected, True)
 
 
 @pytest.mark.usefixtures("few_budgets")

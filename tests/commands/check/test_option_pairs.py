@@ -4,8 +4,10 @@ import json
 import re
 import sys
 from dataclasses import fields
-from itertools import combinations
+from inspect import currentframe
+from itertools import combinations, islice
 from pathlib import Path
+from traceback import walk_stack
 
 import pytest
 
@@ -38,7 +40,7 @@ USES = {
     request.PAST_BUGS: ("--past-known-bugs", "PASS"),  # `test_found_is_told.py` has its effect
 }
 """For each option that changes the search, its words and a sign in the report that it has acted."""
-REPORTS = "--jobs 2 --out runs --junit junit.xml --markdown page.md"
+REPORTS = "--out runs --junit junit.xml --markdown page.md"
 """These go with every pair."""
 
 
@@ -49,7 +51,7 @@ def checked(tmp_path, monkeypatch, capsys):
     for name, text in FILES.items():
         Path(name).write_text(text, "utf-8")
 
-    def call(options, more=""):
+    def call(options, more="", jobs=2):
         settings = {"fixed": ["low-horizon"]} if request.FIXED in options else {}
         if "--adapter" in options:
             program = [sys.executable, searched_frontends.__file__, "today"]
@@ -58,7 +60,9 @@ def checked(tmp_path, monkeypatch, capsys):
         if settings:
             lines = (f"{key} = {json.dumps(value)}\n" for key, value in settings.items())
             Path("malachi-conform.toml").write_text("".join(lines), "utf-8")
-        words = " ".join([*(USES[option][0] for option in options), REPORTS, more])
+        words = " ".join(
+            [*(USES[option][0] for option in options), REPORTS, f"--jobs {jobs}", more]
+        )
         code = run(["check", BUDGET, *words.split()])
         return code, *capsys.readouterr()
 
@@ -92,6 +96,40 @@ def test_each_option_has_its_run_in_json_and_in_the_folder(checked, option):
     assert is_red(Path("junit.xml")) != is_reach
     assert len([*Path("runs").glob("*.svg")]) == 1
     assert any(Path("runs").glob("*.toml")) != ("not saved as a case" in complaints)
+
+
+NO_EFFECT = {
+    "plays_all_defects": "it has no self-test",
+    "skips_proof": "it has no proof",
+    "is_fresh": "it has no cache",
+    "shrinks_fully": "only -x shortens its shrinking",
+    "is_verbose": "it prints all that it knows",
+}
+"""The fields that a plan of jobs has no use for, each with the reason."""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("subject", ["--reach", "--adapter", request.FIXED])
+def test_a_plan_of_jobs_reads_or_refuses_each_option(checked, subject, monkeypatch):
+    """Code for each scope does not run for such a plan, so a new option is easily ignored."""
+    read = {"workers"} if subject == "--adapter" else set()  # a frontend has one process
+
+    def noting(self, name):
+        callers = {frame.f_code.co_name for frame, _ in islice(walk_stack(currentframe()), 4)}
+        if callers.isdisjoint({"options", "is_plain_search"}):  # these look at many fields
+            read.add(name)
+        return object.__getattribute__(self, name)
+
+    monkeypatch.setattr(Request, "__getattribute__", noting)
+
+    assert checked([subject], jobs=1)[0] == Exit.OK
+
+    unread = (it for it in fields(Request) if it.name not in read and it.name not in NO_EFFECT)
+    names = {it.name: it.metadata.get("option") for it in unread}
+    if "level" in names:
+        names["level"] = "--deep"
+    ignored = [it for it in names if not conflict_among({subject, request.NAMED, names[it]})]
+    assert ignored == [], "see `Add an option` in docs/architecture.md"
 
 
 def test_a_request_has_a_field_for_each_option_and_the_table_names_only_those():
