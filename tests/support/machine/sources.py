@@ -84,6 +84,7 @@ class Sources:
         folder = Path(mkdtemp(dir=folder))
         for module, text in self.texts.items():
             (folder / f"{module}.py").write_text(text, "utf-8")
+        (folder / "optional").symlink_to(Path(machine.__file__).with_name("optional"))
         spec = spec_from_file_location(MACHINE, folder / "__init__.py")
         import_module(f"{ITS_SEARCH}.model")  # so that all else which it needs is imported for good
         real = _take_modules()
