@@ -7,7 +7,7 @@ import subprocess
 import tempfile
 import threading
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -55,11 +55,11 @@ def run(
     folder: Path,
     limit: float,
     more: Mapping[str, str] | None = None,
-    code: int = 0,
+    codes: Collection[int] = (0,),
 ) -> Run:
     """Run the command in the folder, alone; `more` are further environment variables.
 
-    Raises OverrunError after `limit` seconds and FailedError unless it exits with `code`.
+    Raises OverrunError after `limit` seconds and FailedError unless it exits with one of `codes`.
     """
     with tempfile.TemporaryFile() as output:
         begun = time.perf_counter()
@@ -77,7 +77,7 @@ def run(
         seconds = time.perf_counter() - begun
         output.seek(0)
         text = output.read().decode(errors="replace")
-    if left.code != code:
+    if left.code not in codes:
         raise FailedError(f"{command[0]} exited with {left.code}: {text[-2000:]}")
     return Run(seconds, left.cpu_seconds, max(left.peak_bytes, together[0]), text)
 

@@ -28,7 +28,7 @@ HEADING = """\
 def check(copy: Checkout, *arguments: str, code: Exit = Exit.OK) -> Run:
     """Run `check` once."""
     command = [*COMMAND, "check", *arguments, "--format", "json"]
-    return run(command, copy.root, LIMIT, copy.variables, code)
+    return run(command, copy.root, LIMIT, copy.variables, [code])
 
 
 def cold_check(copy: Checkout, *scopes: str) -> Run:

@@ -44,7 +44,7 @@ class Bench:
     def command(self, line: str, code: int = 0, **variables: str) -> Run:
         """Run `malachi-model` once."""
         more = self.copy.variables | variables
-        return run([*COMMAND, *line.split()], self.copy.root, LIMIT, more, code)
+        return run([*COMMAND, *line.split()], self.copy.root, LIMIT, more, [code])
 
     def start(self) -> None:
         """Commands that search little or nothing."""
