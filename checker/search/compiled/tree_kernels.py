@@ -90,14 +90,14 @@ STEP_MASK, WHO_MASK = (1 << WHO_SHIFT) - 1, 7
 MOST_KINDS = 31
 
 # What is known of a vector.
-IS_SAFE, RECOVERS, IS_RECOVERED, ARE_BOTH_SAFE = 1, 2, 4, 8
-NOTE_WORDS, TRIED, TRIED_COUNT = 4, 2, 6
+IS_SAFE, RECOVERS, IS_RECOVERED = 1, 2, 4
+NOTE_WORDS, TRIED, TRIED_COUNT = 4, 1, 7
 """From the half `TRIED` on, its notes have the last messages that `is_absorbed` has tried."""
 HAS_NO_EFFECT = 1 << 31
 """Marks such a message."""
 
 # The words of a waiting successor. Its register follows them.
-ITS_BUDGET, ITS_HASH, ITS_IDLE, ITS_KEY, ITS_TWIN, ITS_WORDS = range(6)
+ITS_BUDGET, ITS_HASH, ITS_IDLE, ITS_KEY, ITS_IMAGES, ITS_WORDS = range(6)
 MOST_WAITING = 16
 
 # The halves of a stored state. Its budget is the third word.
@@ -497,7 +497,7 @@ def add_trace(context: int) -> None:
         node = grown_node(context, node, load(trace, -1), trace)
 
 
-# Vectors. After its variables, a row has its mirror image if that is known, and what else is.
+# Vectors. After its variables, a row has what is known of them.
 
 
 def vector_in(context: int, state: int) -> int:
@@ -537,20 +537,38 @@ def mirrored_mail(context: int, mail: int) -> int:
     return load(cell, 1)
 
 
-def mirrored_vector(context: int, vector: int, frame: int) -> int:
-    """Return a vector after the first two nodes have changed names."""
-    notes = notes_of(context, vector)
-    if load_half(notes, 0) == 0:
-        row = row_of(load(context, VECTORS), vector)
-        fill(context, frame, vector, 0, 0)
-        for at in range(load(context, VARIABLES)):
-            twin = load(load(context, TWINS), load_half(row, at))
-            store_half(frame, FIRST_VARIABLE + (1 - at if at <= 1 else at), twin)
-        image = vector_in(context, frame)
-        if load(context, STATUS) == 0:
-            store_half(notes, 0, image)
-            store_half(notes_of(context, image), 0, vector)
-    return load_half(notes, 0)
+def mirrored_variable(context: int, state: int, at: int) -> int:
+    """Return a variable of a register after the first two nodes have changed names."""
+    value = load_half(state, FIRST_VARIABLE + (1 - at if at <= 1 else at))
+    return load(load(context, TWINS), value)
+
+
+def mirror(context: int, image: int, state: int) -> None:
+    """Put into a register the mirror image of another."""
+    store(image, WHO, 0)
+    store(image + VECTOR_START, load(context, VECTOR_WORDS) - 1, 0)
+    for at in range(load(context, VARIABLES)):
+        store_half(image, FIRST_VARIABLE + at, mirrored_variable(context, state, at))
+    mail, idle = load_half(state, MAIL), load_half(state, IDLE)
+    put_mail(image, mirrored_mail(context, mail), mirrored_mail(context, idle))
+
+
+def asymmetry(context: int, state: int) -> int:
+    """Compare a register's variables with their mirror image; 0 if alike, or without symmetry."""
+    for at in range(load(context, VARIABLES) if load(context, SYMMETRY) else 0):
+        difference = load_half(state, FIRST_VARIABLE + at) - mirrored_variable(context, state, at)
+        if difference:
+            return difference
+    return 0
+
+
+def images_of(context: int, state: int) -> int:
+    """Return how many states a register stands for."""
+    mail = load_half(state, MAIL)
+    is_pair = load(context, SYMMETRY) and (
+        asymmetry(context, state) or mirrored_mail(context, mail) != mail
+    )
+    return 2 if is_pair else 1
 
 
 # Invariants
@@ -572,22 +590,26 @@ def all_hold(context: int, state: int, first: int, end: int) -> int:
 
 def is_known(context: int, vector: int, fact: int) -> int:
     """Return whether a fact was noted of a vector."""
-    return load_half(notes_of(context, vector), 1) & fact
+    return load_half(notes_of(context, vector), 0) & fact
 
 
 def note(context: int, vector: int, fact: int) -> None:
     """Note a fact of a vector."""
     if load(context, STATUS) == 0:
-        store_half(notes_of(context, vector), 1, load_half(notes_of(context, vector), 1) | fact)
+        store_half(notes_of(context, vector), 0, load_half(notes_of(context, vector), 0) | fact)
 
 
 def is_safe(context: int, vector: int, mail: int, frame: int) -> int:
-    """Return whether a state keeps the invariants that every state has to keep."""
+    """Return whether a state keeps the invariants of every state, as does any mirror image."""
     if is_known(context, vector, IS_SAFE):
         return 1
     fill(context, frame, vector, mail, 0)
     store(context, TOUCHED, 0)
     is_kept = all_hold(context, frame, FIRST_INVARIANT, load(context, REST_INVARIANTS))
+    if load(context, SYMMETRY):
+        image = frame + load(context, REGISTER_BYTES)
+        mirror(context, image, frame)
+        is_kept &= all_hold(context, image, FIRST_INVARIANT, load(context, REST_INVARIANTS))
     if load(context, TOUCHED) & NETWORK:
         forbid_absorption(context)
     elif is_kept:
@@ -595,25 +617,10 @@ def is_safe(context: int, vector: int, mail: int, frame: int) -> int:
     return is_kept
 
 
-def are_both_safe(context: int, vector: int, mail: int, twin: int, frame: int) -> int:
-    """Return whether a state is safe, and with symmetry its mirror image too."""
-    if is_known(context, vector, ARE_BOTH_SAFE):
-        return 1
-    is_kept = is_safe(context, vector, mail, frame)
-    if load(context, SYMMETRY):
-        is_kept &= is_safe(context, twin, mirrored_mail(context, mail), frame)
-        if is_known(context, vector, IS_SAFE) and is_known(context, twin, IS_SAFE):
-            note(context, vector, ARE_BOTH_SAFE)
-    return is_kept
-
-
-def recovers(context: int, vector: int, mail: int, frame: int) -> int:
-    """Return whether a state at rest keeps the other invariants once it has settled."""
-    if mail == 0 and is_known(context, vector, RECOVERS):
-        return 1
-    settled = frame + load(context, REGISTER_BYTES)
-    fill(context, frame, vector, mail, 0)
-    if perform(context, SETTLE, frame, settled) != DONE:
+def recovers(context: int, state: int) -> int:
+    """Return whether a register at rest keeps the other invariants once it has settled."""
+    settled = state + load(context, REGISTER_BYTES)
+    if perform(context, SETTLE, state, settled) != DONE:
         stop(context, RAISED)
         return 0
     end, is_quiet = vector_in(context, settled), load_half(settled, MAIL) == 0
@@ -623,9 +630,21 @@ def recovers(context: int, vector: int, mail: int, frame: int) -> int:
             return 0
     if is_quiet:
         note(context, end, IS_RECOVERED)
-    if mail == 0:
-        note(context, vector, RECOVERS)
     return 1
+
+
+def all_recover(context: int, vector: int, mail: int, frame: int) -> int:
+    """Return whether a stored state at rest recovers, as does any mirror image."""
+    if mail == 0 and is_known(context, vector, RECOVERS):
+        return 1
+    fill(context, frame, vector, mail, 0)
+    is_kept = recovers(context, frame)
+    if is_kept and images_of(context, frame) > 1:
+        mirror(context, frame + load(context, REGISTER_BYTES), frame)
+        is_kept = recovers(context, frame + load(context, REGISTER_BYTES))
+    if is_kept and mail == 0:
+        note(context, vector, RECOVERS)
+    return is_kept
 
 
 # The search
@@ -693,13 +712,17 @@ def waiting_at(context: int, place: int) -> int:
 
 
 def visit_later(context: int, state: int, budget: int) -> None:
-    """Let the state in a register wait for its visit."""
+    """Let the state in a register wait for its visit, or its mirror image if that is less."""
     waiting = waiting_at(context, load(context, WAITING_COUNT))
-    hashed = hash_of(state + VECTOR_START, load(context, VECTOR_WORDS))
+    chosen = waiting + 8 * ITS_WORDS
+    if asymmetry(context, state) > 0:
+        mirror(context, chosen, state)
+    else:
+        copy_state(context, chosen, state)
+    hashed = hash_of(chosen + VECTOR_START, load(context, VECTOR_WORDS))
     fetch_slot(load(context, VECTORS), hashed)
     store(waiting, ITS_HASH, hashed)
     store(waiting, ITS_BUDGET, budget)
-    copy_state(context, waiting + 8 * ITS_WORDS, state)
     store(context, WAITING_COUNT, load(context, WAITING_COUNT) + 1)
     if load(context, WAITING_COUNT) == MOST_WAITING:
         visit_waiting(context)
@@ -735,31 +758,24 @@ def find_key(context: int, waiting: int) -> None:
     if load(context, ABSORPTION):
         absorb(context, state, vector)
     mail, idle = load_half(state, MAIL), load_half(state, IDLE)
-    twin = mirrored_vector(context, vector, state + size) if load(context, SYMMETRY) else vector
-    if load(context, SYMMETRY) and twin <= vector:
+    store(waiting, ITS_IMAGES, images_of(context, state))
+    if load(context, SYMMETRY) and asymmetry(context, state) == 0:
         image, idle_image = mirrored_mail(context, mail), mirrored_mail(context, idle)
-        if twin < vector or image < mail or (image == mail and idle_image < idle):
-            vector, twin, mail, idle = twin, vector, image, idle_image
+        if image < mail or (image == mail and idle_image < idle):
+            mail, idle = image, idle_image
     store(waiting, ITS_KEY, mail << 32 | vector)
-    store(waiting, ITS_TWIN, twin)
     store(waiting, ITS_IDLE, idle)
     store(waiting, ITS_HASH, hash_of(waiting + 8 * ITS_KEY, 1))
     fetch_slot(load(context, VISITS), load(waiting, ITS_HASH))
 
 
-def images_of(context: int, vector: int, mail: int, twin: int) -> int:
-    """Return how many states a stored one stands for, given its vector's mirror image."""
-    is_pair = load(context, SYMMETRY) and (twin != vector or mirrored_mail(context, mail) != mail)
-    return 2 if is_pair else 1
-
-
 def visit(context: int, waiting: int) -> None:
     """Store a waiting state and check its invariants, unless it is known."""
-    key, twin = load(waiting, ITS_KEY), load(waiting, ITS_TWIN)
+    key, states = load(waiting, ITS_KEY), load(waiting, ITS_IMAGES)
     idle, budget = load(waiting, ITS_IDLE), load(waiting, ITS_BUDGET)
     visits, frame = load(context, VISITS), load(context, STACK) + 2 * load(context, REGISTER_BYTES)
     slots, mask, hashed = load(visits, SLOTS), load(visits, MASK), load(waiting, ITS_HASH)
-    slot, states = hashed & mask, images_of(context, key & LOW, key >> 32, twin)
+    slot = hashed & mask
     while load_half(slots, 2 * slot):
         row = row_of(visits, load_half(slots, 2 * slot))
         if load_half(slots, 2 * slot + 1) == hashed and load(row, 0) == key:
@@ -768,7 +784,7 @@ def visit(context: int, waiting: int) -> None:
             if load(row, BUDGET) == budget:
                 states = 0  # the two differ only in idle messages, and so overlap
         slot = (slot + 1) & mask
-    is_kept = are_both_safe(context, key & LOW, key >> 32, twin, frame)
+    is_kept = is_safe(context, key & LOW, key >> 32, frame)
     number = add_row(context, visits, slot, hashed)
     if number:
         store(row_of(visits, number), 0, key)
@@ -790,20 +806,13 @@ def count_states(context: int, states: int, budget: int) -> None:
 
 def require_mirrored(context: int, move: int, result: int, after: int) -> None:
     """End a search with symmetry, unless a move does the same in the state's mirror image."""
-    size, row = load(context, REGISTER_BYTES), row_of(load(context, VISITS), load(context, NEXT))
+    size = load(context, REGISTER_BYTES)
     image, image_after = after + size, after + 3 * size
-    mail = mirrored_mail(context, load_half(row, AT_MAIL))
-    idle = mirrored_mail(context, load_half(row, AT_IDLE))
-    fill(context, image, mirrored_vector(context, load_half(row, AT_VECTOR), image), mail, idle)
+    mirror(context, image, load(context, STACK))
     is_alike = take(context, mirrored_move(move), image, image + size) == result
     if is_alike and result == DONE:
-        twin = mirrored_vector(context, vector_in(context, after), image)
-        wanted = row_of(load(context, VECTORS), twin)
-        is_alike = (
-            is_same(image_after + VECTOR_START, wanted, load(context, VECTOR_WORDS)) != 0
-            and load_half(image_after, MAIL) == mirrored_mail(context, load_half(after, MAIL))
-            and load_half(image_after, IDLE) == mirrored_mail(context, load_half(after, IDLE))
-        )
+        mirror(context, image, after)
+        is_alike = is_same(image + 8, image_after + 8, load(context, VECTOR_WORDS) + 1) != 0
     if is_alike == 0:
         stop(context, NOT_SYMMETRIC)
 
@@ -910,13 +919,8 @@ def expand(context: int, row: int) -> None:
     visit_waiting(context)
     if load(context, STATUS):
         return
-    twin = mirrored_vector(context, vector, state) if load(context, SYMMETRY) else vector
-    images = images_of(context, vector, mail, twin)
-    is_recovering = can_arrive or (
-        load(context, STATUS) == 0
-        and recovers(context, vector, mail, state)
-        and (images == 1 or recovers(context, twin, mirrored_mail(context, mail), state))
-    )
+    images = images_of(context, state)
+    is_recovering = can_arrive or all_recover(context, vector, mail, state)
     if load(context, STATUS):
         return
     if is_recovering == 0:
@@ -943,7 +947,7 @@ def fetch_state(context: int, number: int) -> None:
     """Let the processor load the parts of a stored state, if there is one of this number."""
     row, cells = row_of(load(context, VISITS), number), load(context, CELLS)
     if number <= load(load(context, VISITS), COUNT):
-        words = load(context, VECTOR_WORDS) + 1
+        words = load(context, VECTOR_WORDS)
         fetch_row(load(context, VECTORS), load_half(row, AT_VECTOR), words)
         fetch(row_of(cells, load_half(row, AT_MAIL)), 0)
         fetch(row_of(cells, load_half(row, AT_IDLE)), 0)
@@ -961,7 +965,7 @@ def expand_states(context: int) -> None:
 
 CALLED = (
     *(reindex, spread, execute_instruction, add_trace, visit_first, expand_states),
-    *(with_message, without_messages, mirrored_mail, mirrored_vector, perform, run, call),
+    *(with_message, without_messages, mirrored_mail, mirror, perform, run, call),
     *(is_safe, recovers, visit_waiting, follow),
 )
 """The functions that Python calls, and then those that are recursive or too large to inline."""

@@ -21,6 +21,8 @@ from malachi_model.checker.search.report import llvmlite_error
 FIRST_SLOTS = 1 << 12
 FULLEST = 0.6
 """The share of a table's slots that may be in use."""
+FORMAT = 1
+"""Raise it if the rows of a table change their meaning. An older checkpoint is then refused."""
 STEP_REGISTERS = 0xFF
 """The most registers that one step may use."""
 STACK_REGISTERS = 8 * STEP_REGISTERS
@@ -118,7 +120,7 @@ class Trees:
         self.forget_states()
         self.misses: array[int] | None = None
         """For a checkpoint: each step and register that the search has had traced, in order."""
-        self.checksum = 0
+        self.checksum = FORMAT
         """That of all traces, if the misses are kept."""
 
     def add_table(self, field: int, table: Table) -> None:
