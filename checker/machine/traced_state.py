@@ -27,7 +27,7 @@ from malachi_model.spec.maps import Map
 
 HELPERS = {
     actions: ("catch_up", "_recover", "_consume_range"),
-    variants: ("replica_ends", "confirm_end"),
+    variants: ("replica_ends", "confirm_end", "write_back"),
 }
 """Functions of a state that get trees of their own. Their callers then branch on their results, and
 not on all that they read. This choice affects only the speed."""
