@@ -8,8 +8,8 @@ from malachi_model.checker.model.common.own_design import has_own_invariants
 from malachi_model.checker.protocols.protocols import Protocol, all_protocols
 from malachi_model.checker.versions import edits
 
-STRIDE = 10
-"""A sample has one in so many slow scopes. The first seed says which."""
+PARTS = 10
+"""The slow scopes are divided by size. The first seed chooses a part, and 0 the smallest."""
 MANY_STATES = 10_000
 """A scope of the older models is slow if it has so many states, or if it is an open one."""
 SHARE_OF_RUNS, FEWEST_RUNS = 0.25, 25
@@ -65,13 +65,14 @@ def _without_protocol(plan: Plan, protocol: Protocol) -> Plan:
 
 def _sample_slow_scopes(plan: Plan) -> Plan:
     # A scope without a recorded size is new, so no earlier check vouches for it.
-    slow = [
-        scope.name
+    slow = sorted(
+        (scope.size.transitions, scope.name)
         for scope in plan.scopes
         if scope.size and not scope.machine
         if scope.size.states > MANY_STATES or scope.name.startswith("open-")
-    ]
-    skipped = tuple(sorted({*slow}.difference(slow[plan.request.first_seed % STRIDE :: STRIDE])))
+    )
+    part = plan.request.first_seed % PARTS
+    skipped = tuple(name for at, (_, name) in enumerate(slow) if at * PARTS // len(slow) != part)
     scopes = [scope for scope in plan.scopes if scope.name not in skipped]
     return replace(plan, scopes=scopes, left_out=plan.left_out._replace(scopes=skipped))
 
