@@ -4,11 +4,22 @@ import inspect
 import re
 from pathlib import Path
 
-from tests.support.pages.machine_verdicts import INVARIANTS, SCOPE_NAMES, budgets, verdict_on
+from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.reference.machine.state import REPLICAS
+from tests.support.pages.machine_verdicts import (
+    INVARIANTS,
+    LIVENESS,
+    SCOPE_NAMES,
+    budgets,
+    is_judged_in,
+    verdict_on,
+)
 
 HERE = Path(__file__).parent
 PAGE = "docs/reference/verdicts.md"
 TABLE = re.compile(r"(?m)^\| invariant .*\n(?:\|.*\n)+")
+COVERAGE = re.compile(r"(?m)^In those budgets, .*$")
+NUMBERS = ("no", "one", "two", "three", "four", "five")
 REPLACED = ("consumer_catches_up", "produce_succeeds", "owed_roll_blocks_nothing")
 """The invariants at rest that only the page has. In the README, liveness takes their place."""
 ROWS = [name for name in INVARIANTS if name not in REPLACED]
@@ -24,15 +35,45 @@ def cell_text(verdict):
     return "violated" if verdict.violation else "held"
 
 
+def extent_of(invariant):
+    """Say how many replicas and faults the budgets have that judge an invariant."""
+    scopes = map(SCOPE_NAMES["repaired"].format, budgets())
+    judging = [scope_named(it).machine for it in scopes if is_judged_in(it, invariant)]
+    replicas = sorted({it.constants.get("replicas", REPLICAS) for it in judging})
+    stops, pauses = (max(it.budget.get(word, 0) for it in judging) for word in ("stop", "pause"))
+    return (
+        f"a segment has {' or '.join(NUMBERS[it] for it in replicas)} replicas,"
+        f" {_brokers(stops, 'stop')}, and {_brokers(pauses, 'pause')}"
+    )
+
+
+def _brokers(most, verb):
+    limit = "at most " * bool(most) + NUMBERS[most]
+    return f"{limit} brokers {verb}" if most > 1 else f"{limit} broker {verb}s"
+
+
+def coverage():
+    """Return the README's paragraph on what its table covers."""
+    live = [name for name in ROWS if name in LIVENESS]
+    assert ROWS[-len(live) :] == live, "the rows of liveness come last"
+    of_safety = {extent_of(name) for name in ROWS if name not in live}
+    of_liveness = {*map(extent_of, live)}
+    assert len(of_safety) == len(of_liveness) == 1, "the rows of a kind need alike budgets"
+    return (
+        f"In those budgets, {min(of_safety)}. The last {NUMBERS[len(live)]} rows cover less:"
+        f" [the timers are fair](spec/machine.md#liveness), {min(of_liveness)}."
+    )
+
+
 def readme():
-    """Return the text of the README, with the table as the results are now."""
+    """Return the text of the README, with the table and its coverage as they are now."""
     rows = [["invariant", *SCOPE_NAMES], ["---"] * (len(SCOPE_NAMES) + 1)]
     for name in ROWS:
         cells = (cell_text(verdict_on(name, protocol, budgets())) for protocol in SCOPE_NAMES)
         rows.append([f"{sentence_of(name)} ([commands]({PAGE}#{name}))", *cells])
     table = "".join(f"| {' | '.join(row)} |\n" for row in rows)
     before, after = TABLE.split((HERE.parents[2] / "README.md").read_text("utf-8"))
-    return before + table + after
+    return COVERAGE.sub(coverage(), before) + table + after
 
 
 def results_of(verdict):

@@ -7,7 +7,7 @@ import pytest
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.support.exits import Exit
 from tests.support.pages.files import ROOT, SEARCHED_FILES
-from tests.support.pages.machine_table import PAGE, ROWS, TABLE, cell_text, sentence_of
+from tests.support.pages.machine_table import PAGE, ROWS, TABLE, cell_text, coverage, sentence_of
 from tests.support.pages.machine_verdicts import (
     LISTED,
     SCOPE_NAMES,
@@ -35,6 +35,14 @@ def test_the_table_and_its_commands_are_up_to_date():
 
 def test_the_page_lists_each_budget():
     assert re.findall(r"(?m)^- `(.+)`$", TEXT) == budgets(), ADVICE
+
+
+def test_the_readme_claims_the_faults_and_replicas_that_its_budgets_have(monkeypatch):
+    assert coverage() in (ROOT / "README.md").read_text("utf-8"), ADVICE
+    assert coverage().endswith("no broker pauses.")
+
+    monkeypatch.setitem(LISTED, "budgets", [f"{LISTED['fair']},replicas=2"])
+    assert "two or three replicas" in coverage()
 
 
 def test_the_readme_has_each_invariant_in_its_own_words_with_the_results_of_its_commands():
