@@ -2,10 +2,12 @@
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from textwrap import wrap
 
 import click
 
 from malachi_model.checker.commands.options import format_option
+from malachi_model.checker.machine.budgets import usage_of
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.common.scopes_file import listed_entries
@@ -75,13 +77,17 @@ def scopes(protocol: str | None, form: Format, shows_all: bool = False) -> None:
 def overview_lines(listed: Sequence[Scope]) -> Iterator[str]:
     """Yield a line for each budget of the machine, and one for each other family of scopes."""
     yield "The machine's budgets say how often each request, timer or fault may happen:"
-    with_timers = []
+    with_timers, with_modules = [], []
     for name, entry in listed_entries().items():
         if "any" in entry.get("budget", {}).values():
             with_timers.append(name)
+        elif any(map(usage_of, entry.get("budget", ()))):
+            with_modules.append(name)
         elif "budget" in entry and name.removeprefix("machine-") not in BUGS:
             yield f"  {name:<26} {','.join(f'{key}={n}' for key, n in entry['budget'].items())}"
     yield f"These have fair timers, and check liveness: {', '.join(with_timers)}."
+    optional = f"These have optional modules: {', '.join(with_modules)}."
+    yield from wrap(optional, 100, break_on_hyphens=False)
     yield "For the budget that shows a known bug, see `malachi-model findings NAME`."
     yield from ("", "The other scopes:")
     prefixes = (f"{scope.name.partition('-')[0]}-*" for scope in listed if not scope.machine)
