@@ -31,7 +31,11 @@ from malachi_model.checker.machine.experiments import Experiment
 from malachi_model.checker.machine.model import ONLY_THE_MACHINE
 from malachi_model.checker.machine.questions import as_invariant
 from malachi_model.checker.machine.scopes.lookup import IN_FILE, listed_machine_scopes
-from malachi_model.checker.machine.scopes.machine_scopes import MACHINE, with_change
+from malachi_model.checker.machine.scopes.machine_scopes import (
+    MACHINE,
+    with_change,
+    with_faults_anywhere,
+)
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.machine.user_files import UserFiles
 from malachi_model.checker.machine.user_sources import plain_check
@@ -66,6 +70,7 @@ from malachi_model.checker.support.rule_errors import as_rule_error
 from malachi_model.checker.support.verdicts import Item, Untested
 from malachi_model.checker.versions.evidence import Evidence, gathering
 from malachi_model.checker.versions.probed_invariants import noting_calls
+from malachi_model.checker.versions.recorded_rules import are_rules_edited
 from malachi_model.checker.versions.watched_edits import WatchedEdits
 from malachi_model.reference.machine.state import State
 
@@ -138,7 +143,7 @@ def checked(
         for it in arguments.many("leads_to", leads_to)
     ]
     change = _change_in(files, is_imported=bool(functions or pairs or rules))
-    subject = _subject_of(scope, adapter, change)
+    subject = _subject_of(scope, adapter, change, has_code=bool(functions or pairs or rules))
     result = _check(request, subject, change, functions, pairs, rules, roles)
     return result, subject.searched if isinstance(subject, Scopes) else ()
 
@@ -214,7 +219,7 @@ def reach(
     """
     request = _request_with(max_states)
     change = _change_in(files, is_imported=True)
-    definition, *others = _definitions_of(scope, change)
+    definition, *others = _definitions_of(scope, change, has_code=True)
     if others:
         raise ValueError(f"{scope} stands for several budgets: name one, as in machine:produce=1")
     watch = _watch_for(definition.scope)
@@ -244,10 +249,14 @@ def _request_with(max_states: int | None) -> Request:
 
 
 def _subject_of(
-    scope: str | os.PathLike[str], adapter: str | os.PathLike[str] | None, change: TriedChange
+    scope: str | os.PathLike[str],
+    adapter: str | os.PathLike[str] | None,
+    change: TriedChange,
+    *,
+    has_code: bool,
 ) -> "Scopes | Frontend":
     if adapter is None:
-        return Scopes(_definitions_of(scope, change))
+        return Scopes(_definitions_of(scope, change, has_code=has_code))
     from malachi_model.checker.api.own_frontend import Frontend  # noqa: PLC0415 - slow to import
 
     return Frontend(scope, adapter, change)
@@ -286,12 +295,17 @@ def _blaming(change: TriedChange) -> Iterator[None]:
         raise FunctionError(str(as_rule_error(error) or error)) from error
 
 
-def _definitions_of(given: str | os.PathLike[str], change: TriedChange) -> list[Definition]:
+def _definitions_of(
+    given: str | os.PathLike[str], change: TriedChange, *, has_code: bool
+) -> list[Definition]:
     if given == MACHINE:
         defaults = (it for it in listed_machine_scopes() if it.level is Level.QUICK)
         found = [Definition(scope, scope.machine) for scope in defaults]
     else:
         found = [_definition_of(given, change.experiment)]
+    if found[0].scope.machine and (has_code or are_rules_edited()):
+        scopes = [with_faults_anywhere(it.scope) or it.scope for it in found]
+        found = [Definition(scope, scope.machine) for scope in scopes]
     if not change.experiment.files:
         return found
     if not found[0].scope.machine:

@@ -18,6 +18,7 @@ from malachi_model.checker.machine.liveness import built_in_pairs, with_built_in
 from malachi_model.checker.machine.optional_modules import built_in_invariants, optional_modules
 from malachi_model.checker.machine.own_checks import OwnChecks
 from malachi_model.checker.machine.questions import as_invariant
+from malachi_model.checker.machine.scopes.machine_scopes import with_faults_anywhere
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.machine.user_sources import CHECKS, OF_STATE, plain_check
 from malachi_model.checker.model.scopes.added_invariants import (
@@ -147,6 +148,8 @@ class Questions:
 
     def asked_of(self, scope: Scope) -> Scope:
         """Return a scope that has the change, and also checks the invariants and liveness."""
+        if self.change.files.modules:
+            scope = with_faults_anywhere(scope) or scope
         scope = with_users_code(scope, self.change.experiment)
         checks = (plain_check(name, it) for name, it in self.invariants.items())
         if own := [as_invariant(noting_calls(it.__name__, it)) for it in checks]:

@@ -15,6 +15,7 @@ from malachi_model.checker.check.request import FIXED, PAST_BUGS, SYMBOLIC, Requ
 from malachi_model.checker.check.sampling import sampled
 from malachi_model.checker.check.saving import OutFolder
 from malachi_model.checker.check.searching import Searcher, search_options_for
+from malachi_model.checker.check.wider_faults import wider_fault_jobs
 from malachi_model.checker.machine.experiments import NO_EXPERIMENT
 from malachi_model.checker.machine.scopes.machine_scopes import MACHINE
 from malachi_model.checker.machine.scopes.scope_types import Scope
@@ -197,7 +198,7 @@ def _plan_for_our_rules(plan: Plan, questions: "Questions | None", resources: Ex
     plan = replace(plan, scopes=scopes, in_other_shards=others, snapshot=snapshot)
     plan = sampled(with_edit(plan, resources))
     jobs = machine_jobs(plan, all_scopes, None if plan.rule_files else questions)
-    return replace(plan, jobs=jobs)
+    return replace(plan, jobs=[*wider_fault_jobs(plan), *jobs])
 
 
 def _with_random_runs(plan: Plan) -> Plan:

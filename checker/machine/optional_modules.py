@@ -11,6 +11,7 @@ from importlib import import_module
 from pkgutil import iter_modules
 from typing import NamedTuple
 
+from malachi_model.checker.machine.budgets import BUDGETED
 from malachi_model.checker.machine.experiment_files import LISTS, Reader, kinds_in
 from malachi_model.checker.machine.experiments import Experiment
 from malachi_model.checker.machine.layers import Layer, variables_added_by
@@ -19,7 +20,7 @@ from malachi_model.checker.machine.user_sources import Function, UserSource
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.versions.observing.observer import observe_if_impure
 from malachi_model.reference.machine import actions, invariants, optional
-from malachi_model.reference.machine.state import State
+from malachi_model.reference.machine.state import B1, State
 
 
 class OptionalModule(NamedTuple):
@@ -81,6 +82,16 @@ def optional_actions() -> dict[str, Function]:
     """Return their actions and messages, which a user's file may replace, by name."""
     lists = (it.layer.lists for it in optional_modules() if it.layer)
     return {it.__name__: it for some in lists for it in (*some.spontaneous, *some.messages)}
+
+
+def names_a_broker(word: str) -> bool:
+    """Return whether a word names a built-in action that `anywhere=1` lets choose any broker."""
+    if word in BUDGETED:
+        listed = actions.SPONTANEOUS
+    else:
+        layers = (it.layer for it in modules_named_in([word]) if it.layer)
+        listed = {key: some for it in layers for key, some in it.lists.spontaneous.items()}
+    return any(action.__name__ == word and (B1,) in some for action, some in listed.items())
 
 
 def modules_named_in(words: Collection[str]) -> Iterator[OptionalModule]:

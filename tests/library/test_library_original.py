@@ -13,7 +13,7 @@ from malachi_model.reference import producing, reading, rolling, today
 from malachi_model.reference.frontend import open as open_frontend
 from malachi_model.reference.local_fixes import STALE_END
 
-TODAY = "machine-low-horizon:callers=today"
+TODAY = "machine-low-horizon:callers=today,anywhere=0"
 REPAIRED = "machine-repaired:produce=1,consume=1"
 
 

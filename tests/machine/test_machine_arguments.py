@@ -51,7 +51,6 @@ def test_a_batch_takes_the_keys_in_turn_and_a_record_without_one_goes_to_the_las
 @pytest.mark.parametrize(
     ("budget", "setting", "condition"),
     [
-        ("produce=1,stop=1", "anywhere=1", lambda state: "b4" not in state.live),
         ("produce=1", "keys=2", lambda state: any(it.key == b"3" for it in state.acknowledged)),
         (
             "produce=2,roll=1,frontends=1",
@@ -63,6 +62,14 @@ def test_a_batch_takes_the_keys_in_turn_and_a_record_without_one_goes_to_the_las
 def test_a_setting_leads_to_states_that_the_defaults_lack(budget, setting, condition):
     assert not reach(f"machine:{budget}", condition)
     assert reach(f"machine:{budget},{setting}", condition)
+
+
+def test_a_question_sees_a_fault_on_any_broker_unless_its_budget_says_otherwise():
+    def has_lost_b4(state):
+        return "b4" not in state.live
+
+    assert reach("machine:produce=1,stop=1", has_lost_b4)
+    assert not reach("machine:produce=1,stop=1,anywhere=0", has_lost_b4)
 
 
 @pytest.mark.parametrize(

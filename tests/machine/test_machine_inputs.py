@@ -1,12 +1,14 @@
 """The machine's further inputs, and how its optional modules follow a user's file."""
 
 import ast
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 import malachi_model
-from malachi_model.checker.check import selected_scopes
+from malachi_model.checker.check import select, selected_scopes, wider_faults
+from malachi_model.checker.commands.main import run
 from malachi_model.checker.machine.budgets import BUDGETED, CONSTANTS
 from malachi_model.checker.machine.moves import start_in
 from malachi_model.checker.machine.usages import usages
@@ -188,3 +190,54 @@ def refuse(original, state, batch, end):
 
     assert check(line)[0] == Exit.BROKEN
     assert check(f"{line} --with design.py", design_py=text)[0] == Exit.OK
+
+
+THRIFTY = """
+def replicate(original, state, batch, before, follower):
+    if follower == batch.replica_set[-1]:
+        original(state, batch, before, follower)
+"""
+WITH_A_STOP = "machine-repaired:produce=1,stop=1,notice=1"
+
+
+def test_with_a_file_a_fault_can_hit_the_last_replica(check):
+    assert check(f"{WITH_A_STOP} --with mine.py", mine_py=THRIFTY)[0] == Exit.BROKEN
+    assert check(f"{WITH_A_STOP},anywhere=0 --with mine.py")[0] == Exit.OK
+
+
+def test_with_a_programs_rule_a_fault_can_hit_the_last_replica():
+    def needing_b3(original, metadata, live, *rest):
+        return original(metadata, live, *rest) if "b3" in live else 1 // 0
+
+    with pytest.raises(malachi_model.FunctionError):
+        malachi_model.check(WITH_A_STOP, rules={"failover_candidates": needing_b3})
+
+
+def test_a_run_in_which_a_question_has_widened_the_faults_can_be_saved_and_judged(check):
+    text = "def b3_is_down(state):\n    return 'b3' not in state.live\n"
+
+    assert check(f"{WITH_A_STOP} --reach ask.py --out saved", ask_py=text)[0] == Exit.OK
+    assert run(["judge", "saved"]) == Exit.OK
+
+
+def test_after_an_edit_a_budget_is_searched_again_with_faults_on_any_broker(check, monkeypatch):
+    monkeypatch.setattr(wider_faults, "are_rules_edited", lambda: True)
+    monkeypatch.setattr(select, "with_edit", lambda plan, _: replace(plan, are_rules_edited=True))
+
+    code, out, _ = check("machine-stop machine-outage machine-wait")
+
+    assert code == Exit.OK
+    assert "1 wider budget" in out
+
+
+@pytest.mark.parametrize(
+    ("returning", "violated"),
+    [("", "fenced_segment_is_sealed"), pytest.param(",resume=any", None, marks=pytest.mark.long)],
+)
+def test_a_seal_waits_for_one_of_two_paused_followers(returning, violated):
+    """This is a stated limit of the repairs."""
+    timers = f"seal_orphans=any,notice=any,fail_over=any,heal=any{returning}"
+
+    found = malachi_model.check(f"machine-repaired:write=1,roll=1,pause=2,frontends=1,{timers}")
+
+    assert (found.invariant, found.verdict) == (violated, "broken" if violated else "holds")

@@ -25,6 +25,7 @@ from malachi_model.checker.machine.moves import SETTLING_RULE, Arriving, Steppin
 from malachi_model.checker.machine.optional_modules import (
     layers_for,
     modules_named_in,
+    names_a_broker,
     optional_modules,
 )
 from malachi_model.checker.machine.own_liveness import with_own_pair
@@ -165,6 +166,8 @@ def with_change(scope: Scope, experiment: Experiment) -> Scope:
     settings = scope.machine
     if settings is None or not (experiment.files or experiment.at_rest):
         return scope
+    if wider := with_faults_anywhere(scope):
+        return with_change(wider, experiment)
     new = (action for action in experiment.new_actions if action not in settings.budget)
     settings = replace(settings, experiment=experiment, added=(*settings.added, *new))
     return replace(
@@ -174,6 +177,29 @@ def with_change(scope: Scope, experiment: Experiment) -> Scope:
         size=None,  # what is recorded of a scope applies only to the unchanged machine
         level=None,
         options=(*experiment.options, *scope.options),
+    )
+
+
+def with_faults_anywhere(scope: Scope) -> Scope | None:
+    """Return a budget with `anywhere=1`; None if it has that setting, or no fault of a broker.
+
+    Our own rules treat all followers alike, so the faults list only a few. Other code may not.
+    """
+    settings = scope.machine
+    is_exempt = scope_entries().get(scope.name, {}).get("spares_brokers")
+    if settings is None or is_exempt or "anywhere" in settings.constants:
+        return None
+    if not any(names_a_broker(word) for word, times in settings.budget.items() if times):
+        return None
+    settings = replace(settings, constants={**settings.constants, "anywhere": 1})
+    name = scope.full_name or scope.name
+    return replace(
+        scope,
+        build=partial(model_of, scope.name, settings),
+        machine=settings,
+        size=None,
+        level=None,
+        full_name=f"{name}{',' if ':' in name else ':'}anywhere=1",  # a saved run needs it
     )
 
 
