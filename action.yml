@@ -1,5 +1,5 @@
 name: malachi-model
-description: Check the invariants of Malachi's broker protocol, or test a broker against it.
+description: Check the invariants of Malachi's broker protocol, or test and model-check a broker.
 inputs:
   command:
     description: "`check`, `prove`, `conform run` or `conform live`. `check` and `conform run` read your malachi-conform.toml."

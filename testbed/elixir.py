@@ -17,6 +17,20 @@ ELIXIRC = shutil.which("elixirc")
 PATIENT = ("--start-ms", "120000", "--turn-ms", "60000")
 STARTING = ("checkout = Conform.Checkout.look()", "Conform.Serve.run(checkout)")
 """The lines of the adapter that define no module."""
+PROJECT = """defmodule Checkout.MixProject do
+  use Mix.Project
+  def project, do: [app: :malachi, version: "0.0.0"]
+end
+"""
+
+
+def write_checkout(folder: Path) -> None:
+    """Make a folder a Mix project with the stand-in of today's Malachi."""
+    for source in ("malachi", "today", "production"):
+        shutil.copytree(ELIXIR / source, folder / "lib/malachi", dirs_exist_ok=True)
+    (folder / "mix.exs").write_text(PROJECT, "utf-8")
+    (folder / "test").mkdir()
+    (folder / "test/test_helper.exs").write_text("ExUnit.start()\n", "utf-8")
 
 
 def sources_of(*folders: str) -> list[Path]:
@@ -56,4 +70,4 @@ def compiled_program_of(modules: Path) -> list[str]:
 def judged(modules: Path, *options: str, is_script: bool = False) -> int:
     """Run scenarios against the adapter on these modules."""
     program = program_of(modules) if is_script else compiled_program_of(modules)
-    return run(["conform", "run", *PATIENT, *options, "--", *program])
+    return run(["conform", "run", "--no-search", *PATIENT, *options, "--", *program])

@@ -104,7 +104,7 @@ def failures_of(copy: Checkout, *options: str) -> list[dict[str, Any]]:
     variables = [f"{name}={value}" for name, value in copy.variables.items()]
     adapter = ["env", *variables, sys.executable, "-m", "malachi_model.checker.conform"]
     events = copy.root / "events.jsonl"
-    command = ["conform", "run", *PATIENT, "--no-shrink", "--events", str(events)]
+    command = ["conform", "run", *PATIENT, "--no-shrink", "--no-search", "--events", str(events)]
     done = subprocess.run(
         [*COMMAND, *command, *options, "--", *adapter],
         cwd=copy.root.parent,

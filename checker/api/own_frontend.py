@@ -56,14 +56,13 @@ class Frontend:
             plan = adapter.with_frontend(plan, self._selection, asked_of, {})
             results, conclusion = judged(plan)
             assert isinstance(plan.subject, adapter.Frontend), "`with_frontend` has made it"
-            searched = plan.subject.searched
-            states = sum(found.report.states for found in searched if found.report)
+            last, states = plan.subject.last, sum(it.details.states or 0 for it in results.done)
             text = "\n".join([*results.lines, *conclusion.lines])
             result = CheckResult(WORDS[conclusion.verdict], states, None, (), text)
-            if not searched or (trace := searched[-1].trace) is None:
+            if last is None or (trace := last.trace) is None:
                 return [result]
             steps = tuple(move.label for move in trace.moves)
-            run = states_in(start_in(searched[-1].scope.build()), trace)
+            run = states_in(start_in(last.scope.build()), trace)
         return [replace(result, invariant=trace.law.name, steps=steps, run=run)]
 
 

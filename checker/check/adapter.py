@@ -2,29 +2,33 @@
 
 import shlex
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from contextlib import ExitStack
+from dataclasses import dataclass, replace
 from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from malachi_model.checker.check import selected_scopes
 from malachi_model.checker.check.plan import Job, Plan, Result, Results, Subject
 from malachi_model.checker.check.reach import negation_of
-from malachi_model.checker.check.request import PAST_BUGS
+from malachi_model.checker.check.request import PAST_BUGS, Request
+from malachi_model.checker.check.run import judged
+from malachi_model.checker.check.searching import Searcher
 from malachi_model.checker.conform.frontend.reports.terminal import last_lines
 from malachi_model.checker.conform.searching import reports
 from malachi_model.checker.conform.searching.search import AdapterSearch, Budget, configured
 from malachi_model.checker.conform.searching.search import Result as BudgetResult
 from malachi_model.checker.conform.searching.selection import Selection, select
+from malachi_model.checker.conform.searching.shares import Audit
 from malachi_model.checker.library.reaching import judge_witness, result_of
 from malachi_model.checker.machine.experiments import NO_EXPERIMENT, Experiment
 from malachi_model.checker.machine.scopes.machine_scopes import MACHINE
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.scopes.added_invariants import Condition
 from malachi_model.checker.protocols.protocols import protocol_of
-from malachi_model.checker.report.malachi.runs.counterexamples import displayed_trace, trace_json
 from malachi_model.checker.support.processes import REQUEST
 from malachi_model.checker.support.progress import METER
-from malachi_model.checker.support.verdicts import Checklist, Failed, Item, Passed
+from malachi_model.checker.support.verdicts import Checklist, Conclusion, Failed, Item, Passed
 from malachi_model.checker.support.wording import listed, printable
 from malachi_model.checker.versions.evidence import gathering
 
@@ -74,57 +78,71 @@ def _budgets_for(plan: Plan, experiment: Experiment) -> tuple[Selection, dict[st
     return selection._replace(budgets=budgets), {}
 
 
+def search_for_conformance(
+    engine: AdapterSearch, selection: Selection, workers: int, config: Path | None
+) -> tuple[Conclusion, list[str]]:
+    """Do the search of `conform run`, which has its own selection and report."""
+    request = Request(has_adapter=True, workers=workers, config=config, form="json")
+    with ExitStack() as resources:
+        plan = Plan(request, Searcher(request, resources))
+        results, conclusion = judged(with_frontend(plan, selection, lambda it: it, {}, engine))
+        return conclusion, results.lines
+
+
 def with_frontend(
     plan: Plan,
     selection: Selection,
     asked_of: Callable[[Scope], Scope],
     conditions: Mapping[str, Condition],
+    started: AdapterSearch | None = None,
 ) -> Plan:
     """Start the adapter, and add a job for each budget. `asked_of` adds the user's questions."""
-    engine = AdapterSearch(selection.setup, asked_of, plan.searcher.search_model)
-    frontend = Frontend(
-        plan, selection, plan.searcher.resources.enter_context(engine), [*conditions]
+    shares = [0] if conditions else selection.shares
+    engine = started or plan.searcher.resources.enter_context(
+        AdapterSearch(selection.setup, asked_of, shares=len({*shares}))
     )
+    engine.run_search = lambda model, most: plan.searcher.search_model(model, most_states=most)
+    frontend = Frontend(plan, selection, engine, [*conditions])
     frontend.opening = [printable(reports.heading(engine))]
+    frontend.is_parallel = not conditions and selection.setup.adapter.address is None
     jobs = [
-        Job(it.scope.name, partial(frontend.search, it), is_asked_for=True)
+        Job(f"{name} in {it.scope.name}", partial(frontend.reach, it, name, condition))
         for it in selection.budgets
+        for name, condition in conditions.items()
+    ] or [
+        Job(it.scope.name, partial(frontend.search, at), is_asked_for=True, share=shares[at])
+        for at, it in enumerate(selection.budgets)
     ]
-    if plan.confirm and jobs:
+    if plan.confirm and jobs and not conditions:
         jobs[0] = replace(jobs[0], budget=asked_of(selection.budgets[0].scope))
-    if conditions:
-        jobs = [
-            Job(f"{name} in {it.scope.name}", partial(frontend.reach, it, name, condition))
-            for it in selection.budgets
-            for name, condition in conditions.items()
-        ]
     untested = [*selection.untested, *plan.untested]
     return replace(plan, subject=frontend, jobs=jobs, untested=untested)
 
 
 @dataclass
 class Frontend(Subject):
-    """A user's frontend, behind its adapter."""
+    """A user's frontend, behind its adapter. The `details` of a result are a `Searched`."""
 
     plan: Plan
     selection: Selection
     engine: AdapterSearch
     conditions: Sequence[str]
-    searched: list[BudgetResult] = field(default_factory=list)
-    """The searches so far, apart from those that have found a witness."""
+    last: BudgetResult | None = None
+    """The latest search in this process."""
     title, heading = "your frontend", "Your frontend"
 
-    def search(self, budget: Budget) -> Result:
-        """Search a budget for violations."""
+    def search(self, at: int) -> Result:
+        """Search one of the budgets for violations."""
+        budget = self.selection.budgets[at]
         METER.show(f"searching {budget.scope.name}")
         with gathering() as evidence:
-            found = self.engine.search(budget)
-        self.searched.append(found)
+            self.last, audit = self.engine.search_in_share(budget, self.selection.shares, at)
+        found, has_failed = self.last, isinstance(self.last.item, Failed)
         lines = [*reports.result_lines(found), *last_lines(found.stderr)]
-        has_failed = isinstance(found.item, Failed)
         if has_failed and self.plan.request.has_adapter:  # a program has no use for commands
             lines += self._commands_for(found)
-        return Result([found.item], lines, has_failed, evidence=evidence)
+        details = reports.Searched.of(found, audit)
+        return Result([found.item], lines, has_failed, evidence=evidence, details=details)
 
     def _commands_for(self, found: BudgetResult) -> list[str]:
         """Save a failing run, and return the commands that show it again."""
@@ -133,9 +151,10 @@ class Frontend(Subject):
         words += ["--config", str(request.config)] if request.config else []
         words += (word for name in request.without for word in ("--without", name))
         words += [PAST_BUGS] if request.goes_past_bugs else []
-        name = MACHINE if budget.is_default or budget.bug else budget.argument
+        name = MACHINE if budget.is_chosen else budget.argument
         lines = [f"See it again: malachi-model check {shlex.join([name, *words])}"]
-        if path := self._save(found, found.scope.name, is_violation=True):
+        is_plain = not (budget.scope.machine and budget.scope.machine.experiment)
+        if is_plain and (path := self._save(found, found.scope.name, is_violation=True)):
             lines.append(f"Play only this run: malachi-model check {shlex.join([path, *words])}")
         return lines
 
@@ -162,45 +181,40 @@ class Frontend(Subject):
             return Result([judge_witness(subject, found.scope, report)], lines)
         if not (found.report and isinstance(found.item, Passed)):
             return Result([found.item])
-        self.searched.append(found)
         doubts = (
             [] if engine.has_digest else ["no state is such a one, but the adapter sends no digest"]
         )
-        return Result([judge_witness(subject, found.scope, found.report, doubts)])
+        item = judge_witness(subject, found.scope, found.report, doubts)
+        return Result([item], details=reports.Searched.of(found))
 
     def finish(self, results: Results, /) -> Result:
-        """Look for what keeps the searches without a counterexample from being proofs."""
+        """Tell what keeps the searches without a counterexample from being proofs."""
+        searched = _searched(results)
+        audits = [it.audit for it in searched if it.audit]
         has_failed = any(isinstance(it, Failed) for result in results.done for it in result.items)
-        if REQUEST.is_made or has_failed or not any(it.report for it in self.searched):
-            return Result()
-        METER.show("looking for hidden state")
+        if REQUEST.is_made or has_failed or all(it.states is None for it in searched):
+            return Result(details=Audit.of_all(audits))
         with REQUEST:
-            doubts = [*self.engine.doubts()]
-        return Result(doubts, [*reports.coverage_lines(self.engine)])
+            audit = self.engine.end_share() if self.conditions else Audit.of_all(audits)
+        return Result(audit.doubts, [*reports.coverage_lines(audit)], details=audit)
 
     def checklist(self, results: Results, items: Sequence[Item], /) -> Checklist:
         """Return the checklist. A doubt about the frontend itself matters most, and comes first."""
         ordered = sorted(items, key=lambda item: item not in results.closing.items)
-        checklist = reports.checklist(self.engine, self.selection, self.searched, ordered)
+        checklist = reports.checklist(_audit(results), self.selection, _searched(results), ordered)
         if self.conditions:
             return replace(checklist, claim=f"{listed(self.conditions)} can be reached")
         return checklist
 
     def as_json(self, results: Results, /) -> dict[str, object]:
         """Return the field `adapter`."""
-        budgets = [
-            {
-                "name": it.budget.scope.name,
-                "states": it.report.states if it.report else 0,
-                "trace": it.trace and trace_json(displayed_trace(it.scope, it.trace)),
-            }
-            for it in self.searched
-        ]
-        content = {
-            "implementation": self.engine.process.welcome.implementation,
-            "calls": self.engine.calls,
-            "never_ran": self.engine.never_ran(),
-            "budgets": budgets,
-            "lines": [*self.opening, *results.lines],
-        }
-        return {"adapter": content}
+        content = reports.as_json(self.engine, _audit(results), _searched(results))
+        return {"adapter": {**content, "lines": [*self.opening, *results.lines]}}
+
+
+def _searched(results: Results) -> list[reports.Searched]:
+    return [result.details for result in results.done if result.details]
+
+
+def _audit(results: Results) -> Audit:
+    return results.closing.details or Audit.of_all([])

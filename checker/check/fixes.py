@@ -17,6 +17,7 @@ from malachi_model.checker.check.request import FIXED, FIXED_EVERYWHERE
 from malachi_model.checker.check.selected_scopes import budgets_with_bugs
 from malachi_model.checker.check.summary import PAST_BUGS_LIMIT
 from malachi_model.checker.conform.frontend.runner.fixed_bugs import changes_outside
+from malachi_model.checker.conform.searching import bug_budgets
 from malachi_model.checker.library.confirmation import Confirmation
 from malachi_model.checker.library.experimenting import TriedChange
 from malachi_model.checker.machine.model import limit_of_liveness
@@ -53,7 +54,8 @@ from malachi_model.checker.report.malachi.bugs.fix_reports import (
 from malachi_model.checker.report.malachi.bugs.required_tests import tested_changes
 from malachi_model.checker.report.malachi.runs.malachi_stories import story_of
 from malachi_model.checker.report.searches.search_verdicts import judge_search
-from malachi_model.checker.search.report import Trace, collector_paused
+from malachi_model.checker.search.model import Model
+from malachi_model.checker.search.report import Report, Trace, collector_paused
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.output import complain
 from malachi_model.checker.support.processes import REQUEST
@@ -123,7 +125,7 @@ def with_confirmation(plan: Plan, fixed: DeclaredFixes) -> Plan:
 def _load_rules(config: Path | None, repairs: frozenset[str]) -> Rules:
     fixed = configured_fixes(config)
     assert fixed is not None, "the first process has found the setting"
-    return fixed.rules(repairs)
+    return fixed.without_frontend.rules(repairs)
 
 
 def plan_for_fixes(plan: Plan, fixed: DeclaredFixes) -> Plan:
@@ -153,6 +155,8 @@ class Fixes(Subject):
                 try_case = partial(FixTrial.try_case, case=case, bug=bug)
                 yield self._job(Passed(f"the case {case}", 1, "case"), try_case)
         if self.is_whole:
+            for scopes in (bug_budgets.budgets_of(fix.bug.name) for fix in self.fixed.own):
+                yield from (Job(it.name, partial(self._try_file, it, scopes[0])) for it in scopes)
             yield from self.single_runs()
         for scope in self.plan.scopes:
             if scope.machine:
@@ -231,16 +235,30 @@ class Fixes(Subject):
         passed = replace(report, evidence=evidence)
         return Result([item], lines, evidence=evidence, passed=passed, details=tried)
 
+    def _try_file(self, budget: Scope, first: Scope) -> Result:
+        def search(model: Model, most: int | None) -> Report:
+            return self.plan.searcher.search_model(model, most_states=most)
+
+        with self.fixed.blaming_files(), collector_paused(), gathering() as evidence:
+            item, scope, trace = bug_budgets.try_file(
+                budget, self.fixed, search, is_variation=budget is not first
+            )
+            lines = self._budget_story(scope, trace) if trace else []
+        return Result([item], lines, trace is not None, evidence=evidence, details=Tried())
+
     def _budget_story(self, scope: Scope, trace: Trace) -> list[str]:
         model = scope.build()
         if self.plan.out is not None:
             self.plan.out.draw_only(scope.name, scope, trace, FIXED)
         words = [*scope.options, *(it for name in scope.without for it in ("--without", name))]
+        # A bug's budget may bring an invariant that its name does not have.
+        has_own = scope.machine and scope.machine.experiment and not scope.options
+        name = ["--protocol", "today"] if has_own else [scope.argument_for(scope.name)]
         return [
             "",
             *story_of(scope, model, trace).step_lines(),
             *broken_lines(scope, trace.law, f"{harm_at_end(model, trace)}."),
-            self._replay_line(scope.argument_for(scope.name), *words),
+            self._replay_line(*name, *words),
         ]
 
     def finish(self, results: Results, /) -> Result:
@@ -287,11 +305,13 @@ class Fixes(Subject):
             if not self.is_whole:
                 continue
             cases = tuple(cases_of(fix.bug))
-            if not cases:
+            if not (cases or (fix.file and bug_budgets.budgets_of(fix.bug.name))):
                 reason = "no run of our model shows this bug to a client"
                 yield Untested(fix.entry, reason, is_optional=not fix.file)
             elif (
-                fix.file and closed_cases(self.fixed.without_file(fix.file).rules(), cases) == cases
+                cases
+                and fix.file
+                and closed_cases(self.fixed.without_file(fix.file).rules(), cases) == cases
             ):
                 yield Untested(fix.entry, "the other entries close its cases without this file")
         yield from self._untestable_code()
@@ -329,7 +349,7 @@ class Fixes(Subject):
         tried: list[Tried] = [result.details for result in results.done]
         yield "This checks a model, not Malachi's code. A rare harm can escape it."
         if self.fixed.own:
-            yield "A partial fix can pass, because few runs may meet its bug."
+            yield "A partial fix can pass if only a larger cluster shows what it leaves."
         if self.is_whole and (reported := self._reported_runs()):
             yield (
                 f"It leaves out {counted(len(reported), 'stored run')} that these steps of our"

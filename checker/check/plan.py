@@ -74,6 +74,8 @@ class Job:
     """Returns None if an interrupt has left it without a result."""
     is_asked_for: bool = False
     """Whether the verdict says that it is left undone, even if a violation is the reason."""
+    share: int | None = None
+    """The jobs with one number run in one process, in their order."""
     budget: Scope | None = None
     """The budget that it searches, with our own frontend. Plain walks may confirm that."""
 

@@ -29,6 +29,7 @@ from malachi_model.checker.support.errors import InternalError
 from malachi_model.checker.support.output import complain
 from malachi_model.checker.support.processes import REQUEST, map_in_workers
 from malachi_model.checker.support.progress import METER
+from malachi_model.checker.support.values import grouped
 from malachi_model.checker.support.verdicts import Conclusion, Untested
 from malachi_model.checker.support.wording import DataFileError
 from malachi_model.checker.versions.recorded_rules import are_rules_edited
@@ -221,7 +222,9 @@ def _run_jobs(results: Results, progress: Progress, workers: int = 1) -> None:
     if results.is_broken or results.error:
         return
     ended: dict[int, Result | None] = {}
-    with closing(map_in_workers(partial(_result_of, plan), plan.jobs, workers)) as answers:
+    shares = grouped((job.share, at) for at, job in enumerate(plan.jobs))
+    batches = None if None in shares else [*shares.values()]
+    with closing(map_in_workers(partial(_result_of, plan), plan.jobs, workers, batches)) as answers:
         for index, (answer, problems) in answers:
             ended[index] = answer
             METER.advance(plan.jobs[index])

@@ -158,12 +158,14 @@ class Searcher:
         job = SearchJob(scope.build, is_target=scope.is_target)
         return Search(scope, self.cache.cached_report(job) or self.cache.run_job(job, how))
 
-    def search_model(self, model: Model, scope: Scope | None = None) -> Report:
+    def search_model(
+        self, model: Model, scope: Scope | None = None, most_states: int | None = None
+    ) -> Report:
         """Search a model with the request's limits and options."""
         request, size = self.request, scope.size if scope else None
         return search(
             model,
-            max_states=request.max_states,
+            max_states=request.max_states or most_states,
             max_seconds=request.max_seconds,
             progress=partial(show_progress, scope.name if scope else model.name, size),
             options=search_options_for(model, size.states if size else None, request),

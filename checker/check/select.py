@@ -131,6 +131,10 @@ def _with_fixes(plan: Plan) -> "tuple[Plan, DeclaredFixes | None]":
     request, fixed = plan.request, configured_fixes(plan.request.config)
     if fixed is None:
         return plan, None
+    unrun = (
+        Untested(it.entry, "`conform run` tests it", is_optional=True) for it in fixed.own_ways
+    )
+    plan, fixed = replace(plan, untested=[*unrun, *plan.untested]), fixed.without_frontend
     todays = TODAY.scopes_among(plan.scopes, are_named=False)
     if fixed and not todays:
         left = Untested("`fixed`", "it needs today's protocol", is_optional=True)

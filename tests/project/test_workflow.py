@@ -20,33 +20,30 @@ from malachi_model.checker.model.malachi.bugs.plan import FIX_ORDER
 from malachi_model.checker.model.malachi.fixes.declared_fixes import NO_FIXES
 from malachi_model.checker.model.malachi.fixes.fix_options import options_of
 from malachi_model.checker.report.malachi.exunit.elixir_files import IMITATED
+from testbed.elixir import write_checkout
 
 ROOT = Path(__file__).parents[2]
 README = (ROOT / "README.md").read_text("utf-8")
 GUIDE = (ROOT / "docs/guides/check-malachi-in-ci.md").read_text("utf-8")
 INIT = "conform init --lang elixir"
+OUTSIDE_THE_BROKER = (
+    "malachi-model findings --exunit test/holes",
+    "mix test test/holes",
+    "malachi-model check --protocol today",
+)
 OPTIONS = {
     option.passing_entries or (option.entry,): option
     for bug in FIRST
     for option in options_of(BUGS[bug])
 }
 """The options of the leading bugs by their value of `fixed`, which those of one step share."""
-PROJECT = """defmodule Checkout.MixProject do
-  use Mix.Project
-  def project, do: [app: :malachi, version: "0.0.0"]
-end
-"""
 
 
 @pytest.fixture
 def checkout(tmp_path, monkeypatch):
     """The current folder is a Mix project with the stand-in of today's Malachi."""
     monkeypatch.chdir(tmp_path)
-    for source in ("malachi", "today", "production"):
-        shutil.copytree(ROOT / "tests/elixir" / source, "lib/malachi", dirs_exist_ok=True)
-    Path("mix.exs").write_text(PROJECT)
-    Path("test").mkdir()
-    Path("test/test_helper.exs").write_text("ExUnit.start()\n")
+    write_checkout(tmp_path)
     return tmp_path
 
 
@@ -61,6 +58,7 @@ def test_the_readme_the_guide_and_its_ci_step_have_the_commands_that_init_prints
     for page in (README, GUIDE):
         assert f"`malachi-model {INIT}`" in page
         assert f"```sh\n{commands}```" in page
+    assert "\n".join(OUTSIDE_THE_BROKER) in GUIDE
     assert 'protocol = "today"' in choice
     assert tomllib.loads((checkout / CONFIG).read_text())["protocol"] == "today"
 
@@ -114,9 +112,10 @@ def test_only_the_present_source_as_built_for_mix_env_is_tested(checkout, monkey
 @pytest.mark.long
 @pytest.mark.skipif(shutil.which("mix") is None, reason="elixir is not installed")
 def test_the_workflow_is_green_until_a_fix_is_only_declared(checkout):
-    _, conform, write_tests, mix_test, _, search = WORKFLOW
+    _, conform = WORKFLOW
+    write_tests, mix_test, _ = OUTSIDE_THE_BROKER
     assert run(INIT.split()) == 0
-    for command in WORKFLOW:
+    for command in (*WORKFLOW, *OUTSIDE_THE_BROKER):
         assert exit_code_of(command) == 0, command
 
     config, declared = checkout / CONFIG, json.dumps(FIX_ORDER[2].fixed)
@@ -125,7 +124,7 @@ def test_the_workflow_is_green_until_a_fix_is_only_declared(checkout):
     assert exit_code_of(f"{conform} --no-shrink --only repair-*") == 1
     assert exit_code_of(write_tests) == 0
     assert exit_code_of(mix_test) == 2
-    assert exit_code_of(search) == 1
+    assert exit_code_of("malachi-model check machine --adapter") == 1
 
 
 @pytest.mark.long
@@ -143,7 +142,7 @@ def test_an_option_that_is_made_and_declared_ends_as_its_report_says(
     config = checkout / CONFIG
     config.write_text(f"{config.read_text()}{fixed.setting}\n")
 
-    commands = WORKFLOW[:-1]  # the search of the frontend would double the time
+    commands = (WORKFLOW[0], f"{WORKFLOW[1]} --no-search", *OUTSIDE_THE_BROKER)
     failing = {command: code for command in commands if (code := exit_code_of(command))}
 
     if option.passing_entries:

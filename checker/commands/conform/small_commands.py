@@ -59,14 +59,7 @@ CHOSE_TODAY = (
     'Chose protocol = "today", because this checkout has the functions of the read horizon.'
     " For the guide, run `malachi-model spec check-malachi-in-ci.md`."
 )
-WORKFLOW = (
-    "mix compile",
-    "malachi-model conform run",
-    "malachi-model findings --exunit test/holes",
-    "mix test test/holes",
-    "malachi-model check --protocol today",
-    "malachi-model check machine --adapter",
-)
+WORKFLOW = ("mix compile", "malachi-model conform run")
 """The commands that Malachi's maintainers run after each change."""
 
 

@@ -390,7 +390,7 @@ def pytest_terminal_summary(terminalreporter: "pytest.TerminalReporter") -> None
         if fixed := configured.get("fixed"):
             terminalreporter.write_line(
                 f"conform: {printable(fixed.title)}; a pass may not show these fixes:"
-                " `conform run` lists those that it cannot see"
+                " `conform run` lists those that it cannot see, and searches for their harm"
             )
         if configured.get("scopes"):
             terminalreporter.write_line(

@@ -4,6 +4,8 @@ import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
+from malachi_model.checker.conform.frontend.reports.summary import SearchResults, Summary
+from malachi_model.checker.conform.frontend.runner.configuration import NAMES_ADAPTER
 from malachi_model.checker.conform.frontend.scenarios.defensive import DEFENSIVE
 from malachi_model.checker.conform.frontend.scenarios.exhaustive import SOURCES
 from malachi_model.checker.conform.frontend.selection import ConformSettings, needs_random_scenarios
@@ -22,12 +24,38 @@ class RunOptions(ConformSettings):
     scopes: tuple[str, ...]
     jobs: int
     no_shrink: bool
+    no_search: bool
     exitfirst: bool
     verbose: bool
     configured: frozenset[str]
     """The names of the settings that come from the configuration file."""
     typed: frozenset[str]
     """Those that come from the command line."""
+
+    @property
+    def is_as_configured(self) -> bool:
+        """Whether the configuration alone names this adapter and its protocol."""
+        others = {*NAMES_ADAPTER, "tcp", "protocol", "repairs"}
+        return self.config is not None and self.typed.isdisjoint(others) and not self.repairs
+
+    def why_no_search(self, summary: Summary) -> str:
+        """Return why no search of the machine follows some scenarios, or an empty string."""
+        outcomes = {each.result.outcome for each in summary.weighed}
+        reasons = {
+            "left out by --no-search": self.no_search,
+            "`check machine` searches the reference": self.adapter.reference,
+            "this run selects scenarios": self.only or self.profiles or self.files,
+            "the scenarios did not end": not summary.is_whole,
+            "the adapter lacks calls": "unsupported" in outcomes,
+            "the adapter broke down": "flaky" in outcomes or any("error/" in it for it in outcomes),
+        }
+        return next((reason for reason, applies in reasons.items() if applies), "")
+
+    def without_search(self, reason: str) -> SearchResults:
+        """Return what a run lacks without the search. Only that can judge a fix of the user's."""
+        unjudged = "only the search can judge this fix"
+        own = (Untested(fix.entry, unjudged) for fix in self.adapter.fixed.own_ways)
+        return SearchResults((*own, Untested("the search", reason, is_optional=True)))
 
 
 def refuse_unknown_scopes(scopes: tuple[str, ...]) -> None:

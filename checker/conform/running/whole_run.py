@@ -3,8 +3,10 @@
 import fnmatch
 from dataclasses import replace
 from functools import partial
+from typing import TYPE_CHECKING
 
 from malachi_model.checker.conform.frontend import selection
+from malachi_model.checker.conform.frontend.reports.summary import SearchResults
 from malachi_model.checker.conform.frontend.runner import known_failures
 from malachi_model.checker.conform.frontend.scenarios.scenarios import (
     Scenario,
@@ -39,10 +41,14 @@ from malachi_model.checker.support.output import (
     say,
 )
 from malachi_model.checker.support.pool import WorkerError
+from malachi_model.checker.support.verdicts import Untested
 from malachi_model.checker.support.wording import printable, unknown
 
+if TYPE_CHECKING:
+    from malachi_model.checker.conform.running.search import Search
 
-def run_test(asked: RunOptions) -> Exit:
+
+def run_test(asked: RunOptions, search: "Search") -> Exit:
     """Test a frontend, and write the reports. Raises CommandError."""
     if asked.config is not None:
         say(f"configuration: {printable(str(asked.config))}")
@@ -75,7 +81,26 @@ def run_test(asked: RunOptions) -> Exit:
         return show_verdict(summary)
     finally:
         bench.close()
-    return report_results(asked, found, before, every)
+    return report_results(asked, _with_search(asked, found, search), before, every)
+
+
+def _with_search(asked: RunOptions, found: RunResults, search: "Search") -> RunResults:
+    if reason := asked.why_no_search(found.summary):
+        results = asked.without_search(reason)
+    else:
+        from malachi_model.checker.conform.running.search import searched  # noqa: PLC0415 - slow to import
+
+        # The scenarios' results are reported whatever happens here.
+        try:
+            with asked.adapter.fixed.blaming_files(StartError, WorkerError):
+                results = searched(asked, found.summary, search)
+        except KeyboardInterrupt:
+            results = SearchResults((Untested("the search", "interrupted", Exit.UNFINISHED),))
+        except CommandError as error:
+            complain(str(error), error.details)
+            code = Exit.USAGE if error.code is Exit.BROKEN else error.code
+            results = SearchResults((Untested("the search", str(error), code),))
+    return replace(found, summary=replace(found.summary, search=results))
 
 
 def report_results(

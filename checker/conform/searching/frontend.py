@@ -5,7 +5,6 @@ states with one snapshot. A call's requests depend on the answers so far, so the
 for each call in each state. Even a cached call makes its requests, since they change the cluster.
 """
 
-import re
 from collections.abc import Callable, Hashable, Iterator
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple, Protocol
@@ -13,8 +12,10 @@ from typing import Any, NamedTuple, Protocol
 import orjson
 
 from malachi_model.checker.conform.frontend.checking.logged_views import command_log
+from malachi_model.checker.conform.searching.missing_calls import REPLY_WITHOUT
 from malachi_model.checker.conform.searching.names import Names
 from malachi_model.checker.conform.searching.process import (
+    CLOCK,
     Answered,
     Call,
     Exchange,
@@ -42,10 +43,9 @@ from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Ok
 from malachi_model.spec.vocabulary import Millis
 
-CLOCK = re.compile(rb'("(?:opened|sealed)_at":(?:\{(?:"tag":"some",)?"value":)?)\d+')
-"""Matches the readings of a clock that we cannot set."""
-REPEATS = 12
-"""The audit repeats so many calls of each function, and one more for each call before it."""
+REPEATS, FEWEST_REPEATS = 12, 3
+"""The audit repeats so many calls of each function, and one more for each call before it. Several
+shares split the first number."""
 ONE_VNODE = vnodes.single()
 Perform = Callable[[Effect | None], Any]
 """Performs a request in the machine. None asks for the control plane's state."""
@@ -124,7 +124,15 @@ class ForeignFrontend:
 
     def call(self, front: Frontend, op: str, args: Arguments, perform: Perform) -> Done:
         """Return the frontend after a call, and the reply. Raises FrontendError."""
-        return self.made_once(front, op, args, perform).done
+        return self.without(front, op) or self.made_once(front, op, args, perform).done
+
+    def without(self, front: Frontend, op: str) -> Done | None:
+        """Return what stands in for a call that the adapter lacks, if its caller can go on."""
+        if op in self.process.welcome.ops or op not in REPLY_WITHOUT:
+            return None
+        assert isinstance(front, Foreign), "it is open"
+        self.process.left_out.add(op)
+        return Done(front, REPLY_WITHOUT[op])
 
     def made_once(self, front: Frontend, op: str, args: Arguments, perform: Perform) -> Made:
         """Return a call from the cache, or else make it. Raises FrontendError."""
@@ -238,6 +246,8 @@ class ForeignFrontend:
         return parts
 
     def _peek(self, state: Call, op: str) -> Any:  # noqa: ANN401 - of any call
+        if op not in self.process.welcome.ops and op in REPLY_WITHOUT:
+            return REPLY_WITHOUT[op]
         call = self.process.call(state, op, {}, (), None).call
         self.process.release(call)
         return self._reply_of(call)
@@ -279,13 +289,13 @@ class ForeignFrontend:
 
     # Hidden state
 
-    def audit(self) -> int:
+    def audit(self, shares: int) -> int:
         """Repeat a sample of the calls, noting in `varying` what differs. Return their number.
 
         Each begins at a new `open` and uses no fork, which shows state that copies share. Some
         come to their state by another way, which shows state that the digest leaves out.
         """
-        process, repeats = self.process, [*self._sample()]
+        process, repeats = self.process, [*self._sample(max(FEWEST_REPEATS, REPEATS // shares))]
         process.reset()
         forks, process.forks = process.forks, False
         try:
@@ -305,7 +315,7 @@ class ForeignFrontend:
             self.process.varying.setdefault(call.op, what)
         return again.call
 
-    def _sample(self) -> Iterator[tuple[Call | None, Made]]:
+    def _sample(self, repeats: int) -> Iterator[tuple[Call | None, Made]]:
         """Yield calls of each kind, spread over the search, each with a way to its state."""
         made_in = grouped((it.before, it) for it in self.made if it.call.before)
         first = grouped((it.call.op, (it.call.before, it)) for it in self.made)
@@ -314,6 +324,6 @@ class ForeignFrontend:
             for state, way in self._rivals
             for it in made_in.get(state, ())
         )
-        for kinds, most in ((first, REPEATS), (other, 1)):
+        for kinds, most in ((first, repeats), (other, 1)):
             for some in kinds.values():
                 yield from some[:: -max(1, len(some) // most)][:most]

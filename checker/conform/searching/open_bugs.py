@@ -5,12 +5,24 @@ reference collects those beforehand. A frontend that makes other free choices ma
 in another cluster; then its run is replayed on the reference, and excused if that fails alike.
 """
 
-from collections.abc import Hashable, Iterator
+from collections.abc import Callable, Hashable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, field, fields
+from dataclasses import dataclass, field, fields, replace
 
+from malachi_model.checker.machine.budgets import MachineSettings
+from malachi_model.checker.machine.causes import HarmfulRun
+from malachi_model.checker.machine.scopes.machine_scopes import model_of, start_of
+from malachi_model.checker.machine.transitions import harm_at_end
 from malachi_model.checker.model.malachi.calls.rules import Rules
+from malachi_model.checker.search.model import Model
+from malachi_model.checker.search.report import Report, Trace
 from malachi_model.reference.machine.state import State
+
+MOST_EXCUSES = 40
+"""After so many searches of one budget that ended at an open bug, it is undecided."""
+TOO_MANY_EXCUSES = f"open bugs ended {MOST_EXCUSES} searches of it"
+RunSearch = Callable[[Model, int | None], Report]
+"""Searches a model, up to a number of states if there is one."""
 
 
 @dataclass(eq=False)
@@ -41,7 +53,54 @@ class KnownHarms:
         values = {it.name: getattr(rules, it.name) for it in fields(Rules)}
         return _Excusing(**values, known_harms=self)
 
+    def model_of(self, name: str, settings: MachineSettings) -> Model:
+        """Return the model of a budget in which these harms violate no invariant."""
+        adapt = settings.adapt or (lambda rules: rules)
+        return model_of(name, replace(settings, adapt=lambda rules: self.put_into(adapt(rules))))
+
 
 @dataclass(frozen=True, slots=True)
 class _Excusing(Rules):
     known_harms: KnownHarms | None = None
+
+
+@dataclass
+class Excuses:
+    """Searches one budget past the harms that some references do in it too."""
+
+    name: str
+    references: Sequence[MachineSettings]
+    run_search: RunSearch
+    most_states: int | None = None
+    is_of_other_bug: Callable[[Model, Trace], bool] = lambda *_: False
+    known: KnownHarms = field(default_factory=KnownHarms)
+    are_used: bool = False
+
+    def search(self, build: Callable[[], Model]) -> Report | None:
+        """Search a model that has `known`. Return None if open bugs keep ending that."""
+        for _ in range(MOST_EXCUSES):
+            model = build()
+            report = self.run_search(model, self.most_states)
+            if report.trace is None or not self._is_excused(model, report.trace):
+                return report
+            with self.known.learning():
+                harm_at_end(model, report.trace)
+            if not self.are_used:
+                self.learn()
+            self.are_used = True
+        return None
+
+    def learn(self) -> None:
+        """Search the references, and excuse the harms that they do."""
+        with self.known.learning():
+            for settings in self.references:
+                # It has to get at least as deep as the search that it excuses.
+                most = self.most_states and self.most_states * 3 // 2
+                self.run_search(self.known.model_of(self.name, settings), most)
+
+    def _is_excused(self, model: Model, trace: Trace) -> bool:
+        if not self.references or trace.loop is not None:
+            return False
+        run = HarmfulRun(model, trace)
+        is_ours = any(run.is_harmful_from(start_of(it)) for it in self.references)
+        return is_ours or self.is_of_other_bug(model, trace)

@@ -5,12 +5,15 @@ as many states as it has room for. A call runs on a fork, and a state that is go
 from its nearest ancestor. Everything here is as it goes over the wire.
 """
 
+import re
 from collections import OrderedDict
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from itertools import count
 from typing import NamedTuple
+
+import orjson
 
 from malachi_model.checker.conform.frontend.checking.turns import OVER, check_message_id
 from malachi_model.checker.conform.frontend.runner.bench import Bench
@@ -29,6 +32,11 @@ ATTEMPTS = 60
 """How often a call is tried until it goes as it did before."""
 MOST_OPENS = 100
 """A frontend may own resources that only `reset` frees, so one comes after so many."""
+CLOCK = re.compile(
+    rb'("(?:(opened)|sealed)_at":(?:\{(?:"tag":"some",)?"value":)?)(?(2)\d+|\d{12,})'
+)
+"""Matches the readings of a clock that we cannot set. The machine's own days have fewer digits."""
+MISSING = "missing call"
 PRODUCES = frozenset({"produce", "produce_plan", "produce_primaries"})
 REFUSALS: dict[str, Term] = {
     "command": ANSWERS["command"].encode(CommandAnswer(OVER, "keep")),
@@ -107,6 +115,8 @@ class Process:
         """The functions that have run up to the last `reset`, if the adapter can tell."""
         self.varying: dict[str, str] = {}
         """The functions that have done two things in one state, each with what differed."""
+        self.left_out: set[str] = set()
+        """The calls that the adapter lacks, and that the searches have done without."""
         self.unordered: set[str] = set()
         """Those that only take a batch's ranges in varying order, which is allowed."""
 
@@ -120,7 +130,7 @@ class Process:
     ) -> Answered:
         """Make a call that begins with the `known` requests. Without `serve`, it has no others."""
         if op not in self.welcome.ops:
-            raise FrontendError(Untested(op, "the adapter does not have this call"))
+            raise FrontendError(Untested(op, "the adapter does not have this call", kind=MISSING))
         if self._opens > MOST_OPENS:
             self.reset()
         is_query = WIRE_OPERATIONS[op].is_query
@@ -349,6 +359,8 @@ def _request_in(effect: Message) -> Request:
     messages.check_fields(effect, "id", "call", "kind", "args")
     if (kind := text(effect["kind"], "kind")) not in REFUSALS:
         raise MalformedError(f"effect: the kind {kind[:60]} is unknown")
+    if kind == "command":  # a frontend may read its own clock for a seal
+        return Request(kind, orjson.loads(CLOCK.sub(rb"\g<1>0", to_json_bytes(effect["args"]))))
     return Request(kind, effect["args"])
 
 

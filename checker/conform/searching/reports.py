@@ -2,16 +2,22 @@
 
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
+from typing import NamedTuple
 
 from malachi_model.checker.conform.searching.search import AdapterSearch, Result
 from malachi_model.checker.conform.searching.selection import Selection
+from malachi_model.checker.conform.searching.shares import Audit
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.machine.transitions import harm_at_end
 from malachi_model.checker.model.cases.case_files import case_to_toml
 from malachi_model.checker.model.cases.case_types import Setup
 from malachi_model.checker.model.cases.scope_runs import case_of
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS
+from malachi_model.checker.model.malachi.bugs.plan import advised_changes
+from malachi_model.checker.model.malachi.fixes.declared_fixes import DeclaredFixes
 from malachi_model.checker.model.scopes.missing_repairs import missing_repairs
 from malachi_model.checker.report.common.failures import broken_lines, heading_line
+from malachi_model.checker.report.malachi.runs.counterexamples import displayed_trace, trace_json
 from malachi_model.checker.report.malachi.runs.malachi_stories import story_of
 from malachi_model.checker.search.chosen_invariants import build_without_invariants
 from malachi_model.checker.support.verdicts import Checklist, Failed, Item, Passed, Untested
@@ -21,7 +27,7 @@ LIMIT = (
     "This checks your frontend inside our model of its callers, stores and control plane."
     " Larger clusters were not tried."
 )
-PARTIAL_FIX = " A partial fix can pass, since a bug's budget shows only one form of that bug."
+PARTIAL_FIX = " A partial fix can pass if only a larger cluster shows what it leaves."
 ADD_A_DIGEST = (
     "Let each reply to a call with `digest` identify all that the frontend holds. `conform init`"
     " writes a function `digest` for your language. Its comment says what it misses, such as what"
@@ -56,8 +62,10 @@ def result_lines(result: Result) -> Iterator[str]:
         yield "A new process of your adapter has played this run."
     elif isinstance(item, Passed):
         known = " apart from open bugs" * result.has_known_bugs
-        own = f" (the budget of {result.budget.bug})" * bool(result.budget.bug)
+        own = f" (for the fix of {result.budget.bug})" * bool(result.budget.bug)
         yield f"{name}{own}: no violation{known}, {counted(item.count, item.unit)}"
+    elif result.budget.is_variation and isinstance(item, Untested) and item.is_optional:
+        yield f"{name} (for the fix of {result.budget.bug}): no violation, but {item.reason}"
     else:
         cause = "" if item.name == scope.name else f"{item.name}: "
         verdict = "fails" if isinstance(item, Failed) else "undecided"
@@ -65,39 +73,80 @@ def result_lines(result: Result) -> Iterator[str]:
     yield from result.notes
 
 
-def coverage_lines(engine: AdapterSearch) -> Iterator[str]:
+class Searched(NamedTuple):
+    """What a verdict needs of one budget. Unlike a `Result`, it can leave a worker process."""
+
+    name: str
+    bug: str
+    item: Item
+    states: int | None
+    """None if there was no search, as for a saved run."""
+    trace: object
+    """The counterexample as JSON, if there is one."""
+    has_known_bugs: bool
+    audit: Audit | None
+    """That of the share which this budget ends."""
+
+    @staticmethod
+    def of(result: Result, audit: Audit | None = None) -> "Searched":
+        """Return that part of a result."""
+        trace = result.trace and trace_json(displayed_trace(result.scope, result.trace))
+        states, budget = result.report.states if result.report else None, result.budget
+        return Searched(
+            budget.scope.name, budget.bug, result.item, states, trace, result.has_known_bugs, audit
+        )
+
+
+def coverage_lines(audit: Audit) -> Iterator[str]:
     """Yield how much of the frontend the searches have run."""
-    yield f"different calls of your frontend: {engine.calls:,}"
-    yield f"functions that never ran: {', '.join(engine.never_ran()) or 'none'}"
+    yield f"different calls of your frontend: {len(audit.calls):,}"
+    yield f"functions that never ran: {', '.join(sorted(audit.never_ran)) or 'none'}"
+
+
+def as_json(engine: AdapterSearch, audit: Audit, results: Sequence[Searched]) -> dict[str, object]:
+    """Return the field `adapter` of a JSON report, without its lines."""
+    return {
+        "implementation": engine.process.welcome.implementation,
+        "calls": len(audit.calls),
+        "never_ran": sorted(audit.never_ran),
+        "budgets": [
+            {"name": it.name, "states": it.states or 0, "trace": it.trace} for it in results
+        ],
+    }
 
 
 def checklist(
-    engine: AdapterSearch, selection: Selection, results: Sequence[Result], items: Sequence[Item]
+    audit: Audit, selection: Selection, results: Sequence[Searched], items: Sequence[Item]
 ) -> Checklist:
     """Return what the verdict follows from."""
     claim = "your frontend violates no invariant"
     if any(it.has_known_bugs for it in results):
         claim += " apart from the open bugs"
-    if not any(it.report for it in results):
+    if all(it.states is None for it in results):
         claim = "the saved run violates no invariant"
-    elif any(isinstance(it, Passed) for it in items):
-        items = [*items, Passed("the calls", engine.calls, "different call")]
-    items = [*items, *missing_repairs(budget.scope for budget in selection.budgets)]
+    elif audit.calls and any(isinstance(it, Passed) for it in items):
+        items = [*items, Passed("the calls", len(audit.calls), "different call")]
+    items = [*items, *missing_repairs(it.scope for it in selection.budgets if not it.bug)]
+    fixed = selection.setup.adapter.fixed
     has_failed = any(isinstance(it, Failed) for it in items)
-    limits = "" if has_failed else LIMIT + PARTIAL_FIX * bool(selection.setup.adapter.fixed)
-    return Checklist(selection.title, claim, items, limits, _advice(engine, results, items))
+    limits = "" if has_failed else LIMIT + PARTIAL_FIX * bool(fixed)
+    return Checklist(selection.title, claim, items, limits, _advice(audit, fixed, results, items))
 
 
-def _advice(engine: AdapterSearch, results: Sequence[Result], items: Sequence[Item]) -> str:
+def _advice(
+    audit: Audit, fixed: DeclaredFixes, results: Sequence[Searched], items: Sequence[Item]
+) -> str:
     for result in (it for it in results if isinstance(it.item, Failed)):
-        bug = result.budget.bug
-        if result.trace and bug and bug not in {it.bug.name for it in engine.fixed.around.entries}:
-            return (
-                "Only your frontend has run. If you have also changed its server, stores or control"
-                f' plane as we advise, add outside = ["{bug}"] to the configuration.'
-            )
-        return ""
-    if not engine.has_digest:
+        bug = result.bug if result.trace else ""
+        if not bug or bug in {it.bug.name for it in fixed.around.entries} or _is_of_broker(bug):
+            return ""
+        if bug in {it.bug.name for it in fixed.own_ways}:
+            return f'Only your frontend has run. For a fix outside it, declare "{bug}:FILE.py".'
+        return (
+            "Only your frontend has run. If you have also changed its server, stores or control"
+            f' plane as we advise, add outside = ["{bug}"] to the configuration.'
+        )
+    if not audit.has_digest:
         return ADD_A_DIGEST
     if any(isinstance(it, Untested) and it.kind == "hidden state" for it in items):
         return (
@@ -106,6 +155,11 @@ def _advice(engine: AdapterSearch, results: Sequence[Result], items: Sequence[It
             " of the digest any cache that a query fills."
         )
     return ""
+
+
+def _is_of_broker(bug: str) -> bool:
+    """Whether all that we advise against a bug is one change of Malachi's `Broker`."""
+    return BUGS[bug].fix_in.startswith("Broker.") and advised_changes(BUGS[bug]) == (bug,)
 
 
 def case_text(result: Result) -> str:

@@ -1,6 +1,6 @@
 """The machine's rules with a user's frontend. Its callers, stores and control plane stay ours."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import dataclass, replace
 from functools import partial
 
@@ -39,7 +39,9 @@ from malachi_model.spec.vocabulary import (
 SetBrokers = Callable[..., Frontend | InvalidArgument]
 
 
-def with_frontend(frontend: CalledFrontend, rules: Rules, *, is_today: bool) -> Rules:
+def with_frontend(
+    frontend: CalledFrontend, ops: Collection[str], rules: Rules, *, is_today: bool
+) -> Rules:
     """Return a protocol's rules, in which each function of a frontend is the user's."""
     seeds_counter = is_today and not rules.has_our_horizon
 
@@ -49,6 +51,8 @@ def with_frontend(frontend: CalledFrontend, rules: Rules, *, is_today: bool) -> 
                 frontend, front, "open", **plain_options(front.options), view=front.view
             ).after
         op = "seed_counter" if seeds_counter and call.name == "seed_range_state" else call.name
+        if op == "apply_heal_reply" and op not in ops:  # no caller in the machine reads the reply
+            op = "apply_heal"
         return frontend.call(front, op, args, _Requests(front.view, effects))
 
     def command(view: View, request: Command) -> tuple[View, CommandReply]:

@@ -7,7 +7,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 from malachi_model.checker.conform.frontend.checking.variants import DEMANDED_TODAY
+from malachi_model.checker.conform.searching.bug_budgets import NO_BUDGET, budgets_of
 from malachi_model.checker.conform.searching.search import Budget, Excused, Setup
+from malachi_model.checker.conform.searching.shares import shares_of
 from malachi_model.checker.machine.experiments import NO_EXPERIMENT, Experiment
 from malachi_model.checker.machine.scopes.lookup import (
     IN_FILE,
@@ -28,10 +30,8 @@ from malachi_model.checker.model.cases.case_files import CaseError, load_case
 from malachi_model.checker.model.cases.case_types import ScopeCase
 from malachi_model.checker.model.cases.migration import without_later_repairs
 from malachi_model.checker.model.common.scope_levels import Level
-from malachi_model.checker.model.common.scopes_file import listed_entries
 from malachi_model.checker.model.malachi.calls.repairs import protocol_adjective
 from malachi_model.checker.model.malachi.fixes.declared_fixes import NO_FIXES, DeclaredFixes
-from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.inputs import UnreadableError, read_toml
 from malachi_model.checker.support.verdicts import Untested, protocol_title
@@ -48,6 +48,12 @@ class Selection(NamedTuple):
     untested: list[Untested]
     title: str
     """How the verdict names the protocol."""
+
+    @property
+    def shares(self) -> list[int]:
+        """The share of each budget."""
+        sizes = (it.scope.size.states if it.scope.size else 0 for it in self.budgets)
+        return shares_of([*zip((it.bug for it in self.budgets), sizes, strict=True)])
 
 
 def select(
@@ -68,7 +74,8 @@ def select(
     budgets: list[Budget] = []
     untested: list[Untested] = []
     if setup.adapter.fixed and not fixed:
-        untested.append(Untested("`fixed`", "it needs today's protocol", is_optional=True))
+        is_optional = not setup.adapter.fixed.own_ways  # nothing else would test those
+        untested.append(Untested("`fixed`", "it needs today's protocol", is_optional=is_optional))
     for name in dict.fromkeys(names):
         if name == MACHINE:
             for found in (*_of_fixed_bugs(fixed), *_defaults(protocol, repairs, experiment)):
@@ -170,22 +177,14 @@ def _defaults(
 
 
 def _of_fixed_bugs(fixed: DeclaredFixes) -> Iterator[Budget | Untested]:
-    showing = {
-        listed_entries()[scope.name].get("shows", {}).get("bug"): scope
-        for scope in listed_machine_scopes()
-        if _protocol_of(scope) == "today"
-    }
-    for bug in (fix.bug.name for fix in fixed.entries):
-        name, scope = f"the fix of {bug}", showing.get(bug)
-        if scope is None:
-            yield Untested(name, "no budget of the machine shows this bug", is_optional=True)
+    for fix in fixed.entries:
+        # A budget's repairs cannot reach the user's frontend, so the search passes those bugs.
+        scopes = budgets_of(fix.bug.name, lacking=DEMANDED_TODAY - OF_TODAY)
+        if not (scopes and fix.as_ours().changes):
+            yield Untested(f"the fix of {fix.bug.name}", NO_BUDGET)
             continue
-        needed = DEMANDED_TODAY.intersection(parse_name(scope.name).repairs) - OF_TODAY
-        if lacking := sorted(needed - fixed.around.changes):
-            reason = f"the machine shows this bug only after {listed(lacking)}"
-            yield Untested(name, reason, is_optional=True)
-        else:
-            yield Budget(scope, "open bugs", bug)
+        for scope in scopes:
+            yield Budget(scope, "open bugs", fix.bug.name, is_variation=scope is not scopes[0])
     for fix in fixed.around.entries:
         name = f"your code for {fix.bug.name} outside the frontend"
         yield Untested(name, "our model stands in for it", is_optional=True)

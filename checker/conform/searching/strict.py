@@ -121,7 +121,7 @@ def first_mismatch(
     """Return the first call of a replay that the specification does not allow, if any."""
     bench = process.bench
     bench.today, bench.fixes = adapter.today, local_fixes_of(adapter.fixed)
-    bench.declared = frozenset()
+    bench.declared, bench.own_ways = frozenset(), ()
     scenarios = Scenarios(process, frozenset(adapter.repairs))
     demanded = (OF_FRONTENDS | OF_PLANE).intersection(adapter.repairs)
     level = max(process.welcome.level, "L2")  # every adapter shows its requests

@@ -68,6 +68,8 @@ class UnmergedFrontend:
 
     def call(self, front: Frontend, op: str, args: Arguments, perform: Perform) -> Done:
         """Return the frontend after a call, and the reply. Raises FrontendError."""
+        if done := self.merged.without(front, op):
+            return done
         before = None if op == "open" else self._history_of.get(front)
         merged_front = before.expected.done.after if before else front
         expected = self.merged.made_once(merged_front, op, args, perform)

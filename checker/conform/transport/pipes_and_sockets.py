@@ -378,6 +378,11 @@ class Program(Streams):
 
     _farewell_ms = FAREWELL_MS
 
+    @property
+    def pid(self) -> int:
+        """The id of the adapter's process; 0 if we have not started it."""
+        return self._child.pid if self._child else 0
+
     def exchange(
         self, message: Message, answer: AnswerFun | None = None, due: DueFun | None = None
     ) -> Message:

@@ -22,7 +22,6 @@ from typing import NamedTuple
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import bugs_left_in
 from malachi_model.checker.model.malachi.calls.rules import Rules
-from malachi_model.checker.model.malachi.calls.todays_rules import todays_rules_with
 from malachi_model.checker.model.malachi.cluster.monitors import Monitors, monitored_names
 from malachi_model.checker.model.malachi.cluster.search.model import ScriptSpace
 from malachi_model.checker.model.malachi.cluster.search.open_search import OpenSpace
@@ -36,7 +35,6 @@ from malachi_model.checker.model.malachi.fixes.fix_check import (
     closed_cases,
     script_named,
 )
-from malachi_model.checker.model.malachi.fixes.fix_options import options_of
 from malachi_model.checker.model.malachi.fixes.fix_results import UNSAFE, Harm
 from malachi_model.checker.model.malachi.fixes.paired_runs import Damage, HarmPlayer, harms_of
 from malachi_model.checker.model.malachi.fixes.paired_search import prefixes_of
@@ -85,11 +83,7 @@ class FixTrial(Comparison):
 
     def __init__(self, fixed: DeclaredFixes) -> None:
         self.fixed = fixed
-        smallest = (
-            next((option.changes for option in options_of(fix.bug) if option.changes), ())
-            for fix in fixed.own
-        )
-        super().__init__(todays_rules_with(fixed.changes.union(*smallest)), fixed.rules())
+        super().__init__(fixed.ours.rules(), fixed.rules())
         self.counterexample: Counterexample | None = None
         self.skipped_runs = 0
         """How many harmful paths of a search could not be written as a script."""

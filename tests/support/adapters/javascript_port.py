@@ -14,5 +14,5 @@ needs_node = pytest.mark.skipif(
 
 def conform_port(*options, changes=(), level="L3"):
     """Return the exit code of `conform run` with these options, on the port with these changes."""
-    command = ["conform", "run", "--jobs", "1", "--no-shrink", *map(str, options)]
+    command = ["conform", "run", "--jobs", "1", "--no-shrink", "--no-search", *map(str, options)]
     return run([*command, "--", *port_command(*changes, level=level)])

@@ -16,10 +16,16 @@ from malachi_model.checker.conform.frontend.stand_ins.serving import (
     todays_adapter,
 )
 from malachi_model.checker.conform.transport import messages
-from malachi_model.checker.model.malachi.calls.operations import OPERATIONS, operation_with
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS
+from malachi_model.checker.model.malachi.calls.operations import (
+    OPERATIONS,
+    operation_with,
+    wrap_operation,
+)
 from malachi_model.checker.model.malachi.fixes.declared_fixes import read_fixes
-from malachi_model.spec.replies import Eof
+from malachi_model.spec.replies import Eof, NoSuchSegment
 
+NEWER = ("produce_plan", "active_roll", "due_rolls", "fences_to", "seed_", "take_", "drop_stale")
 CAPABILITIES = {
     "no-fork": {"fork": False, "brokers": 3},
     "opaque": {"opaque": ["view", "rolling", "journal"]},
@@ -42,6 +48,14 @@ def seal_too_short(original, front, roll, end, *given):
     return original(front, roll, max(roll.start_offset, end - 1), *given)
 
 
+def clear_roll(original, front, roll, *given):
+    """Fix `expired-fence`, but unlike our fix still answer with the error."""
+    after, reply = original(front, roll, *given)
+    if reply == NoSuchSegment() and roll.range_id in after.rolling:
+        after = replace(after, rolling=after.rolling.delete(roll.range_id))
+    return after, reply
+
+
 def read_nothing(original, front, *given):
     """Answer as if no store had a record, without asking one."""
     return original(front, *given[:-1], lambda *_: Eof())
@@ -60,10 +74,18 @@ class Quirky:
             operations["read_consume"] = operation_with("read_consume", read_nothing)
         if "missing" in quirks:
             del operations["record_fence"]
+        if "old" in quirks:  # the calls of Malachi's first releases
+            operations = {op: it for op, it in operations.items() if not op.startswith(NEWER)}
         self.adapter = reference_adapter(operations)
         if "today" in quirks:  # the other quirks are the bugs that it has fixed
-            fixed = read_fixes([it for it in quirks if it != "today"], Path())
+            fixed = read_fixes([it for it in quirks if it in BUGS], Path())
             self.adapter = todays_adapter(Today(), fixed.repairs, local_fixes_of(fixed))
+            wrappers = [clear_roll] * ("own-fence" in quirks) + [seal_too_short] * (
+                "harmful" in quirks
+            )
+            todays = self.adapter.operations
+            own = wrap_operation(todays["record_fence"], tuple(wrappers))
+            self.adapter.operations = {**todays, "record_fence": own}
         if "own-hash" in quirks:
             options = replace(self.adapter.blank.options, rank_fun=hashed, position_fun=position_of)
             self.adapter.blank = replace(self.adapter.blank, options=options)

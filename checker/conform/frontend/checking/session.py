@@ -32,6 +32,7 @@ from malachi_model.checker.conform.frontend.checking.behaviours import (
     predict_once,
 )
 from malachi_model.checker.conform.frontend.checking.choices import consistent_behaviours
+from malachi_model.checker.conform.frontend.checking.circumstances import Circumstances
 from malachi_model.checker.conform.frontend.checking.known_bugs import suspected_bugs
 from malachi_model.checker.conform.frontend.checking.logged_views import command_log
 from malachi_model.checker.conform.frontend.checking.mismatches import Applied, CallMismatch
@@ -79,6 +80,7 @@ from malachi_model.checker.model.malachi.calls.serving_calls import (
     WIRE_OPERATIONS,
 )
 from malachi_model.checker.model.malachi.calls.wire_values import codec_of
+from malachi_model.checker.model.malachi.fixes.declared_fixes import DeclaredFix
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend
 from malachi_model.spec.vocabulary import Broker, Position, RangeId, SegmentId
@@ -113,8 +115,10 @@ class AdapterSession:
         level: Level = "L3",
         knowledge: OracleAnswers | None = None,
         repairs: Repairs = NONE,
+        own_ways: Sequence[DeclaredFix] = (),
     ) -> None:
         self._repairs = repairs
+        self._circumstances = Circumstances(own_ways, repairs, level)
         self._channel = channel
         self._welcome = welcome
         self._level = level
@@ -206,7 +210,7 @@ class AdapterSession:
                 # With this repair, a server recovers only a majority's end, which is the mark too.
                 return self._play_call(replace(step, op="seed_range_state"))
             case BrokerCall():
-                return self._play_call(step) or self._finish_page(step)
+                return self._unless_excused(step, self._play_call(step) or self._finish_page(step))
             case Load():
                 return self._play_load(step)
             case Fork():
@@ -216,6 +220,17 @@ class AdapterSession:
             case OuterEvent():
                 self._environment.apply_event(step)
                 return None
+
+    def _unless_excused(
+        self, step: BrokerCall, mismatch: CallMismatch | None
+    ) -> CallMismatch | None:
+        """Let a call differ in the circumstances of a bug that the user has fixed in their way."""
+        if mismatch is None or not self._circumstances.excuses(step.broker, mismatch):
+            return mismatch
+        self.other_choices.add(step.op)
+        if not (WIRE_OPERATIONS[step.op].is_query and self._circumstances.is_met):
+            self._possible_states.pop(step.broker, None)  # nobody knows its state any more
+        return None
 
     def _play_load(self, step: Load) -> CallMismatch | None:
         """Load a state into a frontend, and check that the frontend then reports this state."""
@@ -238,6 +253,7 @@ class AdapterSession:
             self._check_message(self._channel.exchange(message), "ready")
             self._possible_states[step.broker] = self._possible_states[step.source]
             self._refreshes[step.broker] = self._refreshes[step.source]
+            self._circumstances.note_fork(step.broker, step.source)
             self._planned[step.broker] = self._planned.get(step.source, frozenset())
         return None
 
@@ -268,6 +284,8 @@ class AdapterSession:
         )
         call = CallInput(operation, reference_args, step.faults, step.now)
         checker = self._new_call_checker(call, states, step.broker)
+        backend = self._environment.backend
+        self._circumstances.note_call(step.broker, call, states[0], backend, checker.usual)
         args = encoded(operation, adapter_args)
         message = messages.call_message(
             self._message_id, step.broker, step.op, args, step.now, show=self._replies_have_state

@@ -41,9 +41,12 @@ def conclusion_of(summary: Summary) -> Conclusion:
         items += _beyond_the_adapter(summary)
         items += _parts_of_scopes(summary)
         items += _untried_repairs(summary)
+        items += summary.search.items
     claim = f"the frontend conforms at {summary.level}, which checks {CHECKED[summary.level]}"
     if summary.known_count:
         claim += f", apart from {counted(summary.known_count, 'known failure')}"
+    if any(isinstance(item, Passed) for item in summary.search.items):
+        claim += ", and the search finds no new harm"
     protocol = protocol_title("today's") if summary.is_today else protocol_with(summary.repairs)
     if summary.fixed:
         protocol += f"; {summary.fixed.title}"
@@ -137,20 +140,18 @@ def _next_step(summary: Summary) -> str:
         return (
             f"A failed scenario passes with option A of {', and one with that of '.join(bugs)}. If"
             f" you meant that, declare `{fixed.setting}`, and see `malachi-model findings"
-            f" {bugs[0]}` for what else it needs."
+            f' {bugs[0]}` for what else it needs. For a fix of your own, write "{bugs[0]}:own".'
         )
     if summary.causes:
         advice = "Repeat a failure with the command after `See it again:`."
         if summary.is_today:
-            advice += " Check that `fixed` names exactly the bugs that you have fixed."
-        if summary.is_today and summary.fixed:
             advice += (
-                " If you meant the difference, and `malachi-model check machine --adapter` finds no"
-                ' harm, accept it with `--write-known known.toml` and known = "known.toml".'
+                " Check that `fixed` names exactly the bugs that you have fixed, as"
+                ' "BUG:own" if your fix is not ours.'
             )
         return advice
     if any(each.result.missing for each in summary.untested):
         return "Add the missing calls to the adapter, or select less with --profile or --only."
     if summary.weighed and any(not item.is_optional for item in summary.unmet):
         return "Widen the selection, or leave out the options that select nothing."
-    return ""
+    return summary.search.advice

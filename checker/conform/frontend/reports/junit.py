@@ -38,6 +38,9 @@ def write_junit(summary: Summary, path: Path) -> None:
     for bug, count in summary.bugs_met.items():
         reason = f"expected failure in {counted(count, 'scenario')}"
         cases.append(Case(bug, "open bugs", skipped=reason))
+    if harm := summary.search.violation:
+        text = "\n".join(summary.search.report_lines(is_verbose=False))
+        cases.append(Case(harm.name, "search", [Failure(harm.reason, "fail/harm", text)]))
     suites = {"malachi-model conform": cases}
     write_file(path, junit_report(conclusion_of(summary), suites, *facts.items(), is_strict=True))
 

@@ -23,6 +23,8 @@ def markdown_report(summary: Summary) -> str:
     above = ci_formats.markdown_page(heading, conclusion, _lines_above_rows(summary))
     notes = (*lines_on_tested_code(summary, is_verbose=False), *untested_lines(summary))
     below = "".join(f"\n{escape(line)}.\n" for line in notes)
+    if summary.search.violation:
+        below += f"\n{ci_formats.code_block(*summary.search.report_lines(is_verbose=False))}\n"
     rows = [f"{cause_row(each, summary.rerun)}\n" for each in summary.causes]
     shown = ci_formats.count_fitting(rows, beside=above + below)
     left_out = len(rows) - shown
@@ -60,6 +62,9 @@ def github_annotations(summary: Summary) -> Iterator[str]:
         follow = [f"{more:,} more causes follow"] if more > 0 else []
         text = "\n".join([*group.lines(summary.rerun), *follow])
         yield github_annotation("error", text, title=f"{group.title} ({group.scenario_count_text})")
+    if (harm := summary.search.violation) and len(causes) < ANNOTATIONS:
+        text = "\n".join(summary.search.report_lines(is_verbose=False))
+        yield github_annotation("error", text, title=f"{harm.name}: {harm.reason}")
     if summary.bad_endings and len(causes) < ANNOTATIONS:
         text = "\n".join(ending_lines(summary.bad_endings))
         yield github_annotation("error", text, title="The adapter did not exit with 0")

@@ -18,6 +18,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from glob import escape
 from pathlib import Path
+from typing import NamedTuple
 
 from malachi_model.checker.conform.frontend.checking import mismatches
 from malachi_model.checker.conform.frontend.checking.mismatches import (
@@ -54,6 +55,7 @@ from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.values import grouped
 from malachi_model.checker.support.verdicts import (
     Failed,
+    Item,
     Untested,
 )
 from malachi_model.checker.support.wording import counted
@@ -183,6 +185,32 @@ MENDED = "Take the entry off the list, or let --write-known write the list again
 """The advice to print for a known failure that no longer occurs."""
 UNDETERMINED: frozenset[Outcome] = frozenset({"unsupported", "inconclusive"})
 """The outcomes that are neither a pass nor a failure of the frontend."""
+
+
+class SearchResults(NamedTuple):
+    """What the search of the machine with the frontend has found, or why there was none."""
+
+    items: tuple[Item, ...] = ()
+    lines: tuple[str, ...] = ()
+    advice: str = ""
+
+    @property
+    def violation(self) -> Failed | None:
+        """The item of its counterexample, if it has one."""
+        return next((item for item in self.items if isinstance(item, Failed)), None)
+
+    def report_lines(self, *, is_verbose: bool) -> list[str]:
+        """Return its part of a report. Only a verbose one lists the budgets that hold."""
+        if is_verbose or not self.lines:
+            return [*self.lines]
+        held = sum(": no violation" in line for line in self.lines)
+        others = (line for line in self.lines if ": no violation" not in line)
+        total = f"search of the machine: no new harm in {counted(held, 'budget')} (-v lists them)"
+        shown = [line for line in others if not line.startswith("functions that never ran")]
+        return [total, *shown] if held else shown
+
+
+NO_SEARCH = SearchResults()
 
 
 @dataclass(frozen=True, slots=True)
@@ -447,6 +475,7 @@ class Summary:
     """The option that has ended the run, if it is not whole."""
     exports: frozenset[str] = frozenset()
     """The frontend's public functions, if its adapter names them."""
+    search: SearchResults = NO_SEARCH
 
     @property
     def never_ran(self) -> list[str]:

@@ -73,6 +73,7 @@ def report_lines(summary: Summary, *, is_verbose: bool = False) -> Iterator[str]
         for checked in summary.failed:
             yield from failure_with_rerun(checked, summary.rerun)
     yield from ending_lines(summary.bad_endings)
+    yield from summary.search.report_lines(is_verbose=is_verbose)
 
 
 def ending_lines(endings: Sequence[BadEnding]) -> Iterator[str]:

@@ -5,7 +5,7 @@ of our fixes for the known bugs of Malachi's protocol. A *probe* is a short scen
 whether a frontend has one.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cache, partial
 
@@ -51,6 +51,7 @@ from malachi_model.checker.model.malachi.bugs.bugs import BUGS
 from malachi_model.checker.model.malachi.calls.serving_calls import (
     SERVING_CALLS,
 )
+from malachi_model.checker.model.malachi.fixes.declared_fixes import DeclaredFix
 from malachi_model.checker.support.wording import printable
 from malachi_model.reference.vnodes import View
 
@@ -96,6 +97,9 @@ class Bench:
     """Today's protocol, if the frontend has to follow that and not the documented one."""
     declared: frozenset[str] = frozenset()
     """The repairs that the user has declared, for today's protocol."""
+    own_ways: Sequence[DeclaredFix] = ()
+    """The bugs that the user has fixed in their own way, for today's protocol."""
+    _is_detecting: bool = False
     _bugs: dict[tuple[str, Level], CauseKey | None] = field(default_factory=dict)
     """The results of `cause_of_bug` so far."""
     _channel: Channel | None = None
@@ -145,7 +149,7 @@ class Bench:
 
         if self.found is not None:
             return self.found
-        welcome = self.welcome()
+        welcome, self._is_detecting = self.welcome(), True
         if self.today:
             obstacle = partial(why_unplayable, welcome)
             found = probe_declared(self.declared, obstacle, passes)
@@ -160,6 +164,7 @@ class Bench:
             self.found = with_protocol(found, playable, passes)
         for fix in self.fixes:
             self._settle(fix, play)
+        self._is_detecting = False
         return self.found
 
     def _settle(
@@ -228,9 +233,10 @@ class Bench:
                 repairs.allowed, repairs.demanded, fixes, repairs.trials, repairs.certain, today
             )
         recorder = RecordingChannel(channel) if self.keep_lines else None
-        session = AdapterSession(
-            recorder or channel, welcome, scenario.backend, level, self._oracle_answers, repairs
-        )
+        # A probe that may differ would show every repair.
+        own_ways = self.own_ways if self.today and not self._is_detecting else ()
+        given = scenario.backend, level, self._oracle_answers, repairs, own_ways
+        session = AdapterSession(recorder or channel, welcome, *given)
         mismatch = session.run(steps)
         written = channel.new_stderr() if isinstance(channel, Program) else b""
         stderr = b"" if mismatch is None else written

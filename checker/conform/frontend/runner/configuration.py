@@ -68,7 +68,7 @@ class AdapterSpec:
         """Today's protocol without the fixed bugs, if the frontend has to follow it."""
         if self.protocol != "today":
             return None
-        named = self.fixed.changes.union(fix.bug.name for fix in self.fixed.own)
+        named = self.fixed.changes.union(it.bug.name for it in self.fixed.entries if not it.changes)
         return Today(named.intersection(CODE_BUGS))
 
     def connector(self, limits: Limits) -> Connect:
@@ -105,6 +105,7 @@ class AdapterSpec:
             fixes=fixes,
             today=self.today,
             declared=(OF_FRONTENDS | OF_PLANE).intersection(self.fixed.repairs),
+            own_ways=self.fixed.own_ways,
         )
 
     @property
@@ -194,7 +195,7 @@ EXAMPLES = {
     "only": '["core-a-topic-needs-a-name"]',
     "scenarios": '["incident.toml"]',
     "exhaustive": '["roll"]',
-    "fixed": '["refused-command", "low-horizon:my_fix.py"]',
+    "fixed": '["stale-head:own", "low-horizon:my_fix.py"]',
     "outside": '["empty-before-last"]',
 }
 """An example value for each setting that is a list, for error messages."""

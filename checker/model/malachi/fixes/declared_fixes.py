@@ -1,9 +1,10 @@
 """The setting `fixed`, in which Malachi's maintainers say which known bugs they have fixed.
 
-    fixed = ["low-horizon", "expired-range:A", "mute-ancestor:fixes/ancestors.py"]
+    fixed = ["stale-head:own", "low-horizon", "expired-range:A", "mute-ancestor:ancestors.py"]
 
-These are the fix that we advise, one option of a bug's report, and the maintainer's own rules.
-Their file looks like `local_fixes.py`, but each function has the name of the rule that it replaces.
+These are a fix of their own in their frontend, the fix that we advise, one option of a bug's
+report, and their own rules. That file looks like `local_fixes.py`, but each function has the name
+of the rule that it replaces.
 """
 
 import inspect
@@ -22,6 +23,7 @@ from malachi_model.checker.model.malachi.bugs.plan import (
     advised_changes,
     bugs_closed_by,
     next_step,
+    step_of,
 )
 from malachi_model.checker.model.malachi.calls.rules import COMPOSITE, RAFT, Function, Rules
 from malachi_model.checker.model.malachi.calls.todays_rules import todays_rules_with
@@ -39,6 +41,7 @@ RULE_NAMES = COMPOSITE.union(
     rule.name for rule in fields(Rules) if callable(rule.default) or rule.default is None
 )
 """The rules that a file may replace."""
+OWN_WAY = "own"
 
 
 @dataclass(frozen=True, eq=False)
@@ -57,6 +60,16 @@ class DeclaredFix:
     def leaves(self) -> Sequence[str]:
         """The cases of its bug that it is not meant to close."""
         return self.bug.leaves if self.bug.name in self.changes else ()
+
+    @property
+    def is_own_way(self) -> bool:
+        """Whether the fix is only in the maintainer's frontend, in a form that we do not know."""
+        return not (self.changes or self.file)
+
+    def as_ours(self) -> "DeclaredFix":
+        """Return the entry with our smallest fix of its bug in the place of the maintainer's."""
+        smallest = next((it.changes for it in options_of(self.bug) if it.changes), ())
+        return self if self.changes else DeclaredFix(self.entry, self.bug, frozenset(smallest))
 
 
 @dataclass(frozen=True)
@@ -77,17 +90,44 @@ class DeclaredFixes:
         return [fix for fix in self.entries if fix.file]
 
     @property
+    def own_ways(self) -> list[DeclaredFix]:
+        """The entries such as `stale-head:own`."""
+        return [fix for fix in self.entries if fix.is_own_way]
+
+    @property
+    def ours(self) -> "DeclaredFixes":
+        """The same entries, with our smallest fix in the place of each of the maintainer's."""
+        return DeclaredFixes(tuple(fix.as_ours() for fix in self.entries))
+
+    @property
+    def without_frontend(self) -> "DeclaredFixes":
+        """The entries for a check that runs no frontend, and so no fix that is only there.
+
+        Ours stands in for such a fix only if another entry needs it. Alone, ours may do harm.
+        """
+        steps = (step_of(fix.bug) for fix in self.entries if not fix.is_own_way)
+        needed = frozenset[str]().union(*(step.after for step in steps if step))
+        entries = (
+            fix.as_ours() if fix.is_own_way else fix
+            for fix in self.entries
+            if not fix.is_own_way or fix.as_ours().changes & needed
+        )
+        return DeclaredFixes(tuple(entries), self.outside)
+
+    @property
     def around(self) -> "DeclaredFixes":
         """The entries that our callers, stores and control plane get, around a user's frontend."""
         return DeclaredFixes(
-            tuple(it for it in self.entries if it.file or it.bug.name in self.outside)
+            tuple(
+                it for it in self.entries if it.file or (it.changes and it.bug.name in self.outside)
+            )
         )
 
     @property
     def changes(self) -> frozenset[str]:
-        """Our changes. If one builds on a local fix, a file for that bug takes its place."""
+        """Our changes. If one builds on a local fix, their own fix of that bug takes its place."""
         ours = frozenset[str]().union(*(fix.changes for fix in self.entries))
-        return ours.difference(fix.bug.name for fix in self.own)
+        return ours.difference(fix.bug.name for fix in self.entries if not fix.changes)
 
     @property
     def covered(self) -> frozenset[str]:
@@ -151,7 +191,7 @@ class DeclaredFixes:
             f" release it together with {listed(missing)}."
             for step in FIX_ORDER
             if self.changes.intersection(step.changes)
-            and (missing := [name for name in step.changes if name not in self.covered])
+            and (missing := [name for name in step.changes if name not in self.ours.covered])
         ]
 
     def without_file(self, file: Path | None) -> "DeclaredFixes":
@@ -197,6 +237,8 @@ class DeclaredFixes:
         for fix in self.entries:
             if fix.file:
                 lines.append(f"Fixed: {fix.bug.name}, by {listed([*fix.functions])} in {fix.file}.")
+            elif fix.is_own_way:
+                lines.append(f"Fixed: {fix.bug.name}, in your own way.")
             else:
                 changes = listed(sorted(fix.changes & self.changes))
                 lines.append(f"Fixed: {fix.entry}, by our changes: {changes}.")
@@ -239,6 +281,8 @@ def read_fixes(entries: Sequence[str], folder: Path) -> DeclaredFixes:
         if choice.endswith(".py"):
             file = folder / choice
             fixes[name] = DeclaredFix(entry, bug, file=file, functions=_rules_in(file, bug, files))
+        elif choice == OWN_WAY:
+            fixes[name] = DeclaredFix(entry, bug)
         else:
             fixes[name] = DeclaredFix(entry, bug, _our_changes(bug, choice if colon else None))
     return DeclaredFixes(tuple(fixes.values()))
@@ -251,7 +295,7 @@ def _our_changes(bug: Bug, letter: str | None) -> frozenset[str]:
     if changes:
         return frozenset(changes)
     lacking = "complete fix" if letter is None else f"option {letter!r}"
-    forms = " or ".join(f'"{bug.name}:{choice}"' for choice in (*options, "FILE.py"))
+    forms = " or ".join(f'"{bug.name}:{choice}"' for choice in (*options, OWN_WAY, "FILE.py"))
     raise CommandError(f"our model has no {lacking} of {bug.name}: write {forms}, or leave it out")
 
 

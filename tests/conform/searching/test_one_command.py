@@ -1,0 +1,208 @@
+"""`conform run` compares the calls and then searches, and harm judges a fix in the user's way."""
+
+import json
+import sys
+from pathlib import Path
+
+import pytest
+
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.conform.frontend.selection import ConformSettings
+from malachi_model.checker.conform.running import search as second_half
+from malachi_model.checker.conform.searching import bug_budgets, selection
+from malachi_model.checker.conform.searching.search import Budget
+from malachi_model.checker.machine.scopes.machine_scopes import machine_scope
+from malachi_model.checker.model.malachi.fixes.declared_fixes import read_fixes
+from malachi_model.checker.search.explore import Options, search
+from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.support.verdicts import Failed, Passed
+from tests.support.adapters import searched_frontends
+
+pytestmark = pytest.mark.slow
+
+SMALL = "machine:produce=1,roll=1,frontends=1"
+TODAY = {"protocol": "today", "runs": 0}
+
+
+@pytest.fixture(autouse=True)
+def _small(tmp_path, monkeypatch):
+    """The default budgets are one small one."""
+
+    def defaults(protocol, *_):
+        scope = machine_scope(SMALL + ",callers=today" * (protocol == "today"), "it is small")
+        yield Budget(scope, "the reference's harms", is_default=True)
+
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(selection, "_defaults", defaults)
+    monkeypatch.setattr(second_half, "AFTER_A_DIFFERENCE", ())
+
+
+@pytest.fixture
+def conformed(capsys, monkeypatch):
+    """Run `conform run` as if some scenarios were all that we ship."""
+    available = ConformSettings.available_scenarios
+
+    def call(quirks, *options, scenarios=("core-a-topic",), **settings):
+        def few(asked):
+            return [it for it in available(asked) if it.id.startswith(scenarios)]
+
+        monkeypatch.setattr(ConformSettings, "available_scenarios", few)
+        configure(*quirks, **{"runs": 0, **settings})
+        code = run(["conform", "run", "--no-shrink", *options])
+        return code, "".join(capsys.readouterr())
+
+    return call
+
+
+def configure(*quirks, **settings):
+    program = (sys.executable, searched_frontends.__file__, *quirks)
+    settings = {"program": program, "start_ms": 120_000, "turn_ms": 60_000, **settings}
+    lines = (f"{key} = {json.dumps(it)}\n" for key, it in settings.items())
+    Path("malachi-conform.toml").write_text("".join(lines))
+
+
+@pytest.mark.parametrize(
+    ("quirks", "options", "expected", "words"),
+    [
+        ((), (), Exit.OK, "the search finds no new harm"),
+        (("harmful",), ("--no-search",), Exit.OK, "the search (left out by --no-search)"),
+        (("harmful",), ("--only", "core-*"), Exit.OK, "the search (this run selects scenarios)"),
+        (("harmful", "no-digest"), (), Exit.OK, "the search (the adapter sends no digest)"),
+    ],
+)
+def test_the_search_runs_or_is_listed_as_not_tested(conformed, quirks, options, expected, words):
+    code, said = conformed(quirks, *options)
+
+    assert (code, words in said) == (expected, True), said
+
+
+def test_a_difference_comes_with_its_harm_in_each_report(conformed):
+    reports = ("--junit", "a.xml", "--markdown", "a.md")
+
+    code, said = conformed(["harmful"], *reports, scenarios=("roll-an-answer-is-recorded",))
+
+    assert (code, "1 failure" in said) == (Exit.BROKEN, True), said
+    for text in (said, Path("a.xml").read_text("utf-8"), Path("a.md").read_text("utf-8")):
+        assert "broken: acknowledged_is_durable" in text
+        assert "differs from the reference is record_fence" in text
+
+
+OF_THE_BUG = ("today-a-fenced-segment-expires", "roll-an-answer-is-recorded")
+
+
+@pytest.mark.parametrize(
+    ("quirks", "options", "expected", "words"),
+    [
+        (["today", "own-fence"], (), Exit.OK, "in your own way"),
+        (["today"], (), Exit.BROKEN, "so expired-fence is not fixed"),
+        (["today", "own-fence"], ("--no-search",), Exit.UNDETERMINED, "only the search can judge"),
+        (["today", "own-fence", "harmful"], ("--no-search",), Exit.BROKEN, OF_THE_BUG[1]),
+    ],
+)
+def test_only_harm_judges_a_call_in_the_circumstances_of_an_own_fix(
+    conformed, monkeypatch, quirks, options, expected, words
+):
+    monkeypatch.setattr(bug_budgets, "RAISED", 1)
+    settings = {**TODAY, "fixed": ["expired-fence:own"]}
+
+    code, said = conformed(quirks, *options, scenarios=OF_THE_BUG, **settings)
+
+    assert (code, words in said) == (expected, True), said
+
+
+def test_a_bare_name_still_demands_our_fix_and_no_list_of_failures_is_advised(conformed):
+    settings = {**TODAY, "fixed": ["expired-fence"]}
+
+    code, said = conformed(["today", "own-fence"], "--no-search", scenarios=OF_THE_BUG, **settings)
+
+    assert (code, ":own" in said, "--write-known" in said) == (Exit.BROKEN, True, False), said
+
+
+def test_an_own_fix_claims_one_bug_and_ours_stands_in_only_for_a_later_step():
+    alone = read_fixes(["mute-ancestor:own"], Path())
+    first = read_fixes(["gap-before-empty:own", "empty-before-last", "expired-fence:own"], Path())
+
+    assert (alone.bugs, alone.changes, bool(alone.without_frontend)) == (
+        ("mute-ancestor",),
+        frozenset(),
+        False,
+    )
+    assert first.without_frontend.changes == {"gap-before-empty", "empty-before-last"}
+
+
+def test_a_fix_that_no_budget_shows_is_undecided(capsys):
+    configure("today", protocol="today", fixed=["stale-ring:own"])
+
+    assert run(["check", "machine", "--adapter", "--jobs", "1"]) == Exit.UNDETERMINED
+    assert "the fix of stale-ring: no budget" in capsys.readouterr().out
+
+
+def plain_search(model, most_states):
+    return search(model, max_states=most_states, options=Options(workers=1))
+
+
+@pytest.mark.long_except(every=4)
+@pytest.mark.parametrize(
+    "bug",
+    [
+        *("stale-head", "expired-fence", "refused-cursor", "gap-before-empty"),
+        *("refusal-horizon", "mute-ancestor", "counter-off-edge", "unread-vnode"),
+    ],
+)
+def test_each_bug_of_the_broker_has_a_budget_that_needs_no_repair_of_a_frontend(bug):
+    scope = bug_budgets.budgets_of(bug, selection.DEMANDED_TODAY - selection.OF_TODAY)[0]
+    ours = bug_budgets.with_fixes(scope, read_fixes([f"{bug}:own"], Path()).ours)
+
+    assert bug_budgets.shows_the_bug(scope, scope.machine, ours.machine, plain_search)
+    assert not bug_budgets.shows_the_bug(scope, scope.machine, scope.machine, plain_search)
+
+
+def test_the_variations_raise_each_number_and_vary_splits_primaries_and_keys():
+    first, *others = (it.machine for it in bug_budgets.budgets_of("mute-ancestor"))
+    numbers = [{**it.budget, **it.constants} for it in others]
+
+    for word in (*first.budget, "frontends", "reshape", "keys"):
+        assert any(it.get(word) == 3 for it in numbers), word
+    assert any(it.get("primaries") == 2 for it in numbers)
+
+
+PARTIAL = """
+from dataclasses import replace
+
+def record_fence(original, front, roll, *rest):
+    after, reply = original(front, roll, *rest)
+    if type(reply).__name__ == "NoSuchSegment" and roll.start_offset < MOST:
+        return replace(after, rolling=after.rolling.delete(roll.range_id)), reply
+    return after, reply
+"""
+
+
+@pytest.mark.parametrize(("most", "kind"), [(99, Passed), (0, Failed)])
+def test_a_fix_in_python_has_to_prevent_what_ours_does(most, kind):
+    Path("mine.py").write_text(PARTIAL.replace("MOST", str(most)))
+    fixed = read_fixes(["expired-fence:mine.py"], Path())
+    scope = bug_budgets.budgets_of("expired-fence")[0]
+
+    item, *_ = bug_budgets.try_file(scope, fixed, plain_search, is_variation=False)
+
+    assert isinstance(item, kind)
+
+
+def test_the_results_do_not_depend_on_the_number_of_jobs(capsys):
+    configure()
+    command = ["check", SMALL, "machine:write=2", "--adapter", "--format", "json", "--jobs"]
+
+    reports = [(run([*command, jobs]), capsys.readouterr().out) for jobs in "12"]
+
+    assert reports[0] == reports[1]
+    assert reports[0][0] == Exit.OK
+
+
+def test_a_budget_needs_only_the_calls_that_it_cannot_do_without(capsys):
+    configure("old")
+
+    assert run(["check", "machine:write=1,frontends=1", "--adapter"]) == Exit.OK
+    assert "split_succeeds (the adapter lacks its calls)" in capsys.readouterr().out
+    assert run(["check", "machine:write=1", "--adapter"]) == Exit.BROKEN
+    assert "does without calls that the adapter lacks" in capsys.readouterr().out
+    assert run(["check", "machine:produce=1", "--adapter"]) == Exit.UNDETERMINED
