@@ -147,7 +147,7 @@ class Experiment:
         if name not in self.always:
             self.at_rest.pop(name, None)
             (self.at_rest if is_at_rest else self.always)[name] = function
-            vars(self).pop("layer", None)
+            vars(self).pop("layer", None)  # it is cached, and lacks this invariant
 
 
 def _checks(functions: Mapping[str, Function], form: Sequence[str]) -> list[Function]:

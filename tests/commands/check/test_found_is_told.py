@@ -181,6 +181,17 @@ def test_a_search_past_known_bugs_does_not_pass_messages_that_loop(answer, more,
 
 
 @pytest.mark.usefixtures("few_budgets")
+def test_an_invariant_at_rest_is_checked_beside_a_change_in_the_default_budgets(capsys):
+    """Those budgets are chosen by what the change adds, before the invariant is loaded."""
+    Path("rare.py").write_text(RARE, "utf-8")
+    text = "def unread(state):\n    return not state.acknowledged\nAT_REST = [unread]\n"
+    Path("ask.py").write_text(text, "utf-8")
+
+    assert run(["check", "machine", "--with", "rare.py", "--invariant", "ask.py"]) == Exit.BROKEN
+    assert "a run violates unread" in capsys.readouterr().out
+
+
+@pytest.mark.usefixtures("few_budgets")
 @pytest.mark.parametrize(("name", "expected"), [("machine", Exit.UNDETERMINED), (SMALL, Exit.OK)])
 def test_the_whole_machine_does_not_pass_code_that_never_ran(name, expected, capsys):
     Path("rare.py").write_text(RARE, "utf-8")
