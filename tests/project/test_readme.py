@@ -150,3 +150,11 @@ def test_what_takes_long_says_how_long_in_its_help(
 
     told = " ".join(capsys.readouterr().out.split())
     assert re.search(r"(about|up to) (half a minute|\d+ (seconds|minutes))", told, re.IGNORECASE)
+
+
+def test_the_readme_repeats_the_comparison_with_tlc_as_its_page_has_it() -> None:
+    page = (ROOT / "docs" / "performance.md").read_text("utf-8")
+    ((version, ratio),) = re.findall(r"(?m)^\| (TLC [\d.]+) .* \*\*(\d+)\*\* \|$", page)
+
+    assert f"[{version}]" in README
+    assert f"{ratio} times our CPU time" in README
