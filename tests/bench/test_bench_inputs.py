@@ -6,14 +6,24 @@ from dataclasses import replace
 
 import pytest
 
-from bench.detection import default_catches, edits, first_failure
+from bench.detection import default_catches, edits, first_failure, frontend_edits
 from bench.peers import ours, pythons
 from bench.peers.measuring import run
 from bench.speed import release
 from testbed.checkouts import COMMAND, ROOT, Checkout
+from testbed.elixir import sources_of
 from testbed.stored_edits import DATA, edits_in
 
 pytestmark = pytest.mark.slow
+
+
+def test_each_stored_edit_of_the_elixir_stand_in_still_fits():
+    sources = {
+        it.name: it.read_text("utf-8") for it in sources_of("malachi", "today", "production")
+    }
+
+    for name, edit in frontend_edits.EDITS.items():
+        assert all(sources[it["file"]].count(it["old"]) == 1 for it in edit["changes"]), name
 
 
 def test_only_harmful_changes_are_tried_and_each_on_the_protocols_that_it_edits():

@@ -7,6 +7,8 @@ from pathlib import Path
 import pytest
 
 from malachi_model.checker.commands.main import run
+from malachi_model.checker.conform.frontend.reports.open_bugs import todays_bug_lines
+from malachi_model.checker.conform.frontend.scenarios.probes import ProbeResults
 from malachi_model.checker.conform.frontend.selection import ConformSettings
 from malachi_model.checker.conform.running import search as second_half
 from malachi_model.checker.conform.searching import bug_budgets, selection
@@ -128,6 +130,23 @@ def test_an_own_fix_claims_one_bug_and_ours_stands_in_only_for_a_later_step():
         False,
     )
     assert first.without_frontend.changes == {"gap-before-empty", "empty-before-last"}
+
+
+def test_check_and_findings_respect_an_own_fix(capsys):
+    configure("today", protocol="today", fixed=["mute-ancestor:own"])
+
+    assert run(["check", f"{SMALL},callers=today", "--jobs", "1"]) == Exit.OK
+    assert "Not tested: mute-ancestor:own (`conform run` tests it)" in capsys.readouterr().out
+    assert run(["findings"]) == Exit.OK
+    assert "Fixed: mute-ancestor, in your own way." in capsys.readouterr().out
+
+
+def test_no_name_is_asked_for_that_is_declared():
+    found = ProbeResults({}, absent_bugs=("mute-ancestor", "stale-head"))
+
+    *_, asked = todays_bug_lines(found, ["mute-ancestor"], is_verbose=False)
+
+    assert asked.endswith("names them: stale-head")
 
 
 def test_a_fix_that_no_budget_shows_is_undecided(capsys):
