@@ -7,7 +7,7 @@ answer that differs counts, because the later ones may follow from it.
 """
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from enum import StrEnum
 from typing import NamedTuple
@@ -76,6 +76,8 @@ class _Transcript:
     def __init__(self, player: Player, told: Sequence[Sequence[facts.Fact]]) -> None:
         self.answers: dict[object, Seen] = {}
         self.steps: dict[object, int] = {}
+        self.acknowledged: dict[str, int] = {}
+        """For each record, the step in which it was first acknowledged."""
         acts = {step: played.step.act for step, played in enumerate(player.played, 1)}
         repeats = Counter[object]()
         for step, of_step in enumerate(told, 1):
@@ -83,6 +85,8 @@ class _Transcript:
                 # Any later act may release a produce that waits, so only its records identify it.
                 is_produce = isinstance(fact, facts.Acknowledged | facts.Refused)
                 act = None if is_produce else acts.get(step, f"audit {step}")
+                for name in _names(fact.records) if isinstance(fact, facts.Acknowledged) else ():
+                    self.acknowledged.setdefault(name, step)
                 for seen in _seen_in(fact):
                     repeats[act, seen.subject] += 1
                     key = act, seen.subject, repeats[act, seen.subject]
@@ -104,12 +108,17 @@ def first_difference(player: Player, recorded: ClusterCopy) -> Noticed:
         is_final = (is_followed and player.is_audited) or (before and after)
         if before != after and is_final:
             texts = (str(seen or "that does not happen") for seen in (before, after))
-            return Noticed(effect_of(before, after), steps[key], *texts)
+            due = {name for name, step in new.acknowledged.items() if step <= steps[key]}
+            return Noticed(effect_of(before, after, due), steps[key], *texts)
     return Noticed(Effect.NONE if is_followed else Effect.UNKNOWN)
 
 
-def effect_of(before: Seen | None, after: Seen | None) -> Effect:
-    """Classify two different answers to one request. None means that there was no such answer."""
+def effect_of(before: Seen | None, after: Seen | None, due: Collection[str]) -> Effect:
+    """Classify two different answers to one request. None means that there was no such answer.
+
+    `due` has the records that are acknowledged by then. Any other may still be under way, as after
+    another order of the batches, so a read that lacks it has lost nothing.
+    """
     if before is None:
         return Effect.EARLIER_REMOVAL if after and after.is_removal else Effect.OTHER
     if after is None:
@@ -119,7 +128,7 @@ def effect_of(before: Seen | None, after: Seen | None) -> Effect:
     if before.error != after.error:
         return Effect.OTHER_ERROR if after.error else Effect.SUCCEEDS
     had, has = set(before.records or ()), set(after.records or ())
-    if had != has:
+    if had < has or not (had - has).isdisjoint(due):
         return Effect.MORE_RECORDS if had < has else Effect.FEWER_RECORDS
     return Effect.FEWER_SKIPS if after.skips < before.skips else Effect.OTHER
 

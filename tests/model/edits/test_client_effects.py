@@ -45,7 +45,14 @@ EXPIRY = (
     ],
 )
 def test_a_worse_answer_is_told_from_a_better_one(better, worse, effect, reverse):
-    assert (effect_of(better, worse), effect_of(worse, better)) == (effect, reverse)
+    due = {"a0", "b0"}
+
+    assert (effect_of(better, worse, due), effect_of(worse, better, due)) == (effect, reverse)
+
+
+@pytest.mark.parametrize("records", [("a0",), ("a0", "c0")])
+def test_a_read_that_lacks_an_unacknowledged_record_has_lost_nothing(records):
+    assert effect_of(READ, READ._replace(records=records), {"a0"}) is Effect.OTHER
 
 
 def noticed_in(scope, edit):
