@@ -164,6 +164,12 @@ def clause_cited(law: Judgement) -> str:
     return found[1]
 
 
+def contract_sentence(law: Judgement) -> str:
+    """Return the first line of an invariant's docstring, without the ids that it cites."""
+    first = (law.__doc__ or "").partition("\n")[0]
+    return re.sub(r"^\[[^]]+\] | \([A-Z]\d[^)]*\)$", "", first)
+
+
 @cache
 def in_words(law: Judgement | str) -> str:
     """Return an invariant's sentence. For most invariants, that is the name written as words."""

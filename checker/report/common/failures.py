@@ -6,6 +6,7 @@ from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.search.report import InvariantReport, Trace
 from malachi_model.checker.support.wording import counted, wrapped
 from malachi_model.spec.clauses import clauses
+from malachi_model.spec.premises import contract_sentence, laws_read
 
 WIDTH = 100
 """The line width for sentences and lists of names, in characters."""
@@ -36,10 +37,13 @@ def broken_lines(scope: Scope, invariant: InvariantReport, harm_done: str) -> It
     yield f"broken: {invariant.name} [{invariant.clause}]"
     sentence = rule_sentence(invariant)
     # The rule of a promise is only one way to keep it.
-    is_promise = scope.extension or scope.machine or is_of_harm(invariant.name)
+    contract = None if scope.extension else laws_read().get(invariant.name)
+    is_promise = scope.extension or (not contract if scope.machine else is_of_harm(invariant.name))
     yield wrap_sentence(
         f"Violated property: {invariant.sentence}" if is_promise else f"Rule: {sentence}", "  "
     )
+    if contract and not is_promise:  # a rule may say much more than its first sentence
+        yield wrap_sentence(f"Contract: {contract_sentence(contract)}", "  ")
     yield wrap_sentence(f"Harm: {harm_done}", "  ")
 
 
