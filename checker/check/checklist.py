@@ -68,7 +68,7 @@ def _items_of_subject(results: Results) -> Iterator[Item]:
         yield from (Passed(name, 1, "liveness goal") for name in plan.liveness)
     # A witness needs no more code than its run has, and `reach` doubts any other answer itself.
     if plan.own_code and not (results.is_broken or results.error or request.conditions):
-        yield from map(_uncounted, _items_of_files(results, plan.own_code))
+        yield from map(uncounted, _items_of_files(results, plan.own_code))
 
 
 def _items_of_our_rules(results: Results) -> Iterator[Item]:
@@ -93,7 +93,7 @@ def _items_of_our_rules(results: Results) -> Iterator[Item]:
     yield from _left_out_items(results)
     if results.error is None and not results.is_broken:
         own = _items_of_own_code(results)
-        yield from map(_uncounted, own) if all(scope.machine for scope in plan.scopes) else own
+        yield from map(uncounted, own) if all(scope.machine for scope in plan.scopes) else own
     elif plan.own_code is not None:
         broken = {it.invariant.name for it in blame.broken_invariants(results.reports)}
         left = (name for name in plan.own_code.probed.failures if name not in broken)
@@ -147,7 +147,7 @@ def _items_of_own_code(results: Results) -> Iterator[Item]:
         yield from actions_without_effect(results.plan.watched_edits.functions_of_machine, evidence)
 
 
-def _uncounted(item: Item) -> Item:
+def uncounted(item: Item) -> Item:
     """Leave out an invariant's number of calls: in the machine, one stands for many states."""
     return Passed(item.name, 1, "own invariant") if isinstance(item, Passed) else item
 

@@ -10,7 +10,7 @@ from malachi_model.checker.check.plan import Job, Plan, Result
 from malachi_model.checker.check.searching import Searcher
 from malachi_model.checker.machine.experiments import NO_EXPERIMENT
 from malachi_model.checker.machine.scopes.lookup import OF_A_VARIANT
-from malachi_model.checker.machine.scopes.machine_scopes import MACHINE, machine_scope
+from malachi_model.checker.machine.scopes.machine_scopes import MACHINE, NAMES, machine_scope
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.protocols.protocols import DOCUMENTED, REPAIRED, TODAY, protocol_of
 from malachi_model.checker.report.searches.search_verdicts import judge_search
@@ -21,11 +21,6 @@ from malachi_model.checker.versions.watched_edits import TARGET
 if TYPE_CHECKING:
     from malachi_model.checker.check.questions import Questions
 
-NAMES = {
-    "documented": "machine:{}",
-    "today": "machine:{},callers=today",
-    "repaired": "machine-repaired:{}",
-}
 USUAL = ("produce=1,roll=1,consume=1",)
 """What a plain check searches symbolically in each protocol."""
 AFTER_AN_EDIT = {
@@ -41,21 +36,25 @@ AFTER_AN_EDIT = {
 def machine_jobs(plan: Plan, scopes: Sequence[Scope], questions: "Questions | None") -> list[Job]:
     """Return the jobs of a check with the default budgets. `scopes` are those of all shards."""
     request = plan.request
-    if request.is_symbolic or (request.names and MACHINE not in request.names):
+    experiment = questions.change.experiment if questions else NO_EXPERIMENT
+    if request.is_symbolic:
         return []
+    if request.names and MACHINE not in request.names:
+        budgets = [scope for scope in plan.scopes if scope.machine]
+        listing = partial(walks.list_contracts, request, experiment, budgets)
+        is_due = budgets and (request.files or plan.are_rules_edited)
+        return [Job("the contracts", listing)] if is_due else []
     jobs = []
     # A protocol with only some repairs gets no walks.
     of_budgets = {protocol_of(scope) for scope in scopes if scope.machine}
     protocols = {it.name for it in of_budgets & {DOCUMENTED, TODAY, REPAIRED}}
-    is_partial = request.invariants or request.leads_to or (request.without and not request.names)
+    is_partial = request.invariants or request.leads_to
     if protocols and not is_partial and (request.shard is None or request.shard.number == 1):
         of_edit = _numbers_of_edit(plan)
         is_thorough = bool(request.level or request.files or of_edit is not None)
         numbers = sorted({*(of_edit or ()), *(questions.change.numbers() if questions else ())})
-        experiment = questions.change.experiment if questions else NO_EXPERIMENT
-        play = partial(walks.play, request, experiment, protocols, numbers, is_thorough=is_thorough)
-        jobs.append(Job(walks.NAME, play))
-        if not request.names:
+        jobs.append(Job(walks.NAME, partial(walks.play, request, experiment, protocols, numbers)))
+        if not (request.names or request.without):
             names = symbolic_budgets(protocols, is_thorough=is_thorough)
             jobs.append(
                 Job("the symbolic budgets", partial(search_all_numbers, plan.searcher, names))

@@ -1,85 +1,118 @@
 """Draws the *plan* of a random walk: a few kinds of action, and its settings.
 
 That is swarm testing, as in `search/swarm.py`. A plan is just a budget, so a failing walk is a run
-of that budget, which the search can take up.
+of that budget, which the search can take up. The kinds are the actions that the machine and its
+modules list. Which of them go together is learned from the modules' `USAGE` and the listed budgets.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from random import Random
+from typing import TypeVar
 
-from malachi_model.checker.machine.budgets import MOST_RECORDS
-from malachi_model.checker.search.swarm import Kind, Setting, draw_kinds, draw_settings
-from malachi_model.reference.machine.state import PAGE
+from malachi_model.checker.machine.budgets import BUDGETED, CONSTANTS, MOST_RECORDS
+from malachi_model.checker.machine.usages import usages
+from malachi_model.checker.machine.walks import draw_below
+from malachi_model.checker.search.swarm import Kind, Setting, draw_settings, with_prerequisites
+from malachi_model.reference.machine.state import PAGE, REPLICAS
 
 Plan = dict[str, int]
+Option = TypeVar("Option")
 
 WRITES = ("produce", "write")
-KINDS = (
-    *(Kind(name, weight=2) for name in ("roll", "close", "refresh", "consume", "audit", "restart")),
-    *map(Kind, ("fail_over", "seal_orphans", "lose", "lose_command", "delay_command", "miss")),
-    Kind("reshape", weight=3),
-    Kind("split_vnode", weight=0.5),
-    Kind("stop"),
-    Kind("pause", needs=("resume",)),
-    Kind("notice", needs=("pause",)),
-    Kind("heal", needs=("stop", "close")),
-    Kind("move", needs=("close",)),
-    Kind("expire", needs=("close",)),
-    Kind("drop", needs=("close",)),
-    Kind("commit", needs=("refresh",)),
-    Kind("bind", weight=0.5),
-    Kind("look_up", needs=("commit",), weight=0.5),
-    Kind("fail_fence", needs=("roll",), weight=0.5),
-    Kind("tick", needs=("roll", "wait"), weight=0.5),
-)
-"""`wipe` and `resend` are missing: they reach stated limits of every protocol."""
-CALM = {*("roll", "close", "refresh", "consume", "audit", "restart", "seal_orphans", "reshape")}
-CALM |= {"move", "commit", "bind", "look_up", "fail_fence", "tick"}
-CALM_SETTINGS = {
-    "documented": {"frontends": 1},
-    "today": {"frontends": 1, "primaries": 1, "start": 0},
-}
-"""With these kinds and settings, and only `write`, the other two protocols meet no known bug."""
-MOST_CALM_MOVES = 2
-"""With a third move, the known bug `late-removal` can delete two copies of three."""
 SETTINGS = (
-    Setting("frontends", 2, (1, 3), 0.4),
-    Setting("replicas", 3, (5,), 0.2),
+    Setting("frontends", 2, (1, 1, 3), 0.4),
+    Setting("replicas", 3, (1, 2, 4, 5, 5), 0.3),
     Setting("segment_records", 0, (1, 2), 0.3),
     Setting("wait", 0, (1,), 0.3),
     Setting("batch", 1, (2, 3), 0.4),
     Setting("page", PAGE, (1, 2), 0.5),
     Setting("start", 0, (1, 9), 0.2),
     Setting("keys", 1, (2, 3, 5), 0.6),
-    Setting("primaries", 1, (2, 3), 0.6),
-    Setting("anywhere", 0, (1,), 0.5),
+    Setting("primaries", 1, (2, 3), 0.5),
+    Setting("anywhere", 0, (1,), 0.6),
 )
-FEWEST_KINDS, MOST_KINDS = 2, 6
-MOST_WRITES, MOST_TIMES = 4, 4
+RARELY = 0.15
+"""The share of the plans that have any other setting, with a value from a listed budget."""
+SAFE_REPLICAS = (3, 5)
+MOST_KINDS = 4
+"""How many kinds a plan may have beside those of its listed budgets."""
+MOST_WRITES, MOST_OTHERS = 4, 3
 """How often a plan may have each way of writing, and each other kind."""
 
 
-def draw_below(dice: Random, count: int) -> int:
-    """Draw a number by `random()`, which alone is the same in every version of Python."""
-    return int(dice.random() * count)
+def draw_from(dice: Random, options: Sequence[Option]) -> Option:
+    """Draw one of some options."""
+    return options[draw_below(dice, len(options))]
 
 
-def draw_plan(dice: Random, sizes: Plan, own: Sequence[str], protocol: str) -> Plan:
-    """Draw a budget with its settings. It has these `sizes`, and a user's `own` actions."""
-    pinned = CALM_SETTINGS.get(protocol, {})
-    kinds = [kind for kind in KINDS if kind.name in CALM or not pinned]
-    drawn = draw_kinds(dice, kinds, FEWEST_KINDS + draw_below(dice, MOST_KINDS - FEWEST_KINDS + 1))
-    settings = draw_settings(dice, SETTINGS, drawn) | sizes | pinned
-    writes = ("write",) if pinned else (WRITES[:1], WRITES[1:], WRITES)[draw_below(dice, 3)]
-    plan = dict.fromkeys(writes, MOST_WRITES // 2 if "batch" in sizes else MOST_WRITES)
-    plan |= {it: 1 + draw_below(dice, MOST_TIMES) for it in (*drawn, *own) if it not in settings}
-    if pinned and "move" in plan:
-        plan["move"] = min(plan["move"], MOST_CALM_MOVES)
-    return plan | {it.name: settings[it.name] for it in SETTINGS if settings[it.name] != it.plain}
+def all_kinds() -> list[str]:
+    """Return the names of the spontaneous actions, with those of the optional modules."""
+    return [*BUDGETED, *usages()]
+
+
+def is_within_limits(plan: Plan) -> bool:
+    """Return whether the repaired protocol has to keep every invariant in a plan.
+
+    If not, only the comparison with the unchanged protocol can judge its walks.
+    """
+    is_beyond = any(usages()[word].is_beyond_limits for word in plan if word in usages())
+    return not is_beyond and plan.get("replicas", REPLICAS) in SAFE_REPLICAS
+
+
+def within_limits(plan: Plan) -> Plan:
+    """Return a plan without the words that take it past those limits."""
+    return {word: it for word, it in plan.items() if is_within_limits({word: it})}
+
+
+class Planner:
+    """Draws plans from some kinds of action."""
+
+    def __init__(
+        self, kinds: Sequence[str], listed: Sequence[Mapping[str, int]], own: Sequence[str] = ()
+    ) -> None:
+        """`listed` has budgets with their settings. Each plan has the `own` actions of a user."""
+        self._kinds, self._own = kinds, own
+        self._needs = [Kind(name, usage.needs) for name, usage in usages().items()]
+        groups = (tuple(word for word in budget if word in kinds) for budget in listed)
+        self._groups = [*dict.fromkeys(groups)]
+        self._settings = [*SETTINGS]
+        for name in (
+            it for it in CONSTANTS if it not in {"brokers", *(it.name for it in SETTINGS)}
+        ):
+            if values := sorted({budget[name] for budget in listed if name in budget}):
+                self._settings.append(Setting(name, None, tuple(values), RARELY))
+
+    def plan(self, dice: Random, sizes: Plan) -> Plan:
+        """Draw a budget with its settings, which has these `sizes`."""
+        words = self._words(dice, 1 + draw_below(dice, 2), draw_below(dice, MOST_KINDS + 1))
+        writes = [
+            it for it in draw_from(dice, (WRITES[:1], WRITES[1:], WRITES)) if it in self._kinds
+        ]
+        plan = dict.fromkeys(writes or WRITES[:1], MOST_WRITES // (2 if "batch" in sizes else 1))
+        plan |= self._budget(dice, (it for it in words if it not in WRITES))
+        settings = draw_settings(dice, self._settings, words)
+        plain = {it.name: it.plain for it in self._settings}
+        return plan | {name: it for name, it in settings.items() if it != plain[name]} | sizes
+
+    def further(self, dice: Random, budget: Iterable[str]) -> Plan:
+        """Draw what a walk does next: some of what its budget has, and some new kinds."""
+        again = [word for word in budget if not draw_below(dice, 3)]
+        new = self._words(dice, draw_below(dice, 2), 1 + draw_below(dice, 2))
+        return self._budget(dice, (*again, *new), most=1 + draw_below(dice, 2))
+
+    def _words(self, dice: Random, groups: int, further: int) -> Sequence[str]:
+        """Draw the kinds of so many listed budgets, and so many more, with all that they need."""
+        words = [word for _ in range(groups) for word in draw_from(dice, self._groups)]
+        words += (draw_from(dice, self._kinds) for _ in range(further))
+        return with_prerequisites(self._needs, (*words, *self._own))
+
+    def _budget(self, dice: Random, words: Iterable[str], most: int = MOST_OTHERS) -> Plan:
+        kinds = (it for it in words if it in self._kinds or it in self._own)
+        return {kind: 1 + draw_below(dice, most) for kind in kinds}
 
 
 def sizes_near(number: int, turn: int) -> Plan:
-    """Return sizes of a batch and a page around a number, or a first offset just below it."""
+    """Return sizes of a batch, a page or a record around a number, or a first offset below it."""
     offsets: list[Plan] = [{"start": number - 1}, {"start": number - 2}]
     records = [
         {"batch": number + 1, "page": number + 1},
@@ -87,5 +120,11 @@ def sizes_near(number: int, turn: int) -> Plan:
         {"batch": number, "page": number - 1},
         {"batch": number + 1},
     ]
+    lengths = [{"record_bytes": number}, {"record_bytes": number // 2}]
     choices = [*records, offsets[0], *records[:2]] if number < MOST_RECORDS else offsets
-    return choices[turn % len(choices)]
+    fitting = [
+        sizes
+        for sizes in (*choices, *lengths)
+        if all(it in CONSTANTS.get(word, ()) for word, it in sizes.items())
+    ]
+    return fitting[turn % len(fitting)] if fitting else {}

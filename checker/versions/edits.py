@@ -9,11 +9,13 @@ no proof and no record depends on git.
 """
 
 import ast
+import sys
 from collections.abc import Callable, Collection, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from copy import copy
+from functools import partial
 from importlib import import_module
-from itertools import zip_longest
+from itertools import chain, zip_longest
 from operator import attrgetter
 from types import CodeType, FunctionType, ModuleType
 from typing import Any, NamedTuple
@@ -28,7 +30,7 @@ from malachi_model.checker.versions.definitions import (
     stripped_definitions,
 )
 from malachi_model.checker.versions.own_rules import OWN
-from malachi_model.checker.versions.patching import Patch, patched, register_cache
+from malachi_model.checker.versions.patching import RULES, Patch, patched, register_cache, replaced
 from malachi_model.checker.versions.recorded_rules import differing_texts, recorded_text
 
 UNRECORDED = (
@@ -190,31 +192,72 @@ def old_functions(edits: Collection[Edit]) -> Iterator[dict[CodeType, str]]:
     Yields a map from each old code object to the name of its function.
     """
     names: dict[CodeType, str] = {}
-
-    def patches() -> Iterator[Patch]:
-        undone = {it.name: _calling_original(it.name) for it in edits if it.base == REPLACED}
-        names.update((function.__code__, name) for name, function in undone.items())
-        yield Patch(OWN, "undone", undone)
-        base_of_path = {each.path: each.base for each in edits}
-        for path, base in base_of_path.items():
-            if not (source := base.text_of(path)):
-                continue  # the file is new
-            module = import_module(module_name(path).removesuffix(".__init__"))
-            edited = {each.name for each in edits if each.path == path}
-            for name, old in stripped_definitions(source).items():
-                # The edit has removed this name, but the old code may need it.
-                if name.isidentifier() and not hasattr(module, name):
-                    yield Patch(module, name, _run_definition(old.node, module)[name])
-                elif name in edited and isinstance(old.node, ast.FunctionDef):
-                    # Only the code is wanted: the current function keeps its own decorators.
-                    bare = copy(old.node)
-                    bare.decorator_list = []
-                    function = _run_definition(bare, module)[bare.name]
-                    yield from _patches_of_function(attrgetter(name)(module), function)
-                    names[function.__code__] = name
-
-    with patched(patches()):
+    with patched(_old_code(edits, names)):
         yield names
+
+
+def _old_code(edits: Collection[Edit], names: dict[CodeType, str]) -> Iterator[Patch]:
+    """Yield the patches of `old_functions`. Each has to be applied before the next is read."""
+    undone = {it.name: _calling_original(it.name) for it in edits if it.base == REPLACED}
+    names.update((function.__code__, name) for name, function in undone.items())
+    yield Patch(OWN, "undone", undone)
+    base_of_path = {each.path: each.base for each in edits}
+    for path, base in base_of_path.items():
+        if not (source := base.text_of(path)):
+            continue  # the file is new
+        module = import_module(module_name(path).removesuffix(".__init__"))
+        edited = {each.name for each in edits if each.path == path}
+        for name, old in stripped_definitions(source).items():
+            # The edit has removed this name, but the old code may need it.
+            if name.isidentifier() and not hasattr(module, name):
+                yield Patch(module, name, _run_definition(old.node, module)[name])
+            elif name in edited and isinstance(old.node, ast.FunctionDef):
+                # Only the code is wanted: the current function keeps its own decorators.
+                bare = copy(old.node)
+                bare.decorator_list = []
+                function = _run_definition(bare, module)[bare.name]
+                yield from _patches_of_function(attrgetter(name)(module), function)
+                names[function.__code__] = name
+
+
+class Undoing(NamedTuple):
+    """What takes some edits back, as often as needed."""
+
+    block: Callable[[], AbstractContextManager[None]]
+    """Like `old_functions`, but it also gives plain constants their old values."""
+    is_whole: bool
+    """Whether only functions are edited, so that nothing of the edits is left in the block."""
+    added: frozenset[str]
+    """The definitions that are new."""
+
+
+def undoing(edits: Collection[Edit]) -> Undoing:
+    """Compile the old code of some edits once. Raises whatever that code raises."""
+    patches: list[Patch] = []
+    with ExitStack() as undo:
+        for patch in chain(_old_code(edits, {}), _old_constants(edits)):
+            undo.enter_context(replaced([patch]))
+            patches.append(patch)
+    old = {it: stripped_definitions(it.base.text_of(it.path)).get(it.name) for it in edits}
+    is_whole = all(
+        isinstance(was.node, ast.FunctionDef | ast.Import | ast.ImportFrom)
+        if was
+        else "." not in edit.name
+        for edit, was in old.items()
+    )
+    added = frozenset(edit.name for edit, was in old.items() if was is None)
+    return Undoing(partial(patched, patches), is_whole, added)
+
+
+def _old_constants(edits: Collection[Edit]) -> Iterator[Patch]:
+    """Yield the patches that give edited numbers their old values, in each module."""
+    rules = [it for name, it in sys.modules.items() if name.startswith(RULES)]
+    for edit in edits:
+        module = import_module(module_name(edit.path).removesuffix(".__init__"))
+        old = stripped_definitions(edit.base.text_of(edit.path)).get(edit.name)
+        if old and isinstance(now := vars(module).get(edit.name), int | float):
+            was = _run_definition(old.node, module)[edit.name]
+            yield from (Patch(it, edit.name, was) for it in rules if vars(it).get(edit.name) is now)
 
 
 def _calling_original(name: str) -> FunctionType:

@@ -10,11 +10,12 @@ from types import SimpleNamespace
 import pytest
 
 import malachi_model
-from malachi_model.checker.check import selected_scopes
+from malachi_model.checker.check import selected_scopes, walks
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.library.experimenting import TriedChange
 from malachi_model.checker.machine import lists
 from malachi_model.checker.machine.moves import start_in
+from malachi_model.checker.machine.scopes import machine_harms
 from malachi_model.checker.machine.scopes.machine_scopes import with_change
 from malachi_model.checker.model.scopes.scopes import MACHINE_SCOPES, scope_named
 from malachi_model.checker.support.exits import Exit
@@ -91,6 +92,8 @@ def few_budgets(monkeypatch):
     small = ("machine-stop", "machine-wait", "machine-refused-command:callers=today")
     scopes = tuple(scope for scope in MACHINE_SCOPES if scope.name in small)
     monkeypatch.setattr(selected_scopes, "listed_machine_scopes", lambda: scopes)
+    monkeypatch.setattr(machine_harms, "small_searches", lambda *_: [])
+    monkeypatch.setattr(walks, "USUAL", (20, 0))
 
 
 @pytest.mark.parametrize(
@@ -128,7 +131,8 @@ def test_the_report_says_what_has_changed_and_the_case_plays_with_the_file(check
 
 @pytest.mark.usefixtures("few_budgets")
 def test_without_a_budget_a_new_action_gets_its_turn_and_a_pass_is_called_weaker(check):
-    code, printed, _ = check("machine --with a.py --format json", a_py=ELECTION)
+    harmless = ELECTION.replace("< 2", "< 9")
+    code, printed, _ = check("machine --with a.py --format json", a_py=harmless)
 
     validator("check").validate(report := json.loads(printed))
     assert (code, len(report["scopes"])) == (Exit.OK, 2)

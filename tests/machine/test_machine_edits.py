@@ -16,11 +16,13 @@ SCOPE = "machine-stop:callers=today"
 SMALL_CHECK = f"""
 import sys
 from malachi_model.checker.check import selected_scopes, walks
+from malachi_model.checker.machine.scopes import machine_harms
 from malachi_model.checker.protocols import protocols
 from malachi_model.checker.commands.main import run
 selected_scopes.SCOPES = [selected_scopes.scope_named("{SCOPE}")]
 selected_scopes.listed_machine_scopes = lambda: selected_scopes.SCOPES
-walks.THOROUGH_WALKS = 5 if "machine" in sys.argv else walks.THOROUGH_WALKS
+walks.USUAL = (5, 0) if "machine" in sys.argv else (20, 0)
+machine_harms.small_searches = lambda *_: []
 protocols.RUNS[protocols.Level.QUICK] = 1
 sys.exit(run(["check", "--protocol", "today", "--jobs", "1", "--no-cache", *sys.argv[1:]]))
 """
@@ -86,7 +88,7 @@ def test_check_finds_the_run_in_which_a_new_action_violates_a_new_invariant(copy
 
 
 def test_a_harmless_extension_is_a_change_and_its_unreached_lines_are_named(copy):
-    with extended(copy, most=1):
+    with extended(copy, most=9):
         report = json.loads(whole_check(copy, "--format", "json").stdout)
 
     validator("check").validate(report)

@@ -268,7 +268,7 @@ def test_a_budget_that_no_run_can_use_up_is_undecided(budget):
         ("machine-today:produce=1", "callers=today"),
         ("machine-roll-repaired:callers=today", "two protocols"),
         ("machine-roll:repairs=nothing", "lists the repairs"),
-        ("machine-roll:produce=10", "one digit"),
+        ("machine-roll:produce=10000", "a number below 10000"),
         ("machine-roll:defects=D02+D999", "D999"),
         ("machine-roll:defects=", "malachi-model defects"),
         ("machine-roll:retry=1", "write wait=1"),

@@ -8,6 +8,7 @@ from malachi_model.checker.model.malachi.calls.rules import Function, Rules, wit
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import GoalReport, Report
 from malachi_model.checker.support.wording import unknown
+from malachi_model.checker.versions.evidence import note
 from malachi_model.reference.repair_table import Changes
 
 
@@ -55,6 +56,7 @@ class Seeded:
 
     def _call(self, goal: str, change: Function, *arguments: object) -> object:
         self._called[goal] = True
+        note(goal)
         return change(*arguments)
 
     def _review(

@@ -1,33 +1,35 @@
-"""Finds the harm of a change of the rules in the budgets that a known bug breaks anyway.
+"""Searches small budgets in plain Python, for what the search of a budget cannot tell of a change.
 
-A search of such a budget ends at the known bug, and a repair may hide the change. So this plays
-each harmful run again without the change. The change is to blame if that run is then harmless, and
-looks the same from outside up to its last request. That spares a change which only makes another
-free choice, such as another spare broker, and meets a known bug later.
+That search knows no contracts. And it ends at a known bug, while a repair may hide the change. So
+this one goes on past each harmful run, and leaves it to the judge.
 """
 
-from collections.abc import Callable, Collection, Iterator, Sequence
-from contextlib import suppress
-from dataclasses import replace
+from collections import Counter
+from collections.abc import Collection, Hashable, Iterator
 from functools import partial
+from itertools import islice
+from operator import attrgetter
+from random import Random
+from typing import NamedTuple
 
-from malachi_model.checker.machine.confirming import confirmed_trace
+from malachi_model.checker.machine.budgets import ANY, MachineSettings
 from malachi_model.checker.machine.experiments import NO_EXPERIMENT, Experiment
-from malachi_model.checker.machine.lists import messages_of
-from malachi_model.checker.machine.model import parts_along
-from malachi_model.checker.machine.moves import start_in
 from malachi_model.checker.machine.scopes import machine_scopes
+from malachi_model.checker.machine.scopes.blaming import Failure
+from malachi_model.checker.machine.scopes.comparing import Change, Log, Tried, plan_in, protocol_in
 from malachi_model.checker.machine.scopes.lookup import listed_machine_scopes
+from malachi_model.checker.machine.scopes.machine_walks import Trial
 from malachi_model.checker.machine.scopes.scope_types import Scope
-from malachi_model.checker.machine.walks import Walker
-from malachi_model.checker.search.report import Trace
-from malachi_model.checker.versions.edits import edited_definitions, old_functions
-from malachi_model.reference.machine.invariants import ALWAYS
-from malachi_model.reference.machine.state import State
+from malachi_model.checker.machine.variables import fields_of
+from malachi_model.checker.machine.walks import ERROR, Run, Walker, in_order
+from malachi_model.reference.machine import actions
+from malachi_model.reference.machine.state import State, Step
 
 MOST_STATES = 6_000
-"""Only budgets of this size are tried, since each of their steps runs in Python."""
-OF_RECORDS = {it.__name__ for it in ALWAYS}
+"""The size up to which a budget is searched past its known bug."""
+STATES_FOR_CONTRACTS = 300
+"""The same for any other default budget. Of a named one, so many states are searched."""
+WALKS_FOR_CONTRACTS, MOST_STEPS = 20, 100
 
 
 def broken_by_known_bugs(
@@ -45,37 +47,130 @@ def broken_by_known_bugs(
                     yield from [] if is_misfit else [found]
 
 
-def added_harm(plain: Scope, asked_of: Callable[[Scope], Scope]) -> tuple[Scope, Trace] | None:
-    """Return a shortest run of a budget whose harm is due to the edit or to the user's files."""
-    assert plain.machine is not None, "it is a budget"
-    scope = asked_of(plain)
-    model = scope.build()
-    checked = {it.name for it in model.laws}
-    runs = list(Walker(start_in(model), plain.machine.budget, checked).violations(MOST_STATES))
-    found = None
-    edits = [edit for edit in edited_definitions() if edit.is_rule]
-    # The old code may not run beside the other edits. Then nothing can be blamed.
-    with suppress(Exception), old_functions(edits):
-        before = partial(Walker, machine_scopes.start_of(plain.machine), plain.machine.budget)
-        # To lose a record is worse than a needless error, but not the other way round.
-        added = (
-            it
-            for it, name in runs
-            if _is_added(before(OF_RECORDS if name in OF_RECORDS else checked), it)
-        )
-        found = next(added, None)
-    trace = found and confirmed_trace(model, parts_along(model, found), is_settled=False)
-    again = " ".join(("malachi-model check machine -x", *scope.options))
-    return (replace(scope, again=again), trace) if trace else None
+def small_searches(change: Change, protocols: Collection[str]) -> Iterator[Trial]:
+    """Yield a trial for each small default budget, and each that a known bug breaks."""
+    small = (
+        it
+        for it in listed_machine_scopes()
+        if it.is_counted and it.size and it.size.states <= STATES_FOR_CONTRACTS
+    )
+    for scope in (*small, *broken_by_known_bugs(protocols, change.experiment)):
+        assert scope.machine is not None, "it is a budget"
+        protocol, plan = protocol_in(scope.machine), plan_in(scope.machine)
+        is_fit = protocol in protocols and not machine_scopes.why_left_out(plan, change.experiment)
+        plan = {word: 1 if it == ANY else it for word, it in plan.items()}
+        if is_fit and (settings := change.settings(protocol, plan)):
+            yield Trial(change, partial(_failures_in, settings, MOST_STATES))
 
 
-def _is_added(before: Walker, path: Sequence[State]) -> bool:
-    steps = [state.step for state in path]
-    messages = messages_of(path[0])
-    last = max(at for at, step in enumerate(steps) if step.action not in messages)
-    old, broken = before.played(steps)
-    return broken is None and [*map(_outside, old[:last])] == [*map(_outside, path[:last])]
+def broken_contracts_in(change: Change, settings: MachineSettings) -> list[str]:
+    """Return the contracts that a change breaks near the start of a budget, or in a few walks."""
+    trial = Trial(change, lambda _: iter(()))
+    found = [*_Search(trial, settings, STATES_FOR_CONTRACTS).contracts()]
+    walker = trial.judge.walker(settings)
+    for seed in range(WALKS_FOR_CONTRACTS):
+        log, dice = Log(), Random(seed)  # noqa: S311 - repeatable, and no secret
+        walker.unjudged(islice(walker.drawn(dice, settings.budget, log.take), MOST_STEPS))
+        if differences := change.differences(settings, log):
+            known = [str(it.run.harm) for it in found]
+            found += trial.judge.contracts(settings, log, min(differences), known)
+    return [str(failure.run.harm) for failure in found]
 
 
-def _outside(state: State) -> tuple[object, ...]:
-    return state.step.action, state.control, state.disks, state.acknowledged, state.delivered
+def _failures_in(settings: MachineSettings, most_states: int, trial: Trial) -> Iterator[Failure]:
+    search = _Search(trial, settings, most_states)
+    yield from islice(search.harms(), 1)
+    yield from islice(search.contracts(), 1)
+
+
+class _Node(NamedTuple):
+    """A state that the search has reached."""
+
+    state: State
+    places: tuple[int, ...]
+    """Where the log has the steps that lead to it."""
+
+
+class _Search:
+    """Visits the states of a budget breadth first, and notes the steps that the change alters."""
+
+    def __init__(self, trial: Trial, settings: MachineSettings, most_states: int) -> None:
+        self._trial, self._settings = trial, settings
+        self._walker, self._log = trial.judge.walker(settings), Log()
+        self._earlier: list[tuple[int, ...]] = []
+        """For each step of the log, the places of those before it."""
+        self._harmful: list[tuple[tuple[int, ...], Run]] = []
+        self._budget = {**dict.fromkeys(settings.added, 1), **settings.budget}
+        self._visit(most_states)
+        self._differences = trial.change.differences(settings, self._log)
+
+    def _visit(self, most_states: int) -> None:
+        nodes, seen = [_Node(self._walker.start, ())], set[Hashable]()
+        variables = attrgetter("frontends", "network", *fields_of(self._walker.start))
+        for state, places in islice(nodes, most_states):
+            spent = Counter(self._log[at].step.action.__name__ for at in places)
+            for step in _steps_in(self._walker, state, self._budget, spent):
+                try:
+                    after = self._log.take(state, step)
+                except Exception:  # noqa: BLE001 - whoever reports it takes that step again
+                    self._note(places, ERROR, step)
+                    continue
+                self._earlier.append(places)
+                if after is None:
+                    continue
+                name, longer = step.action.__name__, (*places, len(self._log) - 1)
+                count = len(seen)
+                seen.add((variables(after), *(spent[it] + (it == name) for it in self._budget)))
+                if len(seen) > count:
+                    if harm := self._walker.judged_step(state, after):
+                        self._note(longer, harm)
+                    else:
+                        nodes.append(_Node(after, longer))
+
+    def _note(self, places: tuple[int, ...], harm: str, *failing: Step) -> None:
+        tried = [self._log[at] for at in places]
+        path = [self._walker.start, *(it.after for it in tried if it.after)]
+        self._harmful.append((places, Run(path, [*(it.step for it in tried), *failing], harm)))
+
+    def harms(self) -> Iterator[Failure]:
+        """Yield the harmful runs for which the change is to blame, the shortest first."""
+        for places, run in self._harmful:
+            is_altered = run.harm == ERROR or not self._differences.keys().isdisjoint(places)
+            if is_altered and (failure := self._trial.judge.harm(self._settings, run)):
+                yield failure
+
+    def contracts(self) -> Iterator[Failure]:
+        """Yield a run for each contract that the change breaks."""
+        if not self._differences:
+            return
+        from malachi_model.checker.machine.scopes.contracts import broken_contracts  # noqa: PLC0415 - slow to import
+
+        left_out, judged = {*self._trial.change.without}, set()
+        for at in self._differences:
+            tried = self._log[at]
+            # Many states differ only in what a step does not touch.
+            if (key := _gist(tried)) in judged:
+                continue
+            judged.add(key)
+            for name in broken_contracts(tried.before, tried.events, left_out):
+                steps = [self._log[it].step for it in (*self._earlier[at], at)]
+                if failure := self._trial.judge.contract(self._settings, steps, name):
+                    left_out.add(name)
+                    yield failure
+
+
+def _gist(tried: Tried) -> Hashable:
+    before = tried.before
+    return tried.step, before.frontends[tried.step.frontend], before.control, before.disks
+
+
+def _steps_in(
+    walker: Walker, state: State, budget: dict[str, int], spent: Counter[str]
+) -> Iterator[Step]:
+    mail = in_order(state.network)
+    for name in (it for it, times in budget.items() if spent[it] != times):
+        for frontend in state.constants.frontends:
+            lost = actions.lose, [(it,) for it in mail if it.frontend == frontend]
+            action, choices = walker.choices.get(name, lost)
+            yield from (Step(action, it, frontend, state.restarts[frontend]) for it in choices)
+    yield from mail

@@ -6,7 +6,7 @@ produces, and today's rules. `machine:produce=2,stop=1` has only the budget in i
 
 from collections.abc import Collection, Mapping
 from dataclasses import replace
-from functools import partial
+from functools import cache, partial
 from typing import cast
 
 from malachi_model.checker.machine.budgets import (
@@ -21,7 +21,7 @@ from malachi_model.checker.machine.experiments import NO_EXPERIMENT, Experiment
 from malachi_model.checker.machine.labels import format_state
 from malachi_model.checker.machine.layers import extended
 from malachi_model.checker.machine.model import machine_model
-from malachi_model.checker.machine.moves import SETTLING_RULE, Arriving, Stepping, start_in
+from malachi_model.checker.machine.moves import SETTLING_RULE, Stepping, start_in
 from malachi_model.checker.machine.optional_modules import (
     layers_for,
     modules_named_in,
@@ -49,6 +49,12 @@ _CACHE_IGNORES = ("require_known_variables", "_with_checks_of")
 
 MACHINE = "machine"
 """The name that `check` takes for all default scopes of the machine."""
+NAMES = {
+    "documented": "machine:{}",
+    "today": "machine:{},callers=today",
+    "repaired": "machine-repaired:{}",
+}
+"""The name of a budget in each protocol."""
 TODAY = "-today"
 """A likely guess at a suffix, which gets a hint."""
 
@@ -102,11 +108,12 @@ def parse_machine(name: str, experiment: Experiment = NO_EXPERIMENT) -> MachineS
     return _mistake_in_cluster(settings) or settings
 
 
-def _unlisted_actions() -> list[str]:
+@cache
+def _unlisted_actions() -> tuple[str, ...]:
     """Return the actions that no listed budget has. Those with optional modules do not count."""
     budgets = (entry.get("budget", {}).keys() for entry in scope_entries().values())
     listed = {word for words in budgets if words <= {*BUDGETED, *CONSTANTS} for word in words}
-    return [action for action in BUDGETED if action not in listed]
+    return tuple(action for action in BUDGETED if action not in listed)
 
 
 def _mistake_in_cluster(settings: MachineSettings) -> str:
@@ -247,12 +254,6 @@ def with_action_property(model: Model, invariant: Function) -> Model:
     rules = frozenset(step.rule_name for step in model.steps) - {SETTLING_RULE}
     of_steps = StepLaw(*title_of(invariant), rules, Stepping(start_in(model), invariant))
     return replace(model, step_laws=(*model.step_laws, of_steps))
-
-
-def without_arrival_goals(model: Model) -> Model:
-    """Return a model for random runs, which cannot tell that a message never arrives."""
-    goals = (goal for goal in model.goals if not isinstance(goal.reached, Arriving))
-    return replace(model, goals=tuple(goals))
 
 
 def start_of(settings: MachineSettings, rules: Rules | None = None) -> State:

@@ -60,9 +60,8 @@ def few_budgets(monkeypatch):
     """Let the machine have one default budget, one that a known bug breaks, and a few walks."""
     listed = [scope_named("machine-timeout"), scope_named("machine:bind=2,look_up=1,callers=today")]
     monkeypatch.setattr(selected_scopes, "listed_machine_scopes", lambda: listed)
-    monkeypatch.setattr(machine_harms, "broken_by_known_bugs", lambda *_: [])
-    monkeypatch.setattr(walks, "WALKS", 3)
-    monkeypatch.setattr(walks, "THOROUGH_WALKS", 3)
+    monkeypatch.setattr(machine_harms, "small_searches", lambda *_: [])
+    monkeypatch.setattr(walks, "USUAL", (3, 0))
     return listed[1].name
 
 
@@ -102,7 +101,7 @@ def test_the_cache_raises_no_doubt_in_the_symbolic_budgets(tmp_path, monkeypatch
     monkeypatch.delenv("MALACHI_MODEL_NO_CACHE", raising=False)
     monkeypatch.setattr(selected_scopes, "SCOPES", [scope_named("machine-timeout-repaired")])
     monkeypatch.setattr(machine_jobs, "USUAL", ("produce=1,consume=1",))
-    monkeypatch.setattr(walks, "WALKS", 3)
+    monkeypatch.setattr(walks, "USUAL", (3, 0))
     monkeypatch.setitem(RUNS, Level.QUICK, 1)
 
     assert run(["check", "--repaired", "--jobs", "1"]) == Exit.OK
