@@ -15,6 +15,7 @@ from malachi_model.checker.conform.searching.search import AdapterSearch, Setup
 from malachi_model.checker.conform.searching.selection import Selection, select
 from malachi_model.checker.machine.scopes.machine_scopes import MACHINE
 from malachi_model.checker.support.verdicts import Conclusion, Item, Untested
+from malachi_model.checker.support.wording import counted
 
 Search = Callable[[AdapterSearch, Selection, int, Path | None], tuple[Conclusion, list[str]]]
 """Takes a selection through the stages of `check`, and returns its verdict and its lines."""
@@ -23,12 +24,14 @@ AFTER_A_DIFFERENCE = (
     "machine:produce=2,split=1,lose_command=1,consume=1,keys=2,batch=2,frontends=1",
 )
 """Further budgets in which mistakes of ports have done harm. They are too dear for every run."""
+SMALL = 2_000
+"""A frontend that makes our calls is searched only in the budgets with at most so many states."""
 AGAIN = "See it again: "
 
 
 def searched(asked: RunOptions, summary: Summary, search: Search) -> SearchResults:
     """Search the machine after some scenarios, or say why not."""
-    selection = _selection(asked, summary)
+    selection = selection_for(asked, summary)
     if not selection.budgets:
         return SearchResults(tuple(selection.untested))
     shares = len({*selection.shares})
@@ -43,7 +46,8 @@ def searched(asked: RunOptions, summary: Summary, search: Search) -> SearchResul
     return SearchResults(items, tuple(lines), advice)
 
 
-def _selection(asked: RunOptions, summary: Summary) -> Selection:
+def selection_for(asked: RunOptions, summary: Summary) -> Selection:
+    """Return the budgets that are searched after some scenarios."""
     setup = Setup(asked.adapter, asked.limits)
     further = AFTER_A_DIFFERENCE if summary.causes else ()
     selection = select(setup, [MACHINE, *further], None, asked.repairs)
@@ -52,13 +56,18 @@ def _selection(asked: RunOptions, summary: Summary) -> Selection:
         it if it.is_chosen else it._replace(excused=excused, is_default=True)
         for it in selection.budgets
     ]
-    if asked.adapter.fixed.own_ways or not summary.known_count:
+    fixed = asked.adapter.fixed
+    if summary.known_count and not fixed.own_ways:
+        # A known failure must not fail the run, but it never excuses a declared fix.
+        kept, reason = [it for it in budgets if it.bug], "known failures may break them"
+    elif summary.causes or fixed.own_ways or fixed.own:
         return selection._replace(budgets=budgets)
-    # A known failure must not fail the run, but it never excuses a declared fix.
-    left_out = Untested("the default budgets", "known failures may break them", is_optional=True)
-    return selection._replace(
-        budgets=[it for it in budgets if it.bug], untested=[left_out, *selection.untested]
-    )
+    else:
+        kept = [it for it in budgets if not it.scope.size or it.scope.size.states <= SMALL]
+        reason = "no call differs; `check machine --adapter` searches them"
+    name = counted(len(budgets) - len(kept), "further budget")
+    left_out = [Untested(name, reason, is_optional=True)] * (len(kept) < len(budgets))
+    return selection._replace(budgets=kept, untested=[*left_out, *selection.untested])
 
 
 def _keeping_the_verdict(conclusion: Conclusion, *, has_own_ways: bool) -> Iterator[Item]:

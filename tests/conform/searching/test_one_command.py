@@ -3,16 +3,19 @@
 import json
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.frontend.reports.open_bugs import todays_bug_lines
+from malachi_model.checker.conform.frontend.runner.configuration import AdapterSpec
 from malachi_model.checker.conform.frontend.scenarios.probes import ProbeResults
 from malachi_model.checker.conform.frontend.selection import ConformSettings
 from malachi_model.checker.conform.running import search as second_half
 from malachi_model.checker.conform.searching import bug_budgets, selection
 from malachi_model.checker.conform.searching.search import Budget
+from malachi_model.checker.conform.transport.messages import Limits
 from malachi_model.checker.machine.scopes.machine_scopes import machine_scope
 from malachi_model.checker.model.malachi.fixes.declared_fixes import read_fixes
 from malachi_model.checker.search.explore import Options, search
@@ -76,6 +79,23 @@ def test_the_search_runs_or_is_listed_as_not_tested(conformed, quirks, options, 
     code, said = conformed(quirks, *options)
 
     assert (code, words in said) == (expected, True), said
+
+
+@pytest.mark.parametrize(
+    ("differs", "fixed", "is_whole"),
+    [(False, [], False), (True, [], True), (False, ["stale-head:own"], True)],
+)
+def test_only_a_frontend_that_makes_our_calls_is_spared_the_large_budgets(
+    monkeypatch, differs, fixed, is_whole
+):
+    monkeypatch.undo()
+    adapter = AdapterSpec(("adapter",), protocol="today", fixed=read_fixes(fixed, Path()))
+    asked = SimpleNamespace(adapter=adapter, limits=Limits(), repairs=())
+
+    chosen = second_half.selection_for(asked, SimpleNamespace(causes=differs, known_count=0))
+
+    has_large = "machine-roll:callers=today" in [it.scope.name for it in chosen.budgets]
+    assert (has_large, not chosen.untested) == (is_whole, is_whole)
 
 
 def test_a_difference_comes_with_its_harm_in_each_report(conformed):
