@@ -9,8 +9,8 @@ For as long as a pinned patch is applied, a copy of the checkout has:
 
 - the rules of that commit with the patch, in `reference`;
 - the rules of that commit without the patch, as the recorded rules, so the edit is just the patch;
-- today's checker, which demands only what the revision of that commit guaranteed. Otherwise the
-  known faults of that revision would make every patch look harmful.
+- today's machine and checker, which demands only what the revision of that commit guaranteed.
+  Otherwise the known faults of that revision would make every patch look harmful.
 
 Today's checker may import a message, a field or a function that the old rules lack. Both versions
 therefore also get the definitions that have been added since, which the old roles never use.
@@ -91,13 +91,13 @@ def commit_of(patch: Path) -> str | None:
 
 
 def rules_at(commit: str) -> Rules:
-    """Return the rules of a commit. Raises PatchError if they are not stored."""
+    """Return the rules of a commit, without its machine. Raises PatchError."""
     path = BASES / f"{commit}.zip"
     if not path.is_file():
         command = f"git archive -o {path.relative_to(ROOT)} {commit} reference"
         raise PatchError(f"the rules of {commit} are not stored: run `{command}`")
     with ZipFile(path) as archive:
-        names = (name for name in archive.namelist() if name.endswith(".py"))
+        names = (it for it in archive.namelist() if it.endswith(".py") and "/machine/" not in it)
         return {name.removeprefix("reference/"): archive.read(name).decode() for name in names}
 
 

@@ -7,6 +7,7 @@ A PATH is a patch, a folder of patches, or a file of defects such as
 takes many hours. Each edit is made in a copy of the source, and judged by one of these methods:
 
     check     `check -x --no-proof`
+    machine   the same, with the machine alone
     search    only the default scopes of the target
     simulate  only random runs
     prove     `prove --protocol target --edited`
