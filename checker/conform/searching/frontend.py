@@ -180,7 +180,7 @@ class ForeignFrontend:
             reason = "a rule has assigned to a field of your frontend: let it call a function"
             raise FrontendError(Untested(op, reason))
         answered = self.process.call(before, op, self._arguments(op, args), known, serve)
-        call, done = answered.call, self._outcome(front, answered, args.get("brokers"))
+        call, done = answered.call, self._outcome(front, answered, _options_after(front, args))
         self.has_digest &= call.digest is not None or done.after is front
         self.made.append(Made(front, call, done))
         if call.is_query:
@@ -192,7 +192,7 @@ class ForeignFrontend:
             self.process.release(call)
         return self.made[-1]
 
-    def _outcome(self, front: Frontend, answered: Answered, brokers: Any = None) -> Done:  # noqa: ANN401 - an argument
+    def _outcome(self, front: Frontend, answered: Answered, options: Options) -> Done:
         call, operation = answered.call, WIRE_OPERATIONS[answered.call.op]
         try:
             reply = self._reply_of(call)
@@ -204,7 +204,6 @@ class ForeignFrontend:
             raise malformed(call.op, error) from None
         if call.op == "open" and reply != Ok():
             raise FrontendError(Untested("open", f"it refuses the machine's options: {reply}"))
-        options: Options = replace(front.options, brokers=brokers) if brokers else front.options
         return Done(
             Foreign(options, **parts, digest=call.digest if self.merges else call.number), reply
         )
@@ -309,7 +308,7 @@ class ForeignFrontend:
         """Make a call again after `way`, noting in `varying` what differs. Raises FrontendError."""
         before, call, done = made
         again = self.process.call(way, call.op, call.args, call.exchanges, None)
-        found = self._outcome(before, again, done.after.options.brokers)
+        found = self._outcome(before, again, done.after.options)
         if found != done:
             what = "another reply" if found.reply != done.reply else "another state"
             self.process.varying.setdefault(call.op, what)
@@ -327,3 +326,13 @@ class ForeignFrontend:
         for kinds, most in ((first, repeats), (other, 1)):
             for some in kinds.values():
                 yield from some[:: -max(1, len(some) // most)][:most]
+
+
+def _options_after(front: Frontend, args: Arguments) -> Options:
+    """Return the options that a call leaves, with which a restart opens the frontend again."""
+    given: dict[str, Any] = dict(args)
+    brokers = given.get("brokers") or front.options.brokers
+    attributes = given.get("attributes", front.options.broker_attributes)
+    if brokers is front.options.brokers and attributes is front.options.broker_attributes:
+        return front.options
+    return replace(front.options, brokers=brokers, broker_attributes=attributes)

@@ -54,6 +54,15 @@ def configure(*quirks, program=None, **settings):
     CONFIG.write_text("".join(f"{key} = {json.dumps(it)}\n" for key, it in settings.items()))
 
 
+def test_a_frontend_keeps_the_racks_that_it_was_told_over_a_restart():
+    configure()
+    budget = "machine:write=1,relabel=1,restart=1,racks=2,frontends=1"
+
+    found = check(budget, adapter=CONFIG)
+
+    assert (found.verdict, found.states) == ("holds", check(budget).states), str(found)
+
+
 @pytest.mark.parametrize("quirks", [(), ("no-fork",), ("opaque",), ("L1",), ("own-hash",)])
 def test_our_frontend_has_the_states_of_the_reference(quirks):
     configure(*quirks)
