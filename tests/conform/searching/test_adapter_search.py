@@ -72,6 +72,14 @@ def test_our_frontend_has_the_states_of_the_reference(quirks):
     assert (found.verdict, found.states) == ("holds", check(WITH_A_FAULT).states), str(found)
 
 
+def test_a_seal_keeps_the_day_that_the_machine_gave_it():
+    configure()
+
+    found = check("machine-sizes", adapter=CONFIG)
+
+    assert found.verdict == "holds", str(found)
+
+
 def test_a_pass_says_what_it_covers(checked):
     configure()
 
