@@ -10,7 +10,12 @@ from malachi_model.checker.check.plan import Job, Plan, Result
 from malachi_model.checker.check.searching import Searcher
 from malachi_model.checker.machine.experiments import NO_EXPERIMENT
 from malachi_model.checker.machine.scopes.lookup import OF_A_VARIANT
-from malachi_model.checker.machine.scopes.machine_scopes import MACHINE, NAMES, machine_scope
+from malachi_model.checker.machine.scopes.machine_scopes import (
+    MACHINE,
+    NAMES,
+    machine_scope,
+    with_change,
+)
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.protocols.protocols import DOCUMENTED, REPAIRED, TODAY, protocol_of
 from malachi_model.checker.report.searches.search_verdicts import judge_search
@@ -119,4 +124,8 @@ def _try_broken_budget(plan: Plan, questions: "Questions", name: str) -> Result:
     )
     search = plan.searcher.search(scope)
     holds = isinstance(judge_search(name, search.scope, search.report), Passed)
+    if holds and questions.change.experiment.versions:
+        # Merely to replace an action can take an optional one off the path that has the bug.
+        idle = with_change(plain[0], questions.change.experiment.without_effect())
+        holds = plan.searcher.search(idle).report.trace is not None
     return Result(search=search if holds else None)

@@ -92,6 +92,11 @@ class Experiment:
         added = self.kinds, *self.changes["adds"].values()
         return bool(self.changes["replaces"]["action"]) or any(added)
 
+    def without_effect(self) -> "Experiment":
+        """Return one that replaces the same built-in actions, each by a call of `original`."""
+        versions = [Version(it.action, _unchanged, takes_original=True) for it in self.versions]
+        return Experiment(self.files, versions=versions)
+
     def summary(self) -> str:
         """Say what it changes."""
         sentences: list[str] = []
@@ -148,6 +153,10 @@ class Experiment:
             self.at_rest.pop(name, None)
             (self.at_rest if is_at_rest else self.always)[name] = function
             vars(self).pop("layer", None)  # it is cached, and lacks this invariant
+
+
+def _unchanged(original: Function, *arguments: object) -> object:
+    return original(*arguments)
 
 
 def _checks(functions: Mapping[str, Function], form: Sequence[str]) -> list[Function]:

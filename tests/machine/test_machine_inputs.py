@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 
 import malachi_model
-from malachi_model.checker.check import select, selected_scopes, wider_faults
+from malachi_model.checker.check import select, selected_scopes, walks, wider_faults
+from malachi_model.checker.check.plan import Result
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.machine.budgets import BUDGETED, CONSTANTS
 from malachi_model.checker.machine.moves import start_in
@@ -241,3 +242,16 @@ def test_a_seal_waits_for_one_of_two_paused_followers(returning, violated):
     found = malachi_model.check(f"machine-repaired:write=1,roll=1,pause=2,frontends=1,{timers}")
 
     assert (found.invariant, found.verdict) == (violated, "broken" if violated else "holds")
+
+
+def test_a_known_bug_has_not_gone_if_a_file_only_takes_a_write_off_its_path(check, monkeypatch):
+    scopes = [scope_named("machine-wait"), scope_named("machine:write=2,roll=1,callers=today")]
+    scopes[1] = replace(scopes[1], level=None)
+    monkeypatch.setattr(selected_scopes, "listed_machine_scopes", lambda: scopes)
+    monkeypatch.setattr(walks, "play", lambda *_: Result())
+    text = "def refuse(original, state, *rest):\n    original(state, *rest)\n"
+
+    _, out, _ = check("machine --with mine.py", mine_py=text)
+
+    assert "Left out, since known bugs break them: machine:write=2,roll=1" in out
+    assert "Good news" not in out
