@@ -34,6 +34,7 @@ SETTINGS = (
 RARELY = 0.15
 """The share of the plans that have any other setting, with a value from a listed budget."""
 SAFE_REPLICAS = (3, 5)
+LARGE_BATCH = 500
 MOST_KINDS = 4
 """How many kinds a plan may have beside those of its listed budgets."""
 MOST_WRITES, MOST_OTHERS = 4, 3
@@ -72,6 +73,7 @@ class Planner:
     ) -> None:
         """`listed` has budgets with their settings. Each plan has the `own` actions of a user."""
         self._kinds, self._own = kinds, own
+        self._writes = [it for it in WRITES if it in kinds]
         self._needs = [Kind(name, usage.needs) for name, usage in usages().items()]
         groups = (tuple(word for word in budget if word in kinds) for budget in listed)
         self._groups = [*dict.fromkeys(groups)]
@@ -84,6 +86,9 @@ class Planner:
 
     def plan(self, dice: Random, sizes: Plan) -> Plan:
         """Draw a budget with its settings, which has these `sizes`."""
+        if sizes.get("batch", 0) > LARGE_BATCH:  # each of its steps is slow
+            kinds = self._budget(dice, self._words(dice, 0, 2), most=1)
+            return kinds | {draw_from(dice, self._writes): 2} | sizes
         words = self._words(dice, 1 + draw_below(dice, 2), draw_below(dice, MOST_KINDS + 1))
         writes = [
             it for it in draw_from(dice, (WRITES[:1], WRITES[1:], WRITES)) if it in self._kinds
@@ -121,7 +126,7 @@ def sizes_near(number: int, turn: int) -> Plan:
         {"batch": number + 1},
     ]
     lengths = [{"record_bytes": number}, {"record_bytes": number // 2}]
-    choices = [*records, offsets[0], *records[:2]] if number < MOST_RECORDS else offsets
+    choices = [*records, offsets[0]] if number < MOST_RECORDS else offsets
     fitting = [
         sizes
         for sizes in (*choices, *lengths)

@@ -13,7 +13,7 @@ from functools import partial
 from random import Random
 from typing import NamedTuple
 
-from malachi_model.checker.machine.budgets import CONSTANTS, MachineSettings
+from malachi_model.checker.machine.budgets import CONSTANTS, MOST_RECORDS, MachineSettings
 from malachi_model.checker.machine.scopes.blaming import Failure, Judge
 from malachi_model.checker.machine.scopes.comparing import Change, Log, Tried, plan_in, protocol_in
 from malachi_model.checker.machine.scopes.lookup import listed_machine_scopes
@@ -34,8 +34,8 @@ from malachi_model.reference.machine.state import REPLICAS, Step
 TURNS = ("repaired", "documented", "repaired", "today", "documented")
 """The protocols of the walks, in turn."""
 WALKS_OF_A_TRIAL = 25
-RECORDS_FOR_A_NUMBER, FEWEST_WALKS, MOST_WALKS = 6_000, 8, 18
-"""A number of an edit gets fewer walks the larger it is, since those take longer."""
+RECORDS_FOR_A_NUMBER, FEWEST_WALKS, MOST_WALKS = 6_000, 7, 21
+"""A number of an edit gets fewer walks the larger a batch it is, since those take longer."""
 AIMED_STEPS = 14_000
 """The steps of an aimed trial. Those of its judge count a quarter."""
 FRESH, REPLANNED = 0.25, 0.1
@@ -93,6 +93,7 @@ class Walks:
     def near(self, number: int, first_seed: int) -> Trial:
         """Return the trial with sizes around a number."""
         count = min(max(RECORDS_FOR_A_NUMBER // number, FEWEST_WALKS), MOST_WALKS)
+        count = count if number < MOST_RECORDS else MOST_WALKS
         draws = [(seed, sizes_near(number, seed)) for seed in range(first_seed, first_seed + count)]
         return Trial(self._change, partial(self._whole_walks, draws, is_plain=False))
 
