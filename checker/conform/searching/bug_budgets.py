@@ -97,7 +97,8 @@ def item_of_variation(scope: Scope, report: Report) -> Item:
     item, most = judge_search(scope.name, scope, report), most_states_of(scope)
     if isinstance(item, Untested) and report.stopped_by == "max_states" and report.states >= most:
         return Untested(scope.name, f"only about {most:,} states were searched", is_optional=True)
-    if isinstance(item, Untested) and report.missed_goals and not report.stopped_by:
+    has_missed = not all(goal.reached for goal in report.goals) and not report.doubts
+    if isinstance(item, Untested) and item.kind == "undetermined" and has_missed:
         return Passed(scope.name, report.states, "state")  # no run may need that many of an action
     return item
 

@@ -205,6 +205,14 @@ def test_the_variations_raise_each_number_and_vary_splits_primaries_and_keys():
     assert any(it.get("primaries") == 2 for it in numbers)
 
 
+def test_a_variation_passes_although_no_run_uses_up_its_raised_number():
+    scope = machine_scope("machine:write=1,close=3,frontends=1,callers=today", "it has one segment")
+
+    item = bug_budgets.item_of_variation(scope, plain_search(scope.build(), None))
+
+    assert isinstance(item, Passed), item
+
+
 PARTIAL = """
 from dataclasses import replace
 
