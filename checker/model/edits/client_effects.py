@@ -117,7 +117,8 @@ def effect_of(before: Seen | None, after: Seen | None, due: Collection[str]) -> 
     """Classify two different answers to one request. None means that there was no such answer.
 
     `due` has the records that are acknowledged by then. Any other may still be under way, as after
-    another order of the batches, so a read that lacks it has lost nothing.
+    another order of the batches. Until it arrives, its frontend may not know of those before it
+    either. So a read that lacks such a record has lost nothing.
     """
     if before is None:
         return Effect.EARLIER_REMOVAL if after and after.is_removal else Effect.OTHER
@@ -128,8 +129,10 @@ def effect_of(before: Seen | None, after: Seen | None, due: Collection[str]) -> 
     if before.error != after.error:
         return Effect.OTHER_ERROR if after.error else Effect.SUCCEEDS
     had, has = set(before.records or ()), set(after.records or ())
-    if had < has or not (had - has).isdisjoint(due):
-        return Effect.MORE_RECORDS if had < has else Effect.FEWER_RECORDS
+    if had < has:
+        return Effect.MORE_RECORDS
+    if (lacking := had - has) and lacking.issubset(due):
+        return Effect.FEWER_RECORDS
     return Effect.FEWER_SKIPS if after.skips < before.skips else Effect.OTHER
 
 

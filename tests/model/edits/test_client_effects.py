@@ -50,7 +50,7 @@ def test_a_worse_answer_is_told_from_a_better_one(better, worse, effect, reverse
     assert (effect_of(better, worse, due), effect_of(worse, better, due)) == (effect, reverse)
 
 
-@pytest.mark.parametrize("records", [("a0",), ("a0", "c0")])
+@pytest.mark.parametrize("records", [("a0",), ("a0", "c0"), ()])
 def test_a_read_that_lacks_an_unacknowledged_record_has_lost_nothing(records):
     assert effect_of(READ, READ._replace(records=records), {"a0"}) is Effect.OTHER
 
