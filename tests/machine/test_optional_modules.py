@@ -138,7 +138,7 @@ def test_a_module_works_as_a_file_of_a_user(check, module, budget):
     text = (Path(optional.__file__).parent / f"{module}.py").read_text("utf-8")
     (listed,) = [it for it in optional_modules() if it.name == module]
     others = "".join(f",{it}=0" for it in listed.actions if it not in budget)
-    name = f"machine-repaired:produce=1,{budget}{others}"
+    name = f"machine-repaired:produce=1,{budget}{others},anywhere=1"  # as a file would make it
 
     _, own, _ = check(f"{name} --with mine.py", mine_py=text)
     _, ours, _ = check(name)
