@@ -13,8 +13,8 @@ from testbed.checkouts import ROOT, Checkout
 from testbed.pinned_patches import BASES, PatchError, commit_of, patched, rules_at, with_additions
 from testbed.stored_edits import TABLE, listed_edits
 
-EXAMPLES = ("idempotent_producers", "long_polls", "new_request", "contract_edits")
-"""These are applied to today's rules: by readers of the guide, or to meet the recorded proof."""
+EXAMPLES = ("idempotent_producers", "long_polls", "new_request", "contract_edits", "own_fixes")
+"""These are applied to today's code: by readers of a guide, or to meet the recorded proof."""
 PATCHES = sorted(
     path for path in (ROOT / "tests/data").rglob("*.patch") if path.parent.name not in EXAMPLES
 )
