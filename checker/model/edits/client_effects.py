@@ -129,10 +129,9 @@ def effect_of(before: Seen | None, after: Seen | None, due: Collection[str]) -> 
     if before.error != after.error:
         return Effect.OTHER_ERROR if after.error else Effect.SUCCEEDS
     had, has = set(before.records or ()), set(after.records or ())
-    if had < has:
-        return Effect.MORE_RECORDS
-    if (lacking := had - has) and lacking.issubset(due):
-        return Effect.FEWER_RECORDS
+    lacking = had - has
+    if had < has or (lacking and lacking.issubset(due)):
+        return Effect.FEWER_RECORDS if lacking else Effect.MORE_RECORDS
     return Effect.FEWER_SKIPS if after.skips < before.skips else Effect.OTHER
 
 
