@@ -314,6 +314,8 @@ def imported_packages(root: Path, page: Path) -> Iterator[str]:
 
 def package_name(root: Path, words: tuple[str, ...]) -> str:
     """Return the dotted name of a module's package, cut to at most two components."""
+    if words[:3] == ("checker", "machine", "scopes"):  # that layer lies between two of the models
+        return "checker.model"
     first = words[:2]
     return ".".join(first if root.joinpath(*first).is_dir() else first[:1])
 
