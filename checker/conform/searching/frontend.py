@@ -163,7 +163,9 @@ class ForeignFrontend:
                     self.failed.append(Call(0, before, op, terms, tuple(known), None, None))
             branches[key] = node
         if isinstance(node, FrontendError):
-            self.error = node
+            # After a crash, the new process may have other digests. That must not hide the crash.
+            if not (self.error and isinstance(self.error.item, Failed)):
+                self.error = node
             raise node.with_traceback(None)
         return node
 
