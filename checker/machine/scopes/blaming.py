@@ -225,9 +225,9 @@ def trace_of(scope: Scope, run: Run) -> Trace:
     parts = parts_along(model, run.path[1:])
     if run.harm == ERROR:
         raise_slip_after(model, parts)
-    for law in (it for it in model.step_laws if it.name == run.harm):
+    for demand in (it for it in model.step_laws if it.name == run.harm):
         if len(moves := moves_through(model, parts)) == len(parts):
-            broken = InvariantReport(law.name, law.clause, law.sentence, "broken")
+            broken = InvariantReport(demand.name, demand.clause, demand.sentence, "broken")
             return Trace(dict(model.initial), tuple(moves), broken)
     trace = confirmed_trace(model, parts, is_settled=False)
     trace = trace or confirmed_trace(model, parts, is_settled=True)

@@ -95,8 +95,8 @@ def with_contract(model: Model, name: str) -> Model:
     contract = all_invariants()[name]
     rules = frozenset(step.rule_name for step in model.steps) - {SETTLING_RULE}
     holds = Keeping(start_in(model), contract)
-    law = StepLaw(name, clause_cited(contract), contract_sentence(contract), rules, holds)
-    return replace(model, step_laws=(*model.step_laws, law))
+    demand = StepLaw(name, clause_cited(contract), contract_sentence(contract), rules, holds)
+    return replace(model, step_laws=(*model.step_laws, demand))
 
 
 def quoted(name: str) -> str:

@@ -91,12 +91,12 @@ class Simulation:
 
     def _broken(self, before: State, after: State) -> str | None:
         """Return a violated invariant or action property that the machine does not list."""
-        for law in self._further:
-            if isinstance(law.holds, Asking):
-                if first_failing(after, [law.holds.invariant]):
-                    return law.name
-            elif not law.holds(*map(values_of(after).__getitem__, law.reads)):
-                return law.name
+        for demand in self._further:
+            if isinstance(demand.holds, Asking):
+                if first_failing(after, [demand.holds.invariant]):
+                    return demand.name
+            elif not demand.holds(*map(values_of(after).__getitem__, demand.reads)):
+                return demand.name
         is_change = self._model.step_laws and key_of(before) != key_of(after)
         for of_steps in self._model.step_laws if is_change else ():
             holds = of_steps.holds
