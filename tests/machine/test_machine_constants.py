@@ -4,7 +4,9 @@ import pytest
 
 from malachi_model import check
 from malachi_model.checker.commands.main import run
+from malachi_model.checker.machine.scopes.machine_scopes import parse_machine, start_of
 from malachi_model.checker.model.malachi.calls.rules import RAFT
+from malachi_model.checker.support.exits import Exit
 from malachi_model.reference.machine import actions, invariants
 from malachi_model.reference.machine.state import initial
 from malachi_model.spec.clauses import page
@@ -74,3 +76,19 @@ def test_a_counterexample_with_other_constants_names_its_bug_and_plays_again(tmp
 def test_the_repairs_have_the_limits_that_the_chapter_states(budget, invariant):
     assert f"`machine-repaired:{budget}`" in page("machine")
     assert check(f"machine-repaired:{budget}").invariant == invariant
+
+
+@pytest.mark.parametrize("callers", ["documented", "today"])
+def test_a_run_can_begin_after_some_produces(callers):
+    start = start_of(parse_machine(f"machine:produce=1,written=2,callers={callers}"))
+
+    assert sorted(ack.offset for ack in start.acknowledged) == [0, 1]
+    assert not start.network
+
+
+@pytest.mark.parametrize("rest", [["--data", "symbolic"], []], ids=["symbolic", "refused produce"])
+def test_written_records_are_never_left_out_in_silence(rest, capsys):
+    name = "machine:produce=1,written=1" + ",racks=5" * (not rest)
+
+    assert run(["check", name, *rest]) == Exit.USAGE
+    assert "written" in capsys.readouterr().err.replace(name, "")

@@ -5,6 +5,7 @@ produces, and today's rules. `machine:produce=2,stop=1` has only the budget in i
 """
 
 from collections.abc import Collection, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from functools import cache, partial
 from typing import cast
@@ -40,8 +41,16 @@ from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 from malachi_model.checker.search.model import Model, StepLaw
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.wording import unknown
-from malachi_model.reference.machine import rules as machine_rules  # noqa: TC001 - for `cast`
-from malachi_model.reference.machine.state import REPLICAS, State, initial
+from malachi_model.reference.machine import actions, shortcuts
+from malachi_model.reference.machine import rules as machine_rules
+from malachi_model.reference.machine.state import (
+    KEYS,
+    REPLICAS,
+    DisabledError,
+    State,
+    Step,
+    initial,
+)
 from malachi_model.reference.repair_table import REPAIRS
 
 # These only refuse a model, which then has no result, or serve a search that is never cached.
@@ -125,6 +134,8 @@ def _mistake_in_cluster(settings: MachineSettings) -> str:
         return ""
     start = start_of(replace(settings, budget={}))
     frontends, brokers = len(start.frontends), len(start.live)
+    if settings.constants.get("written", 0) > len(start.acknowledged):
+        return "this cluster refuses the first produces: leave out written"
     if (primaries := settings.constants.get("primaries", 1)) > brokers:
         return f"{primaries} primaries need as many brokers: write primaries={brokers}"
     # Each stop may move the primary.
@@ -261,6 +272,22 @@ def start_of(settings: MachineSettings, rules: Rules | None = None) -> State:
     rules = Seeded(settings.defects).put_into(rules or rules_of(settings))
     # A frozen class fits no protocol with attributes, so a test compares the two classes instead.
     chosen = cast("machine_rules.Rules", rules)
-    start = initial(chosen, is_today=settings.callers == "today", **settings.constants)
+    constants = {**settings.constants}
+    written = constants.pop("written", 0)
+    start = initial(chosen, is_today=settings.callers == "today", **constants)
     layers = layers_for(settings.budget, settings.experiment.layer if settings.experiment else None)
-    return extended(start, layers) if layers else start
+    start = extended(start, layers) if layers else start
+    for _ in range(written):
+        start = _after_a_produce(start)
+    return start
+
+
+def _after_a_produce(before: State) -> State:
+    """Return the state after a produce whose messages have all arrived, if a frontend takes it."""
+    for frontend in before.constants.frontends:
+        step = Step(actions.produce, (KEYS[0],), frontend, 0)
+        with suppress(DisabledError):
+            shortcuts.complete(state := before.begin(step), step.action, *step.arguments)
+            if state.acknowledged != before.acknowledged:
+                return state
+    return before

@@ -9,6 +9,7 @@ from malachi_model.checker.prove.engine.integers import unknown
 from malachi_model.checker.prove.engine.solving import Clause
 from malachi_model.checker.prove.machine.batches import Batches
 from malachi_model.checker.prove.machine.cases import at_most
+from malachi_model.checker.support.exits import CommandError
 from malachi_model.reference.frontend import DEFAULT_SEGMENT_MAX_BYTES
 from malachi_model.reference.machine.state import PAGE, RECORD_BYTES
 
@@ -40,6 +41,8 @@ class Unknowns:
     def of(cls, settings: MachineSettings) -> Self:
         """Return those of a budget: the numbers that it does not give."""
         given = settings.constants
+        if given.get("written"):
+            raise CommandError("--data symbolic does not take the setting written: leave it out")
         count = sum(settings.budget.get(action, 0) for action in WRITES)
         if given.keys() & NEEDS_SINGLE_RECORDS:
             count = 0

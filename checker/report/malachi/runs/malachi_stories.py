@@ -241,6 +241,8 @@ def _cluster_sentences(state: Parts) -> Iterator[str]:
         options = next(iter(frontends.values())).options
         yield nodes_sentence({"frontend": list(frontends), "broker": options.brokers})
         yield f"A segment has {counted(options.replication_factor, 'replica')}."
+    if isinstance(written := state.get("acknowledged"), frozenset) and written:
+        yield f"The log begins with {counted(len(written), 'acknowledged record')}."
 
 
 def _setting_sentences(script: "Script", text: str) -> Iterator[str]:
