@@ -270,7 +270,7 @@ TO_SQUARE = bytes.maketrans(b"{}", b"[]")
 STEEP = b"[" * (DEPTH + 1)
 NOT_BRACKETS = bytes(set(range(256)) - set(b"[]{}"))
 SPACES = b" \t\r\n"
-TO_ZERO = bytes.maketrans(b"123456789E", b"000000000e")
+TO_COLON = bytes.maketrans(b",[E", b"::e")
 
 
 def may_have_float(line: bytes, decoder: json.JSONDecoder) -> bool:
@@ -279,8 +279,9 @@ def may_have_float(line: bytes, decoder: json.JSONDecoder) -> bool:
     Only numbers that `decoder` treats specially count: `STRICT` refuses every float, and `WHOLE`
     turns 1.0 into 1. The test is approximate: text inside a string can match too.
     """
-    digits = line.translate(TO_ZERO)
-    return b"0e" in digits or (b"0." in digits if decoder is STRICT else b".0" in line)
+    # Without its digits, a number follows what a value follows. The `0e` of a hash does not.
+    bare = b":" + line.translate(TO_COLON, b"-0123456789" + SPACES)
+    return b":e" in bare or b".e" in bare or (b":." in bare if decoder is STRICT else b".0" in line)
 
 
 def round_trips(value: object, line: bytes) -> bool:

@@ -106,6 +106,9 @@ def test_a_file_of_many_blocks_is_read_whole(tmp_path: Path, spelling: str) -> N
 @example(line='{"a":{"b":1 , "b" :1}}')
 @example(line="[18446744073709551616, 1e400, -0, 1.0]")
 @example(line='{"a":NaN}')
+@example(line='{"digest":"0E1e", "a":[ -1e16]}')
+@example(line="[1,1.5e16]")
+@example(line="1e16")
 @example(line='{"a": 2.50, "b": 10.05, "c": "1.0"}')
 @pytest.mark.parametrize("decoder", [WHOLE, STRICT], ids=["whole", "strict"])
 def test_the_fast_json_parser_agrees_with_the_strict_one(

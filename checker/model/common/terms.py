@@ -4,7 +4,6 @@ A value is validated when it is read as a particular type, and every error names
 """
 
 import json
-import re
 from codecs import BOM_UTF8
 from collections.abc import Collection
 from typing import IO, TypeAlias
@@ -130,7 +129,7 @@ VALUES = 1_000_000
 """The maximum number of JSON values in one line, which limits the memory for parsing."""
 EXCERPT = 80
 MANY_DIGITS = 400
-DIGITS = re.compile(rb"[0-9]{%d}" % MANY_DIGITS)
+TO_ZERO = bytes.maketrans(b"123456789", b"000000000")
 """Matches numbers too long for the protocol, which would take quadratic time to parse."""
 PATIENT_ENCODER = json.JSONEncoder(separators=(",", ":"), check_circular=False)
 """The fallback encoder for what orjson rejects: lone surrogates and very large integers."""
@@ -164,7 +163,7 @@ def parse_json_line(line: bytes) -> dict[str, Term]:
         raise MalformedError("begins with a byte order mark")
     if len(line) > VALUES and max_value_count(line) > VALUES and not is_too_deep(line):
         raise MalformedError(f"holds more than {VALUES:,} values")
-    if len(line) > MANY_DIGITS and DIGITS.search(line):
+    if len(line) > MANY_DIGITS and b"0" * MANY_DIGITS in line.translate(TO_ZERO):
         raise MalformedError(f"holds a number of more than {MANY_DIGITS} digits")
     try:
         return fields(parse_line(line, STRICT), "the message")
