@@ -127,7 +127,10 @@ def brief_lines() -> Iterator[str]:
     yield fill(evidence_sentences(), WIDTH)
     others = [name for name in BUGS if name not in FIRST]
     names = f"The other {len(others)}, the worst first: {', '.join(others)}."
-    yield from (fill(names, WIDTH, break_on_hyphens=False), "")
+    yield fill(names, WIDTH, break_on_hyphens=False)
+    local = ", ".join(name for name, bug in BUGS.items() if bug.fix_in.startswith("Broker."))
+    tested = f"Fixable in `Broker`, for `conform run`: {local}."
+    yield from (fill(tested, WIDTH, break_on_hyphens=False), "")
     yield f"One bug, with its line and its fix: malachi-model findings {next(iter(FIRST))}"
     yield "The order of fixes we advise:       malachi-model findings --plan"
     yield "Every bug, searched for again:      malachi-model findings --all"
