@@ -378,6 +378,10 @@ def pytest_terminal_summary(terminalreporter: "pytest.TerminalReporter") -> None
         covered_ids = skipped_ids.union(result[ID] for result in of_adapter)
         reached = claim_in_words(claim_of_run(levels_and_profiles, covered_ids))
         terminalreporter.write_line(f"{label}; level reached: {reached}")
+    if played:
+        terminalreporter.write_line(
+            "conform: not tested: the search of the machine for harm, which needs `conform run`"
+        )
     # The plugin ignores a file's setting `exhaustive` (read as "scopes"). Say so, or the level
     # above would seem to include those tests.
     for path in terminalreporter.config.stash[PATHS]:
