@@ -350,6 +350,8 @@ class Fixes(Subject):
         yield "This checks a model, not Malachi's code. A rare harm can escape it."
         if self.fixed.own:
             yield "A partial fix can pass if only a larger cluster shows what it leaves."
+        items = (item for result in results.done for item in result.items)
+        yield from filter(None, [bug_budgets.limit_of_variations(items)])
         if self.is_whole and (reported := self._reported_runs()):
             yield (
                 f"It leaves out {counted(len(reported), 'stored run')} that these steps of our"

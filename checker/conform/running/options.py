@@ -47,7 +47,8 @@ class RunOptions(ConformSettings):
             "this run selects scenarios": self.only or self.profiles or self.files,
             "the scenarios did not end": not summary.is_whole,
             "the adapter lacks calls": "unsupported" in outcomes,
-            "the adapter broke down": "flaky" in outcomes or any("error/" in it for it in outcomes),
+            "the adapter broke down": any("error/" in it for it in outcomes),
+            "a scenario had another result when it was repeated": "flaky" in outcomes,
         }
         return next((reason for reason, applies in reasons.items() if applies), "")
 

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from malachi_model.checker.conform.frontend.reports.summary import SearchResults, Summary
 from malachi_model.checker.conform.running.options import RunOptions
+from malachi_model.checker.conform.searching.bug_budgets import limit_of_variations
 from malachi_model.checker.conform.searching.process import MISSING
 from malachi_model.checker.conform.searching.search import AdapterSearch, Setup
 from malachi_model.checker.conform.searching.selection import Selection, select
@@ -43,7 +44,7 @@ def searched(asked: RunOptions, summary: Summary, search: Search) -> SearchResul
         lines = [line for line in lines if not line.startswith(AGAIN)]
     advice = next((it[6:] for it in conclusion.lines if it.startswith("Next: ")), "")
     items = tuple(_keeping_the_verdict(conclusion, has_own_ways=bool(asked.adapter.fixed.own_ways)))
-    return SearchResults(items, tuple(lines), advice)
+    return SearchResults(items, tuple(lines), advice, limit_of_variations(items))
 
 
 def selection_for(asked: RunOptions, summary: Summary) -> Selection:

@@ -1,10 +1,11 @@
 """The budgets in which a declared fix is tried: that of its bug, and variations of that one.
 
 One budget shows only one form of a bug. For example, a fix of `mute-ancestor` that looks at a
-range's last three ancestors passes with `split=1`, and fails with `reshape=3`.
+range's last three ancestors passes with `split=1`, and fails with `reshape=3`. And as a bug's
+budget is the smallest that shows it, a fix for an empty log alone fails only with `written=1`.
 """
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 from functools import partial
 
@@ -20,6 +21,7 @@ from malachi_model.checker.model.scopes.budget_trial import with_fixes
 from malachi_model.checker.report.searches.search_verdicts import judge_search
 from malachi_model.checker.search.report import Report, Trace
 from malachi_model.checker.support.verdicts import Failed, Item, Passed, Untested
+from malachi_model.checker.support.wording import counted
 from malachi_model.reference.machine.state import State
 from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.spec.vocabulary import Cursor
@@ -29,6 +31,7 @@ RAISED = 3
 MOST_STATES, MOST_WITH_RESHAPE = 20_000, 80_000
 """The search of a variation ends after so many, since one larger number can give millions. Only a
 long run has a deep lineage, so `reshape` gets more."""
+CUT_OFF = "cut off"
 NO_BUDGET = "no budget of the machine shows this bug"
 SENTENCE = "a declared fix is tried"
 
@@ -86,21 +89,32 @@ def budgets_of(bug: str, lacking: Collection[str] = ()) -> list[Scope]:
     return [_with_experiment(scope, experiment) for scope in scopes]
 
 
-def most_states_of(variation: Scope) -> int:
-    """Return after how many states the search of a variation ends."""
+def most_states_of(variation: Scope) -> int | None:
+    """Return after how many states the search of a variation ends, if it does."""
     assert variation.machine is not None, "it is a budget"
+    if "written" in variation.machine.constants:  # it has about as many as the bug's own budget
+        return None
     return MOST_WITH_RESHAPE if "reshape" in variation.machine.budget else MOST_STATES
 
 
 def item_of_variation(scope: Scope, report: Report) -> Item:
     """Return what the search of a variation has shown. A pass does not need all of it."""
     item, most = judge_search(scope.name, scope, report), most_states_of(scope)
-    if isinstance(item, Untested) and report.stopped_by == "max_states" and report.states >= most:
-        return Untested(scope.name, f"only about {most:,} states were searched", is_optional=True)
+    is_cut_off = most and report.stopped_by == "max_states" and report.states >= most
+    if isinstance(item, Untested) and is_cut_off:
+        reason = f"cut off after about {most:,} states"
+        return Untested(scope.name, reason, kind=CUT_OFF, is_optional=True)
     has_missed = not all(goal.reached for goal in report.goals) and not report.doubts
     if isinstance(item, Untested) and item.kind == "undetermined" and has_missed:
         return Passed(scope.name, report.states, "state")  # no run may need that many of an action
     return item
+
+
+def limit_of_variations(items: Iterable[Item]) -> str:
+    """Return a sentence on the variations that were cut off, or "" if none was."""
+    count = sum(isinstance(it, Untested) and it.kind == CUT_OFF for it in items)
+    said = f"The search was cut off in {counted(count, 'budget')}, which may hide a partial fix."
+    return said if count else ""
 
 
 def shows_the_bug(
@@ -143,6 +157,7 @@ def _variations(settings: MachineSettings) -> Iterator[Mapping[str, int]]:
     """Yield the numbers of a budget, and then those of each variation."""
     numbers = {**settings.budget, **settings.constants}
     yield numbers
+    yield {**numbers, "written": 1}
     for word, number in numbers.items():
         if number != ANY and number < RAISED:
             raised = {**numbers, word: RAISED}

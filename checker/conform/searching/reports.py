@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
+from malachi_model.checker.conform.searching.bug_budgets import CUT_OFF, limit_of_variations
 from malachi_model.checker.conform.searching.search import AdapterSearch, Result
 from malachi_model.checker.conform.searching.selection import Selection
 from malachi_model.checker.conform.searching.shares import Audit
@@ -64,8 +65,8 @@ def result_lines(result: Result) -> Iterator[str]:
         known = " apart from open bugs" * result.has_known_bugs
         own = f" (for the fix of {result.budget.bug})" * bool(result.budget.bug)
         yield f"{name}{own}: no violation{known}, {counted(item.count, item.unit)}"
-    elif result.budget.is_variation and isinstance(item, Untested) and item.is_optional:
-        yield f"{name} (for the fix of {result.budget.bug}): no violation, but {item.reason}"
+    elif isinstance(item, Untested) and item.kind == CUT_OFF:
+        yield f"{name} (for the fix of {result.budget.bug}): {item.reason}, without a violation"
     else:
         cause = "" if item.name == scope.name else f"{item.name}: "
         verdict = "fails" if isinstance(item, Failed) else "undecided"
@@ -129,7 +130,8 @@ def checklist(
     items = [*items, *missing_repairs(it.scope for it in selection.budgets if not it.bug)]
     fixed = selection.setup.adapter.fixed
     has_failed = any(isinstance(it, Failed) for it in items)
-    limits = "" if has_failed else LIMIT + PARTIAL_FIX * bool(fixed)
+    beyond = f"{LIMIT}{PARTIAL_FIX * bool(fixed)} {limit_of_variations(items)}"
+    limits = "" if has_failed else beyond.rstrip()
     return Checklist(selection.title, claim, items, limits, _advice(audit, fixed, results, items))
 
 

@@ -323,7 +323,7 @@ def test_the_verdict_names_the_exported_functions_that_no_selected_scenario_ran(
 
     said = expect(Exit.OK, "walk-roll-0", edits=[("broker.ex", line, added)])
 
-    unrun = said.partition("never ran: ")[2].partition(")")[0].split(", ")
+    unrun = said.partition("no scenario: ")[2].partition(")")[0].partition(";")[0].split(", ")
     # The probes call `commit_offset`, and they do not count.
     assert {"purge", "commit_offset"} <= {*unrun}
     assert {"open", "due_rolls", "owed_rolls"}.isdisjoint(unrun)
@@ -332,7 +332,7 @@ def test_the_verdict_names_the_exported_functions_that_no_selected_scenario_ran(
 @pytest.mark.parametrize(
     ("body", "words"),
     [
-        ("Enum.drop(Rolling.due_rolls(broker), 1)", "never ran"),
+        ("Enum.drop(Rolling.due_rolls(broker), 1)", "ran in no scenario"),
         ("broker && System.halt(1)", "ran in no scenario that the adapter survived"),
     ],
 )
@@ -353,6 +353,7 @@ def test_a_function_that_has_failed_is_not_said_to_have_never_run(body, words, e
 def test_the_call_read_consume_runs_read_consume_view_instead(expect):
     said = expect(Exit.OK, "history-a-consumer-tails-its-range")
 
-    unrun = said.partition("never ran: ")[2].partition(")")[0].split(", ")
+    unrun = said.partition("no scenario: ")[2].partition(")")[0].partition(";")[0].split(", ")
     assert "read_consume" in unrun
     assert "read_consume_view" not in unrun
+    assert "other functions answer the adapter's read_consume" in said

@@ -165,7 +165,7 @@ def test_a_sarif_file_has_what_the_standard_and_github_require() -> None:
 
 
 def test_every_outcome_that_may_be_wrong_has_a_rule_of_sarif() -> None:
-    assert {*OUTCOMES, sarif.UNEXPECTED} - {"pass"} == sarif.RULES.keys()
+    assert {*OUTCOMES, sarif.UNEXPECTED, sarif.HARM} - {"pass"} == sarif.RULES.keys()
 
 
 def test_a_result_of_sarif_lies_in_a_file_of_the_repository(

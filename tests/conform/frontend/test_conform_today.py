@@ -244,7 +244,7 @@ def test_a_fix_on_which_the_run_failed_is_not_called_untested(conform, bug, sele
 
     untested = report.partition("\nNot checked: ")[2]
     assert code == Exit.BROKEN
-    assert "This run says nothing about" in untested
+    assert untested.count("our model lacks them") <= untested.count("generations of groups") == 1
     assert change not in untested
     assert ("fetch-topic" in untested) == (bug == "expired-range")
 

@@ -1,6 +1,7 @@
 """`conform run` compares the calls and then searches, and harm judges a fix in the user's way."""
 
 import json
+import re
 import sys
 from pathlib import Path
 from types import SimpleNamespace
@@ -99,12 +100,13 @@ def test_only_a_frontend_that_makes_our_calls_is_spared_the_large_budgets(
 
 
 def test_a_difference_comes_with_its_harm_in_each_report(conformed):
-    reports = ("--junit", "a.xml", "--markdown", "a.md")
+    files = {"--junit": "a.xml", "--markdown": "a.md", "--html": "a.html", "--sarif": "a.json"}
+    reports = (word for pair in files.items() for word in pair)
 
     code, said = conformed(["harmful"], *reports, scenarios=("roll-an-answer-is-recorded",))
 
     assert (code, "1 failure" in said) == (Exit.BROKEN, True), said
-    for text in (said, Path("a.xml").read_text("utf-8"), Path("a.md").read_text("utf-8")):
+    for text in (said, *(Path(name).read_text("utf-8") for name in files.values())):
         assert "broken: acknowledged_is_durable" in text
         assert "differs from the reference is record_fence" in text
 
@@ -130,6 +132,33 @@ def test_only_harm_judges_a_call_in_the_circumstances_of_an_own_fix(
     code, said = conformed(quirks, *options, scenarios=OF_THE_BUG, **settings)
 
     assert (code, words in said) == (expected, True), said
+
+
+def test_harm_leads_the_verdict_on_an_own_fix_and_no_budget_is_praised(conformed):
+    settings = {**TODAY, "fixed": ["expired-fence:own"]}
+
+    _, said = conformed(["today", "harmful"], scenarios=OF_THE_BUG, **settings)
+
+    assert re.search(f"FAIL .*so expired-fence is not fixed.*Also failed: {OF_THE_BUG[1]}", said)
+    assert "no new harm" not in said
+
+
+def test_a_variation_that_is_cut_off_is_named_and_not_counted(conformed, monkeypatch):
+    monkeypatch.setattr(bug_budgets, "RAISED", 1)
+    monkeypatch.setattr(bug_budgets, "MOST_STATES", 10)
+    settings = {**TODAY, "fixed": ["expired-fence:own"]}
+
+    code, said = conformed(["today", "own-fence"], scenarios=OF_THE_BUG, **settings)
+
+    assert (code, "no new harm in 3 budgets" in said) == (Exit.OK, True), said
+    assert said.count("(for the fix of expired-fence): cut off") == 2
+    assert "Limits: The search was cut off in 2 budgets" in said
+
+
+def test_no_entry_of_ours_is_advised_for_an_own_fix():
+    fixed = read_fixes(["unread-vnode:own"], Path())
+
+    assert fixed.without_own_ways(["unread-vnode", "unread-vnode:A", "stale-end"]) == ["stale-end"]
 
 
 def test_a_bare_name_still_demands_our_fix_and_no_list_of_failures_is_advised(conformed):
@@ -224,6 +253,15 @@ def record_fence(original, front, roll, *rest):
 """
 
 
+UNPROVEN = """
+from dataclasses import replace
+
+def forget_sealed(original, front, range_id, *rest):
+    after = original(front, range_id, *rest)
+    return after if front.durable.get(range_id) else replace(after, durable=front.durable)
+"""
+
+
 @pytest.mark.parametrize(("most", "kind"), [(99, Passed), (0, Failed)])
 def test_a_fix_in_python_has_to_prevent_what_ours_does(most, kind):
     Path("mine.py").write_text(PARTIAL.replace("MOST", str(most)))
@@ -233,6 +271,20 @@ def test_a_fix_in_python_has_to_prevent_what_ours_does(most, kind):
     item, *_ = bug_budgets.try_file(scope, fixed, plain_search, is_variation=False)
 
     assert isinstance(item, kind)
+
+
+def test_a_fix_for_an_empty_log_alone_fails_after_a_write():
+    Path("mine.py").write_text(UNPROVEN)
+    fixed = read_fixes(["refusal-horizon:mine.py"], Path())
+    scopes = bug_budgets.budgets_of("refusal-horizon", ["fetch-topic"])[:2]
+
+    own, written = (
+        bug_budgets.try_file(it, fixed, plain_search, is_variation=it is not scopes[0])[0]
+        for it in scopes
+    )
+
+    assert isinstance(own, Passed), own
+    assert (type(written), "written=1" in written.name) == (Failed, True)
 
 
 def test_the_results_do_not_depend_on_the_number_of_jobs(capsys):

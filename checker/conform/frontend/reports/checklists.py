@@ -5,6 +5,7 @@ scenario that needs a call which the adapter lacks is `Untested`, and prevents a
 `is_optional` is only mentioned. `Summary.weighed` has the results of all played scenarios.
 """
 
+import re
 from collections.abc import Iterator
 from dataclasses import replace
 
@@ -42,6 +43,8 @@ def conclusion_of(summary: Summary) -> Conclusion:
         items += _parts_of_scopes(summary)
         items += _untried_repairs(summary)
         items += summary.search.items
+    if summary.fixed.own_ways:  # what a client suffers says more about such a fix than a mismatch
+        items.sort(key=lambda item: item is not summary.search.violation)
     claim = f"the frontend conforms at {summary.level}, which checks {CHECKED[summary.level]}"
     if summary.known_count:
         claim += f", apart from {counted(summary.known_count, 'known failure')}"
@@ -50,12 +53,19 @@ def conclusion_of(summary: Summary) -> Conclusion:
     protocol = protocol_title("today's") if summary.is_today else protocol_with(summary.repairs)
     if summary.fixed:
         protocol += f"; {summary.fixed.title}"
-    checklist = Checklist(protocol, claim, items, next_step=_next_step(summary))
-    if summary.fixed and summary.unmet and conclude(checklist).verdict != "PASS":
-        # Only a pass names every untested item, and no declared fix may go unmentioned.
-        names = "; ".join(item.name for item in summary.unmet)
-        checklist = replace(checklist, limits=f"This run says nothing about: {names}.")
-    return conclude(checklist)
+    checklist = Checklist(protocol, claim, items, summary.search.limits, _next_step(summary))
+    conclusion = conclude(checklist)
+    # Only a pass names every untested item, and no declared fix may go unmentioned.
+    said = "\n".join(conclusion.lines[1:])
+    unnamed = [item.name for item in summary.unmet if not _is_named(item.name, said)]
+    if not (summary.fixed and unnamed) or conclusion.verdict == "PASS":
+        return conclusion
+    limits = f"Nor does this run say anything about: {'; '.join(unnamed)}. {checklist.limits}"
+    return conclude(replace(checklist, limits=limits.rstrip()))
+
+
+def _is_named(name: str, text: str) -> bool:
+    return re.search(rf"{re.escape(name)}(,| and | \()", text) is not None
 
 
 def _scenarios(summary: Summary) -> Iterator[Item]:
@@ -97,8 +107,11 @@ def _beyond_the_adapter(summary: Summary) -> Iterator[Untested]:
         failures = (failure for each in summary.weighed for failure in each.result.failures)
         # An adapter that hangs or exits cannot say what ran in that scenario.
         is_lost = any(failure.mismatch.outcome.startswith("error/") for failure in failures)
-        said = "ran in no scenario that the adapter survived" if is_lost else "never ran"
-        yield Untested(name, f"{said}: {', '.join(unrun)}", is_optional=True)
+        said = f"ran in no scenario{' that the adapter survived' * is_lost}: {', '.join(unrun)}"
+        passed = (each.result for each in summary.weighed if each.result.outcome == "pass")
+        if calls := sorted({op for it in passed for op in it.scenario.ops}.intersection(unrun)):
+            said += f"; other functions answer the adapter's {listed(calls)}"
+        yield Untested(name, said, is_optional=True)
     if summary.opaque:
         name = f"{counted(len(summary.opaque), 'field')} of the state"
         yield Untested(name, f"the adapter cannot show {listed(summary.opaque)}", is_optional=True)
@@ -135,7 +148,7 @@ def _untried_repairs(summary: Summary) -> Iterator[Untested]:
 
 def _next_step(summary: Summary) -> str:
     """Return the advice that follows the verdict, or an empty string."""
-    if bugs := summary.undeclared:
+    if bugs := summary.fixed.without_own_ways(summary.undeclared):
         fixed = summary.fixed.with_entries(f"{bug}:A" for bug in bugs)
         return (
             f"A failed scenario passes with option A of {', and one with that of '.join(bugs)}. If"

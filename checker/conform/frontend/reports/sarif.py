@@ -20,6 +20,7 @@ from malachi_model.checker.conform.frontend.reports.summary import (
 )
 from malachi_model.checker.conform.frontend.reports.terminal import ending_lines, untested_lines
 from malachi_model.checker.conform.frontend.runner.known_failures import PASSES
+from malachi_model.checker.support.verdicts import Failed
 from malachi_model.checker.support.wording import escape_text
 from malachi_model.spec.clauses import clause_of
 
@@ -28,6 +29,7 @@ MOST = 5_000
 """The most results of a run that GitHub shows; it rejects a run with more than 25,000."""
 UNEXPECTED = "known/passes"
 NOT_TESTED = "unsupported"
+HARM = "fail/harm"
 NAMED = 20
 """The most scenarios that are listed for one cause."""
 RULES: Mapping[str, tuple[str, str]] = MappingProxyType(
@@ -57,6 +59,7 @@ RULES: Mapping[str, tuple[str, str]] = MappingProxyType(
             "Undecided",
             "The test could not decide whether the frontend follows the rules.",
         ),
+        HARM: ("The search fails", "A search of the machine with the frontend finds a violation."),
         UNEXPECTED: ("A known failure passes", "Take the scenario off the list of known failures."),
     }
 )
@@ -67,13 +70,15 @@ def sarif_report(summary: Summary) -> str:
     """Return the SARIF report of a run as JSON text, with at most `MOST` causes of failure."""
     wrong = summary.causes[:MOST]
     lacking = [NOT_TESTED] if untested_lines(summary) else []
-    rules = sorted({*map(rule_id_of, wrong), *lacking})
+    harms = [*filter(None, [summary.search.violation])]
+    rules = sorted({*map(rule_id_of, wrong), *lacking, *(HARM for _ in harms)})
     described = [sarif_rule(name) for name in rules]
     driver = {"name": "malachi-model", "version": version("malachi-model"), "rules": described}
     run = {
         "tool": {"driver": driver},
         "invocations": [sarif_invocation(summary)],
         "results": [
+            *(harm_result(harm, rules, summary) for harm in harms),
             *(cause_result(each, rules, summary) for each in wrong),
             *(untested_result(rules, summary) for _ in lacking),
         ],
@@ -157,6 +162,20 @@ def cause_message(group: FailureGroup, summary: Summary) -> str:
     names = [each.id for each in group.shown[:NAMED]] + ([f"{more:,} more"] if more > 0 else [])
     lines = [f"{group.title}.", *group.lines(summary.rerun), f"Shown by {', '.join(names)}"]
     return "\n".join(lines)
+
+
+def harm_result(harm: Failed, rules: list[str], summary: Summary) -> dict[str, object]:
+    """Return the SARIF result with the search's counterexample."""
+    lines = [f"{harm.name}: {harm.reason}.", *summary.search.report_lines(is_verbose=False)]
+    logical = [{"fullyQualifiedName": harm.name, "kind": "budget"}]
+    return {
+        "ruleId": HARM,
+        "ruleIndex": rules.index(HARM),
+        "level": "error",
+        "message": message("\n".join(lines)),
+        "locations": [{**physical_location(summary.files), "logicalLocations": logical}],
+        "partialFingerprints": fingerprints(harm.reason),
+    }
 
 
 def untested_result(rules: list[str], summary: Summary) -> dict[str, object]:

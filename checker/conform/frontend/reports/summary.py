@@ -193,6 +193,7 @@ class SearchResults(NamedTuple):
     items: tuple[Item, ...] = ()
     lines: tuple[str, ...] = ()
     advice: str = ""
+    limits: str = ""
 
     @property
     def violation(self) -> Failed | None:
@@ -207,7 +208,7 @@ class SearchResults(NamedTuple):
         others = (line for line in self.lines if ": no violation" not in line)
         total = f"search of the machine: no new harm in {counted(held, 'budget')} (-v lists them)"
         shown = [line for line in others if not line.startswith("functions that never ran")]
-        return [total, *shown] if held else shown
+        return [total, *shown] if held and not self.violation else shown
 
 
 NO_SEARCH = SearchResults()

@@ -118,9 +118,8 @@ def overview_lines(summary: Summary, *, is_verbose: bool) -> Iterator[str]:
         yield from describe(summary.probed, summary.fixed.bugs, is_verbose=is_verbose)
     if undeclared := [name for name in summary.detected if name not in summary.repairs]:
         yield f"detected, and so required in every scenario: {', '.join(undeclared)}"
-    if summary.is_today and (
-        entries := entries_to_declare(summary.detected, summary.fixed.repairs)
-    ):
+    found = entries_to_declare(summary.detected, summary.fixed.repairs) if summary.is_today else []
+    if entries := summary.fixed.without_own_ways(found):
         yield f"add to `fixed`, once all of their changes are made: {', '.join(entries)}"
         yield f"  {summary.fixed.with_entries(entries).setting}"
     yield from required_repair_lines(summary.repairs)

@@ -184,6 +184,11 @@ class DeclaredFixes:
         added = read_fixes([*entries], Path()).entries
         return DeclaredFixes(tuple({fix.bug.name: fix for fix in self.entries + added}.values()))
 
+    def without_own_ways(self, entries: Iterable[str]) -> list[str]:
+        """Return those of some advised entries whose bugs are not fixed in the user's own way."""
+        own = {fix.bug.name for fix in self.own_ways}
+        return [entry for entry in entries if entry.partition(":")[0] not in own]
+
     def incomplete_steps(self) -> list[str]:
         """Return a warning for each step of the order of which these fixes have only a part."""
         return [
