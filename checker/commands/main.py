@@ -60,10 +60,10 @@ GROUPS = MappingProxyType(
     {
         "Check the invariants": {
             "check": "Look for invariant violations, by exhaustive search and random runs.",
+            "scopes": "List the budgets and other scopes that `check` can search.",
+            "simulate": "Check the invariants in random runs of a larger cluster.",
             "compare": "Show how two versions of the specification differ.",
             "prove": "Prove invariants for every offset and size, with Z3.",
-            "simulate": "Check the invariants in random runs of a simulated cluster.",
-            "scopes": "List the small clusters (scopes) that `check` can search.",
         },
         "Read the specification": {
             "explain": "Explain a function, term, rule, invariant, bug or scope.",
@@ -96,8 +96,8 @@ GROUPS = MappingProxyType(
 )
 """The commands as the help groups and describes them."""
 COMMON = frozenset(
-    {"explore", "explain", "spec", "findings", "check", "compare", "prove"}
-    | {"conform", "serve", "cluster", "judge"}
+    {"check", "scopes", "simulate", "compare", "prove"}
+    | {"explain", "spec", "explore", "conform", "judge", "findings"}
 )
 """The commands that `--help` lists. `--help-all` lists the others too."""
 
@@ -115,24 +115,27 @@ UNAFFECTED_BY_FIXES = frozenset({"draw", "explain", "schema", "scopes", "serve",
 
 INTRODUCTION = """The model-checked reference of Malachi.Broker, the frontend of the Malachi log.
 
+It is one small state machine. A budget says how often each action may happen, and `check` tries
+every order. The first of these budgets holds, and the second loses a record:
+
 \b
-Check its invariants, read its specification, or test your implementation:
+  malachi-model check machine:produce=1,roll=1
+  malachi-model check machine:produce=2,roll=1
+
+\b
+Check all invariants in CI, read the specification, or test your frontend:
   malachi-model check --junit report.xml
   malachi-model explain record_seal
   malachi-model conform init --lang python my-frontend
 
 \b
-Check one race in seconds, and see the bugs that we found:
-  malachi-model check split-raft
+See more budgets, the bugs that we found, and the manual:
+  malachi-model scopes
   malachi-model findings
+  malachi-model spec docs/index.md
 
-\b
-Try our answers, the repairs and a redesign:
-  malachi-model findings --plan
-  malachi-model explore --protocol target
-
-A plain `check` covers four protocols: Malachi as `documented`, as it is built `today`, `repaired`,
-and the redesign, `target`. Each command has its own --help.
+With --protocol, you choose Malachi as `documented`, as it is built `today`, or `repaired` with our
+fixes. Each command has its own --help.
 """
 
 
