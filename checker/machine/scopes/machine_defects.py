@@ -17,7 +17,8 @@ def defects_named(text: str) -> Mapping[str, Changes] | str:
     from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME  # noqa: PLC0415 - it loads the other models
     from malachi_model.checker.model.malachi.defects.trusted_split import TRUSTED_SPLIT  # noqa: PLC0415 - as above
 
-    spelled = {name.lower(): defect for name, defect in DEFECTS_BY_NAME.items()}
+    spelled = {defect.function.__name__: defect for defect in DEFECTS_BY_NAME.values()}
+    spelled |= {name.lower(): defect for name, defect in DEFECTS_BY_NAME.items()}
     found = {}
     for name in text.split("+"):
         if name.lower() == "trusted_split":

@@ -383,5 +383,6 @@ FAULTY_BROKERS: tuple[FaultyBroker, ...] = (
 
 
 def faulty_broker_named(name: str) -> FaultyBroker | None:
-    """Return the defective frontend with this name, or None."""
-    return next((each for each in FAULTY_BROKERS if each.name == name), None)
+    """Return the defective frontend with this id or title, or None."""
+    title = name.upper().replace("_", "-")
+    return next((each for each in FAULTY_BROKERS if name == each.name or title == each.title), None)
