@@ -1,4 +1,4 @@
-"""What `spec/machine.md` says of the API document: its stories and its functions."""
+"""What the manual says of the API document: its stories and its functions."""
 
 import re
 from functools import partial
@@ -58,7 +58,8 @@ def test_a_command_shows_the_harm_and_needs_each_of_its_defects(words, capsys):
     assert bool(story.safeguard) == bool(unguarded)
     if unguarded:
         guarded = story.command.replace(setting, f",defects={mistake}")
-        assert violated_by(guarded, capsys) == ("split_succeeds" if mistake == "D01" else None)
+        left = "split_succeeds" if mistake == "split_fences_cache" else None
+        assert violated_by(guarded, capsys) == left
 
 
 @pytest.mark.slow

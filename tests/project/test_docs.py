@@ -358,7 +358,7 @@ def test_the_index_lists_every_page() -> None:
     index = DOCS / "index.md"
     listed = {(DOCS / each).resolve() for each in LINK.findall(index.read_text("utf-8"))}
 
-    assert {*PAGES, *(ROOT / "spec").rglob("*.md")} - listed == {ROOT / "README.md", index}
+    assert {*PAGES, *(ROOT / "spec").rglob("*.md")} - listed == {index}
 
 
 def test_the_page_of_commands_is_made_from_the_program() -> None:

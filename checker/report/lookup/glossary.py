@@ -64,7 +64,7 @@ def italic_terms(file: str) -> Iterator[tuple[str, str]]:
 
 
 def concepts() -> Iterator[tuple[str, str]]:
-    """Yield each word of the Concepts guide with its meaning."""
+    """Yield each word of the manual's glossary with its meaning."""
     for row in table_rows(CONCEPTS, "word"):
         for word in row["word"].split(", "):
             yield word, row["meaning"]
@@ -81,7 +81,7 @@ def more_words(table: str) -> Iterator[tuple[str, str]]:
 def word_definitions() -> Definitions:
     """Return the definition of each word.
 
-    It comes from the first of these that has the word: the Concepts guide, `glossary.toml`, and the
+    It comes from the first of these that has the word: the glossary, `glossary.toml`, and the
     paragraph of the specification or the manual that sets the word in italics.
     """
     found: dict[str, tuple[tuple[str, str], ...]] = {}

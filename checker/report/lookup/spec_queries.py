@@ -41,7 +41,7 @@ def _pages_at(link: str) -> tuple[LookupResult, ...]:
     ending = "/" + link.partition("#")[0].lstrip("./")
     return tuple(
         LookupResult(page, "page", (ROOT / page).read_text("utf-8-sig"), ())
-        for page in ("README.md", *manual_pages())
+        for page in ("README.md", "CHANGELOG.md", *manual_pages())
         if f"/{page}".endswith(ending)
     )
 

@@ -1,11 +1,12 @@
-"""The races that the API document explains, as the table in `spec/machine.md` lists them."""
+"""The races that the API document explains, as the table in the manual lists them."""
 
 import re
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from malachi_model.spec.clauses import page
+from malachi_model.checker.report.lookup.citations import ROOT
 
+PAGE = "docs/reference/stories.md"
 FILLERS = frozenset({"a", "an", "the", "of", "to", "in", "s", "is", "what"})
 STEM = 3
 """Words count as equal if so many first letters are, as with `set` and `setting`."""
@@ -29,7 +30,8 @@ class MachineStory(NamedTuple):
 
 def all_stories() -> list[MachineStory]:
     """Return the stories in the order of the table."""
-    rows = re.findall(r"(?m)^\|(.*)\|(.*)\|(.*)\| `(malachi-model check .*)` \|$", page("machine"))
+    page = (ROOT / PAGE).read_text("utf-8-sig")
+    rows = re.findall(r"(?m)^\|(.*)\|(.*)\|(.*)\| `(malachi-model check .*)` \|$", page)
     return [MachineStory(*(cell.strip() for cell in row)) for row in rows]
 
 
