@@ -25,5 +25,5 @@ SEARCHED_FILES = {"README.md": machine_table.readme, machine_table.PAGE: machine
 def write_all():
     """Write each file again."""
     bug_counts.write_all()
-    for name, text in (FILES | SEARCHED_FILES).items():
+    for name, text in (SEARCHED_FILES | FILES).items():  # the guarantees read the verdicts
         write_file(ROOT / name, text())

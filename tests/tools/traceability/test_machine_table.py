@@ -7,6 +7,7 @@ import pytest
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.support.exits import Exit
 from tests.support.pages.files import ROOT, SEARCHED_FILES
+from tests.support.pages.guarantee_evidence import ROWS as GUARANTEE_ROWS
 from tests.support.pages.machine_table import PAGE, ROWS, TABLE, cell_text, coverage, sentence_of
 from tests.support.pages.machine_verdicts import (
     LISTED,
@@ -64,10 +65,11 @@ def test_the_readme_has_each_invariant_in_its_own_words_with_the_results_of_its_
 
 
 @pytest.mark.parametrize(
-    ("invariant", "result", "arguments"),
+    ("invariant", "protocol", "result", "arguments"),
     [
         pytest.param(
             invariant,
+            protocol,
             result,
             arguments,
             id=f"{invariant}-{protocol}-{result}",
@@ -77,7 +79,7 @@ def test_the_readme_has_each_invariant_in_its_own_words_with_the_results_of_its_
         if arguments.startswith("check")
     ],
 )
-def test_a_command_gives_the_result_beside_it(invariant, result, arguments, capsys):
+def test_a_command_gives_the_result_beside_it(invariant, protocol, result, arguments, capsys):
     code = run([*arguments.split(), "--jobs", "1"])
     printed = capsys.readouterr().out
 
@@ -88,6 +90,9 @@ def test_a_command_gives_the_result_beside_it(invariant, result, arguments, caps
     else:
         assert code == 1
         assert re.search(rf"(?m)^broken: {invariant}\b", printed)
+        bugs = GUARANTEE_ROWS["machine"].get(invariant, {}).get("bugs", {})
+        if result == "violated" and bugs:
+            assert f"known bug {bugs[protocol]}" in " ".join(printed.split())
 
 
 @pytest.mark.slow
