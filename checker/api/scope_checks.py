@@ -34,7 +34,7 @@ from malachi_model.checker.support.verdicts import (
     Passed,
     Verdict,
 )
-from malachi_model.checker.support.wording import counted
+from malachi_model.checker.support.wording import counted, without_controls
 from malachi_model.reference.machine.state import State
 
 Word = Literal["holds", "broken", "undecided"]
@@ -63,7 +63,7 @@ class CheckResult:
         return self.verdict == "holds"
 
     def __str__(self) -> str:
-        return self._text
+        return without_controls(self._text)
 
 
 class FinishedCheck(NamedTuple):

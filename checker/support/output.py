@@ -18,7 +18,7 @@ from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.job_logs import without_commands
 from malachi_model.checker.support.processes import REQUEST, cores, map_in_workers
 from malachi_model.checker.support.progress import METER
-from malachi_model.checker.support.wording import counted, printable
+from malachi_model.checker.support.wording import counted, printable, without_controls
 
 Task = TypeVar("Task")
 Answer = TypeVar("Answer")
@@ -41,7 +41,7 @@ def say(text: str, *, nl: bool = True) -> None:
         return
     try:
         with METER.paused():
-            sys.stdout.write(without_commands(text) + "\n" * nl)
+            sys.stdout.write(without_controls(without_commands(text)) + "\n" * nl)
     except OSError as error:
         OutputFailure.error = error
 

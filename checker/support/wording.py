@@ -146,6 +146,7 @@ def _nested_text(term: object) -> str:
     return f"({said})" if ", " in said else said
 
 
+CONTROLS = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
 JOINERS = "\u200c\u200d"
 """The zero-width joiner and non-joiner, which occur in Persian, Hindi and many emoji."""
 
@@ -162,6 +163,11 @@ def printable(line: str) -> str:
 def escape_text(text: str) -> str:
     """Escape unprintable characters, except newlines, so that XML and HTML accept the text."""
     return "\n".join(map(printable, text.split("\n")))
+
+
+def without_controls(text: str) -> str:
+    """Escape what a terminal would take for a command, except tabs and newlines."""
+    return CONTROLS.sub(lambda found: printable(found[0]), text)
 
 
 def is_safe_to_print(letter: str) -> bool:

@@ -1,7 +1,9 @@
 """A trace of the machine says who acts, and its sequence diagram has an arrow for each message."""
 
+import re
 import tomllib
 from pathlib import Path
+from xml.etree import ElementTree as ET
 
 import pytest
 
@@ -91,3 +93,59 @@ def test_out_draws_the_race_that_the_readme_shows(tmp_path, monkeypatch, capsys)
     assert mermaid == Path(f"again/{stem}.mmd").read_text("utf-8")
     assert Path(f"found/{stem}.svg").read_bytes() == (ROOT / "diagrams/race.svg").read_bytes()
     assert "(diagrams/race.svg)" in (ROOT / "README.md").read_text("utf-8")
+
+
+FENCE_ALL = """
+from dataclasses import replace
+from malachi_model.reference.machine import actions
+from malachi_model.reference.machine.state import ROOT, require
+
+def fence_all(state):
+    head = state.rules.active_roll(state.front, ROOT)
+    require(head)
+    for broker in state.live:
+        state.send(actions.fence, replace(head, primary=broker))
+
+def stays_open(state):
+    return not any("WHO" in it and it["WHO"].fenced for it in state.disks.values())
+
+SPONTANEOUS = {fence_all: [()]}
+ALWAYS = [stays_open]
+"""
+MARKING = r"""
+from malachi_model.reference.machine.state import State
+
+class Marking(State):
+    mark: str = ""
+
+def set_mark(state, key):
+    state.mark = key
+
+def is_unmarked(state):
+    return state.mark
+
+SPONTANEOUS = {set_mark: [('"orders" \x00\x1b[2J',)]}
+ALWAYS = [is_unmarked]
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("broker", ["b1", "b3"])
+def test_of_messages_with_the_same_words_a_run_names_the_one_that_arrived(broker, tmp_path, capsys):
+    (mine := tmp_path / "mine.py").write_text(FENCE_ALL.replace("WHO", broker))
+
+    assert run(["check", "machine:produce=1,frontends=1", "--with", str(mine), "--jobs=1"]) == 1
+    assert re.findall(r"\d\. (b\d): fence\(", capsys.readouterr().out) == [broker]
+
+
+@pytest.mark.slow
+def test_a_users_word_is_escaped_and_is_not_explained_as_a_record(tmp_path, capsys):
+    (mine := tmp_path / "mine.py").write_text(MARKING)
+
+    run(["check", "machine:set_mark=1", f"--with={mine}", f"--out={tmp_path / 'runs'}", "-v"])
+
+    (picture,) = tmp_path.glob("runs/*.svg")
+    drawn = "\n".join(ET.parse(picture).getroot().itertext())  # noqa: S314 - our own file
+    for text in (drawn, capsys.readouterr().out):
+        assert r'set_mark(key="orders" \x00\x1b[2J)' in text
+        assert not re.search('[\0\x1b]|"orders" is a record', text)

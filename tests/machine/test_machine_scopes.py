@@ -263,6 +263,7 @@ def test_a_budget_that_no_run_can_use_up_is_undecided(budget):
         ("machine-roll:seal=1", "write roll=1"),
         ("machine:produce=1,fence=1", "write roll=1"),
         ("machine:produce=1;roll=1", "by commas"),
+        ("machine:produce=1,batch=20;roll=1", "by commas, as in produce=2,roll=1"),
         ("machine-roll:failover=1", "did you mean fail_over"),
         ("machine:produce=2,produce=1", "given twice"),
         ("machine-today:produce=1", "callers=today"),

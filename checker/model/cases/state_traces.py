@@ -5,6 +5,7 @@ from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, fields, is_dataclass
 from enum import Enum
 from json import dumps
+from numbers import Number
 
 from malachi_model.checker.model.common.terms import Term
 from malachi_model.checker.model.common.wire_codecs import UNIT, encode_bigint
@@ -85,6 +86,8 @@ def encode_value(value: object) -> Term:  # noqa: C901, PLR0911 - one case for e
             return [encode_value(each) for each in value]
         case _ if is_dataclass(value):
             return encode_variant(value, tuple(each.name for each in fields(value)))
+        case Number():  # the format has only integers
+            return {"#unserializable": str(value)}
         case _:
             name = getattr(value, "__qualname__", type(value).__qualname__)
             return {"#unserializable": str(name)}

@@ -223,6 +223,7 @@ def test_a_call_with_two_scripted_answers_of_one_kind_cannot_be_exported(golden)
         (("a", 1), ["a", {"#bigint": "1"}]),
         (frozenset({"b", "a"}), {"#set": ["a", "b"]}),
         ({"b": 1, "a": 2}, {"#map": [["a", {"#bigint": "2"}], ["b", {"#bigint": "1"}]]}),
+        (0.25, {"#unserializable": "0.25"}),
         (len, {"#unserializable": "len"}),
     ],
     ids=lambda value: type(value).__name__,

@@ -165,12 +165,13 @@ def _exported(scope: Scope, trace: Trace, name: str, about: str) -> "ExportedRun
 
 def save_diagram(folder: Path, stem: str, story: RunStory, *, is_violation: bool) -> None:
     """Write a run as a sequence diagram, in SVG and in Mermaid."""
-    scene, trace = diagram_of_steps(tuple(story.run.steps), story.scope.name), story.trace
+    scope, trace = story.scope, story.trace
+    scene = diagram_of_steps(tuple(story.run.steps), scope.name, is_machine=bool(scope.machine))
     notes = [] if trace.loop is None else [f"From step {trace.loop + 1} on, the steps repeat."]
     if is_violation:
         scene = replace(scene, opening=" ".join(["What happened:", *story.opening()]))
         notes.append(_violation_line(trace))
-    replace_file(folder / f"{stem}.svg", sequence_svg(scene, story.scope.name, notes))
+    replace_file(folder / f"{stem}.svg", sequence_svg(scene, scope.name, notes))
     replace_file(folder / f"{stem}.mmd", sequence_mermaid(scene, notes))
 
 

@@ -30,7 +30,7 @@ from malachi_model.checker.report.malachi.runs.marked_steps import (
     edit_in,
     marked_run,
 )
-from malachi_model.checker.report.malachi.runs.notation import TEXT_TERMS
+from malachi_model.checker.report.malachi.runs.notation import TEXT_TERMS, terms_for
 from malachi_model.checker.report.malachi.runs.state_texts import (
     is_cluster,
     is_of_malachi,
@@ -127,7 +127,8 @@ class RunStory:
         sentences = list(_cluster_sentences(self.trace.initial))
         if self.scope.script:
             sentences += _setting_sentences(self.scope.script, text)
-        sentences += legend_sentences(TEXT_TERMS, text) if has_notation else [ASK_FOR_LEGEND]
+        terms = terms_for(TEXT_TERMS, is_machine=bool(self.scope.machine))
+        sentences += legend_sentences(terms, text) if has_notation else [ASK_FOR_LEGEND]
         return " ".join(sentences)
 
     @property

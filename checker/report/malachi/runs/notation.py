@@ -10,7 +10,7 @@ Only text that one of our models has written may be translated, and never a user
 """
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from malachi_model.checker.report.common.story_parts import SEGMENT_TERM
 from malachi_model.checker.support.differences import Names
@@ -45,14 +45,18 @@ IN_SMALL_MODEL = re.compile(
     rf"{PLACE}(?P<listing> \w+ \[)?|(?<![\w/.-])s(?P<own>\d+)\b(?: of (?P<own_topic>[tu])\b)?"
 )
 
-TERMS = {
-    **SEGMENT_TERM,
-    r"(?s)\A(?!.*/s\d).*?\b((\w+)/r(\d+))": r"\1 is range \3 of the topic \2.",
+RECORD_TERMS = {
     r"\brec-[a-z]+(\d)": r"\g<0> is a record with the key \1.",
     r"\brec-[a-z]+_": r"\g<0> is a record without a key.",
     r"\brec-[a-z]+-": r"\g<0> is a record with the empty key.",
     r"\b(f\d+)\.(\d+)\b(?!\.\d)": r"\g<0> is batch \2 of \1.",
     r'"[\w.]+"': r"\g<0> is a record.",
+}
+"""How the older models name their records. In a run of the machine, such a word is the user's."""
+TERMS = {
+    **SEGMENT_TERM,
+    r"(?s)\A(?!.*/s\d).*?\b((\w+)/r(\d+))": r"\1 is range \3 of the topic \2.",
+    **RECORD_TERMS,
     r"\bc\d (?:asks|reads)": "c1 is a consumer.",
     r"\bview\b": "A view is a frontend's cached copy of the control plane.",
     r"\bheads?\b": "A head is an active segment, the one to which a frontend appends.",
@@ -89,6 +93,11 @@ TEXT_TERMS = {
 """The legend of a run in text, which also shows how the state changes."""
 EXAMPLES = ("t/r0/s1", 'commits t/r0 at 0.2 rec-1 rec-a0 rec-a_ rec-a- f1.2 "x" f1 lists')
 """Text for each sentence of the legend that quotes its run."""
+
+
+def terms_for(terms: Mapping[str, str], *, is_machine: bool) -> Mapping[str, str]:
+    """Return those sentences of a legend that apply to the machine, or to another model."""
+    return {it: terms[it] for it in terms if not (is_machine and it in RECORD_TERMS)}
 
 
 def whole_legend() -> Iterator[str]:

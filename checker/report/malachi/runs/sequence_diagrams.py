@@ -12,7 +12,7 @@ from malachi_model.checker.report.malachi.runs import notation
 from malachi_model.checker.report.malachi.runs.shown_steps import LANES, Message, ShownStep
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
-from malachi_model.checker.support.wording import printable
+from malachi_model.checker.support.wording import escape_text, printable
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,11 +41,14 @@ def diagram_of_trace(model: Model, trace: Trace, bug: ProtocolBug | None = None)
     return diagram_of_steps(replay_steps(model, trace, bug), model.name)
 
 
-def diagram_of_steps(steps: tuple[ShownStep, ...], scope: str) -> SequenceDiagram:
+def diagram_of_steps(
+    steps: tuple[ShownStep, ...], scope: str, *, is_machine: bool = False
+) -> SequenceDiagram:
     """Return a sequence diagram of the steps. If they have no messages, `scope` names its lane."""
     names = sorted({who for it in steps for one in it.messages for who in one.participants})
     lanes = dict.fromkeys(name for lane in LANES for name in names if re.fullmatch(lane, name))
-    return SequenceDiagram(tuple(lanes) or (scope,), steps)
+    terms = notation.terms_for(TERMS, is_machine=is_machine)
+    return SequenceDiagram(tuple(lanes) or (scope,), steps, terms)
 
 
 def lane_heading(name: str) -> str:
@@ -198,7 +201,7 @@ def sequence_svg(
         *canvas.elements,
         "</svg>",
     ]
-    return "\n".join(lines) + "\n"
+    return escape_text("\n".join(lines)) + "\n"  # XML has no control characters
 
 
 def _alt_text_sentences(scene: SequenceDiagram) -> Iterator[str]:
@@ -225,7 +228,8 @@ class _Canvas:
         self, style: str, text: str, left: int, right: int, *, fits: bool = False
     ) -> None:
         """Draw wrapped text in a box from `left` to `right`. `fits` shrinks the box to the text."""
-        lines = wrap(text, int((right - left - 2 * PAD) / LETTER), break_on_hyphens=False) or [""]
+        letters = int((right - left - 2 * PAD) / LETTER)
+        lines = wrap(escape_text(text), letters, break_on_hyphens=False) or [""]
         width = int(max(map(len, lines)) * LETTER) + 2 * PAD if fits else right - left
         left, height = (left + right - width) // 2, LINE * len(lines) + PAD
         x = f'x="{left + width // 2}" text-anchor="middle"' if fits else f'x="{left + PAD}"'
