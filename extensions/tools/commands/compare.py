@@ -35,9 +35,9 @@ SAVED = re.compile(r"difference-[0-9]+-(old|new)\.toml")
     "scopes",
     multiple=True,
     metavar="SCOPE",
-    help="Compare only this scope and its known counterexamples. May be repeated. The default is"
-    " the scopes that `check` searches, or the scope that belongs to the defect or counterexample"
-    " that you named.",
+    help="Compare only this budget of the machine, or this scope and its known counterexamples."
+    " May be repeated. The default is the smallest budgets and the scopes that `check` searches, or"
+    " the scope that belongs to the defect or counterexample that you named.",
 )
 @click.option(
     "--scenario",

@@ -18,10 +18,23 @@ Places = tuple[PathChange, ...]
 
 @cache
 def fields_of(kind: type) -> tuple[str, ...] | None:
-    """Return the field names of a dataclass or a named tuple, or None for any other type."""
+    """Return the field names of a dataclass or a named tuple, or None for any other type.
+
+    A field that is neither given nor compared, like the machine's `step`, is no part of a value.
+    """
     if is_dataclass(kind):
-        return tuple(each.name for each in fields(kind))
+        return tuple(each.name for each in fields(kind) if each.init or each.compare)
     return getattr(kind, "_fields", None) if issubclass(kind, tuple) else None
+
+
+def is_sequence(kind: type) -> bool:
+    """Return whether a type is a list, or a tuple without names, like a message's arguments."""
+    return issubclass(kind, tuple | list) and fields_of(kind) is None
+
+
+def is_same(old: object, new: object) -> bool:
+    """Return whether two values are equal, and their classes have the same name."""
+    return (type(old).__name__, old) == (type(new).__name__, new)
 
 
 def shape_of(kind: type) -> tuple[str, ...]:
@@ -103,12 +116,12 @@ class ValueComparer:
             yield from self._map_differences(
                 {each: each for each in old}, {each: each for each in new}
             )
-        elif {*kinds} <= {tuple, list} and len(old) == len(new):
+        elif all(map(is_sequence, kinds)) and len(old) == len(new):
             for at, pair in enumerate(zip(old, new, strict=True)):
                 yield from self.diff(*pair, f"[{at}]")
         elif isinstance(old, Enum) and isinstance(new, Enum):
             yield from self.diff(old.value, new.value)
-        elif (kinds[0], old) != (kinds[1], new) and not all(map(self.is_opaque, (old, new))):
+        elif not (is_same(old, new) or all(map(self.is_opaque, (old, new)))):
             yield PathChange("", old, new)
 
     def _map_differences(self, old: Mapping[Any, Any], new: Mapping[Any, Any]) -> list[PathChange]:

@@ -137,7 +137,8 @@ def shown_steps(walk: Walk) -> tuple[ShownStep, ...]:
 
 def diagram_of(walk: Walk) -> str:
     """Return the run up to the current step as a sequence diagram in SVG."""
-    scene = diagram_of_steps(shown_steps(walk)[: walk.at], walk.subject.scope)
+    steps, is_machine = shown_steps(walk)[: walk.at], isinstance(walk.stage, MachineStepper)
+    scene = diagram_of_steps(steps, walk.subject.scope, is_machine=is_machine)
     notes = [
         f"Step {each.step} {each.verb}: {each.sentence} Violated: “{each.invariant}”"
         for each in shown_violations(walk.stage, walk.past, walk.rule, "")
