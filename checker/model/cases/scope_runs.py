@@ -277,9 +277,12 @@ def with_built_in_violation(case: case_types.ScopeCase, stage: CaseModel) -> cas
     """
     plain = replace(case, breaks=None)
     broken = ScopeRun(plain, stage).result().broken
+    if case.breaks and case.invariant not in {it.invariant for it in broken}:
+        about = f"This run violates {case.invariant}, which is not checked when the case is played."
+        plain = replace(plain, heading=replace(case.heading, about=about))
     if not broken:
         return plain
-    return replace(case, breaks=case_types.Breaks(broken[0].invariant, broken[0].step))
+    return replace(plain, breaks=case_types.Breaks(broken[0].invariant, broken[0].step))
 
 
 def new_values(before: Parts, after: Parts) -> dict[str, Term]:

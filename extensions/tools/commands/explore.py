@@ -40,12 +40,13 @@ from malachi_model.checker.support.garbage import infrequent_gc
 from malachi_model.checker.support.inputs import UnreadableError, read_lines
 from malachi_model.checker.support.output import flush_stdout, say
 from malachi_model.checker.support.progress import METER
-from malachi_model.checker.support.wording import DataFileError
+from malachi_model.checker.support.wording import DataFileError, listed
 from malachi_model.extensions.tools.explorer.screens import OF_A_LOG, handle_request
 from malachi_model.extensions.tools.explorer.server import ExplorerServer
 from malachi_model.extensions.tools.explorer.stepping import subjects
 from malachi_model.extensions.tools.explorer.stepping.lessons import lessons
 from malachi_model.extensions.tools.explorer.stepping.programs import (
+    link_for_files,
     link_to_change,
     link_to_program,
 )
@@ -136,8 +137,8 @@ def explore(
     counterexample that its `check` of the machine finds, with your rules.
 
     WHAT can also be a lesson (lesson-1), a scope (roll), a seeded defect (D02), a known bug
-    (expired-range), a counterexample (F6) or an assumption (A1). Or it is a case, a
-    recording, event logs, or a link that you copied from the explorer.
+    (expired-range), a counterexample (F6) or an assumption (A1). Or it is a case, its
+    folder, a recording, event logs, or a link that you copied from the explorer.
 
     With --protocol target and no WHAT, you get the sandbox: a small cluster of the target protocol
     with a producer and a consumer at work, in which you inject the faults. For a large, idle
@@ -193,6 +194,7 @@ def link_to_model(
     else:
         first = subjects.SANDBOX if is_target else OPEN if repairs else next(iter(lessons()))
         link = link_to("".join(what) or (MACHINE if files or is_today else first), experiment)
+    link = link_for_files(link, files) if files else link
     refuse_other_protocol(link, is_target=is_target, has_repairs=bool(repairs))
     link = in_todays_protocol(link, experiment) if is_today else link
     link = with_repairs(link, repairs, experiment) if repairs else link
@@ -228,6 +230,8 @@ def link_to(what: str, experiment: Experiment = NO_EXPERIMENT) -> links.Link:
     """Return the explorer link for a command-line argument: a file, a name or a link."""
     path = Path(what)
     is_file = os.path.isfile(what)  # noqa: PTH113 - a link is too long a name for Path
+    if os.path.isdir(what) and all(what != it.name for it in catalog()):  # noqa: PTH112 - as above
+        return link_to(str(only_case_in(path)), experiment)
     if path.suffix == ".py" and (is_file or not re.search("[#=]", what)):
         return link_to_program(path)
     if (in_file := IN_FILE.fullmatch(what)) and has_budget(in_file[1]):
@@ -243,6 +247,16 @@ def link_to(what: str, experiment: Experiment = NO_EXPERIMENT) -> links.Link:
     except (MalformedError, OSError) as error:
         raise CommandError(f"{path}: {getattr(error, 'strerror', error)}") from None
     return links.Link(case=links.pack(case_to_toml(case)))
+
+
+def only_case_in(folder: Path) -> Path:
+    """Return the case in a folder of `--out`. Raises CommandError if it has none or several."""
+    cases = sorted(it for it in folder.glob("*.toml") if not it.name.endswith(".calls.toml"))
+    if not cases:
+        raise CommandError(f"{folder} is a folder without a case: name a file")
+    if cases[1:]:
+        raise CommandError(f"{folder} has several cases: name one of {listed([*map(str, cases)])}")
+    return cases[0]
 
 
 def has_budget(file: str) -> bool:

@@ -77,6 +77,7 @@ OF_A_LOG = re.compile(rb'^(?! *(#|\w+ =)).*("malachi-events/|"event"\s*:)', re.M
 
 That is a log's header or an event, outside any comment or `key =` line of a case file.
 """
+LEFT_IT = "You have left the run that was opened."
 
 
 def handle_request(request: ScreenRequest) -> Screen:
@@ -101,19 +102,18 @@ def _apply_request(walk: Walk, request: ScreenRequest) -> Screen:
     """Perform a request on an open run, and return the resulting screen."""
     if request.at is not None:
         walk.at = max(0, min(request.at, len(walk.path) - 1))
-    before, last = walk.link, walk.path[-1]
-    steps = len(walk.tokens)
+    before, last = walk.as_branch(), walk.path[-1]
     walk.take(tuple(request.take))
     if request.beside is not None:
         walk.beside = request.beside
     if request.swap and walk.beside:
         walk.swap_rules()
-    end = f"{counted(steps, 'step')}, to: {readable(last.text)}"
-    # The link to the run as it was, in case the request has branched away from it.
-    left = str(replace(before, at=steps, state="")), end
+    screen, opened = screen_of(walk), walk.left_run()
+    way_back = opened.as_branch() if opened else None
     return replace(
-        screen_of(walk),
-        left=left if steps and last not in walk.path else None,
+        screen,
+        about=f"{screen.about} {LEFT_IT}".strip() if opened else screen.about,
+        left=before if last.token and last not in walk.path else way_back,
         searched=walk.search(request.search) if request.search else None,
         saved=walk.as_case() if request.save else "",
         diagram=diagram_of(walk) if request.draw else "",
@@ -176,13 +176,13 @@ def screen_of(walk: Walk) -> Screen:
     if isinstance(walk.stage, MachineStepper):
         choices = walk.stage.distinct_choices(walk.past, ahead)
         messages += walk.stage.sent_lines(walk.past)
-        meaning = walk.stage.meaning(walk.past[-1])
+        meaning = walk.stage.meaning(walk.past)
     choices.sort(key=sort_key)
     return Screen(
         link=str(walk.link),
         title=subject.title,
         about=subject.about,
-        scope=subject.scope,
+        scope=walk.scope if walk.rule == subject.rule else subject.scope,
         notices=walk.notices,
         at=walk.at,
         labels=[readable(each.label) for each in steps],

@@ -297,7 +297,9 @@ class Terminal:
                 return self.opening_lines()
             case "s" if rest:
                 text = screens.handle_request(replace(here, save=True)).saved
-                return [save_case(Path(rest), text)]
+                steps = len(screen.labels) - 1
+                cut = f"It ends here, at step {screen.at} of {steps}." * (screen.at < steps)
+                return [save_case(Path(rest), text), cut]
             case "a" if screen.guide and (answers := screen.guide.answers):
                 chosen = answers[parse_number(rest, 1, len(answers)) - 1]
                 return [f"{'Right.' if chosen.is_right else 'No.'} {chosen.why}"]

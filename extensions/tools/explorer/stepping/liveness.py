@@ -1,4 +1,4 @@
-"""Finds out whether a run of the machine violates one of a user's `leads_to` properties.
+"""Finds out whether a run of the machine violates a liveness property.
 
 No single state shows that. The run has to end in a loop that may repeat for ever, or in a state in
 which it may stay. The search's own test of such a run decides, so it works for any run that the
@@ -18,7 +18,7 @@ from malachi_model.extensions.tools.explorer.stepping.stages import Path, trace_
 def mark_endless_run(model: Model, path: Path) -> None:
     """Add to a run's last state each property that is violated if the run goes on like this."""
     last = path[-1]
-    for goal in model.progress:
+    for goal in model.liveness:
         loop = next(_loops_that_miss(model, path, goal), None)
         violated = Violated(len(path) - 1, goal.name, goal.clause, goal.sentence)
         if loop is not None and violated not in last.broken:

@@ -11,15 +11,17 @@ from inspect import getdoc
 from itertools import combinations
 from typing import Any
 
+from malachi_model import reference
 from malachi_model.checker.machine import transitions
 from malachi_model.checker.machine.budgets import MachineSettings
-from malachi_model.checker.machine.labels import call_text, format_state
-from malachi_model.checker.machine.lists import code_of, messages_of
-from malachi_model.checker.machine.moves import SETTLING, Acting, Settling
+from malachi_model.checker.machine.labels import actor_of, call_text, format_state
+from malachi_model.checker.machine.lists import code_of, is_to_broker, messages_of
+from malachi_model.checker.machine.moves import SETTLING, Acting, Settling, changes_nothing
 from malachi_model.checker.machine.scopes.machine_bugs import known_bugs_in
 from malachi_model.checker.machine.variables import state_of
 from malachi_model.checker.model.cases.scope_runs import NO_INVARIANT
 from malachi_model.checker.model.scopes import added_invariants
+from malachi_model.checker.report.malachi.runs.state_texts import command_text
 from malachi_model.checker.search.model import Model, Parts, Step
 from malachi_model.checker.search.report import Trace
 from malachi_model.extensions.tools.explorer.stepping.stages import (
@@ -38,7 +40,9 @@ from malachi_model.extensions.tools.explorer.views.snapshots import (
     DrawnCluster,
     HarmedRecord,
 )
-from malachi_model.reference.machine.state import Ack, State
+from malachi_model.reference.machine.state import Ack, Action, State
+from malachi_model.reference.machine.state import Step as MachineStep
+from malachi_model.spec.replies import Refusal
 
 ARRIVALS = "A message arrives"
 RECOVERY = "The test of recovery"
@@ -111,7 +115,7 @@ class MachineStepper(ModelStepper):
         """Return a visited state for drawing, with what is left of its budget."""
         cluster = cluster_of_machine(self._state(visit), self._start)
         for action in self.model.bounds:
-            cluster.facts[LEFT][action] = str(visit.variables[f"{action} left"])
+            cluster.facts[LEFT][action] = str(visit.variables.get(f"{action} left", "any"))
         return cluster
 
     def values(self, visit: Visit) -> dict[str, str]:
@@ -121,19 +125,31 @@ class MachineStepper(ModelStepper):
             for name, text in super().values(visit).items()
         }
 
-    def meaning(self, visit: Visit) -> str:
-        """Return what the action that has led to a state says of itself."""
-        if not visit.step:
+    def meaning(self, path: Path) -> str:
+        """Return why a run's last step has failed, if it has, or what its action says of itself."""
+        if not path[-1].step:
             return ""
-        rule = self._steps[visit.step].rule
-        if not isinstance(rule, Acting):
+        step = self._steps[path[-1].step]
+        if not isinstance(step.rule, Acting):
             return AT_REST
-        summary = " ".join(
-            (getdoc(code_of(self._start, rule.action)) or "").partition("\n\n")[0].split()
-        )
-        # A user's rule or a seeded defect may do just what the docstring denies.
+        before, after = transitions.transitions_in(step, path[-2].variables, path[-1].variables)[0]
+        refusals = [
+            f"The control plane refuses {command_text(command)}."
+            for command, reply in after.watched_commands
+            if isinstance(reply, Refusal)
+        ]
+        if changes_nothing(state_of(self._start, path[-2].variables), after):
+            return " ".join((*refusals, _why_without_effect(before, after.step)))
+        return " ".join((*refusals, self._summary_of(step.rule.action))).strip()
+
+    def _summary_of(self, action: Action) -> str:
+        code = code_of(self._start, action)
+        summary = " ".join((getdoc(code) or "").partition("\n\n")[0].split())
+        # A user's rule or a seeded defect may do just what our docstring denies.
         is_changed = self._settings is None or self._settings.defects
-        return f"With unchanged rules: {summary}" if summary and is_changed else summary
+        is_ours = code.__module__.startswith(reference.__name__)
+        condition = ", with unchanged rules" if is_changed and is_ours else ""
+        return summary and f"In general{condition}: {summary}"
 
     def sent_lines(self, path: Path) -> list[str]:
         """Return a line for each message that a run's last step has put into the network."""
@@ -173,6 +189,16 @@ class MachineStepper(ModelStepper):
         if self._settings is None:
             return []
         return list(known_bugs_in(self._settings, self.model, _trace_to(path, invariant)))
+
+
+def _why_without_effect(before: State, step: MachineStep) -> str:
+    """Say why a step has at most taken its message out of the network."""
+    receiver = actor_of(before, step)
+    if receiver in before.constants.brokers and receiver not in before.live:
+        return f"{receiver} is down, so the message is dropped."
+    if step.restarts < before.restarts[step.frontend] and not is_to_broker(before, step.action):
+        return f"{step.frontend} has restarted since it asked, so the answer is dropped."
+    return f"In this state, {step.action.__name__} has no effect."
 
 
 def _trace_to(path: Path, invariant: str) -> Trace:

@@ -107,10 +107,13 @@ class Walk:
         begun = len(subject.lesson.given) if subject.lesson else 0
         recorded = subject.recorded[:begun] if subject.lesson else subject.recorded
         self.extend(recorded if link.steps is None else link.steps)
-        if subject.failure is not None and link.steps is None:
-            begun = subject.failure.step
+        if link.steps is None and not subject.lesson:
+            failures = (
+                [subject.failure] if subject.failure else violations_of_run(self.path).values()
+            )
+            begun = max((each.step for each in failures), default=0)
         # Show the step that the link names, or else its last step. Without steps, show where the
-        # lesson begins or the saved case fails.
+        # lesson begins or the run goes wrong.
         wanted = link.at if link.at is not None else len(link.steps) if link.steps else begun
         self.at = min(wanted, len(self.path) - 1)
         self._warn_if_link_differs(wanted)
@@ -118,8 +121,8 @@ class Walk:
     def _warn_if_link_differs(self, wanted: int) -> None:
         """Add notices if the scope, state, version or run length differs from the link's."""
         link, notices = self.given, self.notices
-        if link.scope not in {"", self.subject.scope}:
-            notices.insert(0, f"The scope was {link.scope}, and is {self.subject.scope} now.")
+        if link.scope not in {"", self.scope}:
+            notices.insert(0, f"The scope was {link.scope}, and is {self.scope} now.")
         if wanted > self.at:
             notices.append(f"The link leads to step {wanted}, and the run ends at step {self.at}.")
         elif link.state not in {"", self.link.state}:
@@ -128,6 +131,11 @@ class Walk:
             same = ", and lead to the same state" * bool(link.state)
             fits = "It no longer fits." if notices else f"Its steps can all be taken{same}."
             notices.insert(0, f"{other} {fits}")
+
+    @property
+    def scope(self) -> str:
+        """The name of the scope that was opened."""
+        return self.subject.own_budget or self.subject.scope
 
     @property
     def past(self) -> stages.Path:
@@ -148,7 +156,7 @@ class Walk:
         return replace(
             self.given,
             open="" if self.given.open == self.subject.scope else self.given.open,
-            scope=self.subject.scope,
+            scope=self.scope,
             rule="" if self.rule == self.subject.rule else self.rule,
             beside=self.beside,
             version=version(),
@@ -156,6 +164,18 @@ class Walk:
             at=self.at,
             steps=None if self.given.case and self.tokens == self.subject.recorded else self.tokens,
         )
+
+    def as_branch(self) -> tuple[str, str]:
+        """Return the link to the run's end, and a description of the run."""
+        steps, end = len(self.tokens), stages.readable(self.path[-1].text)
+        return str(replace(self.link, at=steps, state="")), f"{counted(steps, 'step')}, to: {end}"
+
+    def left_run(self) -> "Walk | None":
+        """Return the run with which the subject opens, if this one has branched away from it."""
+        if self.subject.lesson or not self.subject.recorded:
+            return None
+        opened = Walk(replace(self.given, steps=None, rule=""))
+        return None if self.path[: len(opened.path)] == opened.path else opened
 
     def extend(self, tokens: tuple[str, ...]) -> None:
         """Append steps to the run, and stop with a notice at one that cannot be taken."""

@@ -34,6 +34,7 @@ from malachi_model.extensions.tools.explorer.stepping.machine_stepping import Ma
 from malachi_model.extensions.tools.explorer.stepping.subjects import (
     PROGRAMS,
     ExplorerSubject,
+    is_whole_machine,
     require_scope,
     subject_of,
 )
@@ -74,17 +75,32 @@ def link_to_change(link: Link, change: TriedChange) -> Link:
         raise ExplorerError("--with needs the machine: open a budget such as machine:produce=1")
     scope = with_change(require_scope(subject.scope, change.experiment), change.experiment)
     stage, recorded, found = MachineStepper(scope.build(), None), subject.recorded, ""
-    if not recorded and link.open != MACHINE:
+    if not (recorded or link.steps is not None or is_whole_machine(link.open)):
         report, found = _checked(scope, change)
         visits = stage.replay(stage.first, report.trace.moves if report.trace else ())
         recorded = tuple(visit.token for visit in visits[1:])
-    name = Path(change.experiment.files[-1]).name
+    name = "+".join(Path(it).name for it in change.experiment.files)
     about = f"{change.experiment.summary()} {found}".rstrip()
     unchanged = _without_actions(subject.scope, change.experiment.new_actions)
     PROGRAMS[name] = ExplorerSubject(
-        name, about, unchanged, rule=name, recorded=recorded, stages={name: stage}
+        name,
+        about,
+        unchanged,
+        name,
+        recorded=recorded,
+        stages={name: stage},
+        own_budget=subject.scope,
     )
-    return Link(name)
+    return replace(link, open=name, case="")
+
+
+def link_for_files(link: Link, files: Collection[str]) -> Link:
+    """Return a link whose scope and steps can take a change. Refuse one with rules of its own."""
+    if link.scope and {*link.open.split("+")} <= {Path(it).name for it in files}:
+        return replace(link, open="")
+    if own := link.open if link.open.endswith(".py") else link.rule:
+        raise ExplorerError(f"--with would replace the rules of {own}: leave out one of the two")
+    return link
 
 
 def _checked(scope: Scope, change: TriedChange) -> tuple[Report, str]:
@@ -103,7 +119,7 @@ def _checked(scope: Scope, change: TriedChange) -> tuple[Report, str]:
 def _result_text(report: Report, items: Sequence[Item]) -> str:
     states = counted(report.states, "state")
     if any(isinstance(item, Failed) for item in items):
-        return "This is its shortest counterexample."
+        return "It opens with its shortest counterexample."
     for item in items:
         if isinstance(item, Untested) and not item.is_optional:
             why = item.reason if item.name == report.model else f"{item.name}: {item.reason}"

@@ -183,7 +183,7 @@ class Screen:
     switches: list[subjects.MenuEntry]
     guide: Guide | None
     left: tuple[str, str] | None = None
-    """The link and description of the previous run, if the user has just taken another step."""
+    """The link and description of a run that the user has left: just now, or else the first."""
     searched: ViolationSearch | None = None
     saved: str = ""
     is_log: bool = False
@@ -195,7 +195,7 @@ class Screen:
     """The words of the picture with their meanings, unless they are the documented protocol's."""
     film: Film | None = None
     meaning: str = ""
-    """For the machine, what the docstring of the current step's action says."""
+    """For the machine, why the current step has failed, or what its action's docstring says."""
 
 
 def lesson_guide(

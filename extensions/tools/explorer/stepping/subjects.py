@@ -137,6 +137,8 @@ class ExplorerSubject:
     recorded: tuple[str, ...] = ()
     failure: SavedFailure | None = None
     stages: dict[str, Stepper] = field(default_factory=dict)
+    own_budget: str = ""
+    """With `--with`, the budget that was opened. `scope` lacks the actions that the files add."""
 
     def stepper_for(self, rule: str) -> Stepper:
         """Return the object that executes the opened scope or case under the named rules."""
@@ -346,7 +348,11 @@ def open_subject(
     if packed_case:
         return case_subject(parse(unpack(packed_case)), experiment)
     if name.endswith(".py"):
-        raise ExplorerError(f"a link cannot run a program: run `{PROGRAM} explore {name}` first")
+        files_given = " ".join(f"--with {it}" for it in name.split("+"))
+        raise ExplorerError(
+            f"a link cannot run a program: run `{PROGRAM} explore 'LINK' {files_given}`, or if"
+            f" that file calls check, run `{PROGRAM} explore {name}` first"
+        )
     if name == EXAMPLE or is_of_machine(name):
         return machine_subject(name, experiment)
     if name in lessons():
@@ -376,6 +382,12 @@ def scope_subject(name: str) -> ExplorerSubject:
     return ExplorerSubject(f"Scope {name}", require_scope(name).sentence, name)
 
 
+def is_whole_machine(name: str) -> bool:
+    """Return whether a name gives the machine no budget, so that every action may happen."""
+    words = (it.partition("=")[0] for it in name.partition(":")[2].split(",") if it)
+    return parse_name(name).base == MACHINE and all(word in SETTINGS for word in words)
+
+
 def machine_subject(name: str, experiment: Experiment) -> ExplorerSubject:
     """Open a scope of the machine. If its name has no budget, every action may happen."""
     if name == EXAMPLE:
@@ -383,8 +395,7 @@ def machine_subject(name: str, experiment: Experiment) -> ExplorerSubject:
         return with_steps(subject, EXAMPLE_STEPS, name)
     base, _, given = name.partition(":")
     settings = list(filter(None, given.split(",")))
-    has_budget = any(setting.partition("=")[0] not in SETTINGS for setting in settings)
-    if has_budget or parse_name(name).base != MACHINE:
+    if not is_whole_machine(name):
         return ExplorerSubject(f"Scope {name}", ANY_ACTION, require_scope(name, experiment).name)
     settings += (f"{action}={OFTEN.get(action, 1)}" for action in dict.fromkeys(BUDGETED))
     scope = scope_named(f"{base}:{','.join(settings)}") or require_scope(name)
@@ -507,6 +518,9 @@ def case_subject(case: Case, experiment: Experiment = NO_EXPERIMENT) -> Explorer
         return replace(subject, recorded=(NEXT,) * len(case.steps))
     setup = case.setup
     rule = setup.defect or setup.finding or (setup.remedy + REMEDY if setup.remedy else SPECIFIED)
+    if setup.is_of_adapter or (setup.files and not experiment.files):
+        options = ["--adapter"] * setup.is_of_adapter + [f"--with {it}" for it in setup.files]
+        about = f"This is not the code that the run was saved with: add {' '.join(options)}."
     subject = ExplorerSubject(name, about, setup.scope, rule)
     if experiment.files and is_of_machine(setup.scope):
         changed = with_change(require_scope(setup.scope, experiment), experiment)

@@ -23,6 +23,7 @@ const HINTS = {
 let shown = null; // the screen, unless the page shows the catalog or an error
 let answered = null; // the reply to the chosen answer, for as long as its question is shown
 let addressTimer;
+let typed = "", typingTimer; // the digits of a choice's number, while more may follow
 let queue = Promise.resolve();
 const branches = new Map();
 
@@ -84,6 +85,20 @@ function go(request) {
 
 const back = () => ask(() => shown?.at && { at: shown.at - 1 });
 const forward = () => ask(() => shown?.ahead && { take: [shown.ahead] });
+
+function takeTyped() {
+  const choice = shown?.choices[typed - 1];
+  typed = "";
+  return choice && { take: [choice[0]] };
+}
+
+// With 15 choices, a 1 waits a moment for a second digit, and a 2 is taken at once.
+function typeDigit(digit) {
+  clearTimeout(typingTimer);
+  typed += digit;
+  if (!shown || typed * 10 > shown.choices.length) return takeTyped();
+  typingTimer = setTimeout(() => ask(takeTyped), 1000);
+}
 
 function openAddress() {
   const address = location.hash.slice(1);
@@ -150,6 +165,7 @@ function show(screen, milliseconds = 0) {
   const isCompared = shown && !shown.beside && screen.beside;
   updateAddress(screen.link, screen.film && shown?.film && !screen.left);
   shown = screen;
+  typed = "";
   if (screen.left) branches.set(...screen.left);
   const isNamed = screen.guide || screen.film || screen.title.endsWith(screen.scope);
   showPage(screen.title, [screen.about, !isNamed && make("small", ` Scope: ${screen.scope}`)], "walk");
@@ -173,7 +189,8 @@ function show(screen, milliseconds = 0) {
   const silence = screen.meaning ? "It puts no message into the network." : "No message reaches a server.";
   fill($("messages"), (screen.messages.length ? screen.messages : [silence]).map((each) => make("li", each)));
   fill($("diagram"), screen.diagram && Object.assign(make("img"),
-    { src: `data:image/svg+xml,${encodeURIComponent(screen.diagram)}`, alt: "The run as a sequence diagram" }));
+    { src: `data:image/svg+xml,${encodeURIComponent(screen.diagram)}`, alt: "The run as a sequence diagram",
+      onload: () => $("diagram").scrollIntoView() }));
   showChoices(screen.film ? { ...screen, choices: [] } : screen);
   if (screen.film) showFilm(milliseconds);
   else for (const each of ["stage", "judged"]) fill($(each));
@@ -366,10 +383,11 @@ $("copy").onclick = async () => {
     fill($("done"), "Copy the address of this page: it is the link to this state.");
   }
 };
-$("save").onclick = () => ask(() => ({ save: true }), ({ saved }) => {
+$("save").onclick = () => ask(() => ({ save: true }), ({ saved, at, labels }) => {
   const address = URL.createObjectURL(new Blob([saved], { type: "application/toml" }));
   Object.assign(link("", address), { download: "explored.toml" }).click();
-  fill($("done"), prose("`malachi-model judge explored.toml` replays it."));
+  const cut = at < labels.length - 1 && `The case ends here, at step ${at} of ${labels.length - 1}. `;
+  fill($("done"), cut, prose("`malachi-model judge explored.toml` replays it."));
 });
 $("file").onchange = () => {
   const [file] = $("file").files, reader = new FileReader();
@@ -384,7 +402,7 @@ addEventListener("keydown", (event) => {
   if (shown?.film) return filmKey(event);
   if (key === "ArrowLeft") back();
   if (key === "ArrowRight") forward();
-  if (/^[1-9]$/.test(key)) ask(() => shown?.choices[key - 1] && { take: [shown.choices[key - 1][0]] });
+  if (/^[0-9]$/.test(key)) ask(() => typeDigit(key));
 });
 addEventListener("hashchange", openAddress);
 if (engine.site) Object.assign($("site"), { href: `${engine.site}index.html`, hidden: false });

@@ -45,17 +45,17 @@ def test_only_the_last_step_of_the_counterexample_violates_the_property(link):
 def test_a_run_that_reaches_the_outcome_violates_nothing(link):
     steps = ("f1: produce", "b1: append", "b2: replicate", "b3: replicate", "f1: acknowledge")
 
-    (side,) = after(link, *steps).sides
+    (side,) = after(f"{link}&at=0", *steps).sides
 
     assert side.violations == []
     assert any(line.startswith(PROPERTY) for line in side.invariants)
 
 
 def test_the_search_from_a_state_leads_to_the_violation(link):
-    found = look(link, search=60).searched
+    found = look(link, at=0, search=60).searched
 
     assert "produced_leads_to_acknowledged" in found.words
-    assert STAYS in look(link, take=found.way).sides[0].violations[0].sentence
+    assert STAYS in look(link, at=0, take=found.way).sides[0].violations[0].sentence
 
 
 def test_the_browser_shows_the_property(link, page, server):

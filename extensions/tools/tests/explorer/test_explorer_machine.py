@@ -13,12 +13,14 @@ import pytest
 
 from extensions.tools.tests.explorer.test_explorer import END, after, look, picture
 from malachi_model.checker.commands.main import run as main
+from malachi_model.checker.library.experimenting import TriedChange
 from malachi_model.checker.machine.labels import step_text
 from malachi_model.checker.machine.moves import SETTLING
 from malachi_model.checker.machine.scopes.machine_scopes import BUDGETED, start_of
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.support.exits import CommandError, Exit
-from malachi_model.extensions.tools.commands.explore import link_to
+from malachi_model.extensions.tools.commands.explore import link_to, link_to_model
+from malachi_model.extensions.tools.explorer.screens import LEFT_IT
 from malachi_model.extensions.tools.explorer.stepping import programs
 from malachi_model.extensions.tools.explorer.stepping.machine_stepping import FAULTY_ACTIONS, MARKS
 from malachi_model.extensions.tools.explorer.stepping.subjects import PROGRAMS
@@ -174,7 +176,9 @@ def test_the_readmes_program_opens_with_its_rule(race):
     assert screen.sides[1].violations == []
     assert "sealed 0 → 0" in picture(screen)
     assert "sealed 0 → 1" in picture(screen, 1)
-    other_order = after(link, "f2: produce", "b1: append", "f1: roll", "b1: fence", "f1: seal(")
+    other_order = after(
+        f"{link}&at=0", "f2: produce", "b1: append", "f1: roll", "b1: fence", "f1: seal("
+    )
     assert "sealed 0 → 0" in picture(other_order)
     with pytest.raises(ExplorerError, match="cannot hold the functions"):
         look(screen.link, save=True)
@@ -259,8 +263,6 @@ def test_a_reader_goes_from_the_first_page_to_the_machine_and_the_readmes_harm(p
 
     page.goto(server.register_url(str(link_to(str(race)))))
     page.wait_for_selector("h1 >> text=race.py")
-    for _ in range(7):
-        page.click("#forward")
 
     assert LOSS in page.inner_text(".harm")
     assert page.locator("#sides .record.harmed").count() == 2
@@ -338,3 +340,152 @@ def test_a_run_of_a_users_frontend_opens(explore, tmp_path, monkeypatch):
 
     assert code == Exit.OK
     assert printed.count(LOSS) > 1, "the explorer shows the harm that the check has printed"
+
+
+def test_an_action_that_may_always_happen_has_no_number_left():
+    assert "refresh: any" in picture(after("machine:produce=1,refresh=any", "f1: refresh"))
+
+
+WRITTEN = "f1: produce, b1: append, b2: replicate"
+
+
+@pytest.mark.parametrize(
+    ("budget", "steps", "meaning"),
+    [
+        ("stop=1", "f1: produce, b1: append", "In general: The primary stores a batch"),
+        ("stop=1", "f1: produce, stop(broker=b1), b1: append", "b1 is down, so the message is"),
+        ("restart=1", f"{WRITTEN}, f1: restart, f1: acknowledge", "f1 has restarted since"),
+        (
+            "stop=1,split=1",
+            "f1: produce, stop(broker=b1), f1: split",
+            "In this state, split has no",
+        ),
+        ("split=2", "f1: split, f2: split", "The control plane refuses split_range"),
+    ],
+)
+def test_a_step_that_fails_is_not_explained_as_one_that_succeeds(budget, steps, meaning):
+    assert after(f"machine:produce=1,{budget}", *steps.split(", ")).meaning.startswith(meaning)
+
+
+BUMP = """
+from malachi_model.reference.machine.state import State
+class Counting(State):
+    count: int = 0
+def bump(state):
+    'The count grows.'
+    state.count += 1
+def roll(original, state):
+    'Our own roll.'
+    original(state)
+SPONTANEOUS = {bump: [()]}
+"""
+
+
+@pytest.fixture
+def bump(tmp_path):
+    """A change that adds one action, and replaces another."""
+    (path := tmp_path / "bump.py").write_text(BUMP)
+    yield path
+    PROGRAMS.clear()
+
+
+def with_file(what, path):
+    return link_to_model((str(what),), None, (), TriedChange([path]), None)
+
+
+@pytest.mark.slow
+def test_a_link_that_was_made_with_a_file_opens_with_that_file_as_it_advises(bump, explore):
+    screen = after(with_file("machine:bump=2,frontends=1", bump), "bump", "bump")
+    assert screen.scope == "machine:bump=2,frontends=1"
+    PROGRAMS.clear()
+
+    assert "explore 'LINK' --with bump.py" in explore(screen.link)[1]
+    again = look(with_file(screen.link, bump))
+    assert (again.link, again.notices) == (screen.link, [])
+
+
+def test_only_our_docstrings_are_said_to_hold_for_unchanged_rules(bump, monkeypatch):
+    monkeypatch.setattr(programs, "_checked", None)  # the whole machine is too large to search
+    link = with_file("machine-repaired", bump)
+
+    assert after(link, "bump").meaning == "In general: The count grows."
+    assert after(link, "f1: produce", "f1: roll").meaning == "In general: Our own roll."
+    assert "with unchanged rules" in after(link, "f1: produce").meaning
+
+
+@pytest.mark.slow
+def test_a_file_keeps_the_steps_of_a_link_and_never_drops_other_rules(bump, race, explore):
+    plain = after("machine:produce=1", "f2: produce", "b1: append")
+    changed = look(with_file(plain.link, bump))
+    assert (changed.labels, changed.at) == (plain.labels, 2)
+    assert "bump()" in [it.label for it in changed.choices]
+
+    for what in (race, f"{plain.link}&rule=repaired"):
+        code, printed = explore(what, "--with", bump)
+        assert code == Exit.USAGE
+        assert "--with would replace the rules of" in printed
+
+
+@pytest.mark.slow
+def test_a_counterexample_opens_at_its_harm_and_a_branch_leads_back_to_it(race):
+    opened = look(link_to(str(race)))
+    assert opened.sides[0].violations[0].step == opened.at == 7
+    assert LEFT_IT not in look(opened.link, at=0).about
+
+    reloaded = look(after(look(opened.link, at=0).link, "f2: produce").link)
+
+    assert reloaded.about.endswith(LEFT_IT)
+    assert look(reloaded.left[0]).link == opened.link
+
+
+@pytest.mark.slow
+def test_a_folder_opens_its_case_which_names_what_is_not_checked(explore, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    budget = "machine:produce=1,roll=1,lose=1,frontends=1"
+    main(["check", budget, "--invariant=fenced_segment_is_sealed", "--out=runs", "--jobs=1"])
+
+    assert "fenced_segment_is_sealed, which is not checked" in look(link_to("runs")).about
+    Path("runs/other.toml").touch()
+    assert "runs/other.toml" in explore("runs")[1]
+
+
+@pytest.mark.slow
+def test_a_case_that_is_opened_without_its_file_asks_for_it(bump, tmp_path):
+    bump.write_text(f"{BUMP}def is_zero(state):\n    return not state.count\nALWAYS = [is_zero]")
+    main(["check", "machine:produce=1", f"--with={bump}", f"--out={tmp_path / 'runs'}"])
+
+    assert f"add --with {bump}" in look(link_to(str(tmp_path / "runs"))).about
+    assert look(with_file(tmp_path / "runs", bump)).sides[0].violations
+
+
+@pytest.mark.slow
+def test_messages_that_loop_for_ever_are_shown_as_a_violation(bump):
+    bump.write_text(
+        "def ping(state):\n    state.send(pong)\n"
+        "def pong(state):\n    state.send(ping)\n"
+        "def begin(state):\n    state.send(ping)\n"
+        "SPONTANEOUS = {begin: [()]}\nTO_FRONTENDS = [ping, pong]\n"
+    )
+
+    (violation,) = look(with_file("machine:begin=1,frontends=1", bump)).sides[0].violations
+
+    assert violation.invariant.startswith("runs_come_to_rest")
+
+
+@pytest.mark.slow
+def test_a_number_of_two_digits_takes_that_choice_and_a_cut_case_says_so(page, server):
+    page.goto(f"{server.address}#machine:frontends=4")
+    label = page.inner_text("#choices button:has(kbd:text-is('15')) span")
+
+    page.keyboard.type("15")
+    page.evaluate("queue")
+    assert page.inner_text("#now") == f"Step 1 {label}"
+
+    page.goto(f"{server.address}#open=machine-example&at=6")
+    page.wait_for_selector("#now >> text=Step 6")
+    page.click("#save")
+    page.evaluate("queue")
+    assert "at step 6 of 7" in page.inner_text("#done")
+    page.click("#draw")
+    page.wait_for_selector("#diagram img")
+    assert page.evaluate("$('diagram').scrollWidth <= $('diagram').clientWidth")
