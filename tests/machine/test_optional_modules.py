@@ -17,6 +17,7 @@ from malachi_model.checker.model.malachi.calls.rules import with_changes
 from malachi_model.checker.model.scopes.scopes import MACHINE_SCOPES, scope_named
 from malachi_model.checker.search.chosen_invariants import judged_by
 from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.tools.known_bugs.budgets import budget_showing
 from malachi_model.reference.machine import actions, invariants, optional
 from malachi_model.reference.machine.optional import groups
 from malachi_model.reference.machine.optional.requests import close, write
@@ -190,10 +191,29 @@ def test_the_budget_of_a_bug_shows_it_and_the_report_names_it_by_its_fix(check, 
     assert named is None if bug == "blank-primary" else bug in named[1].split(" or ")
 
 
-def test_findings_gives_the_command_of_a_bug(capsys):
+def test_findings_gives_the_budget_of_a_bug_and_its_run(capsys):
     run(["findings", "late-binding"])
+    shown = capsys.readouterr().out.partition(f"malachi-model check {SHOWN['late-binding']}\n")[2]
 
-    assert f"malachi-model check {SHOWN['late-binding']}\n" in capsys.readouterr().out
+    assert re.match(r"( +\d\. .*\n){4} +Harm: .*policy", shown)
+
+
+def test_a_bugs_budget_is_the_listed_one_with_its_actions_named():
+    for bug, name in SHOWN.items():
+        spelled, listed = (scope_named(it).machine for it in (budget_showing(bug), name))
+
+        assert budget_showing(bug).startswith("machine:")
+        assert (spelled.budget, spelled.constants) == (listed.budget, listed.constants)
+    assert budget_showing("stale-ring") is None
+
+
+@pytest.mark.slow
+def test_explain_leads_from_a_bug_to_its_budget_and_names_no_id(capsys):
+    run(["explain", "expired-range"])
+    printed = capsys.readouterr().out
+
+    assert "check machine:produce=1,roll=1,expire=1,callers=today" in printed
+    assert not re.search(r"\bF\d+\b", printed)
 
 
 def test_a_default_budget_leaves_out_only_invariants_that_it_would_violate():

@@ -54,6 +54,7 @@ from malachi_model.checker.report.malachi.runs.notation import whole_legend
 from malachi_model.checker.support.checkouts import path_in_model
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.tools.explain.by_name import invariants_of_spec_rule
+from malachi_model.checker.tools.known_bugs.budgets import budget_showing
 from malachi_model.checker.tools.traceability import broker_map
 from malachi_model.checker.tools.traceability.machine_stories import stories_about
 from malachi_model.checker.tools.traceability.properties import checks_by_property
@@ -130,12 +131,15 @@ def describe_chapter(name: str) -> Facts:
 def describe_protocol_bug(name: str) -> Facts:
     """Describe a bug of the protocol with its known counterexamples, or another bug of Malachi."""
     subject = SUBJECTS[name]
-    # One line for each of its counterexamples, by name.
-    lines = counterexample_statuses(subject)
+    counterexamples = list(counterexample_statuses(subject))
     yield "the bug", subject.title
     yield from ((what[0].lower() + what[1:], said) for what, said in facts_of(subject).items())
-    yield from lines.items()
-    yield from (("shortest run", f"malachi-model explain {each}") for each in list(lines)[:1])
+    if budget := budget_showing(name):
+        yield "shortest run", f"malachi-model check {budget}"
+    elif counterexamples:
+        yield "shortest run", f"malachi-model explain {counterexamples[0]}"
+    if counterexamples:
+        yield "every variant", f"malachi-model findings {name} --all"
 
 
 def describe_repair(name: str) -> Facts:

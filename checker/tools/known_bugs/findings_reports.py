@@ -3,7 +3,6 @@
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 
-from malachi_model.checker.model.common.scopes_file import listed_entries
 from malachi_model.checker.model.malachi.bugs.bugs import (
     BUGS,
     Bug,
@@ -18,6 +17,7 @@ from malachi_model.checker.model.malachi.counterexamples.catalogue import (
     counterexample_named,
 )
 from malachi_model.checker.model.malachi.fixes.declared_fixes import NO_FIXES, DeclaredFixes
+from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.registry import LIVE_SCENARIOS
 from malachi_model.checker.report.common.endings import (
     end_listing,
@@ -42,6 +42,9 @@ from malachi_model.checker.report.malachi.bugs.bug_reports import (
 )
 from malachi_model.checker.report.malachi.bugs.expectations import RecordResults, print_results
 from malachi_model.checker.report.malachi.exunit.todays_runs import HarmfulRun
+from malachi_model.checker.report.malachi.runs.messages import replay_steps
+from malachi_model.checker.report.run_harm import describe_harm
+from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import CommandError, Exit
@@ -49,6 +52,7 @@ from malachi_model.checker.support.output import Format, say, write_json
 from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.report_files import mention_ignored_fixes
 from malachi_model.checker.support.wording import counted, printable
+from malachi_model.checker.tools.known_bugs.budgets import budget_showing
 from malachi_model.checker.tools.known_bugs.findings_json import (
     bugs_json,
     plan_json,
@@ -181,10 +185,26 @@ def show_any_bug(
 
 
 def machine_lines(bug: Bug) -> Iterator[str]:
-    """Yield the command that shows a bug in the machine, if a listed budget of today's does."""
-    for name, entry in listed_entries().items():
-        if entry.get("shows", {}).get("bug") == bug.name and "callers=today" in name:
-            yield f"In the machine: malachi-model check {name}"
+    """Yield the budget that shows a bug in today's machine, if one is listed, and its run."""
+    if budget := budget_showing(bug.name):
+        yield f"In the machine: malachi-model check {budget}"
+        yield from machine_run_lines(budget)
+
+
+def machine_run_lines(name: str) -> Iterator[str]:
+    """Yield the steps of a budget's shortest counterexample, and the harm at their end."""
+    scope = scope_named(name)
+    assert scope is not None, "a listed budget is a scope"
+    model = scope.build()
+    report = search(model)
+    if report.stopped_by is not None:
+        raise KeyboardInterrupt
+    if report.trace is None:
+        yield "   That budget no longer violates an invariant."
+        return
+    for number, step in enumerate(replay_steps(model, report.trace), 1):
+        yield f"  {number:2}. {step.label}"
+    yield f"   Harm: {describe_harm(scope, report.trace)}"
 
 
 def scenario_lines(bug: Bug) -> Iterator[str]:

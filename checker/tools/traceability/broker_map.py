@@ -1,11 +1,13 @@
 """Leads from the API document of `Malachi.Broker` to our code, rules and races."""
 
+import ast
 import inspect
 import json
 import re
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import cache
+from pathlib import Path
 from typing import Any
 
 from malachi_model.checker.model.malachi.bugs.bugs import bug_name_of
@@ -25,7 +27,7 @@ from malachi_model.checker.report.lookup.citations import ID, SourcePlace, place
 from malachi_model.checker.support.checkouts import GENERATED
 from malachi_model.checker.support.inputs import shipped_toml
 from malachi_model.checker.tools.traceability.machine_stories import stories_about
-from malachi_model.reference import frontend
+from malachi_model.reference import frontend, machine
 from malachi_model.spec.clauses import Clause, clauses
 from malachi_model.spec.premises import is_tempting
 
@@ -40,6 +42,23 @@ OVERLOADS = {"domain_violations/2": "domain_violations_over"}
 @cache
 def _rules_that_list(function: str) -> tuple[Clause, ...]:
     return tuple(rule for rule in clauses() if function in rule.functions)
+
+
+@cache
+def _uses_in_machine() -> list[tuple[str, str]]:
+    """Return each rule that a function of the machine names, with the place of that function."""
+    folder = Path(machine.__file__).parent
+    uses = []
+    for path in sorted(folder.rglob("*.py"), key=lambda path: (len(path.parts), path)):
+        file = f"reference/machine/{path.relative_to(folder).as_posix()}"
+        for function in ast.parse(path.read_bytes()).body:
+            if isinstance(function, ast.FunctionDef):
+                uses += [
+                    (node.attr, f"{file}:{function.lineno}: {function.name}")
+                    for node in ast.walk(function)
+                    if isinstance(node, ast.Attribute) and ast.unparse(node.value).endswith("rules")
+                ]
+    return list(dict.fromkeys(uses))
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,6 +120,10 @@ class DocumentedFunction:
     def _is_cited_by(self, code: object) -> bool:
         cited = ID.findall(code.__doc__ or "")
         return any(rule.id in cited for rule in self.spec_rules())
+
+    def callers_in_machine(self) -> list[str]:
+        """Return the places of the machine's functions that call it directly."""
+        return [place for rule, place in _uses_in_machine() if CALL_OF_RULE.get(rule) is self.call]
 
     def races(self) -> list[str]:
         """Return some scopes in the mode `raft` whose searches were seen to call it."""
@@ -164,9 +187,9 @@ def function_facts(function: DocumentedFunction) -> Iterator[tuple[str, str]]:
     yield from (("rule", f"{each.id}: {each.sentence}") for each in function.spec_rules())
     places = (place_of(all_invariants()[name]) for name in function.invariants())
     yield from (("invariant", place.text()) for place in places if place)
-    yield from (("race", f"`malachi-model check {scope}`") for scope in function.races())
+    yield from (("in the machine", place) for place in function.callers_in_machine())
     if defects := function.defects():
-        yield "defects", ", ".join(defect.name for defect in defects)
+        yield "defects", ", ".join(defect.function.__name__ for defect in defects)
     for statement in function.false_statements():
         run = statement["counterexamples"][0]
         shown = f"The bug {bug_name_of(run)}: malachi-model explain {run}"

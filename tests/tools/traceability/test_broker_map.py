@@ -50,7 +50,7 @@ def test_a_function_with_another_arity_is_not_in_the_map():
     [
         (
             ["record_seal", "record_seal/5", "Malachi.Broker.record_seal/5"],
-            ["reference/rolling.py:", "ROL-6", "D09", "a_sealed_length_is_what_closing_answered"],
+            ["reference/rolling.py:", "ROL-6", "seal_keeps_max", "seal_head", "a_sealed_length_is"],
         ),
         (["awaiting_fence", "awaiting_fence?", "awaiting_fence?/5"], ["ROL-19"]),
         (["put_cache", "put_cache/3"], ["stale-replay", "explain F20"]),

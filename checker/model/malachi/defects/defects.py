@@ -27,6 +27,6 @@ protocol.
 
 
 def defect_named(name: str) -> Defect | None:
-    """Return the defect with the given id or title, or None."""
-    name = CORRECTED.get(name.upper(), name)
-    return next((each for each in DEFECTS if name.upper() in {each.name, each.title}), None)
+    """Return the defect with the given id or title, or with a function of that name, or None."""
+    wanted = CORRECTED.get(name.upper(), name).upper().replace("_", "-")
+    return next((each for each in DEFECTS if wanted in {each.name, each.title}), None)
