@@ -10,6 +10,7 @@ from malachi_model.checker.check.plan import Plan, Results
 from malachi_model.checker.check.searching import job_of
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.protocols.protocols import (
+    REPAIRED,
     Protocol,
 )
 from malachi_model.checker.report.searches.check_report import detail_lines
@@ -208,6 +209,8 @@ class Progress:
         result = table.result_of(
             part.searched, are_runs_whole=part.is_whole, bugs_in_runs=part.bugs_in_runs
         )
+        if protocol == REPAIRED and result == table.CLEAN:
+            result = "no new violation found"  # the table will say that it has known limits
         later = (
             ", apart from edit-guided runs" if _has_guided_runs_left(self._plan, protocol) else ""
         )
