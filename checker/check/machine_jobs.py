@@ -65,10 +65,7 @@ def machine_jobs(plan: Plan, scopes: Sequence[Scope], questions: "Questions | No
                 Job("the symbolic budgets", partial(search_all_numbers, plan.searcher, names))
             )
     if questions is not None and request.files:
-        jobs += (
-            Job(name, partial(_try_broken_budget, plan, questions, name))
-            for name in plan.broken_budgets
-        )
+        jobs += (Job(name, partial(_try_broken_budget, plan, name)) for name in plan.broken_budgets)
     return jobs
 
 
@@ -116,16 +113,14 @@ def search_all_numbers(searcher: Searcher, names: Sequence[str]) -> Result:
     return Result(items)
 
 
-def _try_broken_budget(plan: Plan, questions: "Questions", name: str) -> Result:
+def _try_broken_budget(plan: Plan, name: str) -> Result:
     """Search a budget that a known bug breaks. It is reported only if the change makes it hold."""
     plain = selected_scopes.scopes_named([name])
-    (scope,) = selected_scopes.with_chosen_invariants(
-        plain, plan.request.without, questions.asked_of
-    )
+    (scope,) = selected_scopes.with_chosen_invariants(plain, plan.request.without, plan.asked_of)
     search = plan.searcher.search(scope)
     holds = isinstance(judge_search(name, search.scope, search.report), Passed)
-    if holds and questions.change.experiment.versions:
+    if holds and plan.experiment and plan.experiment.versions:
         # Merely to replace an action can take an optional one off the path that has the bug.
-        idle = with_change(plain[0], questions.change.experiment.without_effect())
+        idle = with_change(plain[0], plan.experiment.without_effect())
         holds = plan.searcher.search(idle).report.trace is not None
     return Result(search=search if holds else None)

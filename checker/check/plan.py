@@ -148,6 +148,8 @@ class Plan:
 
     own_code: "OwnCode | None" = None
     """What the user's files have put into the machine."""
+    asked_of: Callable[[Scope], Scope] | None = None
+    """Puts that into a further budget."""
     liveness: tuple[str, ...] = ()
     """The names of the liveness properties that the user has asked for."""
     blaming: Callable[[], AbstractContextManager[None]] = nullcontext

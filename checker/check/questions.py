@@ -72,6 +72,7 @@ class Questions:
         return replace(
             plan,
             own_code=self._resources.enter_context(self.change.watch(self.invariants)),
+            asked_of=self.asked_of,
             blaming=self.change.blaming,
             confirm=self.confirmation,
             liveness=tuple(name for name in self.liveness if name not in request.without),

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from malachi_model.checker.check import recording
 from malachi_model.checker.check.judge import is_only_changed, judge
+from malachi_model.checker.check.new_actions import short_of_known_bug
 from malachi_model.checker.check.plan import Job, Plan, Result, Results, Subject
 from malachi_model.checker.check.progress import Progress
 from malachi_model.checker.check.searching import Search
@@ -157,6 +158,9 @@ def check_scope(
     try:
         with METER.running(), plan.blaming():
             search = found or plan.searcher.search(scope, ahead)
+            if spared := short_of_known_bug(plan, search):
+                search = plan.searcher.search(spared[0])
+                results.untested.append(spared[1])
     except (Exception, KeyboardInterrupt) as error:
         if not results.reports or isinstance(error, DataFileError):
             raise

@@ -7,16 +7,20 @@ of `refused-command`, f2 no longer sends its record to the wrong segment, and no
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from copy import copy
 from functools import cached_property
+from itertools import islice, product
 from typing import NamedTuple
 
 from malachi_model.checker.machine.labels import call_text
-from malachi_model.checker.machine.lists import actions_of, at_rest_of, messages_of
-from malachi_model.checker.machine.moves import SETTLING, recovery_comes_to_an_end
+from malachi_model.checker.machine.lists import actions_of, at_rest_of, messages_of, spontaneous_of
+from malachi_model.checker.machine.moves import SETTLING, recovery_comes_to_an_end, start_in
 from malachi_model.checker.machine.transitions import harm_by_name, run_of
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
 from malachi_model.reference.machine import actions
 from malachi_model.reference.machine.state import State, Step
+
+MOST_STAND_INS = 5_000
+"""This allows for three new actions in one run."""
 
 
 class Fix(NamedTuple):
@@ -58,6 +62,16 @@ class HarmfulRun:
         requests = [step for step in self.steps if step.action not in messages]
         taken = [it for it in states_along(start, self.steps) if it.step.action not in messages]
         return len(taken) == len(requests)
+
+    def with_stand_ins(self, start: State) -> Iterator[tuple[list[str], "HarmfulRun"]]:
+        """Yield each run in which actions of a machine take the place of those that it lacks."""
+        own = spontaneous_of(start_in(self._model)).keys() - spontaneous_of(start).keys()
+        new = [*dict.fromkeys(step.action for step in self.steps if step.action in own)]
+        known = [it for it in spontaneous_of(start) if it is not actions.lose]
+        for chosen in islice(product(known, repeat=len(new)), MOST_STAND_INS if new else 0):
+            other, run = dict(zip(new, chosen, strict=True)), copy(self)
+            run.steps = [it._replace(action=other.get(it.action, it.action)) for it in self.steps]
+            yield [it.__name__ for it in chosen], run
 
     def curing(self, fixes: Iterable[Fix]) -> list[Fix]:
         """Return the fixes with which it is harmless, the likeliest cause first."""

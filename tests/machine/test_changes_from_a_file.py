@@ -142,6 +142,25 @@ def test_without_a_budget_a_new_action_gets_its_turn_and_a_pass_is_called_weaker
 
 
 @pytest.mark.usefixtures("few_budgets")
+def test_a_new_action_that_only_reaches_a_known_bug_fails_only_in_a_named_budget(
+    check, monkeypatch
+):
+    scopes = [scope_named("machine-writers"), scope_named("machine-wait")]
+    monkeypatch.setattr(selected_scopes, "listed_machine_scopes", lambda: scopes)
+    source = (
+        f"{IMPORTS}def close(state):\n    state.do(actions.roll)\nSPONTANEOUS = {{close: [()]}}\n"
+    )
+    harmful = source.replace("state.do(actions.roll)", "state.disks = Map()")
+
+    code, printed, _ = check("machine --with a.py", a_py=source)
+
+    assert code == Exit.OK
+    assert re.search(r"close in machine-writers \(the known bug \S+ .* with roll\)", printed)
+    assert check("machine-writers --with a.py", a_py=source)[0] == Exit.BROKEN
+    assert "FAIL (broken): machine-writers" in check("machine -x --with a.py", a_py=harmful)[1]
+
+
+@pytest.mark.usefixtures("few_budgets")
 def test_a_known_counterexample_that_disappears_is_good_news(check):
     source = """
 from malachi_model.reference.local_fixes import skip_refused_registration

@@ -39,6 +39,19 @@ def known_bugs_in(settings: MachineSettings, model: Model, trace: Trace) -> dict
     return {}
 
 
+def bug_met_by_new_actions(
+    settings: MachineSettings, model: Model, trace: Trace
+) -> tuple[str, list[str]] | None:
+    """Return a known bug, and built-in actions that do the same harm as a run's new ones by it."""
+    plain = replace(settings, defects={}, experiment=None, adapt=None)
+    with without_own_rules():
+        start = start_of(plain)
+        for stand_ins, run in HarmfulRun(model, trace).with_stand_ins(start):
+            if run.is_harmful_from(start) and (cures := run.curing(_fixes_in(plain))):
+                return cures[0].bug, stand_ins
+    return None
+
+
 class KnownCauses:
     """Does the same for the many violations of one budget, which mostly have a few causes."""
 
