@@ -132,7 +132,10 @@ def search_budget(
 
     budget = SymbolicBudget(scope)
     with with_fresh_copies():
-        report = budget.search(limits, Options(memory=request.memory, spill=request.spill))
+        # Each worker would take all the memory that the user has allowed.
+        workers = 1 if request.memory else request.workers
+        options = Options(workers=workers, memory=request.memory, spill=request.spill)
+        report = budget.search(limits, options)
     if report.trace is not None:  # the reports take its steps again
         resources.enter_context(sized_batches())
         resources.enter_context(with_fresh_copies())

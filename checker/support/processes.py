@@ -11,7 +11,7 @@ import warnings
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
-from contextlib import closing, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass
 from io import TextIOWrapper
 from itertools import islice
@@ -87,7 +87,7 @@ def map_in_workers(
     """
     if batches is None:
         batches = [range(share, len(tasks), workers) for share in range(min(workers, len(tasks)))]
-    if min(workers, len(batches)) <= 1 or threading.active_count() > 1 or not hasattr(os, "fork"):
+    if min(workers, len(batches)) <= 1 or not _can_fork():
         return ((index, work(tasks[index])) for batch in batches for index in batch)
     return _map_in_forks(work, tasks, workers, batches)
 
@@ -107,6 +107,28 @@ def map_in_order(
             while due in ended:
                 yield ended.pop(due)
                 due += 1
+
+
+def _can_fork() -> bool:
+    return threading.active_count() == 1 and hasattr(os, "fork")
+
+
+@contextmanager
+def meanwhile(
+    work: Callable[[Task], Answer], tasks: Sequence[Task]
+) -> Iterator[Iterator[tuple[Task, Answer]]]:
+    """Begin each task in a fork, and yield an iterator that waits for their answers.
+
+    It leaves out each task that has failed, or for which there can be no fork.
+    """
+    with ExitStack() as stopping:
+        forks = []
+        for at in range(len(tasks)) if _can_fork() else ():
+            forks.append(Fork(work, tasks, [at]))
+            stopping.callback(forks[-1].stop)
+        answers = collect_answers(iter(forks), len(forks), lambda: REQUEST.is_made)
+        stopping.enter_context(closing(answers))
+        yield ((tasks[at], it) for _, at, it in answers if not isinstance(it, BaseException))
 
 
 def _map_in_forks(
@@ -188,6 +210,8 @@ class Fork(Worker):
 
     def stop(self) -> None:
         """Kill the process, and wait for it to exit."""
+        if self.answers.closed:
+            return
         self.answers.close()
         with suppress(ProcessLookupError):
             os.kill(self.pid, signal.SIGKILL)

@@ -21,6 +21,12 @@ def note(label: str) -> None:
         evidence[label] += 1
 
 
+def note_all(found: Evidence) -> None:
+    """Count what another process has gathered."""
+    for evidence in _GATHERING:
+        evidence.update(found)
+
+
 @contextmanager
 def gathering() -> Iterator[Evidence]:
     """Yield a counter of the labels that this process notes within the block."""

@@ -9,6 +9,7 @@ that none is left.
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass, field
+from itertools import takewhile
 from typing import cast
 
 from malachi_model.checker.prove.engine.growing_solver import GrowingSolver
@@ -140,23 +141,32 @@ def doubt(what: str, line: str = "") -> None:
         case.doubts.setdefault(line or running_line(), what)
 
 
+def _start_of(case: Case, other: Case) -> list[Atom]:
+    """Return the comparisons of a case up to the first in which it departs from another."""
+    shared = [*takewhile(lambda atom: atom.is_true(case.witness), other.atoms)]
+    return [*shared, *(atom.negated for atom in [*other.atoms][len(shared) :][:1])]
+
+
 class Cases:
     """The cases of some unknowns, in ascending order of their sum."""
 
     def __init__(
         self,
-        names: Iterable[str],
+        names: Collection[str],
         domain: Iterable[tuple[Clause, ...]],
         is_stopped: Callable[[], bool] = bool,
         preferred: Clause = (),
+        further: Iterable[str] = (),
     ) -> None:
-        """Among witnesses with the same sum, one that meets `preferred` comes first."""
+        """Ties go to a witness that meets `preferred`, and then by the names and `further` ones."""
         self._solver = GrowingSolver(is_stopped, SECONDS_PER_QUERY)
         self._is_stopped, self._preferred = is_stopped, preferred
         self._defined: set[tuple[Clause, ...]] = set()
+        self._done: list[Case] = []
         for alternatives in domain:
             self._solver.add(*alternatives)
         self._sum, self._least = sum(map(unknown, names)), 0
+        self._ordered = [*map(unknown, dict.fromkeys((*names, *further)))]
 
     def __iter__(self) -> Iterator[Case]:
         """Yield each case. The caller runs its code before it asks for the next."""
@@ -165,21 +175,62 @@ class Cases:
             yield case
             if not case.atoms:
                 return
-            for definition in [it for it in case.definitions if it not in self._defined]:
-                self._defined.add(definition)
-                self._solver.add(*definition)
-            self._solver.add(*((atom.negated,) for atom in sorted(case.atoms)))
+            self._exclude(case)
+
+    def _define(self, case: Case) -> None:
+        for definition in [it for it in case.definitions if it not in self._defined]:
+            self._defined.add(definition)
+            self._solver.add(*definition)
+
+    def _exclude(self, case: Case) -> None:
+        self._define(case)
+        self._solver.add(*((atom.negated,) for atom in sorted(case.atoms)))
+        self._done.append(case)
+
+    def is_within(self, new: Case, done: Case) -> bool:
+        """Return whether a case that is done stands for the witness of a new one."""
+        self._define(done)
+        values = [(it, value_of(it, new.witness)) for it in self._ordered]
+        same = [at_most(*pair) for it, value in values for pair in ((it, value), (value, it))]
+        return self._solver.satisfying_values(*same, *done.atoms) is not None
+
+    def guess_after(self, current: Case, done: Iterable[Case], distance: int) -> Case | None:
+        """Return a case that is still due after one. Only a fork may ask: this spoils the rest."""
+        for case in done:
+            self._exclude(case)
+        for _ in range(distance):
+            # A case begins like an earlier one, up to a comparison that comes out the other way.
+            start = max((_start_of(current, earlier) for earlier in self._done), key=len)
+            self._solver.add(*((atom.negated,) for atom in start))
+            if (witness := self._smallest_witness()) is None:
+                return None
+            current = Case(dict(witness), is_stopped=self._is_stopped)
+        return current
 
     def _smallest_witness(self) -> Values | None:
-        best, stride = self._solver.satisfying_values(), 1
-        while best is not None and (most := value_of(self._sum, best)) > self._least:
+        """Return the one witness that comes next, so that no whim of Z3 decides on the order."""
+        if (best := self._solver.satisfying_values()) is None:
+            return None
+        best = self._with_least(self._sum, self._least, best, [])
+        self._least = value_of(self._sum, best)
+        kept = [at_most(self._sum, self._least)]
+        if self._preferred and (
+            preferred := self._solver.satisfying_values(*kept, *self._preferred)
+        ):
+            best, kept = preferred, [*kept, *self._preferred]
+        for number in self._ordered:
+            best = self._with_least(number, 0, best, kept)
+            kept.append(at_most(number, value_of(number, best)))
+        return best
+
+    def _with_least(self, number: int, least: int, best: Values, kept: list[Atom]) -> Values:
+        """Return a witness in which a number is as small as it can be, but at least `least`."""
+        stride = 1
+        while (most := value_of(number, best)) > least:
             # Most witnesses lie just above the last one, however large Z3's first answer is.
-            middle = min((self._least + most) // 2, self._least + stride - 1)
-            if (smaller := self._solver.satisfying_values(at_most(self._sum, middle))) is None:
-                self._least, stride = middle + 1, 16 * stride
+            middle = min((least + most) // 2, least + stride - 1)
+            if (smaller := self._solver.satisfying_values(*kept, at_most(number, middle))) is None:
+                least, stride = middle + 1, 16 * stride
             else:
                 best = smaller
-        if best is None or all(atom.is_true(best) for atom in self._preferred):
-            return best
-        same_sum = at_most(self._sum, self._least)
-        return self._solver.satisfying_values(same_sum, *self._preferred) or best
+        return best

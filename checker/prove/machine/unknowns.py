@@ -66,7 +66,8 @@ class Unknowns:
             yield ((at_most(0 if name == "start" else 1, unknown(name)),),)
         for name in self.batches:
             size, mark = unknown(name), unknown(_mark_of(name))
-            yield (at_most(size, 1),), (at_most(1, mark), at_most(mark + 1, size))
+            no_mark = at_most(size, 1), at_most(0, mark)
+            yield no_mark, (at_most(1, mark), at_most(mark + 1, size))
 
     def records(self, values: Mapping[str, int]) -> int:
         """Return the number of records in all batches of unknown size."""

@@ -356,3 +356,19 @@ def test_a_plain_check_finds_a_limit_that_no_walk_reaches(tmp_path):
 
     assert done.returncode == BROKEN, done.stdout + done.stderr
     assert "batch1 = 1,048,577" in done.stdout
+
+
+@pytest.mark.parametrize("condition", ["2 < len(records) < 3", "len(records) > 2"])
+def test_the_result_is_the_same_on_any_number_of_cores(check, monkeypatch, condition):
+    judge, here = symbolic.SymbolicSearch._judge, []  # noqa: SLF001 - to count this process's share
+    monkeypatch.setattr(symbolic.SymbolicSearch, "_judge", lambda *it: here.append(1) or judge(*it))
+    found = {}
+
+    for jobs in (1, 3):
+        here.clear()
+        code, scope = searched(check, ONE, dropping(condition), f"--data symbolic --jobs {jobs}")
+        found[jobs] = len(here), (code, scope | {"seconds": 0})
+
+    assert found[1][1] == found[3][1]
+    assert found[1][1][0] == (Exit.OK if "< 3" in condition else Exit.BROKEN)
+    assert found[3][0] < found[1][0]
