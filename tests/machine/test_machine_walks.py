@@ -213,6 +213,23 @@ def test_a_broken_contract_fails_the_machine_with_its_sentence_unless_it_is_turn
     assert check(f"machine --with mine.py --without {WAIT}")[0] == Exit.OK
 
 
+@pytest.mark.parametrize(("most", "is_broken"), [(1, False), (0, True)])
+def test_a_page_may_end_early_unless_it_is_empty(check, most, is_broken):
+    short = f"""
+from malachi_model.spec.vocabulary import Page
+def read_consume(original, front, range_id, cursor, most, read):
+    page = original(front, range_id, cursor, 1, read)
+    return page if {most} or not isinstance(page, Page) else Page((), cursor, ())
+"""
+    without = "--without own_writes_are_served --without consumer_catches_up"
+    budget = f"machine:write=2,consume=1,frontends=1 {without} --without new_consumer_catches_up"
+
+    _, out, errors = check(f"{budget} --with mine.py", mine_py=short)
+
+    assert "PASS" in out, errors
+    assert ("broken contract: a_page_with_room" in out) == is_broken
+
+
 def test_a_named_budget_only_lists_a_broken_contract(check):
     code, out, _ = check("machine:produce=1,roll=1 --with mine.py", mine_py=FORGETS_ITS_WAIT)
 
