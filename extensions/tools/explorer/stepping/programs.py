@@ -28,6 +28,7 @@ from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 from malachi_model.checker.report.searches.search_verdicts import judge_search
 from malachi_model.checker.search.report import Report
+from malachi_model.checker.support.inputs import UnreadableError, read_python
 from malachi_model.checker.support.verdicts import Failed, Item, Untested
 from malachi_model.checker.support.wording import counted
 from malachi_model.extensions.tools.explorer.stepping.machine_stepping import MachineStepper
@@ -140,6 +141,10 @@ def _checks_in(path: Path) -> list[FinishedCheck]:
     """Run a program as `python` would, but without its output. Raises ExplorerError."""
     if not path.is_file():
         raise ExplorerError(f"{path} is not a file: name a Python program that calls check")
+    try:
+        read_python(path)
+    except UnreadableError as error:
+        raise ExplorerError(error.with_location(path)) from None
     checks: list[FinishedCheck] = []
 
     def check(*given: Any, **named: Any) -> CheckResult:  # noqa: ANN401 - those of `checked`

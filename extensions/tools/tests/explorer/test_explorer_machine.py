@@ -205,6 +205,7 @@ def test_a_program_may_assert_its_own_invariant(race):
         ("print(1)", "checks no scope of the machine"),
         ("\n1 / 0", "race.py:2 raises ZeroDivisionError"),
         ("def", "raises SyntaxError"),
+        ("p\0a\0s\0s\0", "does not read UTF-16"),
     ],
 )
 def test_a_program_that_cannot_be_opened_gets_one_line(race, explore, text, said):
