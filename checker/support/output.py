@@ -33,15 +33,19 @@ class OutputFailure:
     error: OSError | None = None
 
 
-def say(text: str, *, nl: bool = True) -> None:
-    """Write to standard output. A write error is saved, and reported when the command ends."""
+def say(text: str, *, nl: bool = True, is_styled: bool = False) -> None:
+    """Write to standard output. A write error is saved, and reported when the command ends.
+
+    Control characters are escaped, unless the text `is_styled` by us for a terminal.
+    """
+    text = without_commands(text) if is_styled else without_controls(without_commands(text))
     if sys.stdout is None:
         OutputFailure.error = OSError(errno.EBADF, "it is closed")
     if OutputFailure.error is not None:
         return
     try:
         with METER.paused():
-            sys.stdout.write(without_controls(without_commands(text)) + "\n" * nl)
+            sys.stdout.write(text + "\n" * nl)
     except OSError as error:
         OutputFailure.error = error
 

@@ -54,7 +54,7 @@ def print_meanings(name: str, form: Literal["text", "json", "mermaid", "markdown
             ]
             say("\n".join([*pages, stories.markdown(found, told)] if found else pages), nl=False)
         case "text":
-            say("\n\n".join(explanation_texts(found, told, entries)))
+            say("\n\n".join(explanation_texts(found, told, entries)), is_styled=is_terminal())
     return code
 
 

@@ -147,6 +147,7 @@ def test_a_terminal_is_shown_tables(
     said = explained("D41", "text", capsys)
 
     assert "┃" in said
+    assert "\x1b[1m" in said
     assert "│ f1 counter" in said
     assert "sequenceDiagram" in said
 
