@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import Any, Literal, Self
 
 from malachi_model.checker.machine.scopes.scope_types import Scope
-from malachi_model.checker.model.scopes.scopes import SCOPES
+from malachi_model.checker.model.scopes.scopes import MACHINE_SCOPES, SCOPES
 from malachi_model.checker.report.lookup.citations import files_of_tests
 from malachi_model.checker.support.atomic_files import replace_atomically
 from malachi_model.checker.support.checkouts import FOLDERS
@@ -331,9 +331,10 @@ class MutationRun:
 
 
 def scopes_for_mutants() -> list[Scope]:
-    """Return the counted scopes that are small enough to run on each mutant, smallest first."""
-    states = {scope.name: scope.size.states for scope in SCOPES if scope.is_counted and scope.size}
-    small = (scope for scope in SCOPES if states.get(scope.name, inf) <= MOST_STATES)
+    """Return the counted budgets and scopes that are small enough, smallest first."""
+    scopes = (*MACHINE_SCOPES, *SCOPES)
+    states = {scope.name: scope.size.states for scope in scopes if scope.is_counted and scope.size}
+    small = (scope for scope in scopes if states.get(scope.name, inf) <= MOST_STATES)
     return sorted(small, key=lambda scope: states[scope.name])
 
 

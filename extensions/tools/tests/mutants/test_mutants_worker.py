@@ -418,5 +418,5 @@ def test_the_scopes_that_judge_are_those_of_the_quick_check_that_are_small() -> 
     sizes = [scope.size.states for scope in scopes_for_mutants() if scope.size is not None]
 
     assert sizes == sorted(sizes)
-    assert "race" in {scope.name for scope in scopes_for_mutants()}
+    assert {"race", "machine-split"} <= {scope.name for scope in scopes_for_mutants()}
     assert "roll-raft" not in {scope.name for scope in scopes_for_mutants()}
