@@ -65,7 +65,7 @@ def selection_for(asked: RunOptions, summary: Summary) -> Selection:
         return selection._replace(budgets=budgets)
     else:
         kept = [it for it in budgets if not it.scope.size or it.scope.size.states <= SMALL]
-        reason = "no call differs; `check machine --adapter` searches them"
+        reason = "no scenario shows a difference; `check machine --adapter` searches them"
     name = counted(len(budgets) - len(kept), "further budget")
     left_out = [Untested(name, reason, is_optional=True)] * (len(kept) < len(budgets))
     return selection._replace(budgets=kept, untested=[*left_out, *selection.untested])
