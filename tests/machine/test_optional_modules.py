@@ -192,7 +192,7 @@ def test_the_budget_of_a_bug_shows_it_and_the_report_names_it_by_its_fix(check, 
 
 
 def test_findings_gives_the_budget_of_a_bug_and_its_run(capsys):
-    run(["findings", "late-binding"])
+    run(["findings", "late-binding", "--all"])
     shown = capsys.readouterr().out.partition(f"malachi-model check {SHOWN['late-binding']}\n")[2]
 
     assert re.match(r"( +\d\. .*\n){4} +Harm: .*policy", shown)

@@ -178,17 +178,17 @@ def show_any_bug(
     else:
         say("\n".join(summary_lines(subject)))
         say(f"Every place, option, caveat and run: {command} --all. As a report: --issue")
-    for line in (*machine_lines(subject), *scenario_lines(subject)):
+    for line in (*machine_lines(subject, is_whole=is_whole), *scenario_lines(subject)):
         say(line)
     if step_of(subject) or subject.warning:
         say(f"Compare again: {command} --fixes. The order: findings --plan")
 
 
-def machine_lines(bug: Bug) -> Iterator[str]:
-    """Yield the budget that shows a bug in today's machine, if one is listed, and its run."""
+def machine_lines(bug: Bug, *, is_whole: bool) -> Iterator[str]:
+    """Yield the budget that shows a bug in today's machine, if any; with `is_whole`, its run."""
     if budget := budget_showing(bug.name):
         yield f"In the machine: malachi-model check {budget}"
-        yield from machine_run_lines(budget)
+        yield from machine_run_lines(budget) if is_whole else ()
 
 
 def machine_run_lines(name: str) -> Iterator[str]:
