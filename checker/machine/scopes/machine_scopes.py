@@ -134,7 +134,7 @@ def _mistake_in_cluster(settings: MachineSettings) -> str:
         return ""
     start = start_of(replace(settings, budget={}))
     frontends, brokers = len(start.frontends), len(start.live)
-    if settings.constants.get("written", 0) > len(start.acknowledged):
+    if (written := settings.constants.get("written")) and written > len(start.acknowledged):
         return "this cluster refuses the first produces: leave out written"
     if (primaries := settings.constants.get("primaries", 1)) > brokers:
         return f"{primaries} primaries need as many brokers: write primaries={brokers}"
