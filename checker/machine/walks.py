@@ -266,7 +266,11 @@ class Walker:
         return self.judged(self.along(steps))
 
 
-def shrunk(run: Run, failing: Callable[[Sequence[Step]], Run | None]) -> Run:
+def shrunk(
+    run: Run,
+    failing: Callable[[Sequence[Step]], Run | None],
+    has_budget: Callable[[], bool] = lambda: True,
+) -> Run:
     """Return a short run that fails alike. `failing` plays some steps, or returns None."""
 
     def attempt(fewer: Sequence[Step]) -> list[Step] | None:
@@ -276,7 +280,7 @@ def shrunk(run: Run, failing: Callable[[Sequence[Step]], Run | None]) -> Run:
         run = found
         return run.steps
 
-    Shrinker(run.steps, attempt).shrink()
+    Shrinker(run.steps, attempt, has_budget).shrink()
     return run
 
 

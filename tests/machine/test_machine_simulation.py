@@ -1,13 +1,16 @@
 """`simulate BUDGET`, with a user's design and invariants."""
 
 import json
+import signal
 from pathlib import Path
 
 import pytest
 
 from malachi_model.checker.commands.core import simulate
 from malachi_model.checker.commands.main import run
+from malachi_model.checker.machine.scopes import simulating
 from malachi_model.checker.support.exits import Exit
+from malachi_model.checker.support.processes import REQUEST, handle_signal
 
 pytestmark = pytest.mark.slow
 
@@ -25,6 +28,7 @@ def ping(state):
 
 SPONTANEOUS = {ping: [()]}
 """
+SIX = "def few(state):\n    return len(state.acknowledged) < 6\n"
 FEW = "def few(state):\n    return state.pings < 3 or state.produced < {}\n"
 
 
@@ -102,3 +106,29 @@ def test_a_design_needs_a_budget(simulated, scope):
 
     assert code == Exit.USAGE
     assert "machine:produce=" in error
+
+
+def test_an_interrupt_while_a_walk_is_shortened_keeps_the_violation(simulated, monkeypatch):
+    original = simulating.shrunk
+    monkeypatch.setattr(REQUEST, "is_made", False)  # so that it is put back
+
+    def interrupted(*arguments):
+        handle_signal(signal.SIGINT, None)
+        return original(*arguments)
+
+    monkeypatch.setattr(simulating, "shrunk", interrupted)
+    code, out, _ = simulated(f"{LARGE} --invariant few.py", few=SIX)
+
+    assert code == Exit.BROKEN
+    assert "An interrupt cut the shrinking short" in out
+
+
+def test_shortening_a_walk_ends_with_its_budget(simulated, monkeypatch):
+    def steps_shown():
+        _, out, _ = simulated(f"{LARGE} --invariant few.py --format json", few=SIX)
+        return len(json.loads(out)["trace"]["steps"])
+
+    shortest = steps_shown()
+    monkeypatch.setattr(simulating, "SHRINKING_STEPS", 1)
+
+    assert steps_shown() > shortest

@@ -34,7 +34,8 @@ from malachi_model.checker.machine.walks import ERROR, Run, Walker, shrunk
 from malachi_model.checker.search.chosen_invariants import invariant_names_of
 from malachi_model.checker.search.report import GoalReport, InvariantReport, Limits, Trace
 from malachi_model.checker.search.simulation import WalkReport
-from malachi_model.checker.support.processes import map_in_order
+from malachi_model.checker.support.processes import REQUEST, map_in_order
+from malachi_model.checker.support.shrinking import may_go_on
 from malachi_model.checker.versions.evidence import Evidence, gathering
 from malachi_model.checker.versions.observing.observer import observed
 from malachi_model.checker.versions.recorded_rules import edited_files
@@ -45,6 +46,8 @@ BATCH, BATCHES = 10, 32
 """The walks of one task, and the tasks that are handed out at a time."""
 CAREFUL_WALKS = 2
 """The first walks look at each step of a user's code as closely as a search does."""
+SHRINKING_STEPS = 50_000
+"""Shrinking ends after it has played so many steps. Its cost grows with the square of a run."""
 
 
 @dataclass
@@ -163,7 +166,7 @@ class Simulation:
         if tally.failing is not None:
             run = self.walk(tally.failing)
             walked = len(run.steps)
-            trace = trace_of(self._scope, shrunk(run, partial(self._failing, run.harm)))
+            trace = trace_of(self._scope, self._shrunk(run))
         spent = ((it, times) for it, times in self._budget.items() if times not in {0, ANY})
         goals = (
             GoalReport(f"use up the budget {action}={times}", tally.most[action] == times)
@@ -186,10 +189,19 @@ class Simulation:
             walked=walked,
         )
 
-    def _failing(self, harm: str | None, steps: Sequence[Step]) -> Run | None:
-        walker = self._careful
-        run = walker.judged(walker.along(steps, _take_carefully if harm == ERROR else actions.take))
-        return run if run.harm == harm else None
+    def _shrunk(self, run: Run) -> Run:
+        """Return a shorter run with the same harm. An interrupt only ends the shrinking."""
+        walker, steps_left = self._careful, SHRINKING_STEPS
+        take = _take_carefully if run.harm == ERROR else actions.take
+
+        def failing(steps: Sequence[Step]) -> Run | None:
+            nonlocal steps_left
+            steps_left -= len(steps)
+            found = walker.judged(walker.along(steps, take))
+            return found if found.harm == run.harm else None
+
+        with REQUEST:
+            return shrunk(run, failing, lambda: may_go_on(steps_left))
 
     def longest(self, invariant: InvariantReport) -> Trace:
         """Return the longest walk that was taken, as a trace that names an invariant."""
