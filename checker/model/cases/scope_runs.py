@@ -18,7 +18,7 @@ from malachi_model.checker.model.cases.old_labels import (
     is_same_audit,
     is_same_value,
 )
-from malachi_model.checker.model.cases.value_paths import text_at
+from malachi_model.checker.model.cases.value_paths import PathReader
 from malachi_model.checker.model.common.terms import Term
 from malachi_model.checker.model.scopes.users_code import with_users_code
 from malachi_model.checker.search.chosen_invariants import all_checks
@@ -169,10 +169,10 @@ class ScopeRun:
 
     def record_mismatches(self, number: int, taken: ScopeStep, after: Parts) -> None:
         """Compare a state with the step's expected values, and record each mismatch."""
-        displayed = self.show(after)
+        displayed = PathReader(self.show(after))
         for path, value in taken.state.items():
             with in_step(number):
-                got, expected = text_at(displayed, path), shown(value)
+                got, expected = displayed.text_at(path), shown(value)
             if not is_same_value(path, expected, got):
                 said = self.moves[-1].label
                 self.mismatches.append(CaseMismatch(number, said, path, expected, got))

@@ -1,6 +1,6 @@
 """Writes the states of a run in the Informal Trace Format (ITF). This loads no model."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, fields, is_dataclass
 from enum import Enum
@@ -33,8 +33,8 @@ def trace_in_itf(
     names = list(states[0])
     said = ["the initial state", *phrases]
     told: list[Term] = [
-        {"#meta": {"index": index, "label": said[index]}, **_encode_state(state, names)}
-        for index, state in enumerate(states)
+        {"#meta": {"index": index, "label": said[index]}, **state}
+        for index, state in enumerate(_encode_states(states, names))
     ]
     written: dict[str, Term] = {
         "#meta": {
@@ -50,8 +50,15 @@ def trace_in_itf(
     return written | {"states": told}
 
 
-def _encode_state(state: State, names: Sequence[str]) -> dict[str, Term]:
-    return {name: encode_value(state[name]) for name in names}
+def _encode_states(states: Sequence[State], names: Sequence[str]) -> Iterator[dict[str, Term]]:
+    """Yield the states. Each shares with the one before it what the step has not touched."""
+    before: State = {}
+    encoded: dict[str, Term] = {}
+    for state in states:
+        touched = (name for name in names if name not in before or state[name] is not before[name])
+        encoded = encoded | {name: encode_value(state[name]) for name in touched}
+        before = state
+        yield encoded
 
 
 def itf_text(trace: Mapping[str, Term]) -> str:

@@ -2,7 +2,7 @@
 
 import json
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import zip_longest
 
@@ -121,36 +121,38 @@ def with_stored_ids(text: str) -> str:
     return AS_PRINTED.sub(lambda it: "".join(f".{n}" for n in it.groups() if n), text)
 
 
-def text_at(variables: Mapping[str, object], path: str) -> str:
-    """Return the value at a path of a displayed state, formatted as a string.
+class PathReader:
+    """Reads paths of one displayed state. A large set is taken apart once for all its members."""
 
-    Raises MalformedError if the path's first name is unknown. If only a later name is missing,
-    returns the string `nothing`.
-    """
-    roots = [name for name in variables if is_path_prefix(name, path)]
-    if not roots:
-        raise MalformedError(unknown("variable called", path, variables))
-    root = max(roots, key=len)
-    return shown(value_at(variables[root], path.removeprefix(root)))
+    def __init__(self, variables: Mapping[str, object]) -> None:
+        self._variables = variables
+        self._members: dict[str, Mapping[str, object]] = {}
+
+    def text_at(self, path: str) -> str:
+        """Return the value at a path such as `f1.heads[t.0].end`, formatted as a string.
+
+        Raises MalformedError if the path's first name is unknown. If only a later name is missing,
+        returns the string `nothing`.
+        """
+        known = _longest_prefix(self._variables, path)
+        if known is None:
+            raise MalformedError(unknown("variable called", path, self._variables))
+        value = self._variables[known]
+        while rest := path.removeprefix(known):
+            if known not in self._members:
+                content = as_compound(value)
+                self._members[known] = {} if content is None else content.members
+            members = self._members[known]
+            if (name := _longest_prefix(members, rest)) is None:
+                return shown(ABSENT)
+            value, known = members[name], known + name
+        return shown(value)
 
 
-def value_at(value: object, path: str) -> object:
-    """Return the value at a path such as `.heads[t.0].end`, or `ABSENT`."""
-    while path:
-        content = as_compound(value)
-        members = () if content is None else content.members
-        names = [name for name in members if is_path_prefix(name, path)]
-        if content is None or not names:
-            return ABSENT
-        name = max(names, key=len)
-        value, path = content.members[name], path.removeprefix(name)
-    return value
-
-
-def is_path_prefix(name: str, path: str) -> bool:
-    """Return whether a path begins with `name`, followed by `.`, `[` or nothing."""
-    rest = path.removeprefix(name)
-    return path.startswith(name) and (not rest or rest[0] in ".[")
+def _longest_prefix(names: Container[str], path: str) -> str | None:
+    """Return the longest name with which a path begins, followed by `.`, `[` or nothing."""
+    ends = [len(path), *(at for at in reversed(range(len(path))) if path[at] in ".[")]
+    return next((path[:end] for end in ends if path[:end] in names), None)
 
 
 def walk_paths(term: Term, path: str = "") -> Iterator[tuple[str, Term]]:

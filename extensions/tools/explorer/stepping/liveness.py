@@ -10,7 +10,7 @@ from dataclasses import replace
 
 from malachi_model.checker.model.cases.case_types import Violated
 from malachi_model.checker.search.model import Model, ProgressGoal
-from malachi_model.checker.search.traces import confirm_lasso
+from malachi_model.checker.search.traces import confirm_cycle
 from malachi_model.checker.support.errors import InternalError
 from malachi_model.extensions.tools.explorer.stepping.stages import Path, trace_of
 
@@ -31,7 +31,7 @@ def _loops_that_miss(model: Model, path: Path, goal: ProgressGoal) -> Iterator[i
     for loop in reversed(range(len(path))):
         if path[loop].variables == path[-1].variables:
             try:
-                confirm_lasso(model, replace(trace_of(path), loop=loop), goal)
+                confirm_cycle(model, replace(trace_of(path), loop=loop), goal)
             except InternalError:
                 continue
             yield loop
