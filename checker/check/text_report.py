@@ -20,6 +20,9 @@ from malachi_model.checker.support.verdicts import Conclusion
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.versions.probes import Probe
 
+FEW_SKIPPED = 5
+"""Up to so many named scopes that were not searched get a line each."""
+
 
 def report_lines(results: Results, conclusion: Conclusion) -> Iterator[str]:
     """Yield the text report, after what was printed at once and up to the verdict."""
@@ -101,8 +104,9 @@ def _detail_lines(results: Results, conclusion: Conclusion) -> Iterator[str]:
         yield from _passed_lines(results, sampled)
     elif is_changed:
         yield from _warning_lines(results)
-    yield from (f"{scope.name}: not searched" for scope in skipped if has_rows)
-    told = {"scopes"} if has_rows else set()
+    is_each_told = has_rows and (results.request.is_verbose or len(skipped) <= FEW_SKIPPED)
+    yield from (f"{scope.name}: not searched" for scope in skipped if is_each_told)
+    told = {"scopes"} if is_each_told else set()
     told |= {"defects", "findings", "budgets"} if is_cut_short else set()
     yield from summary.not_searched_lines(
         {kind: unsearched[kind] for kind in unsearched if kind not in told}

@@ -10,7 +10,6 @@ from itertools import pairwise
 from malachi_model.checker.machine.model import is_machine
 from malachi_model.checker.model.cases.case_types import Plane
 from malachi_model.checker.model.cases.renaming import make_renamer, real_broker_names
-from malachi_model.checker.model.cases.state_traces import NO_CALLS
 from malachi_model.checker.model.cases.transcripts import RecordingError, RunStep, Transcript
 from malachi_model.checker.model.malachi.calls.calls import Mode
 from malachi_model.checker.model.malachi.cluster.search import model as system
@@ -37,7 +36,7 @@ def transcript_of(
     state.
     """
     if is_machine(trace.initial):
-        raise RecordingError(NO_CALLS)
+        raise RecordingError("the machine does not record its calls")
     if not _frontends_in(trace.initial) or not isinstance(trace.initial.get("control"), View):
         raise RecordingError("this scope has no frontends that could be called")
     first, *played = _with_real_names([*_run_steps(model, trace)])

@@ -116,7 +116,6 @@ def _encode_bytes(value: bytes) -> Term:
 
 
 SOURCE = "malachi-model"
-NO_CALLS = "the machine does not record its calls"
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,7 +127,7 @@ class ExportedRun:
     calls: str | None
     """The run's calls as a recording in JSON Lines; None if they cannot be recorded."""
     why_not: str = ""
-    """Why the run cannot be exported as a recording; empty if it can."""
+    """Why the run has no recording; empty if it has one, or is of the machine, which has none."""
     mismatch_at: int | None = None
     """The first step after which the recorded calls no longer reproduce the run, or None."""
     case: str | None = None

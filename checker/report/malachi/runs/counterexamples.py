@@ -157,7 +157,7 @@ def _exported(scope: Scope, trace: Trace, name: str, about: str) -> "ExportedRun
         from malachi_model.checker.model.cases import state_traces  # noqa: PLC0415 - slow to import
 
         states = state_traces.states_of(scope.build(), trace, name, about)
-        return state_traces.ExportedRun(states, None, state_traces.NO_CALLS)
+        return state_traces.ExportedRun(states, None)
     from malachi_model.checker.model.cases.exporting import export_trace  # noqa: PLC0415 - it loads the older models
 
     return export_trace(scope.build(), trace, name, about)
@@ -185,7 +185,8 @@ def save_exported(folder: Path, stem: str, exported: "ExportedRun", *, has_defec
     if exported.case is not None:
         replace_file(folder / f"{stem}.calls.toml", exported.case)
     if exported.calls is None:
-        complain(f"{stem} is not written as calls: {exported.why_not}")
+        if exported.why_not:
+            complain(f"{stem} is not written as calls: {exported.why_not}")
         return
     replace_file(folder / f"{stem}.jsonl", exported.calls)
     if exported.mismatch_at is not None and not has_defect:
