@@ -5,6 +5,7 @@ states with one snapshot. A call's requests depend on the answers so far, so the
 for each call in each state. Even a cached call makes its requests, since they change the cluster.
 """
 
+from collections import defaultdict
 from collections.abc import Callable, Hashable, Iterator
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple, Protocol
@@ -318,16 +319,18 @@ class ForeignFrontend:
 
     def _sample(self, repeats: int) -> Iterator[tuple[Call | None, Made]]:
         """Yield calls of each kind, spread over the search, each with a way to its state."""
-        made_in = grouped((it.before, it) for it in self.made if it.call.before)
         first = grouped((it.call.op, (it.call.before, it)) for it in self.made)
-        other = grouped(
-            ((way.op, it.call.op), (way, it))
+        for some in first.values():
+            yield from some[:: -max(1, len(some) // repeats)][:repeats]
+        last_made_in = defaultdict[Frontend, dict[str, Made]](dict)
+        for made in self.made:
+            if made.call.before:
+                last_made_in[made.before][made.call.op] = made
+        yield from {
+            (way.op, op): (way, made)
             for state, way in self._rivals
-            for it in made_in.get(state, ())
-        )
-        for kinds, most in ((first, repeats), (other, 1)):
-            for some in kinds.values():
-                yield from some[:: -max(1, len(some) // most)][:most]
+            for op, made in last_made_in[state].items()
+        }.values()
 
 
 def _options_after(front: Frontend, args: Arguments) -> Options:
