@@ -2,6 +2,7 @@
 
 import json
 import re
+import threading
 from random import Random
 
 import pytest
@@ -362,6 +363,7 @@ def test_a_plain_check_finds_a_limit_that_no_walk_reaches(tmp_path):
 def test_the_result_is_the_same_on_any_number_of_cores(check, monkeypatch, condition):
     judge, here = symbolic.SymbolicSearch._judge, []  # noqa: SLF001 - to count this process's share
     monkeypatch.setattr(symbolic.SymbolicSearch, "_judge", lambda *it: here.append(1) or judge(*it))
+    monkeypatch.setattr(threading, "active_count", lambda: 1)  # an idle thread would forbid forks
     found = {}
 
     for jobs in (1, 3):
