@@ -87,6 +87,7 @@ def test_check_finds_the_run_in_which_a_new_action_violates_a_new_invariant(copy
     assert "before your edit" not in done.stdout
 
 
+@pytest.mark.long
 def test_a_harmless_extension_is_a_change_and_its_unreached_lines_are_named(copy):
     with extended(copy, most=9):
         report = json.loads(whole_check(copy, "--format", "json").stdout)

@@ -196,6 +196,7 @@ def steps_in(text):
     return re.findall(r"(?m)^ +\d+\. (.*)", text)
 
 
+@pytest.mark.long_except(every=3)
 @pytest.mark.parametrize("story", STORIES)
 def test_a_slip_is_explained_with_its_line_and_the_run_that_leads_to_it(copy, story):
     edit, said = STORIES[story]

@@ -92,6 +92,7 @@ def test_nor_is_it_in_fixed_and_guided_runs(copy, protocol):
     assert "Guided by the edit" in guided
 
 
+@pytest.mark.long
 def test_a_fault_in_the_recorded_target_is_not_blamed_on_an_edit(copy):
     """The recorded primary acknowledges alone, and the edit only rewrites that."""
     text, mark = (copy.root / STORE).read_text(), "[segment.majority - 1]"

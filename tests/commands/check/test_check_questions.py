@@ -32,6 +32,7 @@ def test_no_cached_verdict_outlives_an_invariant_or_what_it_reads(check):
     assert check("machine-stop")[0] == Exit.OK
 
 
+@pytest.mark.long
 def test_an_installed_wheel_checks_an_invariant_from_a_file(tmp_path, tmp_path_factory):
     (tmp_path / "a.py").write_text(FEW, "utf-8")
     words = ["check", "machine:produce=2", "--invariant", "a.py", "--jobs", "1"]

@@ -126,6 +126,7 @@ def test_a_function_that_no_rule_uses_is_named(checked):
     assert (code, untested(report)) == (Exit.UNDETERMINED, {"never_broken": False})
 
 
+@pytest.mark.long
 def test_the_machine_runs_a_rule_once_beside_another_model(checked):
     text = """
         from inspect import stack

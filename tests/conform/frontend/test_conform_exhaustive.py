@@ -136,6 +136,7 @@ def test_the_reference_passes_every_boundary_value_case() -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_the_shipped_boundary_value_cases_match_what_the_prover_generates() -> None:
     """`python -m bench.generators.edges > checker/generated/edges.jsonl` writes them anew."""
     shipped = files("malachi_model.checker.generated").joinpath("edges.jsonl").read_text("utf-8")

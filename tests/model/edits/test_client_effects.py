@@ -99,6 +99,7 @@ def test_a_run_that_the_recorded_rules_cannot_follow_is_not_called_the_same():
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_the_report_warns_of_a_worse_answer_with_a_run_that_has_it(expiring):
     check = EditCheck(expiring, [Campaign(REPAIRED, range(4))], "")
 

@@ -107,7 +107,7 @@ def violated_after(scene, function, old, new, constants=()):
         return [it["law"] for it in played(scene, constants).result()["laws"]]
 
 
-@pytest.mark.long_except(every=3)
+@pytest.mark.long_except("keep_view", "due_rolls", "plan_groups", "merge_ranges", "without")
 @pytest.mark.parametrize("edit", EDITS, ids=lambda edit: edit[1].__name__)
 def test_an_edit_that_is_wrong_only_for_longer_lists_violates_a_contract(edit):
     (invariant,) = violated_after(*edit)

@@ -242,6 +242,7 @@ def test_a_frontend_that_makes_other_free_choices_passes(step, names, tmp_path):
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_a_frontend_may_give_a_primary_up_early_unless_a_producer_starves(tmp_path):
     """Liveness needs a `patience` of at least 2, and no other rule does."""
     programs = programs_of("frontend", tmp_path, gives_heads_up_at_once)
