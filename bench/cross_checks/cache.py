@@ -30,7 +30,7 @@ FILES = (
     "reference/*.py",
     "spec/vocabulary.py",
     "checker/model/malachi/mechanisms/variables.py",
-    "checker/model/malachi/mechanisms/rule_variants.py",
+    "checker/model/malachi/mechanisms/control_plane.py",
 )
 
 

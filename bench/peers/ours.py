@@ -3,7 +3,7 @@
 import json
 
 from bench.arguments import new_parser
-from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
+from malachi_model.checker.model.scopes.fencecore import fencecore
 from malachi_model.checker.search.explore import FIRST_STATES, Options, search
 from testbed.agreement import verdict
 

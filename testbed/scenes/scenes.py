@@ -12,12 +12,7 @@ from functools import partial
 from inspect import signature
 
 from malachi_model.checker.model.malachi.calls.calls import CALLS, EFFECTS
-from malachi_model.checker.model.malachi.mechanisms.variables import (
-    BROKERS,
-    RANGE,
-    TOPIC,
-    segment_of,
-)
+from malachi_model.checker.model.malachi.calls.first_topic import BROKERS, RANGE, TOPIC, segment_of
 from malachi_model.checker.prove.documented.start_states import any_run
 from malachi_model.checker.prove.engine.integers import NotSymbolicError
 from malachi_model.checker.prove.engine.paths import Draw

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
+from malachi_model.checker.model.scopes.fencecore import fencecore
 from malachi_model.checker.search.audit import audit
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.contract import clone, nested_types, why_mutable

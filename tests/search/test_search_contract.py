@@ -351,7 +351,7 @@ def searched_with_address_space(beyond: int) -> str:
     script = (
         "import resource\n"
         "from pathlib import Path\n"
-        "from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore\n"
+        "from malachi_model.checker.model.scopes.fencecore import fencecore\n"
         "from malachi_model.checker.search.explore import Options, search\n"
         "options = Options(engine='compiled', plain_states=9)\n"
         "search(fencecore(2, 1, 1), options=options)\n"

@@ -10,7 +10,7 @@ import sys
 
 import pytest
 
-from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
+from malachi_model.checker.model.scopes.fencecore import fencecore
 from malachi_model.checker.report.malachi.runs.counterexamples import format_trace
 from malachi_model.checker.search import textbook
 from malachi_model.checker.search.breadth_first import search
@@ -207,7 +207,7 @@ def test_a_story_tells_what_changed(golden) -> None:
 
 
 PRINT_REPORT = """
-from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
+from malachi_model.checker.model.scopes.fencecore import fencecore
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.report.malachi.runs.counterexamples import format_trace
 report = search(fencecore(2, 2, 2, has_defect=True))

@@ -13,7 +13,7 @@ from itertools import chain, combinations
 import networkx as nx
 import pytest
 
-from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
+from malachi_model.checker.model.scopes.fencecore import fencecore
 from malachi_model.checker.report.malachi.runs.counterexamples import format_trace
 from malachi_model.checker.search import progress
 from malachi_model.checker.search.breadth_first import search

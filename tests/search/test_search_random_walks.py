@@ -11,7 +11,7 @@ import sys
 
 import pytest
 
-from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
+from malachi_model.checker.model.scopes.fencecore import fencecore
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report.malachi.runs.counterexamples import format_trace
 from malachi_model.checker.search.breadth_first import search
@@ -223,7 +223,7 @@ def test_a_shrunk_run_is_as_short_as_the_search_says_where_there_is_one_way() ->
 
 
 PRINT_REPORT = """
-from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
+from malachi_model.checker.model.scopes.fencecore import fencecore
 from malachi_model.checker.search.simulation import simulate
 from malachi_model.checker.report.malachi.runs.counterexamples import format_trace
 report = simulate(fencecore(2, 2, 2, has_defect=True), walks=50, steps=200, seed=5)

@@ -6,7 +6,7 @@ last argument of `all_shortest_traces` is the most traces to return.
 
 from dataclasses import replace
 
-from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
+from malachi_model.checker.model.scopes.fencecore import fencecore
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.model import Parts, Step, StepLaw
 from malachi_model.checker.search.report import Trace

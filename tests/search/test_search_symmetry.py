@@ -9,7 +9,7 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
+from malachi_model.checker.model.scopes.fencecore import fencecore
 from malachi_model.checker.search.explore import Engine, Options, search
 from malachi_model.checker.search.model import (
     Accepting,

@@ -43,9 +43,9 @@ from malachi_model.checker.model.malachi.calls.environment import (
     Effect,
     Environment,
 )
+from malachi_model.checker.model.malachi.calls.freedoms import alternative_sets, compose_rules
 from malachi_model.checker.model.malachi.calls.recorded_calls import ANSWERS, write_effect
 from malachi_model.checker.model.malachi.calls.repairs import OF_PLANE
-from malachi_model.checker.model.malachi.mechanisms.freedoms import alternative_sets, compose_rules
 from malachi_model.checker.search.report import collector_paused
 from malachi_model.checker.support.errors import FailedRun
 from malachi_model.checker.support.rule_errors import blaming_rules

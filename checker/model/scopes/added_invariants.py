@@ -120,7 +120,7 @@ def _guarded(invariant: Harm, *, is_scripted: bool) -> Harm:
             return value
         if is_scripted:
             return withheld.visible_node(value)
-        # See `without_guesses` and `restart_without_journal` in `mechanisms.rule_variants`.
+        # See `without_guesses` and `restart_without_journal` in `mechanisms.control_plane`.
         cleared = ("guessed", "journal") if value.journal is None else ("guessed",)
         return withheld.visible_node(value, cleared)
 

@@ -11,6 +11,7 @@ from typing import Any
 from malachi_model.checker.model.malachi.calls.calls import CALLS
 from malachi_model.checker.model.malachi.calls.event_recorder import Recorder
 from malachi_model.checker.model.malachi.calls.events import RULE_OF, Event
+from malachi_model.checker.model.malachi.calls.first_topic import BROKERS, RANGE, TOPIC
 from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.invariants import projection
 from malachi_model.checker.model.malachi.invariants.subjects import (
@@ -21,7 +22,6 @@ from malachi_model.checker.model.malachi.invariants.subjects import (
     is_unanswered,
 )
 from malachi_model.checker.model.malachi.invariants.table import COMMANDING, SEALING, is_undone
-from malachi_model.checker.model.malachi.mechanisms.variables import BROKERS, RANGE, TOPIC
 from malachi_model.checker.prove.contracts.arbitrary import (
     KEYS,
     SIBLING,

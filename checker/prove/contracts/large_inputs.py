@@ -10,7 +10,7 @@ from itertools import cycle, islice
 from random import Random
 from typing import Any, cast
 
-from malachi_model.checker.model.malachi.mechanisms.variables import RANGE, TOPIC
+from malachi_model.checker.model.malachi.calls.first_topic import RANGE, TOPIC
 from malachi_model.checker.prove.contracts.arbitrary import (
     Bounds,
     Drawn,

@@ -3,10 +3,10 @@
 from collections.abc import Collection, Iterator, Mapping
 
 from malachi_model.checker.model.malachi.calls.event_recorder import Recorder
+from malachi_model.checker.model.malachi.calls.first_topic import RANGE, TOPIC
 from malachi_model.checker.model.malachi.calls.rules import NOW, Rules
 from malachi_model.checker.model.malachi.invariants import projection
 from malachi_model.checker.model.malachi.invariants.queries import Queries
-from malachi_model.checker.model.malachi.mechanisms.variables import RANGE, TOPIC
 from malachi_model.checker.prove.contracts.arbitrary import (
     KEYS,
     SIBLING,

@@ -14,7 +14,7 @@ The documented rules need two premises, which Malachi does not keep:
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
-from malachi_model.checker.model.malachi.mechanisms.variables import BROKERS, TOPIC
+from malachi_model.checker.model.malachi.calls.first_topic import BROKERS, TOPIC
 from malachi_model.checker.prove.contracts.arbitrary import (
     Bounds,
     Drawn,

@@ -13,6 +13,7 @@ from collections.abc import Iterable
 from dataclasses import fields
 from typing import Any
 
+from malachi_model.checker.model.malachi.calls.first_topic import RANGE, TOPIC
 from malachi_model.checker.model.malachi.calls.unread_fields import UNREAD
 from malachi_model.checker.model.malachi.mechanisms import variables
 from malachi_model.checker.prove.documented.start_states import (
@@ -71,23 +72,20 @@ def _frontend_has_assumed_form(old: Frontend, new: Frontend) -> bool:
     return (
         all(getattr(new, name) == getattr(old, name) for name in kept)
         and all(
-            isinstance(each, LazyMap | LazyRanges) or {*each} <= {variables.RANGE}
-            for each in state_variables
+            isinstance(each, LazyMap | LazyRanges) or {*each} <= {RANGE} for each in state_variables
         )
         and (new.view is old.view or _view_has_assumed_form(new.view))
         and all(
             each >= 0 for each in (*_values_to_check(new.offsets), *_values_to_check(new.sequences))
         )
         and all(
-            head.id.range_id == variables.RANGE
+            head.id.range_id == RANGE
             and head.replica_set == first_replicas(head.id.seq)
             and head.bytes >= 0
             for head in _values_to_check(new.heads)
         )
         and all(map(_roll_has_assumed_form, _values_to_check(new.rolling)))
-        and all(
-            each.segment_id.range_id == variables.RANGE for each in _values_to_check(new.fencing)
-        )
+        and all(each.segment_id.range_id == RANGE for each in _values_to_check(new.fencing))
     )
 
 
@@ -96,12 +94,12 @@ def _view_has_assumed_form(view: View) -> bool:
     held: object = view.vnodes
     if isinstance(held, LazyMap):
         return view.ring == FIRST_VIEW.ring
-    metadata, empty = (metadata_of(each, variables.TOPIC) for each in (view, FIRST_VIEW))
+    metadata, empty = (metadata_of(each, TOPIC) for each in (view, FIRST_VIEW))
     return (
         (view.ring, {*view.vnodes}) == (FIRST_VIEW.ring, {*FIRST_VIEW.vnodes})
         and replace(metadata, segments=empty.segments) == empty
         and all(
-            segment_id.range_id == each.range_id == variables.RANGE
+            segment_id.range_id == each.range_id == RANGE
             and _are_assumed_replicas(each.replica_set, segment_id.seq, is_sealed=is_sealed)
             and (segment_id.seq > 0 or each.start_offset == 0)
             and (each.opened_at, each.sealed_at) == (0, 0 if is_sealed else None)
@@ -120,14 +118,14 @@ def _are_assumed_replicas(replicas: object, seq: int, *, is_sealed: bool) -> boo
 
 
 def _roll_has_assumed_form(roll: Roll) -> bool:
-    is_of_range = roll.range_id == roll.segment_id.range_id == variables.RANGE
+    is_of_range = roll.range_id == roll.segment_id.range_id == RANGE
     return is_of_range and roll.primary == first_replicas(roll.segment_id.seq)[0]
 
 
 def _batch_has_assumed_form(sent: Dispatch) -> bool:
     """Return whether a batch goes to its segment's first replicas, with consistent offsets."""
     return (
-        sent.range_id == sent.segment_id.range_id == variables.RANGE
+        sent.range_id == sent.segment_id.range_id == RANGE
         and sent.replica_set == first_replicas(sent.segment_id.seq)
         and sent.primary == sent.replica_set[0]
         and sent.count == symbolic_len(sent.records)

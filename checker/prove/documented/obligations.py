@@ -28,11 +28,10 @@ from functools import cache
 from typing import TYPE_CHECKING, cast
 
 from malachi_model.checker.model.malachi.calls.event_recorder import Recorder
+from malachi_model.checker.model.malachi.calls.first_topic import RANGE, segment_of
 from malachi_model.checker.model.malachi.calls.rules import REFERENCE, Rules
 from malachi_model.checker.model.malachi.mechanisms.variables import (
-    RANGE,
     Reading,
-    segment_of,
     stored_in,
     topic_listing,
 )

@@ -38,19 +38,18 @@ from types import ModuleType
 from typing import cast
 
 from malachi_model.checker.model.malachi.calls.event_recorder import Recorder
+from malachi_model.checker.model.malachi.calls.first_topic import RANGE, segment_of
 from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.invariants.bindings import bindings_of
 from malachi_model.checker.model.malachi.invariants.projection import seen_by
 from malachi_model.checker.model.malachi.invariants.queries import Queries
 from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.variables import (
-    RANGE,
     Answered,
     Copies,
     Fence,
     Reading,
     Sent,
-    segment_of,
     stored_in,
     topic_listing,
 )

@@ -13,13 +13,10 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import Any, cast
 
+from malachi_model.checker.model.malachi.calls.first_topic import BROKERS, RANGE, TOPIC, segment_of
 from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.mechanisms.variables import (
-    BROKERS,
-    RANGE,
-    TOPIC,
     Copies,
-    segment_of,
     stored_in,
     topic_listing,
 )

@@ -19,23 +19,25 @@ from collections.abc import Sequence as ManyOf
 from dataclasses import dataclass, replace
 from typing import cast
 
-from malachi_model.checker.model.malachi.mechanisms.producing import BatchSteps
-from malachi_model.checker.model.malachi.mechanisms.stepping import owner_of, with_owner
-from malachi_model.checker.model.malachi.mechanisms.variables import (
+from malachi_model.checker.model.malachi.calls.first_topic import (
     BROKERS,
     RANGE,
     TOPIC,
+    first_view,
+    segment_of,
+)
+from malachi_model.checker.model.malachi.mechanisms.producing import BatchSteps
+from malachi_model.checker.model.malachi.mechanisms.stepping import owner_of, with_owner
+from malachi_model.checker.model.malachi.mechanisms.variables import (
     Answered,
     Closed,
     Copies,
     Fence,
     Reading,
     Sent,
-    segment_of,
     stored_in,
     topic_listing,
 )
-from malachi_model.checker.model.malachi.scopes.building import initial_view
 from malachi_model.checker.prove.engine.paths import Draw, active_draw
 from malachi_model.checker.prove.engine.stand_ins import (
     AnyRun,
@@ -75,7 +77,7 @@ from malachi_model.spec.vocabulary import (
     State,
 )
 
-FIRST_VIEW = initial_view()
+FIRST_VIEW = first_view()
 """The view before any segment is registered."""
 Entries = tuple[Segment, ...]
 """The segments that a view lists, in the order of their ids, starting at 0."""

@@ -17,13 +17,13 @@ from operator import methodcaller
 from types import MethodType
 from typing import Any, ClassVar, Generic, NoReturn, TypeVar, cast
 
+from malachi_model.checker.model.malachi.calls.first_topic import RANGE, TOPIC
 from malachi_model.checker.model.malachi.invariants.projection import (
     IdentityCached,
     journal_of,
     listing_in,
     seen_by,
 )
-from malachi_model.checker.model.malachi.mechanisms.variables import RANGE, TOPIC
 from malachi_model.checker.prove.engine.integers import (
     is_asked_by_the_reference,
     is_symbolic,

@@ -19,10 +19,10 @@ from dataclasses import fields
 from functools import partial
 from typing import Any, cast
 
+from malachi_model.checker.model.malachi.calls.first_topic import TOPIC
 from malachi_model.checker.model.malachi.calls.unread_fields import UNREAD
 from malachi_model.checker.model.malachi.invariants import abstract_log
 from malachi_model.checker.model.malachi.invariants.abstract_log import Horizon
-from malachi_model.checker.model.malachi.mechanisms.variables import TOPIC
 from malachi_model.checker.prove.engine.paths import ExcludedError
 from malachi_model.checker.prove.engine.stand_ins import LazyMap, lazy_map, lazy_roll, symbolic_len
 from malachi_model.checker.prove.repaired import (

@@ -11,8 +11,8 @@ is 1, typed so that it can be an offset, a size or a time.
 from collections.abc import Mapping
 from typing import Any
 
+from malachi_model.checker.model.malachi.calls.first_topic import BROKERS, TOPIC
 from malachi_model.checker.model.malachi.invariants import abstract_log
-from malachi_model.checker.model.malachi.mechanisms.variables import BROKERS, TOPIC
 from malachi_model.checker.prove.repaired import invariant
 from malachi_model.checker.prove.repaired.control_steps import IS_A_STEP
 from malachi_model.checker.prove.repaired.scenes import FIRST_VIEW, Scene, Step

@@ -9,9 +9,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from functools import cache, partial
 from typing import Any, cast
 
+from malachi_model.checker.model.malachi.calls.first_topic import TOPIC
 from malachi_model.checker.model.malachi.invariants import abstract_log
 from malachi_model.checker.model.malachi.invariants.abstract_log import Horizon
-from malachi_model.checker.model.malachi.mechanisms.variables import TOPIC
 from malachi_model.checker.prove.engine.edited_branches import edited_probes
 from malachi_model.checker.prove.engine.loops import note_loop
 from malachi_model.checker.prove.repaired import invariant

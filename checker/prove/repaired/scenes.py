@@ -16,9 +16,8 @@ from functools import cache, lru_cache
 from itertools import pairwise
 from typing import Any, TypeVar, cast
 
+from malachi_model.checker.model.malachi.calls.first_topic import TOPIC, first_view
 from malachi_model.checker.model.malachi.calls.rules import Rules
-from malachi_model.checker.model.malachi.mechanisms.variables import TOPIC
-from malachi_model.checker.model.malachi.scopes.building import initial_view
 from malachi_model.checker.prove.engine.formulas import either, integer_of, smt_call
 from malachi_model.checker.prove.engine.integers import Number, unknown
 from malachi_model.checker.prove.engine.paths import Draw
@@ -81,7 +80,7 @@ _CACHE_IGNORES = ("id",)  # it tells brokers apart
 Value = TypeVar("Value")
 Listed = tuple[SegmentId, Segment]
 
-FIRST_VIEW = initial_view()
+FIRST_VIEW = first_view()
 TOPICS = metadata_of(FIRST_VIEW, TOPIC).topics
 (WHOLE,) = metadata_of(FIRST_VIEW, TOPIC).ranges.values()
 """An active range with all keys."""

@@ -21,8 +21,8 @@ import pydot
 from malachi_model.checker.machine.budgets import MachineSettings
 from malachi_model.checker.machine.moves import Acting
 from malachi_model.checker.machine.scopes.machine_scopes import start_of
-from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
 from malachi_model.checker.model.malachi.mechanisms.variables import Copies
+from malachi_model.checker.model.scopes.fencecore import fencecore
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report.lookup.citations import ROOT, python_files
 from malachi_model.checker.search.model import Model, Parts

@@ -19,7 +19,7 @@ import pytest
 from malachi_model.checker.check import selected_scopes
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.machine.scopes.scope_types import Scope
-from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
+from malachi_model.checker.model.scopes.fencecore import fencecore
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.model import Model, Outcome, Step
 from malachi_model.checker.support.exits import Exit

@@ -78,9 +78,7 @@ def exemptions(names: Sequence[str] = ()) -> Iterator[Exempt]:
             assert not any(map(necessity.is_protocol_scope, known.scopes)), (
                 f"{name} is checked in a scope but is not listed"
             )
-            yield Exempt(
-                name, MEASURE, "python -m pytest tests/model/malachi/mechanisms/test_fencecore.py"
-            )
+            yield Exempt(name, MEASURE, "python -m pytest tests/model/scopes/test_fencecore.py")
 
 
 @dataclass(frozen=True, slots=True)

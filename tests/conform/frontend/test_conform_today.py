@@ -18,9 +18,9 @@ from malachi_model.checker.conform.frontend.scenarios.todays_scenarios import (
 )
 from malachi_model.checker.conform.frontend.stand_ins.serving import todays_adapter
 from malachi_model.checker.model.malachi.bugs.plan import FIX_ORDER
+from malachi_model.checker.model.malachi.calls import freedoms
 from malachi_model.checker.model.malachi.calls.operations import wrap_operation
 from malachi_model.checker.model.malachi.fixes.declared_fixes import read_fixes
-from malachi_model.checker.model.malachi.mechanisms import freedoms
 from malachi_model.checker.support.exits import Exit
 from malachi_model.reference import local_fixes, reading
 from malachi_model.reference.repair_table import DROPPING, REPAIRS

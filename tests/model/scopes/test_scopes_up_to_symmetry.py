@@ -8,7 +8,7 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
+from malachi_model.checker.model.scopes.fencecore import fencecore
 from testbed.agreement import compared
 from tests.support.searches.toy_models import relay
 

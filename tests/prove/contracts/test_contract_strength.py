@@ -8,8 +8,8 @@ import pytest
 
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
+from malachi_model.checker.model.malachi.calls.first_topic import RANGE
 from malachi_model.checker.model.malachi.calls.rules import RAFT, with_changes
-from malachi_model.checker.model.malachi.mechanisms.variables import RANGE
 from malachi_model.checker.prove.contracts.claims import CLAIMS
 from malachi_model.checker.prove.contracts.judging import Attempt
 from malachi_model.checker.prove.contracts.learning import LearningSolver

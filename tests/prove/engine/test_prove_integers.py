@@ -8,14 +8,9 @@ import random
 
 import pytest
 
+from malachi_model.checker.model.malachi.calls.first_topic import BROKERS, RANGE, TOPIC, segment_of
 from malachi_model.checker.model.malachi.invariants import for_search
-from malachi_model.checker.model.malachi.mechanisms.variables import (
-    BROKERS,
-    RANGE,
-    TOPIC,
-    record_of,
-    segment_of,
-)
+from malachi_model.checker.model.malachi.mechanisms.variables import record_of
 from malachi_model.checker.prove.engine.integers import NotSymbolicError, unknown, value_of
 from malachi_model.checker.prove.engine.paths import ExcludedError, Explorer, ReplayedDraw
 from malachi_model.checker.prove.engine.solving import Solver, UndecidedError

@@ -20,8 +20,8 @@ import pytest
 import z3
 
 from malachi_model.checker import prove
+from malachi_model.checker.model.malachi.calls.first_topic import BROKERS, RANGE, TOPIC
 from malachi_model.checker.model.malachi.invariants.projection import listing_in, seen_by
-from malachi_model.checker.model.malachi.mechanisms.variables import BROKERS, RANGE, TOPIC
 from malachi_model.checker.prove.contracts import arbitrary, streams
 from malachi_model.checker.prove.documented import start_states, unknown_batches
 from malachi_model.checker.prove.engine import integers, stand_ins

@@ -19,7 +19,7 @@ from pathlib import Path
 
 import pytest
 
-from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
+from malachi_model.checker.model.scopes.fencecore import fencecore
 from malachi_model.checker.search.compiled import checkpoints as fingerprints
 from malachi_model.checker.search.compiled.checkpoints import STATE, read_checkpoint, rules_hash
 from malachi_model.checker.search.compiled.search import Compiled
@@ -81,7 +81,7 @@ def test_a_trace_is_the_same_after_a_stop(tmp_path: Path) -> None:
 RUN = """
 import sys
 from pathlib import Path
-from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
+from malachi_model.checker.model.scopes.fencecore import fencecore
 from malachi_model.checker.search.compiled.checkpoints import Keeper
 from malachi_model.checker.search.explore import Options, search
 

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
+from malachi_model.checker.model.scopes.fencecore import fencecore
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.search.model import Law, Model
 from malachi_model.checker.search.report import Report
@@ -67,7 +67,7 @@ KILLED = """
 import os, signal, sys
 from dataclasses import replace
 from pathlib import Path
-from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
+from malachi_model.checker.model.scopes.fencecore import fencecore
 from malachi_model.checker.search.explore import search
 from tests.search.compiled.test_search_checkpoints_with_symmetry import kept, timeless
 

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
+from malachi_model.checker.model.scopes.fencecore import fencecore
 from malachi_model.checker.search import evaluation
 from malachi_model.checker.search.cache import FOLDER_VARIABLE
 from malachi_model.checker.search.compiled import kernels, machinecode
@@ -263,7 +263,7 @@ def test_a_search_in_machine_code_stops_at_its_limits() -> None:
 
 PRINT_IMPORTS = """
 import sys
-from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
+from malachi_model.checker.model.scopes.fencecore import fencecore
 from malachi_model.checker.search.explore import search
 assert search(fencecore(2, 1, 1)).states == 2_857
 print(sorted({"numpy", "llvmlite", "networkx"} & sys.modules.keys()))
@@ -389,7 +389,7 @@ def test_a_changed_callee_changes_the_hash_of_the_machine_code(
 
 PRINT_REPORT = """
 import sys
-from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
+from malachi_model.checker.model.scopes.fencecore import fencecore
 from malachi_model.checker.search.compiled.partitions import Partition
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.report.malachi.runs.counterexamples import format_trace

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from malachi_model.checker.model.malachi.mechanisms.fencecore import fencecore
+from malachi_model.checker.model.scopes.fencecore import fencecore
 from malachi_model.checker.search.compiled import kernels as k
 from malachi_model.checker.search.compiled.layout import layout_for
 from malachi_model.checker.search.compiled.machinecode import load_kernels

@@ -40,6 +40,7 @@ from malachi_model.checker.model.malachi.calls.calls import (
     Run,
 )
 from malachi_model.checker.model.malachi.calls.environment import Backend, CommandAnswer, ReadEffect
+from malachi_model.checker.model.malachi.calls.freedoms import alternative_sets
 from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
 from malachi_model.checker.model.malachi.calls.rules import Function, Rules
 from malachi_model.checker.model.malachi.calls.serving_calls import (
@@ -48,7 +49,6 @@ from malachi_model.checker.model.malachi.calls.serving_calls import (
     serving_operation,
 )
 from malachi_model.checker.model.malachi.calls.wire_values import as_transmitted
-from malachi_model.checker.model.malachi.mechanisms.freedoms import alternative_sets
 from malachi_model.checker.support.values import grouped
 from malachi_model.reference import refreshing
 from malachi_model.reference.frontend import Frontend

@@ -18,7 +18,7 @@ from malachi_model.checker.conform.frontend.checking.behaviours import (
     with_rules,
 )
 from malachi_model.checker.model.malachi.calls.environment import Backend
-from malachi_model.checker.model.malachi.mechanisms.freedoms import READINGS, alternative_sets
+from malachi_model.checker.model.malachi.calls.freedoms import READINGS, alternative_sets
 from malachi_model.reference.frontend import Frontend
 
 ALL_OR_NOTHING = tuple(each for each in READINGS if each.is_all_or_nothing)

@@ -24,9 +24,9 @@ from malachi_model.checker.conform.frontend.checking.oracles import UnaskedError
 from malachi_model.checker.conform.frontend.checking.variants import Repairs
 from malachi_model.checker.conform.transport.messages import Level
 from malachi_model.checker.model.malachi.calls.environment import Backend
+from malachi_model.checker.model.malachi.calls.freedoms import entry_of
 from malachi_model.checker.model.malachi.calls.serving_calls import WIRE_OPERATIONS
 from malachi_model.checker.model.malachi.fixes.declared_fixes import DeclaredFix
-from malachi_model.checker.model.malachi.mechanisms.freedoms import entry_of
 from malachi_model.reference import ranges, today
 from malachi_model.reference.controlplane import active_segment, sealed_edge
 from malachi_model.reference.frontend import Frontend

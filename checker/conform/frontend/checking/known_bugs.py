@@ -15,8 +15,8 @@ from typing import NamedTuple
 
 from malachi_model.checker.conform.frontend.checking.mismatches import CallMismatch
 from malachi_model.checker.model.malachi.calls.calls import Arguments
+from malachi_model.checker.model.malachi.calls.freedoms import entry_of
 from malachi_model.checker.model.malachi.invariants.projection import sources_of
-from malachi_model.checker.model.malachi.mechanisms.freedoms import entry_of
 from malachi_model.reference.controlplane import segments_of
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.repair_table import READS

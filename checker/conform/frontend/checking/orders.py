@@ -16,7 +16,7 @@ from malachi_model.checker.model.malachi.calls.environment import (
     Effect,
     ReplicateEffect,
 )
-from malachi_model.checker.model.malachi.mechanisms.freedoms import HEALS
+from malachi_model.checker.model.malachi.calls.freedoms import HEALS
 from malachi_model.reference.frontend import Frontend
 from malachi_model.spec.commands import Command, RegisterSegment
 from malachi_model.spec.replies import Planned, Refusal

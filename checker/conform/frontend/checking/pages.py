@@ -27,11 +27,11 @@ from malachi_model.checker.conform.frontend.checking.behaviours import (
 from malachi_model.checker.conform.frontend.checking.variants import Repairs
 from malachi_model.checker.model.malachi.calls.calls import Arguments
 from malachi_model.checker.model.malachi.calls.environment import Backend, ReadEffect
+from malachi_model.checker.model.malachi.calls.freedoms import entry_of
 from malachi_model.checker.model.malachi.calls.operations import wrap_operation
 from malachi_model.checker.model.malachi.calls.rules import Function
 from malachi_model.checker.model.malachi.invariants.projection import sources_of
 from malachi_model.checker.model.malachi.invariants.queries import as_cursor
-from malachi_model.checker.model.malachi.mechanisms.freedoms import entry_of
 from malachi_model.checker.support.values import grouped
 from malachi_model.reference.controlplane import segments_of
 from malachi_model.reference.frontend import Frontend

@@ -14,11 +14,11 @@ from malachi_model.checker.conform.frontend.checking import forms_of_today as fo
 from malachi_model.checker.conform.frontend.checking.forms_of_repairs import (
     read_believing_empty_answers,
 )
+from malachi_model.checker.model.malachi.calls import freedoms
 from malachi_model.checker.model.malachi.calls.rules import RAFT, Function, Rules
 from malachi_model.checker.model.malachi.calls.serving_calls import (
     awaiting_mark,
 )
-from malachi_model.checker.model.malachi.mechanisms import freedoms
 from malachi_model.reference import local_fixes, repairs, today
 from malachi_model.reference.repair_table import READS, Changes
 from malachi_model.reference.variants import with_todays_behaviour

@@ -13,7 +13,7 @@ from typing import Any, Literal
 
 from malachi_model.checker.model.malachi.defects.seeding import model_with
 from malachi_model.checker.model.malachi.fixes import trial_fixes
-from malachi_model.checker.model.malachi.mechanisms import rule_variants
+from malachi_model.checker.model.malachi.scopes import rule_variants
 from malachi_model.checker.model.malachi.scopes.naming import mode_of
 from malachi_model.checker.search.chosen_invariants import invariant_names_of, judged_by
 from malachi_model.checker.search.explore import search

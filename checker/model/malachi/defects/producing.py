@@ -7,9 +7,9 @@ shortest counterexample.
 from collections.abc import Callable, Iterable
 from functools import wraps
 
+from malachi_model.checker.model.malachi.calls.first_topic import FOUR_BROKERS, TWO_RACKS
 from malachi_model.checker.model.malachi.defects.rolling import Moving, counter_of, with_counter
 from malachi_model.checker.model.malachi.defects.seeding import change, defect
-from malachi_model.checker.model.malachi.mechanisms.calling import COMMANDED
 from malachi_model.reference import placing, producing, rolling
 from malachi_model.reference.frontend import CommandFun, Frontend, Options
 from malachi_model.reference.vnodes import View, metadata_of
@@ -248,7 +248,7 @@ def key_hashed_elsewhere(options: Options) -> Options:
 def brokers_as_opened(options: Options) -> Options:
     """[PLC-15] A frontend places new segments on the brokers that it knew at its start."""
     # These are the options with which the frontends of the scope `policy` start.
-    return replace(options, brokers=COMMANDED["policy"].options.brokers)
+    return replace(options, brokers=FOUR_BROKERS)
 
 
 @defect(
@@ -262,7 +262,7 @@ def brokers_as_opened(options: Options) -> Options:
 def racks_as_opened(options: Options) -> Options:
     """[PLC-15] A frontend spreads replicas by the broker attributes that it knew at its start."""
     # Go back to the initial racks of the scope `policy`, whatever the frontend has heard since.
-    return replace(options, broker_attributes=COMMANDED["policy"].options.broker_attributes)
+    return replace(options, broker_attributes=TWO_RACKS)
 
 
 @defect(

@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from malachi_model.checker.model.malachi.calls.rules import Appending
 from malachi_model.checker.model.malachi.defects.controlplane import head_removed
 from malachi_model.checker.model.malachi.defects.seeding import change, defect
-from malachi_model.checker.model.malachi.mechanisms.rule_variants import in_set_order
+from malachi_model.checker.model.malachi.scopes.rule_variants import in_set_order
 from malachi_model.reference import store
 from malachi_model.reference.calling import Healing
 from malachi_model.reference.controlplane import Metadata

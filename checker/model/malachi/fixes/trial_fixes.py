@@ -6,8 +6,8 @@ Like a defect, a remedy takes the function that it replaces, and then that funct
 from collections.abc import Callable, Iterable
 from typing import Any, TypeVar
 
+from malachi_model.checker.model.malachi.calls.first_topic import TOPIC
 from malachi_model.checker.model.malachi.calls.rules import NOW
-from malachi_model.checker.model.malachi.mechanisms.variables import TOPIC
 from malachi_model.reference import producing, refreshing, rolling, store, vnodes
 from malachi_model.reference.calling import PendingRead
 from malachi_model.reference.controlplane import Metadata, segments_of

@@ -11,9 +11,10 @@ from functools import partial
 from itertools import combinations
 
 from malachi_model.checker.model.malachi.calls.event_recorder import Recorder
+from malachi_model.checker.model.malachi.calls.first_topic import RANGE, TOPIC, segment_of
 from malachi_model.checker.model.malachi.calls.rules import Rules
+from malachi_model.checker.model.malachi.mechanisms.control_plane import give_up_batch
 from malachi_model.checker.model.malachi.mechanisms.rolling import FENCE, fence_log
-from malachi_model.checker.model.malachi.mechanisms.rule_variants import give_up_batch
 from malachi_model.checker.model.malachi.mechanisms.settings import FaultKind, ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.stepping import (
     Conditions,
@@ -27,8 +28,6 @@ from malachi_model.checker.model.malachi.mechanisms.stepping import (
 )
 from malachi_model.checker.model.malachi.mechanisms.storing import APPEND, note_append
 from malachi_model.checker.model.malachi.mechanisms.variables import (
-    RANGE,
-    TOPIC,
     Answered,
     Closed,
     Copy,
@@ -38,7 +37,6 @@ from malachi_model.checker.model.malachi.mechanisms.variables import (
     Sent,
     copy_name,
     halves_by_broker,
-    segment_of,
     stored_at,
 )
 from malachi_model.checker.search.model import Outcome, Step

@@ -12,9 +12,21 @@ from dataclasses import dataclass
 from functools import partial
 
 from malachi_model.checker.model.malachi.calls.event_recorder import Recorder
+from malachi_model.checker.model.malachi.calls.first_topic import (
+    BROKERS,
+    FOUR_BROKERS,
+    TOPIC,
+    TWO_RACKS,
+    rack_attributes,
+    segment_of,
+)
 from malachi_model.checker.model.malachi.calls.rules import NOW, Delivery, Rules
 from malachi_model.checker.model.malachi.invariants.subjects import commands_in
 from malachi_model.checker.model.malachi.invariants.table import unanswered_names, with_unanswered
+from malachi_model.checker.model.malachi.mechanisms.control_plane import (
+    ControlPlane,
+    without_guesses,
+)
 from malachi_model.checker.model.malachi.mechanisms.orders import (
     OTHER,
     Bind,
@@ -29,11 +41,6 @@ from malachi_model.checker.model.malachi.mechanisms.orders import (
     Sweep,
     describe,
     first_range,
-    rack_attributes,
-)
-from malachi_model.checker.model.malachi.mechanisms.rule_variants import (
-    ControlPlane,
-    without_guesses,
 )
 from malachi_model.checker.model.malachi.mechanisms.settings import FaultKind, ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.stepping import (
@@ -45,13 +52,10 @@ from malachi_model.checker.model.malachi.mechanisms.stepping import (
     step,
 )
 from malachi_model.checker.model.malachi.mechanisms.variables import (
-    BROKERS,
     GROUP,
-    TOPIC,
     CommandResult,
     Reads,
     record_of,
-    segment_of,
 )
 from malachi_model.checker.search.model import Outcome, Step
 from malachi_model.reference import vnodes
@@ -434,7 +438,6 @@ FAULTS_OF_CALLS = frozenset(
 commanded = partial(ScopeSettings, batches=(), refreshes=(1, 0), kinds=FAULTS_OF_CALLS)
 """Makes the settings of a scope without stores, whose frontends only make listed calls."""
 
-FOUR = (*BROKERS, vocabulary.Broker("b4"))
 MOVE = SetSegmentReplicas(segment_of(0), BROKERS[1:])
 SEAL = SealSegment(segment_of(0), vocabulary.Count(1), vocabulary.ByteSize(1), NOW)
 
@@ -461,7 +464,7 @@ COMMANDED: Mapping[str, ScopeSettings] = {
             (
                 Open(),
                 Open(OTHER),
-                Members((FOUR[0], FOUR[1], FOUR[3])),
+                Members((FOUR_BROKERS[0], FOUR_BROKERS[1], FOUR_BROKERS[3])),
                 Racks(rack_attributes({"b1": "b", "b2": "a", "b3": "b", "b4": "b"})),
             ),
             (Bind(P), Open()),
@@ -469,10 +472,10 @@ COMMANDED: Mapping[str, ScopeSettings] = {
         operator=(BindTopicPolicy(OTHER, Q),),
         earlier=(CreateTopic(OTHER, 1),),
         options=Options(
-            brokers=FOUR,
+            brokers=FOUR_BROKERS,
             replication_factor=2,
             spread_by="rack",
-            broker_attributes=rack_attributes({"b1": "a", "b2": "a", "b3": "b", "b4": "b"}),
+            broker_attributes=TWO_RACKS,
             min_domains=2,
         ),
         policies=Map({P: vocabulary.TopicPolicy(None), Q: vocabulary.TopicPolicy("zone")}),

@@ -11,23 +11,24 @@ from functools import partial
 from itertools import count
 
 from malachi_model.checker.model.malachi.calls.event_recorder import Recorder
+from malachi_model.checker.model.malachi.calls.first_topic import TOPIC
 from malachi_model.checker.model.malachi.calls.rules import Rules
+from malachi_model.checker.model.malachi.cluster.formatting import cursor_text
 from malachi_model.checker.model.malachi.invariants.subjects import effects_of
+from malachi_model.checker.model.malachi.mechanisms.control_plane import (
+    ControlPlane,
+    restart_without_journal,
+)
 from malachi_model.checker.model.malachi.mechanisms.refreshing import (
     RECOVER,
     REFRESH,
     last_segments,
     recover_ends,
 )
-from malachi_model.checker.model.malachi.mechanisms.rule_variants import (
-    ControlPlane,
-    restart_without_journal,
-)
 from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.stepping import Outcomes, done, step
 from malachi_model.checker.model.malachi.mechanisms.variables import (
     GROUP,
-    TOPIC,
     Consumer,
     Logs,
     PageUnderWay,
@@ -47,7 +48,6 @@ from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     START,
     Broker,
-    ConsumeCursor,
     Count,
     Offset,
     Page,
@@ -322,11 +322,6 @@ class _ConsumerRules:
 
     def _recover_ends_if_due(self, calls: Recorder, front: Frontend, logs: Logs) -> Frontend:
         return recover_ends(calls, front, logs) if self.rules.is_recovering(front) else front
-
-
-def cursor_text(cursor: ConsumeCursor) -> str:
-    """Format a cursor for a trace."""
-    return "its start" if cursor == START else f"source {cursor[0]}, offset {cursor[1]}"
 
 
 def _page_label(consumer: Consumer, asked: PageUnderWay) -> str:

@@ -17,17 +17,18 @@ from collections.abc import Hashable, Iterator
 from functools import partial
 
 from malachi_model.checker.model.malachi.calls.event_recorder import Recorder
+from malachi_model.checker.model.malachi.calls.first_topic import TOPIC, segment_of
 from malachi_model.checker.model.malachi.calls.rules import (
     NOW,
     Rules,
     ignore_fenced_followers,
 )
+from malachi_model.checker.model.malachi.mechanisms.control_plane import ControlPlane
 from malachi_model.checker.model.malachi.mechanisms.duty_steps import HEAL, IDLE, DutySteps
 from malachi_model.checker.model.malachi.mechanisms.orders import describe
 from malachi_model.checker.model.malachi.mechanisms.refreshing import REFRESH
 from malachi_model.checker.model.malachi.mechanisms.removing import RetentionDuty, SelfHealingDuty
 from malachi_model.checker.model.malachi.mechanisms.rolling import FENCE, fence_log
-from malachi_model.checker.model.malachi.mechanisms.rule_variants import ControlPlane
 from malachi_model.checker.model.malachi.mechanisms.settings import Duty, FaultKind, ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.stepping import (
     Outcomes,
@@ -38,12 +39,10 @@ from malachi_model.checker.model.malachi.mechanisms.stepping import (
     step,
 )
 from malachi_model.checker.model.malachi.mechanisms.variables import (
-    TOPIC,
     Copy,
     FailingOver,
     Probed,
     halves_by_broker,
-    segment_of,
 )
 from malachi_model.checker.search.model import Outcome, Step
 from malachi_model.reference.coordinating import (

@@ -14,8 +14,8 @@ from malachi_model.checker.model.malachi.calls.rules import (
     Rules,
 )
 from malachi_model.checker.model.malachi.invariants.table import unanswered_names
+from malachi_model.checker.model.malachi.mechanisms.control_plane import ControlPlane
 from malachi_model.checker.model.malachi.mechanisms.orders import describe
-from malachi_model.checker.model.malachi.mechanisms.rule_variants import ControlPlane
 from malachi_model.checker.model.malachi.mechanisms.settings import FaultKind, ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.stepping import (
     Conditions,

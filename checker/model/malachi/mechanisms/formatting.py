@@ -4,16 +4,25 @@ A variable's kind follows from its value or, if that is None, from its name: `f1
 call, `f1/s0` a fence, `s0` all copies of a segment, and `b1.s0` one broker's copy.
 """
 
-from collections.abc import Callable, Hashable, Iterable, Iterator
+from collections.abc import Callable, Hashable, Iterable
 from dataclasses import fields
 
+from malachi_model.checker.model.malachi.calls.first_topic import RANGE
 from malachi_model.checker.model.malachi.calls.rules import NOW
-from malachi_model.checker.model.malachi.cluster.state import Surroundings, segment_name
+from malachi_model.checker.model.malachi.cluster.formatting import (
+    Words,
+    cursor_text,
+    format_counters,
+    format_log,
+    join_or,
+    span_text,
+    state_formatter,
+    values_text,
+)
+from malachi_model.checker.model.malachi.cluster.state import segment_name
 from malachi_model.checker.model.malachi.invariants.projection import listing_in, seen_by
-from malachi_model.checker.model.malachi.mechanisms.consuming import cursor_text
 from malachi_model.checker.model.malachi.mechanisms.orders import describe, segment_in_words
 from malachi_model.checker.model.malachi.mechanisms.variables import (
-    RANGE,
     Answered,
     CommandResult,
     Consumer,
@@ -47,24 +56,7 @@ from malachi_model.spec.commands import Command, RegisterSegment, SealSegment
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Appended, Refusal, Sealed
 from malachi_model.spec.truth import Acknowledged, Expired, edge_of
-from malachi_model.spec.vocabulary import Millis, Page, RangeId, Record, Segment, SegmentId, State
-
-Words = Iterator[tuple[str, Hashable]]
-"""The (heading, description) pairs that describe one component of a state, such as a frontend."""
-
-
-def _state_formatter(words: Callable[[str, Hashable], Words]) -> Callable[[Parts], Parts]:
-    """Return a function that formats a whole state by applying `words` to each variable."""
-
-    def format_state(variables: Parts) -> Parts:
-        return {key: said for name, value in variables.items() for key, said in words(name, value)}
-
-    return format_state
-
-
-def _join_or(words: Iterable[str], nothing: str, comma: str = ", ") -> str:
-    """Join `words` with the separator `comma`; return `nothing` if the result is empty."""
-    return comma.join(words) or nothing
+from malachi_model.spec.vocabulary import Millis, Page, RangeId, Record, SegmentId, State
 
 
 def short_name(segment_id: SegmentId) -> str:
@@ -93,7 +85,7 @@ def _describe_one_range(name: str, value: Hashable) -> Words:
             yield f"{name} at its primary", "nothing"
             yield f"{name} at the others", "nothing"
         case frozenset():
-            yield name, _join_or(sorted(map(short_name, value)), "none")
+            yield name, join_or(sorted(map(short_name, value)), "none")
         case _ if isinstance(value, int):
             yield f"{name} left", value
         case _:
@@ -107,16 +99,16 @@ def _describe_brokers(name: str, value: Hashable) -> Words:
             yield from _describe_one_range(name, value)
             listing = topic_listing(value)
             sets = (f"s{each.seq}: {' '.join(one.replica_set)}" for each, one in listing)
-            yield f"{name} plane leads to", _join_or(sets, "no broker")
+            yield f"{name} plane leads to", join_or(sets, "no broker")
         case Log():
             yield _format_copy_name(name), format_log(value)
         case FailingOver() | Probed() | Expiring() | Healing() | Scrubbing():
             yield name, _format_job(value)
         case Reader():
             given = (each.record.value.decode() for each in value.delivered)
-            yield name, _join_or(given, "was given nothing", " ")
+            yield name, join_or(given, "was given nothing", " ")
         case frozenset():
-            yield name, _join_or(sorted(value), "nothing", " ")
+            yield name, join_or(sorted(value), "nothing", " ")
         case None if name.startswith("coordinator"):
             yield name, "idle"
         case None if ".s" in name:
@@ -131,13 +123,13 @@ def _describe_ranges(name: str, value: Hashable) -> Words:
     """Yield (heading, text) pairs for one state variable of a scope with splits or merges."""
     match value:
         case Frontend():
-            yield f"{name} counters", _format_counters(value)
+            yield f"{name} counters", format_counters(value)
             heads = (segment_name(head.id) for _, head in sorted(value.heads.items()))
-            yield f"{name} heads", _join_or(heads, "none")
+            yield f"{name} heads", join_or(heads, "none")
             yield f"{name} lists", _format_ranges(value.view)
             if value.journal is not None:
                 tags = (each.tag for each in value.journal)
-                yield f"{name} journal", _join_or(tags, "empty", "; ")
+                yield f"{name} journal", join_or(tags, "empty", "; ")
         case View():
             yield f"{name} plane lists", _format_ranges(value)
         case Map():
@@ -156,20 +148,20 @@ def _describe_reader(name: str, value: Hashable) -> Words:
     """Yield (heading, text) pairs for one state variable of a scope with a consumer."""
     match value:
         case Frontend() if name == "f1":
-            yield "f1 counters", _format_counters(value)
+            yield "f1 counters", format_counters(value)
             yield "f1 lists", _format_ranges(value.view)
-            unknown = _join_or((f"r{each.seq}" for each in sorted(value.unrecovered)), "")
+            unknown = join_or((f"r{each.seq}" for each in sorted(value.unrecovered)), "")
             yield "f1 waits for", f"the ends of {unknown}" if unknown else "nothing"
         case Map() if name == "past":
             entries = (
                 f"{segment_name(each)}: {_records_text(held)}"
                 for each, held in sorted(value.items())
             )
-            yield "ever acknowledged", _join_or(entries, "nothing", "; ")
+            yield "ever acknowledged", join_or(entries, "nothing", "; ")
         case Left() | Troubles():
             held = {each.name: getattr(value, each.name) for each in fields(value)}
             left = (f"{name} {number}" for name, number in held.items() if number)
-            yield "left" if isinstance(value, Left) else "may go wrong", _join_or(left, "nothing")
+            yield "left" if isinstance(value, Left) else "may go wrong", join_or(left, "nothing")
         case Consumer(range_id, cursor):
             yield "c1 reads", f"r{range_id.seq} at {cursor_text(cursor)}"
             yield "c1 has under way", _format_pending_page(value)
@@ -183,19 +175,19 @@ def _describe_calls(name: str, value: Hashable) -> Words:
         case Frontend():
             yield f"{name} lists", format_view(value.view)
             if value.journal is not None:
-                yield f"{name} journal", _join_or(map(describe, value.journal), "empty")
+                yield f"{name} journal", join_or(map(describe, value.journal), "empty")
             heads = (
                 f"{segment_in_words(head.id)} on {' '.join(head.replica_set)}"
                 for _, head in sorted(value.heads.items())
             )
-            yield f"{name} heads", _join_or(heads, "none")
+            yield f"{name} heads", join_or(heads, "none")
             owed = (segment_in_words(roll.segment_id) for _, roll in sorted(value.rolling.items()))
-            yield f"{name} owes", _join_or(owed, "none")
+            yield f"{name} owes", join_or(owed, "none")
             yield f"{name} brokers", " ".join(value.options.brokers)
         case View():
             yield f"{name} plane lists", format_view(value)
         case Reads(left, begun):
-            yield name, _join_or(map(_format_read, begun), f"none under way, {left} left", "; ")
+            yield name, join_or(map(_format_read, begun), f"none under way, {left} left", "; ")
         case CommandResult(_, reply):
             yield name, reply.name if isinstance(reply, Refusal) else "done"
         case None | False:
@@ -208,57 +200,6 @@ def _describe_calls(name: str, value: Hashable) -> Words:
             yield name, describe(value)  # type: ignore[arg-type] # the command that is late
 
 
-def _describe_clients(name: str, value: Hashable) -> Words:
-    """Yield (heading, text) pairs for one state variable of a scope with scripted clients."""
-    match value:
-        case Frontend():
-            yield f"{name} counters", _format_counters(value)
-            places = sorted(segment_name(e.id) for e in value.heads.values())
-            yield f"{name} heads", _join_or(places, "none")
-            yield f"{name} brokers", " ".join(value.options.brokers)
-            yield from _describe_view(name, value.view)
-            owed = (segment_name(roll.segment_id) for _, roll in sorted(value.rolling.items()))
-            yield f"{name} owes", _join_or(owed, "none")
-            awaited = (segment_name(each.segment_id) for _, each in sorted(value.fencing.items()))
-            yield f"{name} awaits", _join_or(awaited, "none")
-        case Map():
-            held = ((each, *copy) for each, copies in value.items() for copy in copies.items())
-            yield (
-                name,
-                Map((f"{segment_name(each)} at {at}", format_log(log)) for each, at, log in held),
-            )
-        case Surroundings():
-            yield "time", value.now
-            yield "brokers down", _join_or(sorted(value.down), "none")
-        case View():
-            yield from _describe_view("control plane", value)
-        case int():
-            yield from _describe_ranges(name, value)
-        case _:
-            pass  # the steps tell of the script, and of what clients were answered
-
-
-def _describe_view(name: str, view: View) -> Words:
-    """Yield the (heading, description) pairs of a view, with each segment described separately.
-
-    Scopes with several ranges have too many segments for one line.
-    """
-    active = (f"r{each.seq}" for each, block in listed_ranges(view) if block.state is State.ACTIVE)
-    yield f"{name} calls active", _join_or(active, "no range")
-    listed = merged(view).segments.items()
-    said = (
-        (segment_name(each), f"{_span_text(one)} on {' '.join(one.replica_set)}")
-        for each, one in listed
-    )
-    marks = ((topic, "migrating") for topic in merged(view).migrating)
-    positions = (
-        (f"{group} in r{range_id.seq} of {topic}", f"at {cursor_text(cursor)}")
-        for (group, topic), committed in merged(view).committed.items()
-        for range_id, cursor in committed.items()
-    )
-    yield f"{name} lists", Map((*said, *marks, *positions))
-
-
 def format_one_range(variables: Parts) -> Parts:
     """Format the state of a model with one range, for a trace.
 
@@ -266,14 +207,13 @@ def format_one_range(variables: Parts) -> Parts:
     """
     kinds = (Orphan, Expired, frozenset)
     names = sorted(variables, key=lambda name: isinstance(variables[name], kinds))
-    return _state_formatter(_describe_one_range)({name: variables[name] for name in names})
+    return state_formatter(_describe_one_range)({name: variables[name] for name in names})
 
 
-of_copies = _state_formatter(_describe_brokers)
-of_ranges = _state_formatter(_describe_ranges)
-of_reader = _state_formatter(_describe_reader)
-of_clients = _state_formatter(_describe_clients)
-of_calls = _state_formatter(_describe_calls)
+of_copies = state_formatter(_describe_brokers)
+of_ranges = state_formatter(_describe_ranges)
+of_reader = state_formatter(_describe_reader)
+of_calls = state_formatter(_describe_calls)
 
 
 def _describe_frontend(name: str, front: Frontend) -> Words:
@@ -288,7 +228,7 @@ def _describe_frontend(name: str, front: Frontend) -> Words:
     yield f"{name} awaits", waits
     yield f"{name} lists", _format_listing(front.view)
     if front.journal is not None:
-        yield f"{name} journal", _join_or(map(_format_command, front.journal), "empty", "; ")
+        yield f"{name} journal", join_or(map(_format_command, front.journal), "empty", "; ")
     yield f"{name} end", "known" if seen.is_recovered else "unrecovered"
 
 
@@ -299,15 +239,9 @@ def _fence_text(segment_id: SegmentId, sent_at: Millis | None) -> str:
     return f"{short_name(segment_id)}, {'just sent' if sent_at == NOW else 'sent long ago'}"
 
 
-def _span_text(segment: Segment) -> str:
-    """Format a segment's state and offsets, as in `sealed from 0 to 2`."""
-    end = "" if segment.length is None else f" to {segment.start_offset + segment.length}"
-    return f"{segment.state.value} from {segment.start_offset}{end}"
-
-
 def _format_listing(view: View) -> str:
-    entries = (f"{short_name(each)} {_span_text(segment)}" for each, segment in topic_listing(view))
-    return _join_or(entries, "no segment")
+    entries = (f"{short_name(each)} {span_text(segment)}" for each, segment in topic_listing(view))
+    return join_or(entries, "no segment")
 
 
 def _format_ranges(view: View) -> str:
@@ -338,41 +272,26 @@ def format_view(view: View) -> str:
         for name, topic in sorted(flat.topics.items())
     ]
     by_id = sorted(flat.segments.items())
-    segments = [f"{segment_in_words(each)} {_span_text(one)}" for each, one in by_id]
+    segments = [f"{segment_in_words(each)} {span_text(one)}" for each, one in by_id]
     committed = [
         f"{group} in {topic} at {position}"
         for (group, topic), positions in sorted(flat.committed.items())
         for _, position in sorted(positions.items())
     ]
-    return _join_or((*topics, *segments, *committed), "nothing", "; ")
-
-
-def _format_counters(front: Frontend) -> str:
-    counters = (f"r{each.seq} at {offset}" for each, offset in sorted(front.offsets.items()))
-    return _join_or(counters, "none")
-
-
-def _values_text(records: Iterable[Record]) -> str:
-    return " ".join(record.value.decode() for record in records)
+    return join_or((*topics, *segments, *committed), "nothing", "; ")
 
 
 def _records_text(records: Iterable[Record]) -> str:
     return " ".join(f"{each.value.decode()} at {each.offset}" for each in records)
 
 
-def format_log(log: Log) -> str:
-    """Format a log: its record values, its start offset, and whether it is fenced."""
-    held = _values_text(log.records) or "no record"
-    return f"{held} from {log.start}{', fenced' if log.fenced else ''}"
-
-
 def _format_logs(logs: Logs) -> str:
     entries = (
-        f"{segment_name(each)}: {_values_text(log.records) or 'nothing'}"
+        f"{segment_name(each)}: {values_text(log.records) or 'nothing'}"
         f"{', fenced' if log.fenced else ''}"
         for each, log in sorted(logs.items())
     )
-    return _join_or(entries, "none", "; ")
+    return join_or(entries, "none", "; ")
 
 
 def _format_batch(slot: Hashable, name_of: Callable[[SegmentId], str]) -> str:  # noqa: PLR0911 - a case for each state
@@ -418,7 +337,7 @@ def _format_reshape(work: Reshaping) -> str:
     if not work.is_under_way:
         return f"{work.left} tries left"
     if work.fence is None:
-        return "heads closed: " + _join_or((f"r{each.seq}" for each in work.ready), "none")
+        return "heads closed: " + join_or((f"r{each.seq}" for each in work.ready), "none")
     segment_id, closed = work.fence.roll.segment_id, work.fence.closed
     if closed is None:
         return f"fence of {segment_name(segment_id)} under way"
@@ -448,7 +367,7 @@ def _format_job(held: FailingOver | Probed | Expiring | Healing | Scrubbing) -> 
             heard = (f"{each.broker} ends at {each.end_offset}" for each in held.answers)
             failed = f", reported: {' '.join(held.failed)}" if held.failed else ""
             asked = f"fails {what} over, asks {' '.join(held.asked)}{failed}"
-            return f"{asked}; heard: {_join_or(heard, 'nothing')}"
+            return f"{asked}; heard: {join_or(heard, 'nothing')}"
 
 
 def _format_pending_page(consumer: Consumer) -> str:

@@ -10,18 +10,17 @@ from collections.abc import Callable, Hashable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import accumulate
 
+from malachi_model.checker.model.malachi.calls.first_topic import RANGE, TOPIC, segment_of
 from malachi_model.checker.model.malachi.invariants.projection import (
     catalog_of,
     listing_in,
     seen_by,
 )
+from malachi_model.checker.model.malachi.mechanisms.control_plane import PAST
 from malachi_model.checker.model.malachi.mechanisms.losing import is_orphan
 from malachi_model.checker.model.malachi.mechanisms.orders import Heal, Open
-from malachi_model.checker.model.malachi.mechanisms.rule_variants import PAST
 from malachi_model.checker.model.malachi.mechanisms.settings import Duty, FaultKind, ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.variables import (
-    RANGE,
-    TOPIC,
     Answered,
     CommandResult,
     Consumer,
@@ -36,7 +35,6 @@ from malachi_model.checker.model.malachi.mechanisms.variables import (
     Reshaping,
     acked_in,
     listed_ranges,
-    segment_of,
     topic_listing,
 )
 from malachi_model.checker.search.model import Goal, Parts

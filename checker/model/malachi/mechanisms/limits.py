@@ -11,6 +11,7 @@ split or merge, and `f1/s0` its fence of segment 0.
 from collections.abc import Callable, Hashable, Iterator, Mapping
 from typing import Any
 
+from malachi_model.checker.model.malachi.calls.first_topic import segment_of
 from malachi_model.checker.model.malachi.calls.rules import NOW, WINDOW, Rules
 from malachi_model.checker.model.malachi.mechanisms.producing import BatchSteps
 from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
@@ -20,7 +21,6 @@ from malachi_model.checker.model.malachi.mechanisms.variables import (
     Reading,
     Reads,
     Reshaping,
-    segment_of,
 )
 from malachi_model.checker.search.model import Limit
 from malachi_model.reference.frontend import Frontend

@@ -4,12 +4,13 @@ from collections.abc import Hashable, Iterator
 from dataclasses import dataclass
 
 from malachi_model.checker.model.malachi.calls.event_recorder import Recorder
+from malachi_model.checker.model.malachi.calls.first_topic import segment_of
 from malachi_model.checker.model.malachi.calls.rules import Rules
-from malachi_model.checker.model.malachi.mechanisms.refreshing import last_segments
-from malachi_model.checker.model.malachi.mechanisms.rule_variants import (
+from malachi_model.checker.model.malachi.mechanisms.control_plane import (
     ControlPlane,
     is_oldest_sealed,
 )
+from malachi_model.checker.model.malachi.mechanisms.refreshing import last_segments
 from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.stepping import (
     Outcomes,
@@ -32,7 +33,6 @@ from malachi_model.checker.model.malachi.mechanisms.variables import (
     Orphan,
     Reading,
     Sent,
-    segment_of,
     stored_at,
 )
 from malachi_model.checker.search.model import Step

@@ -1,9 +1,8 @@
 """The calls that frontends make in a scope without stores. Each call (order) is made once."""
 
-from collections.abc import Mapping
 from dataclasses import dataclass
 
-from malachi_model.checker.model.malachi.mechanisms.variables import RANGE, TOPIC
+from malachi_model.checker.model.malachi.calls.first_topic import RANGE, TOPIC
 from malachi_model.spec import vocabulary
 from malachi_model.spec.commands import (
     BindTopicPolicy,
@@ -96,11 +95,6 @@ Order = Create | Commit | Bind | Delete | Heal | Open | Sweep | Members | Racks
 def first_range(topic: vocabulary.TopicName) -> vocabulary.RangeId:
     """Return the first range of a topic."""
     return vocabulary.RangeId(topic, vocabulary.Sequence(0))
-
-
-def rack_attributes(places: Mapping[str, str]) -> Map[vocabulary.Broker, vocabulary.Attributes]:
-    """Return the broker attributes for a mapping from broker names to racks."""
-    return Map({vocabulary.Broker(name): Map({"rack": rack}) for name, rack in places.items()})
 
 
 def describe(order: Order | Command) -> str:  # noqa: C901, PLR0911, PLR0912 # one case for each

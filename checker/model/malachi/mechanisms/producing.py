@@ -10,9 +10,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from malachi_model.checker.model.malachi.calls.event_recorder import Recorder
+from malachi_model.checker.model.malachi.calls.first_topic import TOPIC
 from malachi_model.checker.model.malachi.calls.rules import NOW, WINDOW, Delivery, Rules
 from malachi_model.checker.model.malachi.invariants.table import HEARING, unanswered_names
-from malachi_model.checker.model.malachi.mechanisms.rule_variants import (
+from malachi_model.checker.model.malachi.mechanisms.control_plane import (
     ControlPlane,
     give_up_batch,
     offline_plane,
@@ -30,7 +31,6 @@ from malachi_model.checker.model.malachi.mechanisms.stepping import (
 )
 from malachi_model.checker.model.malachi.mechanisms.storing import append_steps
 from malachi_model.checker.model.malachi.mechanisms.variables import (
-    TOPIC,
     Answered,
     Batch,
     Failed,

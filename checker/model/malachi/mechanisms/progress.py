@@ -13,11 +13,10 @@ from functools import partial
 from typing import cast
 
 from malachi_model.checker.model.common.scopes_file import error_at
+from malachi_model.checker.model.malachi.calls.first_topic import RANGE, TOPIC
 from malachi_model.checker.model.malachi.invariants.projection import listing_in, sources_of
 from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.variables import (
-    RANGE,
-    TOPIC,
     Answered,
     Batch,
     Consumer,

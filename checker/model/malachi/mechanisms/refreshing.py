@@ -8,12 +8,13 @@ from collections.abc import Hashable, Iterator, Mapping
 from dataclasses import dataclass
 
 from malachi_model.checker.model.malachi.calls.event_recorder import Recorder
+from malachi_model.checker.model.malachi.calls.first_topic import TOPIC
 from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.invariants.projection import IdentityCached
 from malachi_model.checker.model.malachi.mechanisms.settings import FaultKind, ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.stepping import Outcomes, done, fault, step
 from malachi_model.checker.model.malachi.mechanisms.storing import primary_logs
-from malachi_model.checker.model.malachi.mechanisms.variables import TOPIC, Reading
+from malachi_model.checker.model.malachi.mechanisms.variables import Reading
 from malachi_model.checker.search.model import Outcome, Step
 from malachi_model.reference import calling
 from malachi_model.reference.frontend import Frontend

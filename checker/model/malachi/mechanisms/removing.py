@@ -7,9 +7,10 @@ current pass, `view` the control plane, and `ups` says which brokers are up.
 from collections.abc import Hashable, Iterator, Sequence
 from functools import partial
 
+from malachi_model.checker.model.malachi.calls.first_topic import TOPIC
+from malachi_model.checker.model.malachi.mechanisms.control_plane import LATER, ControlPlane
 from malachi_model.checker.model.malachi.mechanisms.duty_steps import DROP, IDLE, DutySteps
 from malachi_model.checker.model.malachi.mechanisms.refreshing import REFRESH
-from malachi_model.checker.model.malachi.mechanisms.rule_variants import LATER, ControlPlane
 from malachi_model.checker.model.malachi.mechanisms.stepping import (
     Conditions,
     Outcomes,
@@ -19,7 +20,6 @@ from malachi_model.checker.model.malachi.mechanisms.stepping import (
     step,
 )
 from malachi_model.checker.model.malachi.mechanisms.variables import (
-    TOPIC,
     Answered,
     Copy,
     Expiring,

@@ -9,10 +9,11 @@ from dataclasses import dataclass
 from functools import partial
 
 from malachi_model.checker.model.malachi.calls.event_recorder import Recorder
+from malachi_model.checker.model.malachi.calls.first_topic import BROKERS, TOPIC
 from malachi_model.checker.model.malachi.calls.rules import NOW, Delivery, RangeIds, Rules
 from malachi_model.checker.model.malachi.invariants.table import RESHAPING, unanswered_names
+from malachi_model.checker.model.malachi.mechanisms.control_plane import ControlPlane
 from malachi_model.checker.model.malachi.mechanisms.rolling import FENCE, fence_primary
-from malachi_model.checker.model.malachi.mechanisms.rule_variants import ControlPlane
 from malachi_model.checker.model.malachi.mechanisms.settings import FaultKind, ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.stepping import (
     Outcomes,
@@ -24,13 +25,7 @@ from malachi_model.checker.model.malachi.mechanisms.stepping import (
     step,
 )
 from malachi_model.checker.model.malachi.mechanisms.storing import log_slots, primary_logs
-from malachi_model.checker.model.malachi.mechanisms.variables import (
-    BROKERS,
-    TOPIC,
-    Fence,
-    Reshaping,
-    range_of,
-)
+from malachi_model.checker.model.malachi.mechanisms.variables import Fence, Reshaping, range_of
 from malachi_model.checker.search.model import Outcome, Step
 from malachi_model.reference.controlplane import active_segment
 from malachi_model.reference.frontend import Frontend

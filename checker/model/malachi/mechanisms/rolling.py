@@ -9,9 +9,10 @@ from collections.abc import Hashable, Iterator
 from dataclasses import dataclass
 
 from malachi_model.checker.model.malachi.calls.event_recorder import Recorder
+from malachi_model.checker.model.malachi.calls.first_topic import RANGE, TOPIC, segment_of
 from malachi_model.checker.model.malachi.calls.rules import NOW, WINDOW, Delivery, Rules
 from malachi_model.checker.model.malachi.invariants.table import unanswered_names
-from malachi_model.checker.model.malachi.mechanisms.rule_variants import (
+from malachi_model.checker.model.malachi.mechanisms.control_plane import (
     PAST,
     ControlPlane,
     offline_plane,
@@ -28,14 +29,7 @@ from malachi_model.checker.model.malachi.mechanisms.stepping import (
     step,
 )
 from malachi_model.checker.model.malachi.mechanisms.storing import LogSlot, log_slots
-from malachi_model.checker.model.malachi.mechanisms.variables import (
-    RANGE,
-    TOPIC,
-    Closed,
-    Copies,
-    Fence,
-    segment_of,
-)
+from malachi_model.checker.model.malachi.mechanisms.variables import Closed, Copies, Fence
 from malachi_model.checker.search.model import Outcome, Step
 from malachi_model.reference.controlplane import active_segment
 from malachi_model.reference.coordinating import FenceAnswer

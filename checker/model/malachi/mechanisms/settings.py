@@ -4,10 +4,10 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from enum import Enum
 
+from malachi_model.checker.model.malachi.calls.first_topic import BROKERS
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.mechanisms.orders import Order, describe
 from malachi_model.checker.model.malachi.mechanisms.variables import (
-    BROKERS,
     SPARE,
     Left,
     Reads,

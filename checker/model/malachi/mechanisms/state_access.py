@@ -7,13 +7,13 @@ from functools import cache, partial
 from typing import Any
 
 from malachi_model.checker.model.malachi.calls.rules import Rules
+from malachi_model.checker.model.malachi.calls.step_events import event_kinds, events_in
 from malachi_model.checker.model.malachi.invariants import projection
 from malachi_model.checker.model.malachi.invariants.bindings import all_invariants
 from malachi_model.checker.model.malachi.invariants.for_search import ModelView, as_search_invariant
 from malachi_model.checker.model.malachi.invariants.projection import IdentityCached, sources_of
 from malachi_model.checker.model.malachi.invariants.queries import Need, Queries
 from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
-from malachi_model.checker.model.malachi.mechanisms.stepping import event_kinds, events_in
 from malachi_model.checker.model.malachi.mechanisms.variables import (
     SPARE,
     Copies,

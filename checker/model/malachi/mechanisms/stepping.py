@@ -7,10 +7,10 @@ from operator import call, not_
 from types import MappingProxyType, NoneType
 from typing import Any, TypeVar, cast
 
-from malachi_model.checker.model.malachi.calls.event_recorder import AnyEvent, Recorder
+from malachi_model.checker.model.malachi.calls.event_recorder import Recorder
+from malachi_model.checker.model.malachi.calls.step_events import Done
 from malachi_model.checker.model.malachi.mechanisms.variables import Answered, Fence, Held, Sent
-from malachi_model.checker.search.model import After, Guard, Outcome, Parts, Rule, Step
-from malachi_model.checker.support.errors import ModelError
+from malachi_model.checker.search.model import Guard, Outcome, Rule, Step
 from malachi_model.spec.values import replace
 
 Outcomes = Sequence[Outcome]
@@ -79,12 +79,6 @@ class ConditionalRule:
         return [relabel(each, each.label, (*each.values, left - 1)) for each in self.rule(*read)]
 
 
-class Done(Outcome):
-    """A step's outcome, with the events that led to it. The events are not part of the state."""
-
-    events: Sequence[AnyEvent]
-
-
 def done(label: str, values: tuple[Hashable, ...], calls: Recorder) -> Outcome:
     """Return a step's outcome, with the events that the recorder `calls` has collected."""
     outcome = Done(label, values)
@@ -99,34 +93,6 @@ def relabel(outcome: Outcome, label: str, values: tuple[Hashable, ...]) -> Outco
     other = Done(label, values)
     other.events = outcome.events
     return other
-
-
-def event_kinds(step: Step) -> frozenset[str]:
-    """Return the kinds of events that a step declares."""
-    return step.rule.makes if isinstance(step.rule, ConditionalRule) else frozenset()
-
-
-def events_in(step: Step, before: Parts, after: Parts) -> Sequence[AnyEvent]:
-    """Return the events that a step emitted between two states, or raise ModelError.
-
-    If `after` does not carry the step's outcome, the step's rule is run again to get them.
-    """
-    outcome = getattr(after, "outcome", None)
-    if outcome is None:
-        outcomes = step.rule(*[before[name] for name in step.reads])
-        if len(outcomes) > 1:
-            written = tuple(after[name] for name in step.writes)
-            outcomes = [next((each for each in outcomes if each.values == written), None)]  # type: ignore[list-item] # None is handled below
-        outcome = outcomes[0] if outcomes else None
-        if outcome is None:
-            raise ModelError(f"no outcome of step {step.name} leads to the state that is judged")
-        if isinstance(after, After):
-            after.outcome = outcome
-    if isinstance(outcome, Done):
-        return outcome.events
-    if event_kinds(step):
-        raise ModelError(f"step {step.name} declares events, and its outcome carries none")
-    return ()
 
 
 def _guard_for(conditions: Conditions) -> Guard | None:

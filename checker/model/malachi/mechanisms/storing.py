@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from malachi_model.checker.model.malachi.calls.event_recorder import Recorder
+from malachi_model.checker.model.malachi.calls.first_topic import segment_of
 from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.mechanisms.settings import FaultKind, ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.stepping import Outcomes, done, fault, step
@@ -12,7 +13,6 @@ from malachi_model.checker.model.malachi.mechanisms.variables import (
     Answered,
     Copies,
     Sent,
-    segment_of,
     stored_at,
 )
 from malachi_model.checker.search.model import Outcome, Step

@@ -7,6 +7,7 @@ equal, and the search visits only one.
 from dataclasses import dataclass
 from typing import Any, NamedTuple, TypeVar
 
+from malachi_model.checker.model.malachi.calls.first_topic import TOPIC
 from malachi_model.checker.model.malachi.invariants import projection
 from malachi_model.checker.model.malachi.invariants.projection import (
     IdentityCached,
@@ -38,17 +39,7 @@ from malachi_model.spec.vocabulary import (
     Roll,
     SegmentId,
     Sequence,
-    TopicName,
 )
-
-TOPIC = TopicName("t")
-RANGE = RangeId(TOPIC, Sequence(0))
-BROKERS = (Broker("b1"), Broker("b2"), Broker("b3"))
-
-
-def segment_of(seq: int) -> SegmentId:
-    """Return the id of the segment with this sequence number in the scope's range."""
-    return SegmentId(RANGE, Sequence(seq))
 
 
 def stored_at(sent: Dispatch, last: Offset) -> str:

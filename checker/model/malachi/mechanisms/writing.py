@@ -10,21 +10,20 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from malachi_model.checker.model.malachi.calls.event_recorder import Recorder
+from malachi_model.checker.model.malachi.calls.first_topic import BROKERS, TOPIC
 from malachi_model.checker.model.malachi.calls.rules import NOW, Rules
 from malachi_model.checker.model.malachi.cluster.state import segment_name
 from malachi_model.checker.model.malachi.invariants.projection import listing_in
-from malachi_model.checker.model.malachi.mechanisms.refreshing import recover_ends
-from malachi_model.checker.model.malachi.mechanisms.rolling import fence_log
-from malachi_model.checker.model.malachi.mechanisms.rule_variants import (
+from malachi_model.checker.model.malachi.mechanisms.control_plane import (
     ControlPlane,
     restart_without_journal,
 )
+from malachi_model.checker.model.malachi.mechanisms.refreshing import recover_ends
+from malachi_model.checker.model.malachi.mechanisms.rolling import fence_log
 from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.stepping import Outcomes, done, relabel, step
 from malachi_model.checker.model.malachi.mechanisms.storing import note_append
 from malachi_model.checker.model.malachi.mechanisms.variables import (
-    BROKERS,
-    TOPIC,
     Consumer,
     Left,
     Logs,

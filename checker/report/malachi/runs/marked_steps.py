@@ -209,7 +209,7 @@ def _take_move(before: Parts, move: Move, earlier: Sequence[ShownStep], model: M
     if is_machine(before):
         told = replay_move(step, before, taken, earlier)
         return Result(told.label, list(exchange_lines(told.messages)), taken.parts, {})
-    from malachi_model.checker.model.malachi.mechanisms.stepping import events_in
+    from malachi_model.checker.model.malachi.calls.step_events import events_in
     from malachi_model.checker.report.malachi.runs.messages import replay_step
 
     told = replay_step(step, before, taken, earlier)

@@ -16,6 +16,7 @@ from malachi_model.checker.model.malachi.calls.errors import error_of
 from malachi_model.checker.model.malachi.calls.event_recorder import AnyEvent, OuterEvent
 from malachi_model.checker.model.malachi.calls.events import Event
 from malachi_model.checker.model.malachi.calls.rules import REFERENCE
+from malachi_model.checker.model.malachi.calls.step_events import events_in
 from malachi_model.checker.model.malachi.cluster.acts.rolling import settle
 from malachi_model.checker.model.malachi.cluster.cluster import Cluster
 from malachi_model.checker.model.malachi.cluster.control_plane import command_lands
@@ -36,7 +37,6 @@ from malachi_model.checker.model.malachi.invariants.subjects import (
     effects_of,
     is_unanswered,
 )
-from malachi_model.checker.model.malachi.mechanisms.stepping import events_in
 from malachi_model.checker.report.malachi.runs.machine_steps import replay_move
 from malachi_model.checker.report.malachi.runs.notation import script_text
 from malachi_model.checker.report.malachi.runs.reporting_cluster import ReportingCluster

@@ -79,7 +79,7 @@ def is_of_malachi(state: Parts) -> bool:
     """Return whether a state belongs to one of our models of Malachi's protocol."""
     if any(isinstance(value, View | Frontend) for value in state.values()):
         return True
-    from malachi_model.checker.model.malachi.mechanisms import fencecore  # noqa: PLC0415 - a run of the machine needs none of it
+    from malachi_model.checker.model.scopes import fencecore  # noqa: PLC0415 - a run of the machine needs none of it
 
     return any(isinstance(value, fencecore.Store) for value in state.values())
 

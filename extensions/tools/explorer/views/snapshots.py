@@ -10,13 +10,18 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
+from malachi_model.checker.model.malachi.calls.first_topic import (
+    BROKERS,
+    RANGE,
+    first_view,
+    segment_of,
+)
 from malachi_model.checker.model.malachi.calls.rules import NOW
 from malachi_model.checker.model.malachi.cluster.search.open_search import Budget
 from malachi_model.checker.model.malachi.cluster.state import Callers, Surroundings, Task
 from malachi_model.checker.model.malachi.guarantees.notes import History
-from malachi_model.checker.model.malachi.mechanisms import fencecore
 from malachi_model.checker.model.malachi.mechanisms import variables as state_types
-from malachi_model.checker.model.malachi.scopes.building import initial_view
+from malachi_model.checker.model.scopes import fencecore
 from malachi_model.checker.report.malachi.runs.notation import (
     range_text,
     record_text,
@@ -37,7 +42,7 @@ from malachi_model.spec.replies import Appended, Refusal, Sealed
 from malachi_model.spec.truth import Acknowledged, Expired
 from malachi_model.spec.vocabulary import Count, Head, Offset, RangeId, Segment, SegmentId, State
 
-ONE_REPLICA = state_types.BROKERS[:1]
+ONE_REPLICA = BROKERS[:1]
 """The replica set in scopes that split or merge ranges.
 
 Other scopes check what a failover does to a range that was split or merged.
@@ -228,7 +233,7 @@ def _add_storage_state(cluster: DrawnCluster, name: str, value: Hashable) -> boo
             cluster.plane = value
         case state_types.Copies() | Log() if copy := COPY.fullmatch(name):
             # The groups of `COPY` are the broker, the range's number and the segment's number.
-            segment_id = state_types.segment_of(int(copy[3]))
+            segment_id = segment_of(int(copy[3]))
             held = cluster.copies[
                 segment_id._replace(range_id=state_types.range_of(int(copy[2] or 0)))
             ]
@@ -374,7 +379,7 @@ def _add_other_state(
                 {} if asked is None else {f"page for {name}": page_in_words(asked.answer)}
             )
         case state_types.Reader():
-            cluster.cursors.append((name, state_types.RANGE, value.cursor))
+            cluster.cursors.append((name, RANGE, value.cursor))
             cluster.delivered |= {
                 StoredRecord(each.segment_id, each.record.offset or 0, each.record.value)
                 for each in value.delivered
@@ -430,14 +435,14 @@ def _fencecore_cluster(variables: Mapping[str, Any]) -> DrawnCluster:
     cluster, size = DrawnCluster(_fencecore_view(variables["cp"])), vocabulary.ByteSize(0)
     for name in (each.removeprefix("view ") for each in variables if each.startswith("view ")):
         head, owed = variables[f"cached {name}"], variables[f"owed {name}"]
-        heads = [] if head is None else [Head(state_types.segment_of(head), Offset(0), size, ())]
+        heads = [] if head is None else [Head(segment_of(head), Offset(0), size, ())]
         view = _fencecore_view(variables[f"view {name}"])
-        offsets: Map[RangeId, Offset] = Map({state_types.RANGE: variables[f"next {name}"]})
-        opened = Map((state_types.RANGE, each) for each in heads)
+        offsets: Map[RangeId, Offset] = Map({RANGE: variables[f"next {name}"]})
+        opened = Map((RANGE, each) for each in heads)
         cluster.frontends[name] = Frontend(Options(ONE_REPLICA), view, offsets, opened)
         cluster.facts[name] |= {} if owed is None else {"pending roll": f"s{owed}"}
     for seq, listed in enumerate(variables["cp"]):
-        each, store = state_types.segment_of(seq), variables[f"store s{seq}"]
+        each, store = segment_of(seq), variables[f"store s{seq}"]
         end = listed.start + store.appended
         latch = Latch(end, size) if store.is_fenced else None
         records = (vocabulary.Record(None, b"record"),) * store.appended
@@ -465,10 +470,10 @@ def _fencecore_view(listed: fencecore.Segments) -> View:
     """Convert the segments of the `fencecore` model to a view that lists them."""
     segments: Map[SegmentId, Segment] = Map()
     for seq, each in enumerate(listed):
-        segment = Segment(state_types.RANGE, ONE_REPLICA, Offset(each.start))
+        segment = Segment(RANGE, ONE_REPLICA, Offset(each.start))
         if each.is_sealed:
             segment = replace(segment, state=State.SEALED, length=Count(each.length))
-        segments = segments.set(state_types.segment_of(seq), segment)
-    view = initial_view()
+        segments = segments.set(segment_of(seq), segment)
+    view = first_view()
     filled = ((vnode, replace(each, segments=segments)) for vnode, each in view.vnodes.items())
     return replace(view, vnodes=Map(filled))

@@ -6,6 +6,7 @@ from itertools import pairwise
 import pytest
 
 from malachi_model.checker.model.cases.old_labels import is_same_audit
+from malachi_model.checker.model.malachi.calls.freedoms import keep_unlisted_heads
 from malachi_model.checker.model.malachi.calls.rules import with_changes
 from malachi_model.checker.model.malachi.calls.todays_rules import (
     rules_for_callers,
@@ -13,7 +14,6 @@ from malachi_model.checker.model.malachi.calls.todays_rules import (
 )
 from malachi_model.checker.model.malachi.cluster.search.ordered import parse_step
 from malachi_model.checker.model.malachi.cluster.settings import Script
-from malachi_model.checker.model.malachi.mechanisms.freedoms import keep_unlisted_heads
 from malachi_model.checker.model.malachi.random import drawing
 from malachi_model.checker.model.malachi.random.arguments import is_offered
 from malachi_model.checker.model.malachi.random.dice import Dice

@@ -11,7 +11,9 @@ import pytest
 
 from malachi_model.checker.model.malachi.calls.event_recorder import OuterEvent, Recorder
 from malachi_model.checker.model.malachi.calls.events import Event
+from malachi_model.checker.model.malachi.calls.first_topic import TOPIC, first_view, segment_of
 from malachi_model.checker.model.malachi.calls.rules import REFERENCE
+from malachi_model.checker.model.malachi.calls.step_events import event_kinds
 from malachi_model.checker.model.malachi.invariants import table
 from malachi_model.checker.model.malachi.invariants.bindings import all_invariants, bindings_of
 from malachi_model.checker.model.malachi.invariants.for_search import as_search_invariant
@@ -19,14 +21,14 @@ from malachi_model.checker.model.malachi.invariants.known_counterexamples import
 from malachi_model.checker.model.malachi.invariants.run_checker import RunChecker
 from malachi_model.checker.model.malachi.invariants.run_history import Instant
 from malachi_model.checker.model.malachi.invariants.subjects import event_kind
-from malachi_model.checker.model.malachi.mechanisms import state_access, stepping
-from malachi_model.checker.model.malachi.mechanisms.rule_variants import (
+from malachi_model.checker.model.malachi.mechanisms import state_access
+from malachi_model.checker.model.malachi.mechanisms.control_plane import (
     ControlPlane,
     without_guesses,
 )
 from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
-from malachi_model.checker.model.malachi.mechanisms.variables import TOPIC, record_of, segment_of
-from malachi_model.checker.model.malachi.scopes.building import initial_frontend, initial_view
+from malachi_model.checker.model.malachi.mechanisms.variables import record_of
+from malachi_model.checker.model.malachi.scopes.building import initial_frontend
 from malachi_model.checker.model.malachi.scopes.naming import is_scripted, settings_named
 from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
 from malachi_model.checker.search.explore import search
@@ -71,7 +73,7 @@ def test_a_step_declares_its_events_and_they_explain_what_it_does_to_a_frontend(
     for step, outcome, before, after in outcomes_in(scope_named(name).build()):
         events = getattr(outcome, "events", ())
         is_at_once = "left" in step.reads  # a whole act of the writer in the scopes `read-*`
-        assert is_at_once or {*map(event_kind, events)} <= stepping.event_kinds(step), step.name
+        assert is_at_once or {*map(event_kind, events)} <= event_kinds(step), step.name
         fronts = {each: before[each] for each in ("f1", "f2", "f3") if each in before}
         for event in events:
             if isinstance(event, Event):
@@ -155,7 +157,7 @@ def acknowledged_run():
     """Return a checker after one acknowledged record that b1 and b2 hold, and the moment."""
     # The three events are the plan, the append and its answer. `moments` has the control plane and
     # the copies before, between and after them.
-    checker, plane = RunChecker("authoritative"), ControlPlane(REFERENCE, initial_view())
+    checker, plane = RunChecker("authoritative"), ControlPlane(REFERENCE, first_view())
     calls, front = (
         Recorder(REFERENCE, "f1"),
         initial_frontend(ScopeSettings(), plane.view, is_reader=False),

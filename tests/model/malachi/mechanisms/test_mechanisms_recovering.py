@@ -9,11 +9,11 @@ from dataclasses import replace
 
 import pytest
 
+from malachi_model.checker.model.malachi.calls.first_topic import RANGE
 from malachi_model.checker.model.malachi.invariants.projection import seen_by
 from malachi_model.checker.model.malachi.mechanisms.formatting import format_one_range
 from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
 from malachi_model.checker.model.malachi.mechanisms.variables import (
-    RANGE,
     Failed,
     Orphan,
     Reading,

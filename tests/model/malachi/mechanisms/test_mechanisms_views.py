@@ -9,11 +9,12 @@ A *vnode* is a shard of the control plane. A frontend's *journal* has its own re
 
 import pytest
 
+from malachi_model.checker.model.malachi.calls.first_topic import TOPIC
 from malachi_model.checker.model.malachi.mechanisms.calling import commanded
 from malachi_model.checker.model.malachi.mechanisms.formatting import of_calls
 from malachi_model.checker.model.malachi.mechanisms.orders import OTHER, Bind, Commit, Create, Open
 from malachi_model.checker.model.malachi.mechanisms.settings import FaultKind, ScopeSettings
-from malachi_model.checker.model.malachi.mechanisms.variables import TOPIC, CommandResult, Reads
+from malachi_model.checker.model.malachi.mechanisms.variables import CommandResult, Reads
 from malachi_model.checker.model.malachi.scopes.building import build_model
 from malachi_model.checker.model.malachi.scopes.naming import model_named as built
 from malachi_model.checker.model.malachi.scopes.naming import settings_named

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.model.malachi.mechanisms.fencecore import Segment, Store, fencecore
+from malachi_model.checker.model.scopes.fencecore import Segment, Store, fencecore
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.model import Model
 
