@@ -14,6 +14,7 @@ from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.common.scope_levels import Size
 from malachi_model.checker.model.parallel.parallel_searches import Job as SearchJob
 from malachi_model.checker.model.parallel.parallel_searches import Searches, load_machine_code
+from malachi_model.checker.registry import OPTIONS
 from malachi_model.checker.report.searches.check_report import ExtraAnalyses
 from malachi_model.checker.report.searches.search_verdicts import with_milder_verdict
 from malachi_model.checker.search.audit import audit
@@ -175,7 +176,7 @@ class Searcher:
         """Search a scope for all batch sizes and offsets."""
         from malachi_model.checker.check import symbolic  # noqa: PLC0415 - slow to import
 
-        how = symbolic.search_budget if scope.machine else symbolic.search_small_model
+        how = symbolic.search_budget if scope.machine else OPTIONS.part("check --data symbolic")
         return Search(*how(scope, self.request, self._limits(scope), self.resources))
 
     def past_known_bugs(

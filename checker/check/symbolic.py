@@ -3,20 +3,14 @@
 from collections.abc import Iterator
 from contextlib import ExitStack
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from malachi_model.checker.check.request import Request
 from malachi_model.checker.machine.scopes.scope_types import Scope
-from malachi_model.checker.report.malachi.runs.known_causes import causes_text
 from malachi_model.checker.report.searches import search_verdicts
 from malachi_model.checker.report.searches.check_report import (
-    INCOMPLETE,
     ExtraAnalyses,
-    bound_lines,
     invariant_lines,
-    summary_lines,
 )
-from malachi_model.checker.report.searches.search_verdicts import verdict_of
 from malachi_model.checker.search.explore import Options
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Limits, Report, with_evidence
@@ -26,9 +20,6 @@ from malachi_model.checker.support.verdicts import MOST_NAMED
 from malachi_model.checker.support.wording import counted, listed
 from malachi_model.checker.versions.own_rules import with_fresh_copies
 from malachi_model.checker.versions.recorded_rules import edited_files
-
-if TYPE_CHECKING:
-    from malachi_model.checker.prove.documented.symbolic_search import SymbolicResult
 
 REAL = "It was replayed with real records."
 NOT_REAL = "That is too many records to make, so each one in its replay below stands for many."
@@ -142,58 +133,3 @@ def search_budget(
     details = invariant_lines(budget.scope, report) if request.is_verbose else ()
     text = (*budget.lines(report), *(f"  {line}" for line in details))
     return budget.scope, report, ExtraAnalyses(fields={"unknowns": budget.as_json()}, text=text)
-
-
-def search_small_model(
-    plain: Scope, request: Request, limits: Limits, _resources: ExitStack
-) -> tuple[Scope, Report, ExtraAnalyses]:
-    """Search a scope of the small models."""
-    from malachi_model.checker.prove.documented.symbolic_search import search_all_integers  # noqa: PLC0415 - slow to import
-    from malachi_model.checker.prove.documented.unknown_batches import symbolic_scope  # noqa: PLC0415 - as above
-
-    scope = symbolic_scope(plain)
-    found = search_all_integers(scope.build(), limits, request.memory)
-    report = search_verdicts.with_milder_verdict(scope, found.report)
-    names = ("shapes", "covered", "regions", "questions")
-    numbers = {"numbers": dict(found.numbers)} if found.numbers else {}
-    fields = {"symbolic": {name: getattr(found, name) for name in names} | numbers}
-    text = _small_model_lines(scope, report, found, is_whole=request.is_verbose or request.is_named)
-    return scope, report, ExtraAnalyses(fields=fields, text=tuple(text))
-
-
-def _small_model_lines(
-    scope: Scope, report: Report, result: "SymbolicResult", *, is_whole: bool
-) -> Iterator[str]:
-    """Yield the text report of one symbolic search."""
-    from malachi_model.checker.model.malachi.scopes.naming import tolerated_counterexamples  # noqa: PLC0415 - slow to import
-    from malachi_model.checker.report.malachi.runs.counterexamples import (  # noqa: PLC0415 - slow to import
-        steps_without_messages,
-        trace_report,
-    )
-
-    verdict, let_pass = verdict_of(report), ""
-    # This search tolerates the known violations without noting which of them occur.
-    if known := tolerated_counterexamples(scope.name):
-        verdict = "no new violation" if verdict == "holds" else verdict
-        let_pass = f", tolerating any of {causes_text(known)}"
-    yield (
-        f"{scope.name}: {verdict} for all batches and bytes{let_pass},"
-        f" {counted(report.states, 'symbolic state')}, {counted(report.transitions, 'step')},"
-        f" depth {report.depth}, {report.seconds:.1f} s"
-    )
-    yield (
-        f"  {counted(result.shapes, 'shape')}; {counted(result.covered, 'state')} covered by"
-        f" others; {counted(result.regions, 'set')} of integers told apart, by"
-        f" {counted(result.questions, 'question')} to the solver"
-    )
-    for line in invariant_lines(scope, report) if is_whole else summary_lines(scope, report):
-        yield f"  {line}"
-    if known:
-        yield "  an invariant that only those known bugs violate is counted as holding here"
-    if report.stopped_by is not None:
-        yield f"  stopped by {report.stopped_by}: {INCOMPLETE}"
-    yield from (f"  {line}" for line in bound_lines(report))
-    if report.trace is not None:
-        yield f"with {', '.join(f'{name} = {value:,}' for name, value in result.numbers.items())}:"
-        again = f"malachi-model check --data symbolic {scope.name}"
-        yield trace_report(scope, report.trace, again, steps_without_messages(report.trace))

@@ -9,45 +9,26 @@ that this process has loaded: see `search.verdict_cache`.
 """
 
 import json
-from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Any
 
-from malachi_model.checker.model.malachi.calls.rules import REFERENCE, Rules
+from malachi_model.checker.model.malachi.calls.rules import REFERENCE, Rules, with_changes
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
-from malachi_model.checker.model.malachi.mechanisms.formatting import format_one_range
-from malachi_model.checker.model.malachi.mechanisms.variables import Copies
-from malachi_model.checker.prove.documented.obligations import obligations
-from malachi_model.checker.prove.documented.proving import (
-    Attempt,
-    Obligation,
-    ObligationResult,
-    StepCounterexample,
-    prove_obligation,
-    replay_refuted,
-    violated_invariants,
-)
-from malachi_model.checker.prove.documented.refuting import rules_of
 from malachi_model.checker.prove.engine.edited_branches import (
     EXERCISED,
     edited_probes,
     probing_edits,
 )
 from malachi_model.checker.prove.engine.implication import (
-    condition_json,
     obligation_json,
 )
-from malachi_model.checker.prove.engine.paths import ReplayedDraw, using_draw
 from malachi_model.checker.prove.engine.solving import Hearer, QueryWriter
-from malachi_model.checker.prove.engine.stand_ins import AnyRun, symbolic_lengths
 from malachi_model.checker.prove.repaired.proof import REPLICAS, prove_step, rules_with
 from malachi_model.checker.search.fingerprints import UnknownValueError
-from malachi_model.checker.search.model import Parts
 from malachi_model.checker.search.verdict_cache import VerdictCache
-from malachi_model.checker.support.differences import differences
-from malachi_model.checker.support.differences import shown as words
 from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.support.output import complain
 from malachi_model.checker.support.pool import (
@@ -58,7 +39,6 @@ from malachi_model.checker.support.pool import (
     WorkerError,
 )
 from malachi_model.checker.support.supervision import supervise_rules
-from malachi_model.spec.vocabulary import Record
 
 _CACHE_IGNORES = ("Path",)  # the folder for scripts, which are only written
 
@@ -84,9 +64,10 @@ class ProofSetup:
 
     def rules(self, defect: str | None) -> Rules:
         """Return the reference's rules, with this setup's repairs and with `defect`, if any."""
-        if self.repairs is None:
-            return rules_of(defect)
-        return rules_with(self.repairs, {} if defect is None else DEFECTS_BY_NAME[defect].changes)
+        changes = {} if defect is None else DEFECTS_BY_NAME[defect].changes
+        if self.repairs is not None:
+            return rules_with(self.repairs, changes)
+        return with_changes(REFERENCE, changes) if changes else REFERENCE
 
     def hearer(self, obligation: str) -> Hearer | None:
         """Return what writes each query of an obligation to a file, if `scripts` asks for that."""
@@ -95,84 +76,23 @@ class ProofSetup:
         return QueryWriter(Path(self.scripts), obligation).write_query
 
 
-def run_obligation(name: str, asked: ProofSetup, rules: Rules = REFERENCE) -> Plain:
-    """Try to prove one obligation, and return its result as a dict."""
+def run_obligation(name: str, asked: ProofSetup, rules: Rules) -> Plain:
+    """Try to prove one obligation of the durability proof, and return its result as a dict."""
     hear = asked.hearer(name)
-    if asked.repairs is not None:
-        return prove_step(name, rules, asked.segments, asked.timeout, hear, replicas=asked.replicas)
-    stage = obligations(rules, asked.segments, asked.without)[name]
-    worked = prove_obligation(name, stage, lambda it: it not in asked.without, asked.timeout, hear)
-    attempts = worked.invariants.values()
-    judging = sum(attempt.seconds for attempt in attempts)
-    return {
-        **obligation_json(name, worked.shapes, worked.paths, worked.seconds, judging),
-        "unknown": worked.unknown,
-        "laws": [_invariant_json(stage, worked, attempt) for attempt in attempts],
-    }
+    return prove_step(name, rules, asked.segments, asked.timeout, hear, replicas=asked.replicas)
 
 
-def _invariant_json(stage: Obligation, worked: ObligationResult, judged: Attempt) -> Plain:
-    """Return one invariant's result as JSON. It is never "proved" in an undecided obligation."""
-    unknown = judged.unknown or worked.unknown
-    name = judged.invariant
-    refuted = judged.refuted and counterexample_json(stage, judged.refuted, name)
-    return condition_json(name, judged.rule_id, judged.paths, judged.seconds, unknown, refuted)
-
-
-def counterexample_json(stage: Obligation, refuted: StepCounterexample, invariant: str) -> Plain:
-    """Replay the step that refutes `invariant`, and describe it and its states as JSON."""
-    taken = replay_refuted(stage, refuted, invariant)
-    with symbolic_lengths(), using_draw(ReplayedDraw(refuted.values, refuted.picks)):
-        before, after = brief_state(taken.before), brief_state(taken.after)
-        excluded_by = violated_invariants(taken.before)
-    changes = [
-        f"{each.path.strip('[]')}: {words(each.before)} -> {words(each.after)}"
-        for each in differences(before, after)
-    ]
-    return {
-        "label": taken.label,
-        "before": state_lines(before),
-        "changes": changes,
-        "after": state_lines(after),
-        "excluded_by": list(excluded_by),
-        "picks": dict(refuted.picks),
-        "values": dict(refuted.values),
-    }
-
-
-def brief_state(variables: Parts) -> dict[str, object]:
-    """Return a short form of a proof state for display, by variable name."""
-    known = {name: _brief_copies(value) for name, value in variables.items() if name != "faults"}
-    return dict(format_one_range(known))
-
-
-def state_lines(state: Mapping[str, object]) -> list[str]:
-    """Return one line of text for each variable of a state."""
-    return [f"{name}: {words(said)}" for name, said in state.items()]
-
-
-def _brief_copies(value: Hashable) -> Hashable:
-    """Return a segment's copies with their symbolic records replaced by short descriptions."""
-    if not isinstance(value, Copies):
-        return value
-    logs = (value.primary, value.majority)
-    return Copies(*(replace(log, records=_brief_records(log.records)) for log in logs))
-
-
-def _brief_records(records: tuple[Record, ...]) -> tuple[Record, ...]:
-    """Replace symbolic records, for display, by at most one that says how many there are."""
-    count = sum(each.count for each in records if isinstance(each, AnyRun))
-    said = f"{count} record{'' if count == 1 else 's'}".encode()
-    return (Record(key=None, value=said),) if count else ()
-
-
+Runner = Callable[[str, ProofSetup, Rules], Plain]
+"""Does for some inductive proof what `run_obligation` does."""
 Prover = Callable[[ProofSetup, str | None], Callable[[str], Plain]]
 """Takes the settings and a seeded defect, and returns what proves an obligation by its name."""
 
 
-def cached_prover(asked: ProofSetup, defect: str | None) -> Callable[[str], Plain]:
+def cached_prover(
+    asked: ProofSetup, defect: str | None, run: Runner = run_obligation
+) -> Callable[[str], Plain]:
     """Be the `Prover` of Malachi's protocol. `UNCACHED` in a result says why it is not kept."""
-    proofs = Proofs(asked, asked.rules(defect))
+    proofs = Proofs(asked, asked.rules(defect), run)
 
     def prove(name: str) -> Plain:
         result, reason = proofs.prove_and_cache(name)
@@ -245,15 +165,15 @@ def rule_error_json(rule: RuleError, step: str) -> list[Any]:
 class Proofs:
     """The cache of obligation results for given proof settings and rules."""
 
-    def __init__(self, asked: ProofSetup, rules: Rules) -> None:
-        self._asked, self._rules = asked, rules
+    def __init__(self, asked: ProofSetup, rules: Rules, run: Runner = run_obligation) -> None:
+        self._asked, self._rules, self._runner = asked, rules, run
         self._verdicts: VerdictCache | None = None
         self._reason: str | None = None
         try:
             about = asked.segments, asked.without, asked.repairs, asked.replicas
             edits = repr(edited_probes())
-            root = (run_obligation, rules, *about, edits)
-            self._verdicts = VerdictCache(root, runner=__name__, hash_seed=HASH_SEED)
+            root = (run, rules, *about, edits)
+            self._verdicts = VerdictCache(root, runner=run.__module__, hash_seed=HASH_SEED)
         except UnknownValueError as error:
             self._reason = str(error)
 
@@ -265,7 +185,7 @@ class Proofs:
         # Also report which edited branches the paths have taken, since nothing is proved of the
         # others.
         with probing_edits() as taken:
-            result = run_obligation(name, self._asked, self._rules)
+            result = self._runner(name, self._asked, self._rules)
         return {**result, EXERCISED: sorted(taken)} if taken else result
 
     def prove_and_cache(self, name: str) -> tuple[Plain, str | None]:

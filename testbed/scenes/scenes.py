@@ -13,9 +13,9 @@ from inspect import signature
 
 from malachi_model.checker.model.malachi.calls.calls import CALLS, EFFECTS
 from malachi_model.checker.model.malachi.calls.first_topic import BROKERS, RANGE, TOPIC, segment_of
-from malachi_model.checker.prove.documented.start_states import any_run
 from malachi_model.checker.prove.engine.integers import NotSymbolicError
 from malachi_model.checker.prove.engine.paths import Draw
+from malachi_model.extensions.archive.prove.start_states import any_run
 from malachi_model.reference import controlplane, coordinating, producing, rolling, store, vnodes
 from malachi_model.reference import frontend as frontends
 from malachi_model.reference.calling import Healing, whole_copies

@@ -13,11 +13,11 @@ import pytest
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS
 from malachi_model.checker.model.malachi.defects.seeding import Defect
-from malachi_model.checker.prove.documented import refuting as strength
-from malachi_model.checker.prove.documented.refuting import REFUTED
 from malachi_model.checker.report.malachi.bugs.expectations import RecordResult, expectation_of
 from malachi_model.checker.search.report import InvariantReport, Trace
 from malachi_model.checker.support.exits import Exit
+from malachi_model.extensions.archive.prove import refuting as strength
+from malachi_model.extensions.archive.prove.refuting import REFUTED
 from malachi_model.extensions.tools.traceability.strength import DefectComparison, refutation_of
 from tests.support.outputs.schemas import validator
 

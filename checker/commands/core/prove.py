@@ -8,45 +8,25 @@ from malachi_model.checker.commands import options
 from malachi_model.checker.commands.options import FILE, FOLDER, seconds
 from malachi_model.checker.model.malachi.scopes.name_parts import MODES
 from malachi_model.checker.prove.contracts.claims import CLAIMS
-from malachi_model.checker.prove.documented.closure import SHAPE
-from malachi_model.checker.prove.documented.obligations import (
-    CUT,
-    invariant_names,
-)
-from malachi_model.checker.prove.documented.refuting import (
-    MOST_STATES,
-    rules_of,
-    search_violating_runs,
-)
 from malachi_model.checker.prove.proof_run import ProofSetup
 from malachi_model.checker.prove.repaired.proof import REPLICAS
 from malachi_model.checker.prove.reports.arguments import (
     TargetOptions,
     contract_named,
-    covered_defect_name,
     exact_defect_name,
-    excluded_invariants,
-    invariants_named,
     prepare_smtlib_folder,
     repairs_without,
     selects_contracts,
 )
-from malachi_model.checker.prove.reports.checklists import THEOREMS, authoritative_checklist
-from malachi_model.checker.prove.reports.inductive import (
-    print_authoritative_report,
-    report_durability,
-    write_ci_files,
-)
+from malachi_model.checker.prove.reports.inductive import report_durability, write_ci_files
 from malachi_model.checker.prove.reports.listing import list_invariants
 from malachi_model.checker.prove.reports.obligation_runs import prove_all
-from malachi_model.checker.prove.reports.outcome import ProofOutcome, filter_result
+from malachi_model.checker.prove.reports.outcome import MOST_STATES
 from malachi_model.checker.registry import OPTIONS
-from malachi_model.checker.support import output
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.output import Format
 from malachi_model.checker.support.processes import cores
 from malachi_model.checker.support.progress import METER
-from malachi_model.checker.support.verdicts import conclude
 from malachi_model.reference.repair_table import REPAIRS
 
 MOST_SEGMENTS = 8
@@ -289,28 +269,17 @@ def prove(  # noqa: C901, PLR0912, PLR0915 - one case for each proof
             raise CommandError("--list gives no verdict: drop --junit and --markdown")
         list_invariants(names, form)
         return Exit.OK
-    invariants = invariants_named(names)
-    for name in sorted({*names} & {*without}):
-        raise CommandError(f"{name} is asked for, and left out by --without: drop one of the two")
-    excluded = excluded_invariants(without)
-    asked = ProofSetup(segments, timeout, without=excluded, scripts=prepare_smtlib_folder(scripts))
-    changed = None if defect is None else covered_defect_name(defect)
-    if form == "text" and not names:
-        output.complain(
-            f"this proves only smaller invariants of the documented protocol. {THEOREMS}"
-        )
-    results = prove_all(asked, changed, workers, is_fresh=is_fresh)
-    wanted = sorted({*(invariants or invariant_names())} - asked.without)
-    outcome = ProofOutcome([filter_result(result, invariants) for result in results], wanted)
-    outcome.downgrade_dependents(ProofOutcome(results))
-    if outcome.refuted:
-        broken = {str(invariant["law"]) for _, invariant in outcome.refuted} - {SHAPE}
-        outcome.reach = search_violating_runs(rules_of(changed), broken, segments, max_states)
-    conclusion = conclude(authoritative_checklist(outcome, asked, changed))
-    if form == "json":
-        outcome.write_json(conclusion, asked, changed, CUT)
-    else:
-        print_authoritative_report(outcome, asked, is_long=bool(names), is_verbose=is_verbose)
-        output.say("")
-        conclusion.show()
+    report_authoritative = OPTIONS.part("prove --mode authoritative")
+    asked = ProofSetup(segments, timeout, without=frozenset(without))
+    conclusion = report_authoritative(
+        names,
+        asked,
+        defect,
+        scripts,
+        workers,
+        form,
+        max_states,
+        is_fresh=is_fresh,
+        is_verbose=is_verbose,
+    )
     return write_ci_files(junit, markdown, conclusion)

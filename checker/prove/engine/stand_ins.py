@@ -32,7 +32,7 @@ from malachi_model.checker.prove.engine.integers import (
 from malachi_model.checker.prove.engine.loops import note_loop
 from malachi_model.checker.prove.engine.paths import Draw, active_draw
 from malachi_model.checker.prove.engine.proxies import StandIn, UnsupportedError
-from malachi_model.checker.support.checkouts import SCOPED
+from malachi_model.checker.support.checkouts import SCOPED, module_name
 from malachi_model.checker.versions.patching import Patch, replaced
 from malachi_model.reference import producing, reading, store
 from malachi_model.reference.controlplane import segments_of
@@ -287,6 +287,7 @@ KEEPING = tuple(
         "checker/model/malachi/guarantees",
         *SCOPED,
         "checker/prove",
+        "extensions/archive/prove",
         "extensions/target/prove",
     )
 )
@@ -311,7 +312,7 @@ UNMEASURED = frozenset(
         "malachi_model.checker.prove.engine.regions",
         "malachi_model.checker.prove.engine.solving",
         "malachi_model.checker.prove.engine.stand_ins",
-        "malachi_model.checker.prove.documented.symbolic_search",
+        module_name("extensions/archive/prove/symbolic_search.py"),
     }
 )
 """The modules that symbolic execution does not patch, although `MEASURED` matches them.

@@ -7,11 +7,8 @@ from typing import NamedTuple
 
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME, defect_named
 from malachi_model.checker.prove.contracts.claims import CLAIMS, READING
-from malachi_model.checker.prove.documented import refuting
-from malachi_model.checker.prove.documented.obligations import (
-    invariant_names,
-)
-from malachi_model.checker.prove.documented.start_states import TAKEN_OUT
+from malachi_model.checker.prove.contracts.names import added_invariant_names
+from malachi_model.checker.prove.contracts.refuted import REFUTED_OF_PAGES
 from malachi_model.checker.report.lookup.spec_lookup import properties
 from malachi_model.checker.report.malachi.bugs.explanations import (
     searched_invariants as known_invariants,
@@ -32,15 +29,15 @@ def selects_contracts(names: Sequence[str], defect: str | None, *, is_plain: boo
     """Whether a command asks for the contracts. It `is_plain` if no option names another proof."""
     if not all(map(_is_contract, names)):
         return False
-    is_of_pages = defect is not None and exact_defect_name(defect) in refuting.REFUTED_OF_PAGES
-    return is_plain or is_of_pages or any(name not in invariant_names() for name in names)
+    is_of_pages = defect is not None and exact_defect_name(defect) in REFUTED_OF_PAGES
+    return is_plain or is_of_pages or any(name not in added_invariant_names() for name in names)
 
 
 def contract_named(name: str) -> str:
     """Return the exact name of a property or an invariant. Raises CommandError if there is none."""
     if name.upper() in properties():
         return name.upper()
-    if not (_is_contract(name) or name in invariant_names() or name in known_invariants()):
+    if not (_is_contract(name) or name in added_invariant_names() or name in known_invariants()):
         raise CommandError(not_proved_message(name))
     return name
 
@@ -55,33 +52,9 @@ def repairs_without(repairs: Sequence[str], without: Sequence[str]) -> tuple[str
     return tuple(each for each in repairs if each not in without)
 
 
-def excluded_invariants(names: Sequence[str]) -> frozenset[str]:
-    """Validate and return the names of the invariants that the induction must not assume."""
-    known = [invariant.__name__ for invariant in TAKEN_OUT]
-    for name in names:
-        if name not in known:
-            near = unknown("invariant", name, known)
-            if name not in invariant_names() and "did you mean" in near:
-                raise CommandError(near)
-            raise CommandError(
-                f"no invariant {name} can be left out; states can be drawn without these:"
-                f" {', '.join(known)}"
-            )
-    return frozenset(names)
-
-
 def prepare_smtlib_folder(path: Path | None) -> str | None:
     """Prepare the folder for SMT-LIB scripts, if given. It must not hold unrelated files."""
     return None if path is None else str(output.claim_folder(path, "smtlib"))
-
-
-def invariants_named(names: Sequence[str]) -> frozenset[str] | None:
-    """Validate and return the names of the requested invariants; None means all."""
-    known = invariant_names()
-    for name in names:
-        if name not in known:
-            raise CommandError(not_proved_message(name))
-    return frozenset(names) or None
 
 
 def not_proved_message(name: str) -> str:
@@ -96,7 +69,9 @@ def not_proved_message(name: str) -> str:
     if re.fullmatch(r"[SP]\d+", name.upper()):
         return unknown("property", name, (), "malachi-model spec --properties")
     if name not in known_invariants():
-        names = sorted({*known_invariants(), *invariant_names(), *CLAIMS["documented"].invariants})
+        names = sorted(
+            {*known_invariants(), *added_invariant_names(), *CLAIMS["documented"].invariants}
+        )
         return unknown("invariant", name, names, "malachi-model prove --list")
     return f"{name} is not proved, only searched: `malachi-model explain {name}` says where"
 
@@ -107,19 +82,11 @@ def exact_defect_name(defect: str) -> str:
     if found is None:
         raise unknown_name("defect", defect.upper(), [], "malachi-model defects")
     if found.name not in DEFECTS_BY_NAME or not DEFECTS_BY_NAME[found.name].changes:
-        raise _unproved_defect_error(found.name)
+        raise unproved_defect_error(found.name)
     return found.name
 
 
-def covered_defect_name(defect: str) -> str:
-    """Return a defect's exact name; raise CommandError if the proof does not cover its rule."""
-    name = exact_defect_name(defect)
-    if not refuting.is_covered(name):
-        raise _unproved_defect_error(name)
-    return name
-
-
-def _unproved_defect_error(defect: str) -> CommandError:
+def unproved_defect_error(defect: str) -> CommandError:
     """Return the error for a defect that changes nothing that the prover covers."""
     return CommandError(
         f"{defect} changes nothing that is proved: see its scope with malachi-model defects"

@@ -13,9 +13,7 @@ from malachi_model.checker.support.verdicts import (
     Item,
     Passed,
     Untested,
-    protocol_title,
 )
-from malachi_model.checker.support.wording import counted
 from malachi_model.checker.versions.watched_edits import edits_of_other_protocols
 
 THEOREMS = (
@@ -45,23 +43,6 @@ def obligation_items(outcome: ProofOutcome) -> list[Item]:
 def with_defect(protocol: str, defect: str | None) -> str:
     """Return the title of a protocol, followed by its seeded defect if it has one."""
     return protocol if defect is None else f"{protocol} with the defect {defect}"
-
-
-def authoritative_checklist(
-    outcome: ProofOutcome, asked: ProofSetup, defect: str | None
-) -> Checklist:
-    """Return the checklist of the documented protocol's proof in the mode `authoritative`."""
-    left_out = [
-        Untested(name, "left out by --without", is_optional=True) for name in sorted(asked.without)
-    ]
-    return Checklist(
-        protocol=f"{with_defect(protocol_title('documented'), defect)}, mode authoritative",
-        claim=f"each step keeps {counted(len(outcome.rows), 'invariant')}",
-        items=[*obligation_items(outcome), *left_out, *edits_of_other_protocols(is_target=False)],
-        limits=f"The proof covers one range with up to {counted(asked.segments, 'segment')}, in a"
-        " mode that production does not use.",
-        next_step=THEOREMS,
-    )
 
 
 def raft_checklist(outcome: ProofOutcome, asked: ProofSetup, defect: str | None) -> Checklist:

@@ -4,12 +4,26 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from malachi_model.checker.prove.documented.refuting import Reach
 from malachi_model.checker.prove.proof_run import Plain, ProofSetup
+from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.output import write_json
 from malachi_model.checker.support.verdicts import Conclusion
 
 JSON_VERDICTS = {"PASS": "proved", "FAIL": "refuted", "UNDECIDED": "unknown"}
+MOST_STATES = 20_000
+"""The limit on the states of each search for a run that breaks an invariant."""
+
+
+@dataclass(frozen=True, slots=True)
+class Reach:
+    """The result of searching for runs that break some invariants."""
+
+    traces: Mapping[str, Trace]
+    """For each invariant, a shortest run that breaks it."""
+    scopes: tuple[tuple[str, int], ...]
+    """The name of each model searched, with the number of states in its longest search."""
+    numbers: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
+    """For each invariant whose run was found symbolically, the concrete integers of that run."""
 
 
 @dataclass(slots=True)
@@ -114,17 +128,3 @@ class ProofOutcome:
             "without": sorted(asked.without),
         }
         write_json("prove", content | more)
-
-
-def filter_result(result: Plain, invariants: frozenset[str] | None) -> Plain:
-    """Return a proof obligation's result for only `invariants`; None keeps all.
-
-    All invariants are always proved and cached together.
-    """
-    found: Any = result["laws"]
-    return {
-        **result,
-        "laws": [
-            invariant for invariant in found if invariants is None or invariant["law"] in invariants
-        ],
-    }

@@ -8,13 +8,8 @@ from typing import Literal
 
 from malachi_model.checker.commands.core.defects import results_json, search_defects
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS, defect_named
+from malachi_model.checker.prove.contracts.refuted import REFUTED_OF_PAGES, Refutation
 from malachi_model.checker.prove.contracts.worker import is_refuted, rules_of
-from malachi_model.checker.prove.documented.refuting import (
-    KNOWN,
-    REFUTED_OF_PAGES,
-    Refutation,
-    confirm_refutation,
-)
 from malachi_model.checker.report.common.endings import DOCUMENTED, end_with_json, end_with_verdict
 from malachi_model.checker.report.malachi.bugs.expectations import (
     RecordResult,
@@ -25,6 +20,7 @@ from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.output import Format, say
 from malachi_model.checker.support.verdicts import Checklist, Failed, Passed
 from malachi_model.checker.support.wording import counted
+from malachi_model.extensions.archive.prove.refuting import KNOWN, confirm_refutation
 
 Strength = Literal["both", "search only", "prover only", "neither"]
 ORDER: tuple[Strength, ...] = ("both", "search only", "prover only", "neither")

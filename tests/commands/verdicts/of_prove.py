@@ -5,6 +5,7 @@ from functools import cache
 from malachi_model.checker.commands.core import prove
 from malachi_model.checker.prove.reports import inductive as reports
 from malachi_model.checker.prove.reports import obligation_runs
+from malachi_model.extensions.archive.prove import command as archived
 from tests.commands.verdicts.example import Example
 
 TARGET = ["--protocol=target", "--jobs=1", "--runs=0"]
@@ -17,8 +18,8 @@ def authoritative(*arguments):
     prove_once = cache(obligation_runs.prove_all)  # for all formats
 
     def prepare(_folder, monkeypatch):
-        monkeypatch.setattr(prove, "prove_all", prove_once)
-        monkeypatch.setattr(obligation_runs, "obligations", lambda *_: ["f1/s0 closes"])
+        monkeypatch.setattr(archived, "prove_all", prove_once)
+        monkeypatch.setattr(archived, "obligations", lambda *_: ["f1/s0 closes"])
         return [*SMALL, *arguments]
 
     return prepare

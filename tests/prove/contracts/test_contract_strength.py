@@ -14,9 +14,9 @@ from malachi_model.checker.prove.contracts.claims import CLAIMS
 from malachi_model.checker.prove.contracts.judging import Attempt
 from malachi_model.checker.prove.contracts.learning import LearningSolver
 from malachi_model.checker.prove.contracts.obligations import obligations
+from malachi_model.checker.prove.contracts.refuted import REFUTED_OF_PAGES
 from malachi_model.checker.prove.contracts.streams import COPIES, COUNTER, SOURCES
 from malachi_model.checker.prove.contracts.worker import is_refuted, rules_of
-from malachi_model.checker.prove.documented.refuting import REFUTED_OF_PAGES
 from malachi_model.checker.prove.engine.paths import Explorer
 from malachi_model.checker.prove.engine.solving import Solver
 from malachi_model.extensions.tools.traceability.strength import refutation_of

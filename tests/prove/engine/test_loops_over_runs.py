@@ -96,11 +96,12 @@ STEPS = """
 import json
 from malachi_model.checker.prove.contracts.worker import contract_prover
 from malachi_model.checker.prove.proof_run import ProofSetup, run_obligation
+from malachi_model.extensions.archive.prove import results as archived
 from malachi_model.reference.repair_table import REPAIRS
 repaired, documented = ProofSetup(1, repairs=tuple(REPAIRS)), ProofSetup(1)
 results = [
     run_obligation("a batch arrives", repaired, repaired.rules(None)),
-    run_obligation("three copies take a batch", documented),
+    archived.run_obligation("three copies take a batch", documented),
     contract_prover("documented", documented, None, notes_calls=False)("a store"),
 ]
 print(json.dumps(results))

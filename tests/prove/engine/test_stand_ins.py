@@ -23,7 +23,6 @@ from malachi_model.checker import prove
 from malachi_model.checker.model.malachi.calls.first_topic import BROKERS, RANGE, TOPIC
 from malachi_model.checker.model.malachi.invariants.projection import listing_in, seen_by
 from malachi_model.checker.prove.contracts import arbitrary, streams
-from malachi_model.checker.prove.documented import start_states, unknown_batches
 from malachi_model.checker.prove.engine import integers, stand_ins
 from malachi_model.checker.prove.engine.paths import Draw, ExcludedError, using_draw
 from malachi_model.checker.prove.engine.proxies import StandIn
@@ -34,6 +33,7 @@ from malachi_model.checker.prove.repaired import (
     scenes,
     symbols,
 )
+from malachi_model.extensions.archive.prove import start_states, unknown_batches
 from malachi_model.extensions.target import prove as target_proof
 from malachi_model.extensions.target.prove.symbolic import lazy, names, records
 from malachi_model.reference import frontend

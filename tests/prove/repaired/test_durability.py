@@ -22,12 +22,8 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.calls.rules import REFERENCE
 from malachi_model.checker.model.malachi.invariants import abstract_log
-from malachi_model.checker.prove.documented.closure import SHAPE
-from malachi_model.checker.prove.documented.obligations import obligations
-from malachi_model.checker.prove.documented.proving import prove_obligation
 from malachi_model.checker.prove.engine.solving import smt_script
 from malachi_model.checker.prove.engine.stand_ins import symbolic_lengths
-from malachi_model.checker.prove.proof_run import counterexample_json
 from malachi_model.checker.prove.repaired import invariant
 from malachi_model.checker.prove.repaired.needed_repairs import NEEDED
 from malachi_model.checker.prove.repaired.proof import PARTS, STEPS, prove_step, rules_with
@@ -40,6 +36,10 @@ from malachi_model.checker.prove.repaired.symbols import (
 )
 from malachi_model.checker.prove.reports import obligation_runs
 from malachi_model.checker.support.exits import Exit
+from malachi_model.extensions.archive.prove.closure import SHAPE
+from malachi_model.extensions.archive.prove.obligations import obligations
+from malachi_model.extensions.archive.prove.proving import prove_obligation
+from malachi_model.extensions.archive.prove.results import counterexample_json
 from malachi_model.reference import store
 from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.spec.replies import SegmentExists

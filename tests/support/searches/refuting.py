@@ -6,9 +6,9 @@ the integers symbolic. A test that knows which shape shows a defect fixes those 
 
 from collections.abc import Mapping, Sequence
 
-from malachi_model.checker.prove.documented.proving import Obligation, StepCounterexample
 from malachi_model.checker.prove.engine.paths import Draw, Explorer, Value
 from malachi_model.checker.prove.engine.stand_ins import symbolic_lengths
+from malachi_model.extensions.archive.prove.proving import Obligation, StepCounterexample
 
 
 class Narrowed:

@@ -15,7 +15,6 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS
 from malachi_model.checker.model.malachi.defects.seeding import Defect
-from malachi_model.checker.prove.documented.obligations import invariant_names
 from malachi_model.checker.report.lookup.citations import implementers, place_of_invariant
 from malachi_model.checker.report.malachi.bugs.explanations import (
     replacement_places,
@@ -42,6 +41,7 @@ from malachi_model.checker.tools.explain.by_name import (
     known_names,
     proved_only_invariants,
 )
+from malachi_model.extensions.archive.prove.obligations import invariant_names
 from tests.support.outputs.diagram_grammar import faults_of
 from tests.support.outputs.schemas import validator
 from tests.support.searches.toy_models import diners

@@ -134,9 +134,10 @@ def test_an_older_proof_names_an_edited_branch_that_no_path_takes(copy):
     rolling, line = "reference/rolling.py", "if front is None: return ()"
     program = """
 from malachi_model.checker.prove.reports.obligation_runs import with_untried_edits
-from malachi_model.checker.prove.proof_run import Proofs, ProofSetup, obligations
+from malachi_model.checker.prove.proof_run import Proofs, ProofSetup
+from malachi_model.extensions.archive.prove.results import obligations, run_obligation
 asked = ProofSetup(segments=1)
-proofs = Proofs(asked, asked.rules(None))
+proofs = Proofs(asked, asked.rules(None), run_obligation)
 for name in obligations(asked.rules(None), 1):
     if "record" in name and "exercised" in proofs.prove_and_cache(name)[0]:
         print(with_untried_edits([proofs.cached_result(name)])[1]["unknown"])

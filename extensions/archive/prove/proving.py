@@ -54,8 +54,6 @@ from malachi_model.checker.model.malachi.mechanisms.variables import (
     topic_listing,
 )
 from malachi_model.checker.model.malachi.scopes.building import build_model
-from malachi_model.checker.prove.documented import start_states
-from malachi_model.checker.prove.documented.closure import SHAPE, SHAPE_RULE_ID, has_assumed_form
 from malachi_model.checker.prove.engine.implication import NEVER_TAKEN
 from malachi_model.checker.prove.engine.integers import NotSymbolicError
 from malachi_model.checker.prove.engine.loops import watching_loops
@@ -63,6 +61,8 @@ from malachi_model.checker.prove.engine.paths import Draw, Explorer, ReplayedDra
 from malachi_model.checker.prove.engine.solving import Hearer, Solver, UndecidedError
 from malachi_model.checker.prove.engine.stand_ins import RunTuple, symbolic_lengths
 from malachi_model.checker.search.model import After, Model, Outcome, Parts, Step, StepLaw
+from malachi_model.extensions.archive.prove import start_states
+from malachi_model.extensions.archive.prove.closure import SHAPE, SHAPE_RULE_ID, has_assumed_form
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.producing import encoded_size
 from malachi_model.reference.vnodes import View

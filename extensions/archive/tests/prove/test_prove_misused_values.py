@@ -5,8 +5,8 @@ import inspect
 import pytest
 
 from malachi_model.checker.model.malachi.calls.rules import REFERENCE
-from malachi_model.checker.prove.documented.obligations import obligations
-from malachi_model.checker.prove.documented.proving import prove_obligation
+from malachi_model.extensions.archive.prove.obligations import obligations
+from malachi_model.extensions.archive.prove.proving import prove_obligation
 from malachi_model.reference import producing, store
 
 

@@ -21,16 +21,6 @@ from malachi_model.checker.model.malachi.scopes.building import build_model
 from malachi_model.checker.model.malachi.scopes.naming import model_named
 from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
 from malachi_model.checker.model.scopes.symbolic_scopes import why_not_symbolic
-from malachi_model.checker.prove.documented.symbolic_search import SPELLING, search_all_integers
-from malachi_model.checker.prove.documented.symbolic_search import RegionSearch as SymbolicSearch
-from malachi_model.checker.prove.documented.unknown_batches import (
-    LEAST_BYTES,
-    counted_records,
-    cut_between_batches,
-    symbolic_batches,
-    symbolic_model,
-    symbolic_scope,
-)
 from malachi_model.checker.prove.engine.integers import (
     Atom,
     NotSymbolicError,
@@ -43,6 +33,16 @@ from malachi_model.checker.prove.engine.stand_ins import with_concrete_integers
 from malachi_model.checker.search.breadth_first import Search, search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Limits
+from malachi_model.extensions.archive.prove.symbolic_search import SPELLING, search_all_integers
+from malachi_model.extensions.archive.prove.symbolic_search import RegionSearch as SymbolicSearch
+from malachi_model.extensions.archive.prove.unknown_batches import (
+    LEAST_BYTES,
+    counted_records,
+    cut_between_batches,
+    symbolic_batches,
+    symbolic_model,
+    symbolic_scope,
+)
 from malachi_model.reference import producing, store
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.repair_table import ignoring_original

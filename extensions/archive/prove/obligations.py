@@ -35,8 +35,9 @@ from malachi_model.checker.model.malachi.mechanisms.variables import (
     stored_in,
     topic_listing,
 )
-from malachi_model.checker.prove.documented import replicas, start_states
-from malachi_model.checker.prove.documented.proving import (
+from malachi_model.checker.prove.engine.paths import Draw
+from malachi_model.extensions.archive.prove import replicas, start_states
+from malachi_model.extensions.archive.prove.proving import (
     FRONT_INVARIANTS,
     LISTING_INVARIANTS,
     Claim,
@@ -53,7 +54,6 @@ from malachi_model.checker.prove.documented.proving import (
     steps_to_prove,
     view_subset_claim,
 )
-from malachi_model.checker.prove.engine.paths import Draw
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command, RegisterSegment, SealSegment
 from malachi_model.spec.laws import producing, refreshing, rolling, supporting

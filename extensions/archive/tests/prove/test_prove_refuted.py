@@ -19,29 +19,29 @@ import pytest
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.malachi.calls.rules import REFERENCE, Rules, with_changes
 from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
-from malachi_model.checker.prove.documented.obligations import invariant_names, obligations
-from malachi_model.checker.prove.documented.proving import (
+from malachi_model.checker.prove.proof_run import ProofSetup
+from malachi_model.checker.prove.reports.outcome import ProofOutcome
+from malachi_model.checker.search.explore import Options, search
+from malachi_model.checker.support import pool
+from malachi_model.checker.support.exits import Exit
+from malachi_model.extensions.archive.prove import command
+from malachi_model.extensions.archive.prove.obligations import invariant_names, obligations
+from malachi_model.extensions.archive.prove.proving import (
     LISTING_INVARIANTS,
     Obligation,
     holds_in_state,
     model_for,
     violated_invariants,
 )
-from malachi_model.checker.prove.documented.refuting import (
+from malachi_model.extensions.archive.prove.refuting import (
     REFUTED,
     model_checking_only,
     rules_of,
     search_violating_runs,
 )
-from malachi_model.checker.prove.documented.start_states import TAKEN_OUT
-from malachi_model.checker.prove.proof_run import ProofSetup
-from malachi_model.checker.prove.proof_run import run_obligation as run_task
-from malachi_model.checker.prove.reports import obligation_runs
-from malachi_model.checker.prove.reports.inductive import print_authoritative_report
-from malachi_model.checker.prove.reports.outcome import ProofOutcome
-from malachi_model.checker.search.explore import Options, search
-from malachi_model.checker.support import pool
-from malachi_model.checker.support.exits import Exit
+from malachi_model.extensions.archive.prove.report import print_authoritative_report
+from malachi_model.extensions.archive.prove.results import run_obligation as run_task
+from malachi_model.extensions.archive.prove.start_states import TAKEN_OUT
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.repair_table import ignoring_original
 from malachi_model.spec.vocabulary import Dispatch, Offset
@@ -129,7 +129,7 @@ def only(monkeypatch: pytest.MonkeyPatch) -> Callable[..., None]:
         def some(rules: Rules, segments: int) -> dict[str, Obligation]:
             return {name: obligations(rules, segments)[name] for name in names}
 
-        monkeypatch.setattr(obligation_runs, "obligations", some)
+        monkeypatch.setattr(command, "obligations", some)
 
     return choose
 
@@ -275,7 +275,7 @@ def test_an_invariant_that_is_made_false_is_refuted_by_the_command(
     """
     # The processes that prove import the invariant themselves, so it is changed where they start.
     lines = [
-        "from malachi_model.checker.prove.documented import proving",
+        "from malachi_model.extensions.archive.prove import proving",
         "from malachi_model.spec.laws import supporting",
         "def changed(seen, listing):",
         f"    '''[ROL-44] It is not.'''\n    return {change}",

@@ -21,11 +21,6 @@ from functools import partial
 from itertools import pairwise
 from typing import Any, NamedTuple
 
-from malachi_model.checker.prove.documented.unknown_batches import (
-    AnySizes,
-    symbolic_batches,
-    symbolic_model,
-)
 from malachi_model.checker.prove.engine.integers import SyntacticEquality, deciding
 from malachi_model.checker.prove.engine.regions import (
     EVERYWHERE,
@@ -45,6 +40,11 @@ from malachi_model.checker.search.report import (
 )
 from malachi_model.checker.search.traces import confirm_violation, trace_of_moves
 from malachi_model.checker.support.errors import InternalError, ModelError
+from malachi_model.extensions.archive.prove.unknown_batches import (
+    AnySizes,
+    symbolic_batches,
+    symbolic_model,
+)
 
 SPELLING = SyntacticEquality()
 

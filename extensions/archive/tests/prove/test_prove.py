@@ -17,6 +17,7 @@ import sys
 import time
 from collections.abc import Callable, Iterable
 from dataclasses import fields, replace
+from functools import partial
 from pathlib import Path
 from subprocess import PIPE
 from typing import TYPE_CHECKING, Any, cast
@@ -29,9 +30,20 @@ from malachi_model.checker.model.malachi.calls.rules import REFERENCE
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS
 from malachi_model.checker.model.malachi.invariants.projection import seen_by
 from malachi_model.checker.prove.contracts.names import invariant_names as names_in_both_proofs
-from malachi_model.checker.prove.documented.closure import SHAPE
-from malachi_model.checker.prove.documented.obligations import CUT, invariant_names, obligations
-from malachi_model.checker.prove.documented.proving import (
+from malachi_model.checker.prove.engine.paths import Draw
+from malachi_model.checker.prove.engine.stand_ins import LazySeen
+from malachi_model.checker.prove.proof_run import (
+    Plain,
+    Proofs,
+    ProofSetup,
+    cached_prover,
+    prove_in_parallel,
+)
+from malachi_model.checker.support import pool
+from malachi_model.checker.support.exits import Exit
+from malachi_model.extensions.archive.prove.closure import SHAPE
+from malachi_model.extensions.archive.prove.obligations import CUT, invariant_names, obligations
+from malachi_model.extensions.archive.prove.proving import (
     Claim,
     Obligation,
     ProofStep,
@@ -40,23 +52,16 @@ from malachi_model.checker.prove.documented.proving import (
     prove_obligation,
     replay_refuted,
 )
-from malachi_model.checker.prove.documented.refuting import KNOWN, REFUTED, is_covered, rules_of
-from malachi_model.checker.prove.documented.start_states import STATES_BEFORE
-from malachi_model.checker.prove.engine.paths import Draw
-from malachi_model.checker.prove.engine.stand_ins import LazySeen
-from malachi_model.checker.prove.proof_run import (
-    Plain,
-    Proofs,
-    ProofSetup,
-    prove_in_parallel,
-)
-from malachi_model.checker.support import pool
-from malachi_model.checker.support.exits import Exit
+from malachi_model.extensions.archive.prove.refuting import KNOWN, REFUTED, is_covered, rules_of
+from malachi_model.extensions.archive.prove.results import run_obligation
+from malachi_model.extensions.archive.prove.start_states import STATES_BEFORE
 from malachi_model.spec.truth import Seen
 from tests.support.outputs.schemas import validator
 
 if TYPE_CHECKING:
     from malachi_model.reference.frontend import Frontend
+
+PROVER = partial(cached_prover, run=run_obligation)
 
 
 @pytest.fixture(autouse=True)
@@ -240,7 +245,7 @@ def test_a_process_that_is_killed_leaves_its_step_unknown(monkeypatch, golden) -
     monkeypatch.setattr(pool, "PROGRAM", "import signal; signal.raise_signal(signal.SIGKILL)")
     found: list[Plain] = []
 
-    prove_in_parallel(["f1.1 is planned"], ProofSetup(3), None, 1, found.append)
+    prove_in_parallel(["f1.1 is planned"], ProofSetup(3), None, 1, found.append, PROVER)
 
     golden("prove", found[0]["unknown"])
 
@@ -294,7 +299,7 @@ def test_what_is_not_decided_in_time_is_no_proof(
 @pytest.mark.parametrize("text", ["", "0\n{}"])
 def test_a_damaged_file_is_not_taken_for_a_proof(text: str, tmp_path: Path) -> None:
     """A cached result is found until its file is emptied or overwritten."""
-    proofs = Proofs(ProofSetup(1), REFERENCE)
+    proofs = Proofs(ProofSetup(1), REFERENCE, run_obligation)
     result, reason = proofs.prove_and_cache("initially")
     (file,) = tmp_path.rglob("verdicts/*")
     assert (proofs.cached_result("initially"), reason) == (result, None)
@@ -315,7 +320,7 @@ def test_a_worker_is_not_taken_from_the_folder_it_is_started_in(
     found: list[Plain] = []
     name = next(iter(obligations(REFERENCE, 1)))
 
-    prove_in_parallel([name], ProofSetup(1), None, 1, found.append)
+    prove_in_parallel([name], ProofSetup(1), None, 1, found.append, PROVER)
 
     assert [each["unknown"] for each in found] == [None]
 
@@ -328,7 +333,7 @@ def test_a_worker_that_cannot_be_started_leaves_its_step_unknown(
     monkeypatch.setattr(sys, "executable", "/no/such/program")
     found: list[Plain] = []
 
-    prove_in_parallel(["a", "b"], ProofSetup(1), None, 1, found.append)
+    prove_in_parallel(["a", "b"], ProofSetup(1), None, 1, found.append, PROVER)
 
     golden("prove", [each["unknown"] for each in found])
     assert len(found) == 2
@@ -336,7 +341,7 @@ def test_a_worker_that_cannot_be_started_leaves_its_step_unknown(
 
 @pytest.mark.slow
 def test_an_undecided_obligation_is_not_cached() -> None:
-    proofs = Proofs(ProofSetup(1, timeout=1e-9), REFERENCE)
+    proofs = Proofs(ProofSetup(1, timeout=1e-9), REFERENCE, run_obligation)
 
     result, _ = proofs.prove_and_cache("f1 sweeps")
 
@@ -359,12 +364,13 @@ def test_the_lazy_view_of_a_frontend_equals_the_eager_one() -> None:
 CACHE_AFTER_CHANGES = """
 import sys
 from malachi_model.checker.prove.proof_run import REFERENCE, Proofs, ProofSetup
+from malachi_model.extensions.archive.prove.results import run_obligation
 
 def is_cached():
-    return Proofs(ProofSetup(1), REFERENCE).cached_result("initially") is not None
+    return Proofs(ProofSetup(1), REFERENCE, run_obligation).cached_result("initially") is not None
 
 assert "malachi_model.reference.target.client" not in sys.modules
-Proofs(ProofSetup(1), REFERENCE).prove_and_cache("initially")
+Proofs(ProofSetup(1), REFERENCE, run_obligation).prove_and_cache("initially")
 import malachi_model.reference.target.client
 print(is_cached())
 malachi_model.reference.repairs._closed.__defaults__ = (0,)

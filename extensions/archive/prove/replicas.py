@@ -20,11 +20,11 @@ from malachi_model.checker.model.malachi.mechanisms.variables import (
     stored_in,
     topic_listing,
 )
-from malachi_model.checker.prove.documented.proving import Obligation, ProofStep, claim
-from malachi_model.checker.prove.documented.start_states import view_with_segments
 from malachi_model.checker.prove.engine.paths import Draw
 from malachi_model.checker.prove.engine.stand_ins import RunTuple, run_of, symbolic_len
 from malachi_model.checker.prove.repaired.symbols import RunList, record_run, symbolic_records
+from malachi_model.extensions.archive.prove.proving import Obligation, ProofStep, claim
+from malachi_model.extensions.archive.prove.start_states import view_with_segments
 from malachi_model.reference.coordinating import FenceAnswer
 from malachi_model.reference.producing import RECORD_OVERHEAD
 from malachi_model.reference.store import Latch, Log

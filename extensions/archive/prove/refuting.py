@@ -9,9 +9,8 @@ the state are then named.
 from collections import ChainMap, Counter
 from collections.abc import Collection, Hashable, Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from functools import partial
-from typing import NamedTuple
 
 from malachi_model.checker.model.malachi.calls.rules import REFERENCE, Rules, with_changes
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
@@ -19,14 +18,16 @@ from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSetting
 from malachi_model.checker.model.malachi.mechanisms.variables import Sent
 from malachi_model.checker.model.malachi.scopes.building import build_model
 from malachi_model.checker.model.malachi.scopes.naming import settings_by_name, settings_named
-from malachi_model.checker.prove.documented import proving
-from malachi_model.checker.prove.documented.obligations import invariant_rule_id, obligations
-from malachi_model.checker.prove.documented.symbolic_search import search_all_integers
+from malachi_model.checker.prove.contracts.refuted import REFUTED_OF_PAGES, Refutation
 from malachi_model.checker.prove.engine.integers import NotSymbolicError
+from malachi_model.checker.prove.reports.outcome import MOST_STATES, Reach
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.search.model import Law, Model, Parts, Step, StepLaw
 from malachi_model.checker.search.report import Limits, Trace
 from malachi_model.checker.support.inputs import shipped_toml
+from malachi_model.extensions.archive.prove import proving
+from malachi_model.extensions.archive.prove.obligations import invariant_rule_id, obligations
+from malachi_model.extensions.archive.prove.symbolic_search import search_all_integers
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.producing import encoded_size
 from malachi_model.spec.premises import in_words
@@ -60,18 +61,8 @@ def is_covered(defect: str) -> bool:
     )
 
 
-class Refutation(NamedTuple):
-    """Where the proof fails when a defect is switched on: the step and the invariant."""
-
-    step: str
-    invariant: str
-    segments: int = 1
-    """The number of segments that is enough to catch the defect."""
-
-
-_DATA = shipped_toml("malachi_model.checker.prove.documented", "refuted.toml")
+_DATA = shipped_toml("malachi_model.extensions.archive.prove", "refuted.toml")
 REFUTED = {name: Refutation(*where) for name, where in _DATA["steps"].items()}
-REFUTED_OF_PAGES = {name: Refutation(*where) for name, where in _DATA["pages"].items()}
 KNOWN: Mapping[str, Refutation] = ChainMap(REFUTED, REFUTED_OF_PAGES)
 """For each defect that the proof should catch, the step and the invariant that then fail."""
 
@@ -91,8 +82,6 @@ def confirm_refutation(defect: str) -> Refutation | None:
     return known if judged is not None and judged.refuted is not None else None
 
 
-MOST_STATES = 20_000
-"""The limit on the states of each search for a run that breaks an invariant."""
 MOST_SYMBOLIC = 2_000
 """The limit on the states of each search in which batch sizes are symbolic integers."""
 OF_JOURNALS = frozenset({"a_refresh_replays_what_was_commanded_since_the_read"})
@@ -107,18 +96,6 @@ STEPS_ONLY = frozenset(
     }
 )
 """The auxiliary invariants of the proof that concern a step, and not a state."""
-
-
-@dataclass(frozen=True, slots=True)
-class Reach:
-    """The result of searching for runs that break some invariants."""
-
-    traces: Mapping[str, Trace]
-    """For each invariant, a shortest run that breaks it."""
-    scopes: tuple[tuple[str, int], ...]
-    """The name of each model searched, with the number of states in its longest search."""
-    numbers: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
-    """For each invariant whose run was found symbolically, the concrete integers of that run."""
 
 
 def search_violating_runs(

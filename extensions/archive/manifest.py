@@ -1,0 +1,7 @@
+"""What the archive adds to the core: see `checker/registry.py`."""
+
+OPTIONS = {
+    "prove --mode authoritative": "extensions.archive.prove.command:report_authoritative",
+    "check --data symbolic": "extensions.archive.prove.symbolic_report:search_small_model",
+}
+PROVED_INVARIANTS = {"archive": "extensions.archive.prove.obligations"}
