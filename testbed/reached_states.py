@@ -209,7 +209,6 @@ def judge_search(name: str, **settings: Any) -> tuple[int, Counter[str], set[str
     """Return the number of states, how often each part was judged, and the parts that broke."""
     scope_settings = settings_named(name)
     assert scope_settings is not None
-    assert scope_settings.script is not None
     script = replace(scope_settings.script, **settings)
     space = OpenSpace(script, scope_settings.faults, Stepper(script.setup, rules_of(name)))
     judged, broken, step = Counter[str](), set[str](), cache(after_a_step)

@@ -17,7 +17,6 @@ from extensions.target.tests.support.target_chapter import derived_files
 from malachi_model.checker.machine.scopes.scope_types import SMALL_STATES
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.common.scopes_file import read_entries_of
-from malachi_model.checker.model.malachi.counterexamples.assumptions import ASSUMPTIONS
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
 from malachi_model.checker.model.parallel.parallel_searches import Job, Searches
@@ -30,6 +29,7 @@ from malachi_model.checker.support.atomic_files import locked
 from malachi_model.checker.support.output import write_file
 from malachi_model.checker.support.processes import cores
 from malachi_model.checker.versions import recorded_rules
+from malachi_model.extensions.archive.assumptions.listed import ASSUMPTIONS
 from malachi_model.extensions.target.prove.last_proof import LastProof
 from malachi_model.extensions.tools.mutants.mutants import mutants_of, outdated_survivors, survivors
 from malachi_model.extensions.tools.pages import api_page, manual
@@ -40,11 +40,12 @@ from tests.support.pages.function_races import record_races
 ROOT = Path(__file__).resolve().parents[1]
 SCOPES_FILE = "checker/model/scopes/scopes.toml"
 COUNTEREXAMPLES_FILE = "checker/model/malachi/counterexamples/catalogue.toml"
-ASSUMPTIONS_FILE = "checker/model/malachi/counterexamples/assumptions.toml"
+ARCHIVED_FILE = "extensions/archive/scopes/scopes.toml"
+ASSUMPTIONS_FILE = "extensions/archive/assumptions/assumptions.toml"
 NECESSITY_FILE = "extensions/tools/traceability/necessity.toml"
 RECORDS = (
     *(SCOPES_FILE, "checker/generated/layers.txt", "checker/generated/counts.txt"),
-    *(COUNTEREXAMPLES_FILE, ASSUMPTIONS_FILE, NECESSITY_FILE),
+    *(ARCHIVED_FILE, COUNTEREXAMPLES_FILE, ASSUMPTIONS_FILE, NECESSITY_FILE),
     *(
         "extensions/target/scopes/scopes.toml",
         "extensions/target/generated/target_invariants.txt",
@@ -106,8 +107,9 @@ def figures() -> Iterator[Figure]:
         )
     for it in (each for each in BEYOND if each.ended != OPEN):
         before = rf'\n\["?{re.escape(it.scope)}"?\.beyond\]$.*?^"?{it.bound}"? = \["[^"]*", '
-        build = scope_named(it.name).build
-        yield Figure(it.name, SCOPES_FILE, before, it.states, FEW_STATES, build, bool(it.ended))
+        scope = scope_named(it.name)
+        file = ARCHIVED_FILE if scope.is_archived else SCOPES_FILE
+        yield Figure(it.name, file, before, it.states, FEW_STATES, scope.build, bool(it.ended))
 
 
 def with_states(text: str, figure: Figure, states: int) -> str:

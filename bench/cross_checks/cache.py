@@ -29,8 +29,8 @@ SCOPES = (
 FILES = (
     "reference/*.py",
     "spec/vocabulary.py",
-    "checker/model/malachi/mechanisms/variables.py",
-    "checker/model/malachi/mechanisms/control_plane.py",
+    "extensions/archive/mechanisms/variables.py",
+    "extensions/archive/mechanisms/control_plane.py",
 )
 
 

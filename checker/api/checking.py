@@ -399,7 +399,7 @@ def _definition_of(given: str | os.PathLike[str], experiment: Experiment) -> Def
         return Definition(scope, scope_kind(scope.extension).settings_of(scope.name, {}))
     if scope.machine:
         return Definition(scope, scope.machine)
-    settings = naming.settings_named(scope.name)
+    settings = naming.any_settings_named(scope.name)
     if settings is None:
         raise ValueError(f"{name} runs no rules of the reference: choose another scope")
     return Definition(scope, settings, naming.tolerated_counterexamples(scope.name))

@@ -28,6 +28,7 @@ from malachi_model.checker.model.common.own_design import has_own_invariants
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.edits.fix_watcher import try_guided_runs
 from malachi_model.checker.model.malachi.calls.rules import Rules
+from malachi_model.checker.model.malachi.cluster.settings import ScriptSettings
 from malachi_model.checker.model.malachi.fixes.declared_fixes import (
     DeclaredFixes,
     label,
@@ -35,7 +36,6 @@ from malachi_model.checker.model.malachi.fixes.declared_fixes import (
 from malachi_model.checker.model.malachi.fixes.fix_check import CASES, TODAY, closed_cases
 from malachi_model.checker.model.malachi.fixes.fix_options import cases_of, options_of
 from malachi_model.checker.model.malachi.fixes.fix_results import Harm, recorded
-from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
 from malachi_model.checker.model.malachi.scopes.naming import name_of_run, settings_named
 from malachi_model.checker.model.scopes.budget_trial import BudgetTrial, with_fixes
 from malachi_model.checker.model.scopes.fix_trial import (
@@ -384,8 +384,7 @@ class Fixes(Subject):
 
 def _try_scope(scope: Scope, trial: FixTrial) -> None:
     settings = settings_named(scope.name) or definitions_in(scope.file, scope.name)[0].settings
-    assert isinstance(settings, ScopeSettings), "it is no scope of the target"
-    assert settings.script is not None, "today's callers are a setting of a script"
+    assert isinstance(settings, ScriptSettings), "today's callers are a setting of a script"
     scope.build()  # it refuses a script with a mistake
     trial.try_scope(settings.script, settings.faults)
 

@@ -46,7 +46,6 @@ def print_all_commands(context: click.Context, _option: click.Parameter, is_aske
 PLACES = {
     **{name: f"core.{name}:{name}" for name in ("check", "defects", "findings", "scopes")},
     "explain": "tools.explain:explain",
-    "assumptions": "core.assumptions:assumptions",
     "simulate": "core.simulate:simulate_command",
     "judge": "core.judge:judge",
     "spec": "core.spec:spec_command",

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
-from typing import Any
+from typing import TYPE_CHECKING, Any, cast
 
 from malachi_model.checker.library import replacing
 from malachi_model.checker.library.own_functions import Watch
@@ -11,7 +11,6 @@ from malachi_model.checker.machine.budgets import MachineSettings
 from malachi_model.checker.machine.scopes import machine_scopes
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.malachi.calls.rules import Function
-from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
 from malachi_model.checker.model.malachi.scopes import building, naming
 from malachi_model.checker.model.scopes.added_invariants import (
     Harm,
@@ -22,6 +21,9 @@ from malachi_model.checker.model.scopes.own_scopes import Definition
 from malachi_model.checker.registry import MODEL_BUILDERS
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.support.wording import DataFileError
+
+if TYPE_CHECKING:
+    from malachi_model.checker.model.malachi.scopes.small_models import Settings
 
 
 class ModelBuilder:
@@ -48,11 +50,11 @@ class ModelBuilder:
             changed = replacing.rules_replacing(machine_scopes.rules_of(settings), rules, watch)
             model = machine_scopes.model_of(name, settings, changed)
         else:
-            assert isinstance(settings, ScopeSettings)
-            changed = replacing.rules_replacing(naming.rules_for(name, settings), rules, watch)
+            of_scope = cast("Settings", settings)
+            changed = replacing.rules_replacing(naming.rules_for(name, of_scope), rules, watch)
             model = as_value_error(
                 lambda: building.build_model(
-                    name, settings, changed, definition.tolerated, is_own=is_own
+                    name, of_scope, changed, definition.tolerated, is_own=is_own
                 )
             )
         model = extended(replace(definition.scope, build=lambda: model)).build()

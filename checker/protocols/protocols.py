@@ -193,9 +193,7 @@ class _OfCalls(Protocol):
     """What the documented protocol, today's and the repaired ones have in common."""
 
     def symmetries_of(self, scope: Scope, /) -> list[str]:
-        from malachi_model.checker.model.malachi.scopes.naming import settings_named
-
-        if scope.machine or settings_named(scope.name):
+        if scope.machine or scope.script or scope.is_archived:
             return []  # it has none, and its model is slow to build
         return [each.name for each in scope.build().symmetries]
 

@@ -264,8 +264,7 @@ class ClusterSampled(Sampled):
     def _save_script(self, folder: Path, failure: Scope) -> None:
         """Write the failing run as entries that can be appended to `scopes.toml`."""
         settings, name = settings_named(failure.name), f"client-seed-{self.tally.failing}"
-        assert settings is not None, "a scope has settings"
-        assert settings.script is not None, "a run is a script"
+        assert settings is not None, "a run is a script"
         lines = [f"[{name}.world.script]"]
         for key, value in changed_settings(settings.script).items():
             lines.append(f"{key} = {json.dumps(value, indent=4 if key == 'steps' else None)}")

@@ -16,10 +16,11 @@ PROGRAM_FOLDERS = ("checker", *EXTENDING)
 NO_SOURCE = frozenset({"__pycache__", "tests", "docs"})
 """The folders in a source root on which no verdict depends."""
 SCOPED = (
-    *(f"checker/model/malachi/{each}" for each in ("mechanisms", "scopes", "defects")),
+    *(f"checker/model/malachi/{each}" for each in ("scopes", "defects")),
     *(f"checker/model/malachi/{each}" for each in ("bugs", "counterexamples", "fixes")),
     "checker/machine/scopes",
     "checker/model/scopes",
+    *(f"extensions/archive/{each}" for each in ("mechanisms", "scopes", "assumptions")),
     "extensions/target/model/defects",
     "extensions/target/scopes",
 )

@@ -143,7 +143,14 @@ def folders_that_differ(one: Path, other: Path) -> tuple[str, str]:
 
 
 @pytest.mark.parametrize(
-    "part", ["checker", "extensions/target", "extensions/observe", "extensions/tools"]
+    "part",
+    [
+        "checker",
+        "extensions/target",
+        "extensions/observe",
+        "extensions/tools",
+        "extensions/archive",
+    ],
 )
 def test_no_two_folders_import_each_other(part) -> None:
     """Longer cycles count too, and so does a cycle between a folder and one of its subfolders."""

@@ -35,7 +35,7 @@ def test_each_figure_is_written_to_a_line_of_its_own():
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    "file", [record.COUNTEREXAMPLES_FILE, record.NECESSITY_FILE, record.SCOPES_FILE]
+    "file", [record.COUNTEREXAMPLES_FILE, record.NECESSITY_FILE, record.ARCHIVED_FILE]
 )
 def test_a_wrong_figure_is_recorded_again(file, smallest, tmp_path):
     right, figure = (ROOT / file).read_text("utf-8"), smallest[file]

@@ -62,23 +62,17 @@ def core(tmp_path_factory):
 @pytest.mark.parametrize(
     ("line", "printed"),
     [
-        ("check race client-retry", "PASS"),
+        ("check client-retry", "PASS"),
         ("check machine:produce=1,roll=1,callers=today", "PASS"),
         ("check client-retry --repaired", "PASS"),
         pytest.param("check", "all 3 protocols", marks=pytest.mark.long),
         ("simulate --protocol today --seed 1 --runs 2", "PASS"),
-        (
-            "prove --segments 1 --mode authoritative a_sealed_length_is_what_closing_answered",
-            "PASS",
-        ),
         ("conform run --reference --only roll-*", "PASS"),
         ("findings", "refused-command"),
-        ("findings F1", "F1 "),
+        ("findings F60", "F60 "),
         ("explain record_seal/5", "ROL-3"),
-        ("judge D02.toml", "PASS"),
-        ("judge D02.toml recording.jsonl", "every call agrees"),
-        ("defects D02", "PASS"),
-        ("scopes", "race"),
+        ("judge recording.jsonl", "every call agrees"),
+        ("scopes", "client-*"),
         ("--help-all", "conform run"),
     ],
 )
@@ -112,19 +106,25 @@ def test_the_library_exports_the_names_of_the_core_and_says_what_the_rest_needs(
 @pytest.mark.parametrize(
     "line",
     [
+        "check race",
+        "judge D02.toml",
+        "defects D02",
+        "findings F1",
+        "assumptions",
+        "prove --mode authoritative",
         "serve",
         "explore",
         "graph roll",
         "conform live --demo",
         "scopes --protocol target",
-        "check race --record",
+        "check client-retry --record",
         "spec --trace ROL-3",
         "defects --negated",
         "check --protocol target",
         "check target-service",
         "check target-restart --protocol target",
         "check network.toml",
-        "check race --shard 1/2",
+        "check client-retry --shard 1/2",
         "simulate --protocol target",
         "prove --protocol target",
         "conform run --role store --reference",
@@ -145,7 +145,7 @@ def test_what_needs_an_extension_is_refused_in_one_line(core, line):
 def test_an_edit_of_the_target_does_not_pass_unchecked(core):
     file = "reference/target/store.py"
     with core.edited(file, core.with_first_line(file, "replicate", "assert store")):
-        done = core.run("check", "race")
+        done = core.run("check", "client-retry")
 
     assert done.returncode == 2
     assert file in done.stderr

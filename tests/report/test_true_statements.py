@@ -8,8 +8,7 @@ import pytest
 import malachi_model
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.malachi.random.rule_invariants import TracedPlayer
-from malachi_model.checker.model.malachi.scopes.building import build_model
-from malachi_model.checker.model.malachi.scopes.naming import rules_of, settings_named
+from malachi_model.checker.model.malachi.scopes.naming import model_named, rules_of, settings_named
 from malachi_model.checker.search.chosen_invariants import judged_by
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.support.exits import Exit
@@ -112,7 +111,7 @@ def record_and_remove(front, roll, end, size, now, tell):
 )
 def test_a_search_tells_a_seal_from_a_deletion_in_the_same_call(name, invariant):
     rules = replace(rules_of(name), record_fence=record_and_remove)
-    model = judged_by(build_model(name, settings_named(name), rules), {invariant})
+    model = judged_by(model_named(name, rules), {invariant})
 
     report = search(model, max_states=3_000)
 

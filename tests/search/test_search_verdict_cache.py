@@ -405,7 +405,9 @@ def test_the_key_has_the_search_and_no_part_that_it_cannot_reach(runner, others)
 
     needed = {"search", "machine", "model", *others}
     at_top = {"__init__.py", "registry.py"}
-    assert needed <= parts <= {*needed, *at_top, "support", "versions", "report", "target"}
+    assert (
+        needed <= parts <= {*needed, *at_top, "support", "versions", "report", "target", "archive"}
+    )
 
 
 def test_the_key_has_every_file_of_the_engines():

@@ -1,6 +1,6 @@
 """The part of the list of scopes that a search of the machine needs.
 
-The module `scopes` builds all listed scopes, which loads the small models. This one does not.
+The module `scopes` builds all listed scopes, which loads the cluster model. This one does not.
 """
 
 import re
@@ -11,7 +11,12 @@ from functools import cache
 from malachi_model.checker.machine.scopes.machine_scopes import is_of_machine, machine_scope
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.common.scope_levels import Level, Size
-from malachi_model.checker.model.common.scopes_file import Table, error_at, listed_entries
+from malachi_model.checker.model.common.scopes_file import (
+    NO_SETTINGS,
+    Table,
+    error_at,
+    listed_entries,
+)
 from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 
 IN_FILE = re.compile(r"(.+\.toml)(?::(.+))?", re.IGNORECASE)
@@ -40,8 +45,7 @@ def listed_machine_scopes() -> tuple[Scope, ...]:
 def with_record(name: str, scope: Scope | None, entry: Table) -> Scope:
     """Return a scope with what its entry records about it. Raises DataFileError for None."""
     if scope is None:
-        reason = "the name means no world: add a table `world`, or write as `roll:faults=2`"
-        raise error_at(name, "", reason)
+        raise error_at(name, "", NO_SETTINGS)
     return replace(
         scope,
         size=Size(*entry["size"]) if "size" in entry else None,

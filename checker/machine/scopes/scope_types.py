@@ -59,6 +59,8 @@ class Scope:
     """The invariants that the user asked to leave out."""
     is_target: bool = False
     """Whether it runs the roles of the target protocol."""
+    is_archived: bool = False
+    """Whether it is a scope of the small models."""
     first: tuple[str, ...] = ()
     """The lines of the run that has built its initial state, where a report has to show them."""
     again: str = ""

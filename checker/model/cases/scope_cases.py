@@ -34,7 +34,7 @@ from malachi_model.checker.model.malachi.scopes.naming import (
     model_named,
     tolerated_counterexamples,
 )
-from malachi_model.checker.model.scopes.scopes import no_such_scope, scope_named
+from malachi_model.checker.model.scopes.scopes import formatter_named, no_such_scope, scope_named
 from malachi_model.checker.model.scopes.users_code import with_users_code
 from malachi_model.checker.search.chosen_invariants import all_checks, judged_by
 from malachi_model.checker.search.model import (
@@ -127,8 +127,8 @@ def fits_scope(one: str, other: str) -> bool:
     if is_scripted(other):
         return True
     # Scopes with the same structure share the function that displays their states.
-    first, second = scope_named(one), scope_named(other)
-    return first is not None and second is not None and first.show is second.show
+    are_known = scope_named(one) is not None and scope_named(other) is not None
+    return are_known and formatter_named(one) is formatter_named(other)
 
 
 def require_fit(name: str, own: str, scope: str) -> None:

@@ -1,11 +1,11 @@
 """Scopes in a user's own file, which has the format of `scopes.toml` without recorded results."""
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from malachi_model.checker.machine.budgets import CONSTANTS
 from malachi_model.checker.machine.experiments import NO_EXPERIMENT, Experiment
@@ -25,17 +25,19 @@ from malachi_model.checker.model.common.scopes_file import (
 )
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS, bugs_left_in
 from malachi_model.checker.model.malachi.bugs.today import BROKEN_BY_CODE_BUG
+from malachi_model.checker.model.malachi.cluster.settings import ScriptSettings
 from malachi_model.checker.model.malachi.defects.seeding import build_skipping
-from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
 from malachi_model.checker.model.malachi.scopes import naming
 from malachi_model.checker.model.malachi.scopes.building import (
     build_model,
+    build_script,
     reject_impossible_faults,
 )
 from malachi_model.checker.model.malachi.scopes.idle_faults import idle_faults
 from malachi_model.checker.model.malachi.scopes.malachi_settings import malachi_mistakes
 from malachi_model.checker.model.malachi.scopes.name_parts import RUN, parse_name
 from malachi_model.checker.model.malachi.scopes.naming import rules_for
+from malachi_model.checker.model.malachi.scopes.small_models import Settings, small_models
 from malachi_model.checker.model.scopes.scope_kinds import scope_kind
 from malachi_model.checker.model.scopes.scopes import formatter_of, scope_named
 from malachi_model.checker.search.model import Model
@@ -54,7 +56,7 @@ class Definition(NamedTuple):
 
     scope: Scope
     settings: object
-    """`ScopeSettings`, `MachineSettings`, or those of an extension."""
+    """`Settings`, `MachineSettings`, or those of an extension."""
     tolerated: tuple[str, ...] = ()
 
 
@@ -77,10 +79,10 @@ def definitions_in(
                 raise DataFileError(f"{file}: {unknown('scope', stem, entries)}")
             if "budget" in entries[stem]:
                 definition = _of_budget(file, name, entries[stem], experiment)
-            elif isinstance(own := settings[stem], ScopeSettings):
-                definition = _of_settings(file, name, entries[stem], own)
+            elif "network" in entries[stem]:
+                definition = _of_network(file, name, entries, settings[stem])
             else:
-                definition = _of_network(file, name, entries, own)
+                definition = _of_settings(file, name, entries[stem], settings[stem])
             definition.scope.build()  # its lines are read only here, and no search has begun yet
             found.append(definition)
     return found
@@ -95,20 +97,18 @@ def _locating_errors(file: str) -> Iterator[None]:
         raise error_at(error.scope, error.words, error.reason, file) from None
 
 
-def _settings_in(entries: Mapping[str, Table]) -> dict[str, object]:
+def _settings_in(entries: Mapping[str, Table]) -> dict[str, Any]:
     """Read each scope's settings: its `network` table for the target, or else its `world`."""
     # With `like`, a scope may copy the settings of a built-in scope, or of another in this file.
-    all_settings = dict(naming.settings_by_name())
-    found: dict[str, object] = {}
+    own: dict[str, Settings] = {}
+    found: dict[str, Any] = {}
     for name, entry in entries.items():
         for words, reason in _mistakes(name, entry):
             raise error_at(name, words, reason)
         if "network" in entry:
             found[name] = scope_kind().settings_of(name, entries)
         elif "world" in entry:
-            found[name] = all_settings[name] = naming.settings_of(
-                name, entry["world"], all_settings
-            )
+            found[name] = own[name] = naming.settings_of(name, entry["world"], own)
     return found
 
 
@@ -190,15 +190,17 @@ def _of_network(file: str, name: str, entries: Mapping[str, Table], bounds: obje
     return Definition(replace(scope_kind().own_scope(name, tables), file=file), bounds)
 
 
-def _of_settings(file: str, name: str, entry: Table, settings: ScopeSettings) -> Definition:
+def _of_settings(file: str, name: str, entry: Table, settings: Settings) -> Definition:
     parsed = parse_name(name)
+    script = settings.script if isinstance(settings, ScriptSettings) else None
     if parsed.settings or parsed.stores:
         raise DataFileError(f"{file}: {name}: give these settings in the file, not in the name")
-    if parsed.repairs and settings.script is None:
+    if parsed.repairs and script is None:
         raise DataFileError(f"{file}: {parsed.base} has no script, and only scripts take repairs")
     if parsed.mode != "raft" and (parsed.repairs or naming.has_todays_callers(settings)):
         raise DataFileError(f"{file}: {name}: repairs and today's callers need the mode raft")
-    settings = replace(settings, is_sure=False) if parsed.repairs else settings
+    if parsed.repairs and isinstance(settings, ScriptSettings):
+        settings = replace(settings, is_sure=False)
     rules = rules_for(name, settings)
     tolerated = tuple(entry.get("findings", ()))
     if naming.tolerates_open_bugs(name, settings):
@@ -210,30 +212,33 @@ def _of_settings(file: str, name: str, entry: Table, settings: ScopeSettings) ->
             for protocol_bug in still_open
             if protocol_bug in entry.get("findings", still_open)
         )
-    elif settings.script is None and "findings" not in entry:
-        tolerated = naming.counterexamples_of_kind(name, settings)
+    elif script is None and "findings" not in entry:
+        tolerated = small_models().counterexamples_of_kind(name, settings)
     scope = Scope(
         name,
         entry.get("sentence", SENTENCE),
-        partial(_model, name, settings, tolerated),
+        partial(_model, build_script if script else build_model, name, settings, tolerated),
         show=formatter_of(settings),
         mode=parsed.mode,
         file=file,
         confirm=partial(_reject_impossible_faults, file, name, entry["world"], settings, tolerated),
-        script=settings.script,
+        script=script,
+        is_archived=script is None,
     )
     return Definition(scope, settings, tolerated)
 
 
-def _model(name: str, settings: ScopeSettings, tolerated: tuple[str, ...]) -> Model:
-    return build_model(name, settings, rules_for(name, settings), tolerated, is_own=True)
+def _model(
+    build: Callable[..., Model], name: str, settings: Settings, tolerated: tuple[str, ...]
+) -> Model:
+    return build(name, settings, rules_for(name, settings), tolerated, is_own=True)
 
 
 def _reject_impossible_faults(
     file: str,
     name: str,
     table: Table,
-    settings: ScopeSettings,
+    settings: Settings,
     tolerated: tuple[str, ...],
     without: tuple[str, ...],
     limits: Limits,
@@ -241,12 +246,12 @@ def _reject_impossible_faults(
     """Raise DataFileError if the scope asks for a fault, or allows one, that happens in no run."""
 
     def require_faults(name: str, tolerated: tuple[str, ...]) -> None:
-        def build(variant: ScopeSettings) -> Model:
-            build_whole = partial(_model, name, variant, tolerated)
+        def build(variant: Settings) -> Model:
+            build_whole = partial(_model, build_model, name, variant, tolerated)
             return build_skipping(build_whole, without) if without else build_whole()
 
-        if (script := settings.script) is not None:
-            written = replace(settings, script=replace(script, acts=0, anytime=()))
+        if isinstance(settings, ScriptSettings):
+            written = replace(settings, script=replace(settings.script, acts=0, anytime=()))
             reject_impossible_faults(name, written, rules_for(name, settings), without)
         for word in idle_faults(table, settings, build, limits):
             reason = f"what `{word}` allows happens in no run: take it out, or add what it can hit"

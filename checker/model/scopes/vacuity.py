@@ -5,8 +5,9 @@ from functools import cache
 from itertools import product
 
 from malachi_model.checker.machine.scopes.scope_types import Scope
+from malachi_model.checker.model.common.scopes_file import files_of_extensions
 from malachi_model.checker.search.report import Report
-from malachi_model.checker.support.inputs import shipped_toml
+from malachi_model.checker.support.inputs import read_toml
 from malachi_model.spec.premises import premises
 
 
@@ -14,7 +15,9 @@ from malachi_model.spec.premises import premises
 def idle_reasons() -> Mapping[tuple[str, str], str]:
     """Return the reasons in `idle.toml` why preconditions are never met, by (scope, invariant)."""
     found: dict[tuple[str, str], str] = {}
-    for each in shipped_toml("malachi_model.checker.model.scopes", "idle.toml")["idle"]:
+    for each in (
+        row for path in files_of_extensions("idle.toml") for row in read_toml(path)["idle"]
+    ):
         for pair in product(each["scopes"], each["invariants"]):
             assert pair not in found, f"{pair} is listed twice"
             found[pair] = each["reason"]

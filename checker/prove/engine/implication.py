@@ -1,6 +1,7 @@
 """Asks Z3 whether the assumptions on an execution path imply the invariants to be proved."""
 
 import re
+import time
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Any
@@ -12,7 +13,7 @@ from malachi_model.checker.prove.engine.paths import CodePath
 from malachi_model.checker.prove.engine.solving import NO_LIMIT, Hearer, UndecidedError
 from malachi_model.checker.support.formulas import Formula, all_of, any_of, negation, smtlib
 
-_CACHE_IGNORES = ("ClaimSolver",)  # the key has this text and the version of Z3
+_CACHE_IGNORES = ("ClaimSolver", "time")  # the key has this text and the version of Z3
 
 NEVER_TAKEN = "no state takes this step, so nothing is proved of it"
 
@@ -43,6 +44,11 @@ def path_facts(
     narrowed = (any_of(*(all_of(*map(formula_of, one)) for one in each)) for each in path.assumed)
     decided = map(formula_of, (*path.domain, *path.condition))
     return as_facts((*assumed, *(each for each in narrowed if each not in hints), *decided))
+
+
+def wall_seconds() -> float:
+    """Return the time of a clock with which a cached proof may measure, but decide nothing."""
+    return time.perf_counter()
 
 
 def obligation_json(

@@ -22,7 +22,7 @@ FOLDERS = (*checkouts.FOLDERS, "testbed", "tests")
 APART = frozenset(
     (
         # What is wrong on purpose, or is no part of the protocol.
-        *("assumptions.py", "local_fixes.py", "trial_fixes.py"),
+        *("dropping.py", "local_fixes.py", "trial_fixes.py"),
         # What judges, and what chooses the scopes that are judged.
         *("goals.py", "judging.py", "moving.py", "progress.py", "scopes.py"),
     )

@@ -18,7 +18,7 @@ from malachi_model.checker.model.cases.machine import CALLS as RECORDED_CALLS
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS, RANKED_PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.bugs.repair_order import STEPS, repairs_needed_by
 from malachi_model.checker.model.malachi.calls.calls import CALLS
-from malachi_model.checker.model.malachi.counterexamples.assumptions import ASSUMPTIONS
+from malachi_model.checker.model.malachi.counterexamples.assumptions import all_assumptions
 from malachi_model.checker.model.malachi.counterexamples.catalogue import (
     COUNTEREXAMPLES,
     counterexample_named,
@@ -176,7 +176,7 @@ def describe_remedy(name: str) -> Facts:
 
 def describe_assumption(name: str) -> Facts:
     """Describe an assumption, given its id or its title."""
-    found = next(each for each in ASSUMPTIONS if name in {each.name, each.title})
+    found = next(each for each in all_assumptions() if name in {each.name, each.title})
     yield "assumption", f"{found.name} {found.title}: {found.sentence}"
     yield from spec_rule_sentences([found.rule_id])
     yield "without it", found.without
@@ -324,7 +324,7 @@ _FIRST = (
     Catalogue(
         "remedy", lambda: (it.name + REMEDY for it in COUNTEREXAMPLES if it.remedy), describe_remedy
     ),
-    Catalogue("assumption", lambda: ids_and_titles(ASSUMPTIONS), describe_assumption),
+    Catalogue("assumption", lambda: ids_and_titles(all_assumptions()), describe_assumption),
     Catalogue("scope", lambda: (each.name for each in ALL_SCOPES), describe_scope, scope_named),
     Catalogue("chapter", lambda: PAGES, describe_chapter),
     Catalogue(

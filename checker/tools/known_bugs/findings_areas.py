@@ -4,9 +4,7 @@ from collections.abc import Iterator
 
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.malachi.bugs.suspicions import PLACES, CleanScope, SuspectedArea
-from malachi_model.checker.model.malachi.counterexamples.assumptions import (
-    ASSUMPTIONS,
-)
+from malachi_model.checker.model.malachi.counterexamples.assumptions import all_assumptions
 from malachi_model.checker.model.malachi.counterexamples.catalogue import (
     COUNTEREXAMPLES,
 )
@@ -40,7 +38,7 @@ def area_lines(place: SuspectedArea) -> Iterator[str]:
     yield f"{place.name}: {place.sentence}"
     for counterexample in (each for each in COUNTEREXAMPLES if each.name in place.counterexamples):
         yield f"  found      {counterexample.name} {counterexample.title}: {counterexample.meaning}"
-    for each in (each for each in ASSUMPTIONS if each.name in place.assumptions):
+    for each in (each for each in all_assumptions() if each.name in place.assumptions):
         yield f"  rests on   {each.name} {each.title}: {each.sentence}"
     for sound in place.sound:
         scope = scope_of(sound)

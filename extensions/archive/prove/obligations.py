@@ -30,12 +30,12 @@ from typing import TYPE_CHECKING, cast
 from malachi_model.checker.model.malachi.calls.event_recorder import Recorder
 from malachi_model.checker.model.malachi.calls.first_topic import RANGE, segment_of
 from malachi_model.checker.model.malachi.calls.rules import REFERENCE, Rules
-from malachi_model.checker.model.malachi.mechanisms.variables import (
+from malachi_model.checker.prove.engine.paths import Draw
+from malachi_model.extensions.archive.mechanisms.variables import (
     Reading,
     stored_in,
     topic_listing,
 )
-from malachi_model.checker.prove.engine.paths import Draw
 from malachi_model.extensions.archive.prove import replicas, start_states
 from malachi_model.extensions.archive.prove.proving import (
     FRONT_INVARIANTS,

@@ -27,7 +27,6 @@ A state (`Parts`) maps the names of variables to values: "control" is the contro
 "f2" are the frontends, and "s0", "s1" and so on hold the copies of the segment with that number.
 """
 
-import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import closing
 from dataclasses import dataclass, field, replace
@@ -43,8 +42,15 @@ from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.invariants.bindings import bindings_of
 from malachi_model.checker.model.malachi.invariants.projection import seen_by
 from malachi_model.checker.model.malachi.invariants.queries import Queries
-from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
-from malachi_model.checker.model.malachi.mechanisms.variables import (
+from malachi_model.checker.prove.engine.implication import NEVER_TAKEN, wall_seconds
+from malachi_model.checker.prove.engine.integers import NotSymbolicError
+from malachi_model.checker.prove.engine.loops import watching_loops
+from malachi_model.checker.prove.engine.paths import Draw, Explorer, ReplayedDraw, using_draw
+from malachi_model.checker.prove.engine.solving import Hearer, Solver, UndecidedError
+from malachi_model.checker.prove.engine.stand_ins import RunTuple, symbolic_lengths
+from malachi_model.checker.search.model import After, Model, Outcome, Parts, Step, StepLaw
+from malachi_model.extensions.archive.mechanisms.settings import ScopeSettings
+from malachi_model.extensions.archive.mechanisms.variables import (
     Answered,
     Copies,
     Fence,
@@ -53,16 +59,9 @@ from malachi_model.checker.model.malachi.mechanisms.variables import (
     stored_in,
     topic_listing,
 )
-from malachi_model.checker.model.malachi.scopes.building import build_model
-from malachi_model.checker.prove.engine.implication import NEVER_TAKEN
-from malachi_model.checker.prove.engine.integers import NotSymbolicError
-from malachi_model.checker.prove.engine.loops import watching_loops
-from malachi_model.checker.prove.engine.paths import Draw, Explorer, ReplayedDraw, using_draw
-from malachi_model.checker.prove.engine.solving import Hearer, Solver, UndecidedError
-from malachi_model.checker.prove.engine.stand_ins import RunTuple, symbolic_lengths
-from malachi_model.checker.search.model import After, Model, Outcome, Parts, Step, StepLaw
 from malachi_model.extensions.archive.prove import start_states
 from malachi_model.extensions.archive.prove.closure import SHAPE, SHAPE_RULE_ID, has_assumed_form
+from malachi_model.extensions.archive.scopes.building import build_model
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.producing import encoded_size
 from malachi_model.reference.vnodes import View
@@ -71,8 +70,6 @@ from malachi_model.spec.premises import Judgement, clause_cited
 from malachi_model.spec.replies import Appended, Sealed
 from malachi_model.spec.truth import Acknowledged, Listing, Stored
 from malachi_model.spec.vocabulary import ByteSize, Offset
-
-_CACHE_IGNORES = ("time",)  # it measures, and decides nothing
 
 
 @dataclass(frozen=True, slots=True)
@@ -439,7 +436,7 @@ def prove_obligation(
     """
     worked = ObligationResult(name)
     explorer = Explorer(Solver(timeout, hear))
-    started = time.perf_counter()
+    started = wall_seconds()
     shapes: set[frozenset[tuple[str, int]]] = set()
     is_taken = False
     paths = explorer.paths(lambda: tuple(stage(explorer)))
@@ -463,7 +460,7 @@ def prove_obligation(
     if not is_taken and worked.unknown is None:
         worked.unknown = NEVER_TAKEN
     worked.shapes = len(shapes)
-    worked.seconds = time.perf_counter() - started
+    worked.seconds = wall_seconds() - started
     return worked
 
 
@@ -474,7 +471,7 @@ def _attempt_claim(
     if judged.refuted is not None:
         return
     judged.paths += 1
-    started = time.perf_counter()
+    started = wall_seconds()
     try:
         for branch in explorer.branches(claim.holds):
             if not branch.outcome:
@@ -482,7 +479,7 @@ def _attempt_claim(
                 break
     except UndecidedError as error:
         judged.unknown = str(error)
-    judged.seconds += time.perf_counter() - started
+    judged.seconds += wall_seconds() - started
 
 
 def replay_refuted(stage: Obligation, refuted: StepCounterexample, invariant: str) -> ProofStep:

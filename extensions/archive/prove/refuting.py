@@ -14,10 +14,6 @@ from functools import partial
 
 from malachi_model.checker.model.malachi.calls.rules import REFERENCE, Rules, with_changes
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
-from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
-from malachi_model.checker.model.malachi.mechanisms.variables import Sent
-from malachi_model.checker.model.malachi.scopes.building import build_model
-from malachi_model.checker.model.malachi.scopes.naming import settings_by_name, settings_named
 from malachi_model.checker.prove.contracts.refuted import REFUTED_OF_PAGES, Refutation
 from malachi_model.checker.prove.engine.integers import NotSymbolicError
 from malachi_model.checker.prove.reports.outcome import MOST_STATES, Reach
@@ -25,9 +21,13 @@ from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.search.model import Law, Model, Parts, Step, StepLaw
 from malachi_model.checker.search.report import Limits, Trace
 from malachi_model.checker.support.inputs import shipped_toml
+from malachi_model.extensions.archive.mechanisms.settings import ScopeSettings
+from malachi_model.extensions.archive.mechanisms.variables import Sent
 from malachi_model.extensions.archive.prove import proving
 from malachi_model.extensions.archive.prove.obligations import invariant_rule_id, obligations
 from malachi_model.extensions.archive.prove.symbolic_search import search_all_integers
+from malachi_model.extensions.archive.scopes.building import build_model
+from malachi_model.extensions.archive.scopes.naming import settings_by_name, settings_named
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.producing import encoded_size
 from malachi_model.spec.premises import in_words
@@ -54,7 +54,7 @@ def is_covered(defect: str) -> bool:
     settings = settings_named(fault.scope)
     if settings is None or settings.has_consumer:
         return settings is not None and not fault.changes.keys().isdisjoint(PAGES)
-    if settings.orders or settings.script is not None:
+    if settings.orders:
         return False
     return not (
         settings.is_reshaped or settings.has_brokers or settings.restarts or settings.settles

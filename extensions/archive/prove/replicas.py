@@ -15,14 +15,14 @@ from typing import Any, cast
 
 from malachi_model.checker.model.malachi.calls.first_topic import BROKERS, RANGE, TOPIC, segment_of
 from malachi_model.checker.model.malachi.calls.rules import Rules
-from malachi_model.checker.model.malachi.mechanisms.variables import (
+from malachi_model.checker.prove.engine.paths import Draw
+from malachi_model.checker.prove.engine.stand_ins import RunTuple, run_of, symbolic_len
+from malachi_model.checker.prove.repaired.symbols import RunList, record_run, symbolic_records
+from malachi_model.extensions.archive.mechanisms.variables import (
     Copies,
     stored_in,
     topic_listing,
 )
-from malachi_model.checker.prove.engine.paths import Draw
-from malachi_model.checker.prove.engine.stand_ins import RunTuple, run_of, symbolic_len
-from malachi_model.checker.prove.repaired.symbols import RunList, record_run, symbolic_records
 from malachi_model.extensions.archive.prove.proving import Obligation, ProofStep, claim
 from malachi_model.extensions.archive.prove.start_states import view_with_segments
 from malachi_model.reference.coordinating import FenceAnswer

@@ -4,7 +4,6 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from malachi_model.checker.model.malachi.mechanisms.formatting import format_one_range
 from malachi_model.checker.prove.engine.proxies import PREMISES
 from malachi_model.checker.prove.proof_run import ProofSetup
 from malachi_model.checker.prove.reports.inductive import print_invariant_table, print_open_points
@@ -13,6 +12,7 @@ from malachi_model.checker.report.malachi.runs.counterexamples import format_tra
 from malachi_model.checker.search.model import Parts
 from malachi_model.checker.support.output import say
 from malachi_model.checker.support.wording import counted
+from malachi_model.extensions.archive.mechanisms.formatting import format_one_range
 from malachi_model.extensions.archive.prove.closure import SHAPE
 from malachi_model.extensions.archive.prove.obligations import (
     CUT,

@@ -4,8 +4,6 @@ from collections.abc import Hashable, Mapping
 from dataclasses import replace
 
 from malachi_model.checker.model.malachi.calls.rules import REFERENCE, Rules
-from malachi_model.checker.model.malachi.mechanisms.formatting import format_one_range
-from malachi_model.checker.model.malachi.mechanisms.variables import Copies
 from malachi_model.checker.prove.engine.implication import (
     condition_json,
     obligation_json,
@@ -16,6 +14,8 @@ from malachi_model.checker.prove.proof_run import Plain, ProofSetup
 from malachi_model.checker.search.model import Parts
 from malachi_model.checker.support.differences import differences
 from malachi_model.checker.support.differences import shown as words
+from malachi_model.extensions.archive.mechanisms.formatting import format_one_range
+from malachi_model.extensions.archive.mechanisms.variables import Copies
 from malachi_model.extensions.archive.prove.obligations import obligations
 from malachi_model.extensions.archive.prove.proving import (
     Attempt,

@@ -26,18 +26,6 @@ from malachi_model.checker.model.malachi.calls.first_topic import (
     first_view,
     segment_of,
 )
-from malachi_model.checker.model.malachi.mechanisms.producing import BatchSteps
-from malachi_model.checker.model.malachi.mechanisms.stepping import owner_of, with_owner
-from malachi_model.checker.model.malachi.mechanisms.variables import (
-    Answered,
-    Closed,
-    Copies,
-    Fence,
-    Reading,
-    Sent,
-    stored_in,
-    topic_listing,
-)
 from malachi_model.checker.prove.engine.paths import Draw, active_draw
 from malachi_model.checker.prove.engine.stand_ins import (
     AnyRun,
@@ -49,6 +37,18 @@ from malachi_model.checker.prove.engine.stand_ins import (
     run_of,
 )
 from malachi_model.checker.search.model import Step
+from malachi_model.extensions.archive.mechanisms.producing import BatchSteps
+from malachi_model.extensions.archive.mechanisms.stepping import owner_of, with_owner
+from malachi_model.extensions.archive.mechanisms.variables import (
+    Answered,
+    Closed,
+    Copies,
+    Fence,
+    Reading,
+    Sent,
+    stored_in,
+    topic_listing,
+)
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.frontend import open as open_frontend

@@ -14,7 +14,6 @@ from typing import Any, TypeVar, cast
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.malachi.invariants import projection
 from malachi_model.checker.model.malachi.invariants.projection import IdentityCached
-from malachi_model.checker.model.malachi.mechanisms.stepping import owner_of, with_owner
 from malachi_model.checker.prove.engine.integers import Atom, NotSymbolicError, atom_of, unknown
 from malachi_model.checker.prove.engine.solving import Clause
 from malachi_model.checker.prove.engine.stand_ins import (
@@ -27,6 +26,7 @@ from malachi_model.checker.prove.engine.stand_ins import (
 )
 from malachi_model.checker.search.model import Model, Parts, Step
 from malachi_model.checker.versions.patching import Patch, replaced
+from malachi_model.extensions.archive.mechanisms.stepping import owner_of, with_owner
 from malachi_model.reference import store
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.producing import RECORD_OVERHEAD

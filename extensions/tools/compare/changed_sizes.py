@@ -40,7 +40,7 @@ Both versions are searched in plain Python, which has to finish in seconds.
 """
 MOST_SECONDS = 20
 """The time after which the searches for new and lost states are given up."""
-RECORD = ("checker/model/scopes/scopes.toml", "checker/generated/layers.txt")
+RECORD = ("*/scopes/scopes.toml", "checker/generated/layers.txt")
 
 
 class Reachable:

@@ -144,7 +144,7 @@ class SearchBatch:
 def max_acts(scope: Scope) -> int:
     """Return how many freely chosen acts a run of this scope may have; 0 if it allows none."""
     settings = settings_named(scope.name)
-    return settings.script.acts if settings is not None and settings.script is not None else 0
+    return settings.script.acts if settings is not None else 0
 
 
 def scheduler_player(scheduler: Scheduler) -> Playing:

@@ -21,13 +21,13 @@ import pydot
 from malachi_model.checker.machine.budgets import MachineSettings
 from malachi_model.checker.machine.moves import Acting
 from malachi_model.checker.machine.scopes.machine_scopes import start_of
-from malachi_model.checker.model.malachi.mechanisms.variables import Copies
 from malachi_model.checker.model.scopes.fencecore import fencecore
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report.lookup.citations import ROOT, python_files
 from malachi_model.checker.search.model import Model, Parts
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.wording import id_text
+from malachi_model.extensions.archive.mechanisms.variables import Copies
 from malachi_model.extensions.tools.graph import as_dot, reachable_graph
 from malachi_model.reference import controlplane
 from malachi_model.reference.controlplane import Metadata, ranges_of, segments_of

@@ -8,13 +8,13 @@ from importlib.util import find_spec
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from malachi_model.checker.model.malachi.counterexamples.assumptions import ASSUMPTIONS
 from malachi_model.checker.report.malachi.bugs.expectations import expectation_of, search_recorded
 from malachi_model.checker.report.malachi.bugs.explanations import Explanation
 from malachi_model.checker.report.malachi.bugs.stories import all_explanations, stories
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.garbage import infrequent_gc
 from malachi_model.checker.support.output import complain
+from malachi_model.extensions.archive.assumptions.listed import ASSUMPTIONS
 from malachi_model.extensions.tools.explorer.bundle import write_explorer
 from malachi_model.extensions.tools.site.folder import replace_site
 from malachi_model.extensions.tools.site.table_rows import read_runs

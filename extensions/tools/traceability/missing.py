@@ -72,7 +72,7 @@ def missing_scopes() -> Iterator[str]:
     for name, scopes in (("open-NAME", default), ("open-NAME-repaired", repaired)):
         all_settings = (settings_named(each.name) for each in scopes)
         # `anytime` has the kinds of acts that an open search may choose at any step.
-        named = {kind for it in all_settings if it and it.script for kind in it.script.anytime}
+        named = {kind for it in all_settings if it for kind in it.script.anytime}
         for kind in (each for each in kinds_of_acts() if each not in named):
             yield f"{kind}: add a scope {name} with it in checker/model/scopes/scopes.toml"
 

@@ -17,8 +17,7 @@ from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
 from malachi_model.checker.model.malachi.defects.seeding import Defect
 from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS
-from malachi_model.checker.model.malachi.mechanisms.goals import scope_kind
-from malachi_model.checker.model.malachi.scopes.naming import is_scripted, settings_named
+from malachi_model.checker.model.malachi.scopes.naming import is_scripted
 from malachi_model.checker.model.scopes.counts import recorded_counts
 from malachi_model.checker.model.scopes.defect_harms import HARMS, witness_of
 from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
@@ -32,6 +31,7 @@ from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Law, ProgressGoal, StepLaw
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.inputs import shipped_toml
+from malachi_model.extensions.archive.scopes.naming import kind_named
 
 PAGE = Path(__file__).with_name("necessity.toml")
 HEAD = """\
@@ -196,13 +196,11 @@ def find_entry(fault: Defect, scope: str) -> Necessity | None:
 
 def scopes_to_try(fault: Defect) -> Iterator[str]:
     """Yield the scopes in which to try a defect: its own, then small scopes of the same kind."""
-    own = settings_named(fault.scope)
+    own = kind_named(fault.scope)
     assert own is not None, f"{fault.scope} names a scope"
     yield fault.scope
     for scope in SCOPES:
-        settings = settings_named(scope.name)
-        is_alike = settings is not None and scope_kind(settings) == scope_kind(own)
-        if scope.name != fault.scope and scope.is_small and is_alike:
+        if scope.name != fault.scope and scope.is_small and kind_named(scope.name) == own:
             yield scope.name
 
 

@@ -27,11 +27,16 @@ OTHER_MODELS = (
     "checker.model.malachi.bugs.",
     "checker.model.malachi.cluster.",
     "checker.model.malachi.guarantees.",
-    "checker.model.malachi.mechanisms.",
+    "extensions.archive.mechanisms.",
 )
 OLDER_MODELS = (
-    *(f"malachi.{it}" for it in ("cluster", "guarantees", "mechanisms", "random", "defects")),
-    *("malachi.invariants.", "malachi.scopes.naming", "scopes.scopes"),
+    *(f"malachi.{it}" for it in ("cluster", "guarantees", "random", "defects")),
+    *(
+        "malachi_model.extensions.archive.mechanisms",
+        "malachi.invariants.",
+        "malachi.scopes.naming",
+        "scopes.scopes",
+    ),
 )
 
 

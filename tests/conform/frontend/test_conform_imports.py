@@ -17,11 +17,14 @@ code = run(["conform", "run", "--jobs=1", "--only=roll-the-*", "--only=walk-roll
 print(*sys.modules)
 sys.exit(code)
 """
-MODELS = tuple(
-    f"malachi_model.checker.model.malachi.{folder}."
-    for folder in ("mechanisms", "cluster", "random", "scopes", "counterexamples", "defects")
+MODELS = (
+    "malachi_model.extensions.archive.mechanisms",
+    *(
+        f"malachi_model.checker.model.malachi.{folder}."
+        for folder in ("cluster", "random", "scopes", "counterexamples", "defects")
+    ),
 )
-WITHOUT_STEPS = {f"{MODELS[0]}freedoms", f"{MODELS[0]}variables", f"{MODELS[3]}name_parts"}
+WITHOUT_STEPS = {f"{MODELS[3]}name_parts"}
 
 
 @pytest.mark.slow

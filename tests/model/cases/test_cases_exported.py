@@ -30,10 +30,10 @@ from malachi_model.checker.model.cases.state_traces import (
     trace_in_itf,
 )
 from malachi_model.checker.model.malachi.counterexamples.catalogue import counterexample_named
-from malachi_model.checker.model.malachi.mechanisms.variables import CommandResult
 from malachi_model.checker.model.scopes.fencecore import fencecore
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.support.exits import Exit
+from malachi_model.extensions.archive.mechanisms.variables import CommandResult
 from malachi_model.spec.replies import Ok
 from tests.support.outputs.schemas import validator
 from tests.support.searches.toy_models import relay

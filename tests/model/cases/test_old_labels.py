@@ -11,8 +11,8 @@ import pytest
 
 from malachi_model.checker.model.cases.old_labels import accepted_wordings, is_same_value
 from malachi_model.checker.model.malachi.scopes.building import build_model
-from malachi_model.checker.model.malachi.scopes.naming import settings_named
 from malachi_model.checker.model.scopes.scopes import scope_named
+from malachi_model.extensions.archive.scopes.naming import settings_named
 from malachi_model.extensions.tools.explorer.screens import ScreenRequest, handle_request
 from malachi_model.extensions.tools.explorer.stepping.stages import ModelStepper
 from testbed.releases import released

@@ -28,6 +28,10 @@ def record(tmp_path, monkeypatch):
     """A copy of the record, which `check` reads and writes in place of the checkout's."""
     for file in (counts.PATH, sizes.FOLDER / "scopes.toml", sizes.GENERATED / "layers.txt"):
         (tmp_path / file.name).write_bytes(file.read_bytes())
+    others = [tmp_path / f"{it.parents[1].name}.toml" for it in sizes.files_of_extensions()]
+    for file, copy in zip(sizes.files_of_extensions(), others, strict=True):
+        copy.write_bytes(file.read_bytes())
+    monkeypatch.setattr(sizes, "files_of_extensions", lambda: others)
     monkeypatch.setattr(counts, "PATH", tmp_path / "counts.txt")
     monkeypatch.setattr(sizes, "FOLDER", tmp_path)
     monkeypatch.setattr(sizes, "GENERATED", tmp_path)

@@ -10,7 +10,14 @@ from malachi_model.checker.model.malachi.scopes.malachi_settings import read_ent
 from malachi_model.checker.model.scopes import scopes
 from malachi_model.checker.model.scopes.own_scopes import mistakes_in
 from malachi_model.checker.support.wording import DataFileError
+from malachi_model.extensions.archive.scopes import naming as archived
 from malachi_model.extensions.target.scopes import target_scopes
+
+CACHED = (
+    (naming, "settings_by_name"),
+    (naming, "_names_of_small_models"),
+    (archived, "settings_by_name"),
+)
 
 
 @pytest.mark.parametrize(
@@ -39,9 +46,10 @@ def test_a_mistake_is_one_line_with_its_place(tmp_path, monkeypatch, line, golde
     file = tmp_path / "scopes.toml"
     file.write_text(f'[mine]\nsentence = "first"\nworld.bits = 1\n{line}\n', "utf-8")
     monkeypatch.setattr(scopes_file, "_file", lambda: file)
-    monkeypatch.setattr(naming, "settings_by_name", cache(naming.settings_by_name.__wrapped__))
+    for module, name in CACHED:
+        monkeypatch.setattr(module, name, cache(getattr(module, name).__wrapped__))
     monkeypatch.setattr(naming, "_entries_for_models", read_entries)
-    for module in (naming, scopes):
+    for module in (naming, archived, scopes):
         monkeypatch.setattr(module, "scope_entries", read_entries)
 
     with golden.raises("check", DataFileError, "scopes.toml:4"):

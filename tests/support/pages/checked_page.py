@@ -6,8 +6,8 @@ from collections import defaultdict
 from functools import cache
 from importlib import import_module
 
-from malachi_model.checker.model.malachi.mechanisms import progress
 from malachi_model.checker.model.malachi.random.demands import demandable
+from malachi_model.extensions.archive.mechanisms import progress
 from malachi_model.extensions.target.commands.protocol import TARGET
 from malachi_model.extensions.target.model.invariants.statements import INVARIANTS as OF_TARGET
 from malachi_model.spec import laws

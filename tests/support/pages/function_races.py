@@ -10,7 +10,7 @@ from itertools import islice
 from malachi_model.checker.model.malachi.calls.calls import CALL_OF_RULE
 from malachi_model.checker.model.malachi.defects.seeding import model_with
 from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
-from malachi_model.checker.model.malachi.scopes.naming import settings_named
+from malachi_model.checker.model.malachi.scopes.naming import any_settings_named
 from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.search.chosen_invariants import judged_by
 from malachi_model.checker.search.explore import search
@@ -22,7 +22,7 @@ CANDIDATES = [
     scope
     for scope in SCOPES
     if scope.is_counted and scope.mode == "raft" and ":" not in scope.name
-    if settings_named(scope.name) and not parse_name(scope.name).repairs
+    if any_settings_named(scope.name) and not parse_name(scope.name).repairs
     if scope.size.states > scope.size.depth + 1  # a single run is no race
 ]
 

@@ -1,6 +1,6 @@
 """Takes the steps of a small model by hand."""
 
-from malachi_model.checker.model.malachi.mechanisms.formatting import format_one_range
+from malachi_model.extensions.archive.mechanisms.formatting import format_one_range
 
 
 class Run:

@@ -227,7 +227,7 @@ def test_the_explanation_of_a_progress_goal_has_its_source_location() -> None:
 
     assert explanation is not None
     assert explanation.invariant_at is not None
-    assert explanation.invariant_at.file == "checker/model/malachi/mechanisms/progress.py"
+    assert explanation.invariant_at.file == "extensions/archive/mechanisms/progress.py"
     line = (ROOT / explanation.invariant_at.file).read_text("utf-8").splitlines()
     assert "def " in line[explanation.invariant_at.line - 1]
 

@@ -131,7 +131,7 @@ def test_invariants_and_defects_do_not_count_as_implementing_a_rule(
     page: str, tmp_path: Path
 ) -> None:
     """Citations count neither in these files nor in a function that calls itself an overlay."""
-    folder = tmp_path / "checker/model/malachi/mechanisms"
+    folder = tmp_path / "extensions/archive/mechanisms"
     folder.mkdir(parents=True)
     (folder / page).parent.mkdir(exist_ok=True)
     (folder / page).write_text('def judge():\n    """[ROL-7] Judge."""\n')

@@ -160,3 +160,14 @@ class Script:
             **{name: word for name in CHOICES if (word := getattr(self, name)) != CHOICES[name][0]},
             **{name: str(it) for name in NUMBERS if (it := getattr(self, name)) != NUMBERS[name]},
         }
+
+
+@dataclass(frozen=True, slots=True)
+class ScriptSettings:
+    """The settings of a scope of the cluster."""
+
+    script: Script
+    faults: int = 0
+    """The total number of faults that may happen."""
+    is_sure: bool = False
+    """Whether consumers are served only what a majority holds (RDG-37)."""

@@ -18,6 +18,7 @@ from malachi_model.checker.model.malachi.scopes.naming import (
     settings_named,
     tolerated_counterexamples,
 )
+from malachi_model.checker.model.malachi.scopes.small_models import small_models
 from malachi_model.checker.search.chosen_invariants import (
     build_without_invariants,
     judged_by,
@@ -45,7 +46,7 @@ def model_with(
     an invariant that is plausible but false. Violations are tolerated only if one of
     `counterexamples` explains them.
     """
-    scope_settings = settings_named(scope)
+    scope_settings: Any = settings_named(scope) or small_models(scope).settings_named(scope)
     assert scope_settings is not None, f"{scope} names a scope"
     chosen = replace(scope_settings, **settings)
     rules = with_changes(rules_for(scope, scope_settings, is_raft=is_raft), changes)

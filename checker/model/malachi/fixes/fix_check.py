@@ -178,6 +178,5 @@ def harms_in(scope: str, rules: Rules) -> Harms:
 def script_named(scope: str) -> Script:
     """Return the script of a listed scope or of a run's name."""
     settings = settings_named(scope)
-    assert settings is not None, f"{scope} names a scope"
-    assert settings.script is not None, f"{scope} has a script"
+    assert settings is not None, f"{scope} names a script"
     return settings.script

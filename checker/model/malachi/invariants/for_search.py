@@ -1,12 +1,17 @@
 """Converts the invariants of `table` into the `Law` and `StepLaw` objects that a search checks."""
 
 from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from typing import Any, NamedTuple
 
 from malachi_model.checker.model.malachi.calls.event_recorder import AnyEvent
-from malachi_model.checker.model.malachi.invariants.bindings import Binding, Test, bindings_of
+from malachi_model.checker.model.malachi.invariants.bindings import (
+    Binding,
+    Test,
+    all_invariants,
+    bindings_of,
+)
 from malachi_model.checker.model.malachi.invariants.known_counterexamples import (
     RECOGNISERS,
     counterexamples_in,
@@ -15,8 +20,8 @@ from malachi_model.checker.model.malachi.invariants.projection import IdentityCa
 from malachi_model.checker.model.malachi.invariants.queries import Need, Queries
 from malachi_model.checker.model.malachi.invariants.subjects import Selection, StepEvents, Subject
 from malachi_model.checker.model.malachi.invariants.table import REMOVING
-from malachi_model.checker.search.model import Law, Parts, Step, StepLaw
-from malachi_model.spec.premises import Judgement, clause_cited, in_words, premise_of
+from malachi_model.checker.search.model import Law, Model, Parts, Step, StepLaw
+from malachi_model.spec.premises import Judgement, clause_cited, in_words, is_tempting, premise_of
 
 
 class Footprint(NamedTuple):
@@ -99,6 +104,27 @@ class _LastTransition(IdentityCached[[ModelView, Step, Parts, Parts], StepEvents
 
 
 transition_of = _LastTransition(step_events).of
+
+
+def with_search_invariants(
+    model: Model,
+    source: ModelView,
+    left_out: Collection[str],
+    names: Collection[str],
+    counterexamples: Collection[str],
+) -> Model:
+    """Return a model with the invariants for which `source` has the data.
+
+    Those in `left_out`, and the tempting ones, are added only if they are in `names`.
+    """
+    found = [
+        as_search_invariant(source, invariant, counterexamples)
+        for name, invariant in all_invariants().items()
+        if name in names or not (name in left_out or is_tempting(invariant))
+    ]
+    invariants = tuple(each for each in found if isinstance(each, Law))
+    step_invariants = (each for each in found if isinstance(each, StepLaw))
+    return replace(model, laws=invariants, step_laws=(*model.step_laws, *step_invariants))
 
 
 def as_search_invariant(

@@ -1,7 +1,7 @@
 """`Queries`: the interface through which invariants query one moment of a run.
 
 It has two implementations: for a state of a searched scope
-(`model/malachi/mechanisms/state_access.py`), and for a moment of a stream of events
+(`cluster/search/state_invariants.py`), and for a moment of a stream of events
 (`run_state.py`). Each supplies the basic queries; the rest is computed here.
 """
 

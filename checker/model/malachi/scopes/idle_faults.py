@@ -6,28 +6,29 @@ Such a fault changes nothing: the search has the same size without it.
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from functools import cache
-from typing import Any, NamedTuple
+from itertools import starmap
+from typing import NamedTuple
 
 from malachi_model.checker.model.common.scopes_file import Table
-from malachi_model.checker.model.malachi.mechanisms.settings import FaultKind, ScopeSettings
+from malachi_model.checker.model.malachi.cluster.settings import ScriptSettings
+from malachi_model.checker.model.malachi.scopes.small_models import Settings, small_models
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Limits, OutOfTimeError
 
 SHORT_SEARCHES = (100, 1_000, 10_000)
 """Most faults show within so many states, which saves a search to the end."""
-FAULTS_OF_WRITERS = ("spares", "shortages", "failovers", "deaths")
 
 
 class Allowed(NamedTuple):
     """A fault as the table names it, and the settings without it."""
 
     word: str
-    without: ScopeSettings
+    without: Settings
 
 
 def idle_faults(
-    table: Table, settings: ScopeSettings, build: Callable[[ScopeSettings], Model], limits: Limits
+    table: Table, settings: Settings, build: Callable[[Settings], Model], limits: Limits
 ) -> Iterator[str]:
     """Yield the word of each fault in the table that never happens. Raises OutOfTimeError."""
     sizes = _sizes_of(build(settings), limits)
@@ -63,31 +64,13 @@ def _sizes_of(model: Model, limits: Limits) -> Callable[[int | None], _Size]:
     return size
 
 
-def _allowed_in(table: Table, settings: ScopeSettings) -> Iterator[Allowed]:
+def _allowed_in(table: Table, settings: Settings) -> Iterator[Allowed]:
     """Yield the faults that the table itself names, and not those that it has through `like`."""
+    if not isinstance(settings, ScriptSettings):
+        yield from starmap(Allowed, small_models().faults_in(table, settings))
+        return
     if table.get("faults"):
         yield Allowed("faults", replace(settings, faults=0))
-    for word in table.get("kinds", ()):
-        yield Allowed(word, replace(settings, kinds=settings.kinds - {FaultKind[word.upper()]}))
-    for name, times in table.get("restarts", {}).items():
-        if times:
-            yield Allowed("restarts", replace(settings, restarts={**settings.restarts, name: 0}))
-    if table.get("expiries"):
-        yield Allowed("expiries", replace(settings, expiries=0))
-    yield from _allowed_beside_a_consumer(table, settings)
-    if settings.script is not None:
-        for word in table.get("script", {}).get("unreliable", ()):
-            others = tuple(each for each in settings.script.unreliable if each != word)
-            yield Allowed(
-                word, replace(settings, script=replace(settings.script, unreliable=others))
-            )
-
-
-def _allowed_beside_a_consumer(table: Table, settings: ScopeSettings) -> Iterator[Allowed]:
-    for word, times in table.get("troubles", {}).items():
-        if times:
-            yield Allowed(word, replace(settings, troubles=replace(settings.troubles, **{word: 0})))
-    for word in FAULTS_OF_WRITERS:
-        if table.get("future", {}).get(word):
-            none: dict[str, Any] = {word: 0}
-            yield Allowed(word, replace(settings, future=replace(settings.future, **none)))
+    for word in table.get("script", {}).get("unreliable", ()):
+        others = tuple(each for each in settings.script.unreliable if each != word)
+        yield Allowed(word, replace(settings, script=replace(settings.script, unreliable=others)))

@@ -28,7 +28,10 @@ from malachi_model.checker.model.malachi.bugs.plan import (
 )
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import ASSUMED, ProtocolBug
 from malachi_model.checker.model.malachi.bugs.today import EVIDENCE, STATUSES, status_of
-from malachi_model.checker.model.malachi.counterexamples.assumptions import ASSUMPTIONS, Assumption
+from malachi_model.checker.model.malachi.counterexamples.assumptions import (
+    Assumption,
+    all_assumptions,
+)
 from malachi_model.checker.model.malachi.fixes.fix_options import options_of
 from malachi_model.checker.model.malachi.fixes.fix_results import recorded
 from malachi_model.checker.report.malachi.bugs.bug_tests import (
@@ -81,8 +84,10 @@ NEW_COMMANDS = (
 
 def assumed_counterexamples() -> dict[str, Assumption]:
     """Map each counterexample that occurs only if an assumption is violated to that assumption."""
-    known = {each.name: each for each in ASSUMPTIONS}
-    return {counterexample: known[name] for counterexample, name in ASSUMED.items()}
+    known = {each.name: each for each in all_assumptions()}
+    return {
+        counterexample: known[name] for counterexample, name in ASSUMED.items() if name in known
+    }
 
 
 def bug_count_sentence() -> str:

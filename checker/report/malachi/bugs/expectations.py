@@ -22,6 +22,7 @@ from malachi_model.checker.model.malachi.defects.defects import DEFECTS, defect_
 from malachi_model.checker.model.malachi.defects.seeding import Defect
 from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
 from malachi_model.checker.model.malachi.scopes.naming import scope_entries
+from malachi_model.checker.model.malachi.scopes.small_models import small_models
 from malachi_model.checker.model.parallel.parallel_searches import Job, Searches
 from malachi_model.checker.model.scopes.scopes import MACHINE_SCOPES, scope_named
 from malachi_model.checker.report.common.endings import DOCUMENTED, interrupted_items, recorded_item
@@ -272,6 +273,7 @@ def scope_of(record: ExpectedSearch | Assumption) -> Scope:
     """Return the scope in which a defect, known counterexample or assumption is searched."""
     scope = scope_named(record.scope)
     if scope is None:
+        small_models(record.name)  # it refuses if they are missing
         raise LookupError(f"{record.name} is searched in {record.scope}, which is not a scope")
     return scope
 

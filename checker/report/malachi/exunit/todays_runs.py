@@ -58,8 +58,7 @@ def find_harmful_run(scope: str, *, is_for_test: bool = False) -> HarmfulRun | N
     KeyboardInterrupt.
     """
     settings = settings_named(scope)
-    assert settings is not None, f"{scope} names a scope"
-    assert settings.script is not None, f"{scope} is a script"
+    assert settings is not None, f"{scope} names a script"
     build = partial(
         scripted_model, scope, settings.script, settings.faults, rules_of(scope), WATCHFUL
     )

@@ -18,12 +18,12 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.malachi.calls.rules import REFERENCE, Rules, with_changes
-from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
 from malachi_model.checker.prove.proof_run import ProofSetup
 from malachi_model.checker.prove.reports.outcome import ProofOutcome
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.support import pool
 from malachi_model.checker.support.exits import Exit
+from malachi_model.extensions.archive.mechanisms.settings import ScopeSettings
 from malachi_model.extensions.archive.prove import command
 from malachi_model.extensions.archive.prove.obligations import invariant_names, obligations
 from malachi_model.extensions.archive.prove.proving import (

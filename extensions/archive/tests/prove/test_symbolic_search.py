@@ -15,9 +15,6 @@ import pytest
 from malachi_model.checker.model.malachi.calls.rules import REFERENCE, Rules, with_changes
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS
 from malachi_model.checker.model.malachi.invariants.known_counterexamples import RECOGNISERS
-from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
-from malachi_model.checker.model.malachi.mechanisms.stepping import owner_of
-from malachi_model.checker.model.malachi.scopes.building import build_model
 from malachi_model.checker.model.malachi.scopes.naming import model_named
 from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
 from malachi_model.checker.model.scopes.symbolic_scopes import why_not_symbolic
@@ -33,6 +30,8 @@ from malachi_model.checker.prove.engine.stand_ins import with_concrete_integers
 from malachi_model.checker.search.breadth_first import Search, search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Limits
+from malachi_model.extensions.archive.mechanisms.settings import ScopeSettings
+from malachi_model.extensions.archive.mechanisms.stepping import owner_of
 from malachi_model.extensions.archive.prove.symbolic_search import SPELLING, search_all_integers
 from malachi_model.extensions.archive.prove.symbolic_search import RegionSearch as SymbolicSearch
 from malachi_model.extensions.archive.prove.unknown_batches import (
@@ -43,6 +42,7 @@ from malachi_model.extensions.archive.prove.unknown_batches import (
     symbolic_model,
     symbolic_scope,
 )
+from malachi_model.extensions.archive.scopes.building import build_model
 from malachi_model.reference import producing, store
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.repair_table import ignoring_original

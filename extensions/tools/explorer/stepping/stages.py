@@ -9,7 +9,6 @@ from malachi_model.checker.model.cases import scope_runs
 from malachi_model.checker.model.cases.case_types import Heading, ScopeCase, Setup, Violated
 from malachi_model.checker.model.cases.old_labels import in_old_wording, with_old_records
 from malachi_model.checker.model.malachi.cluster.state import Surroundings, Task
-from malachi_model.checker.model.malachi.mechanisms.variables import Left, Troubles
 from malachi_model.checker.report.malachi.runs.messages import replay_step, shown_label
 from malachi_model.checker.report.malachi.runs.shown_steps import ShownStep
 from malachi_model.checker.report.malachi.runs.state_texts import state_text
@@ -18,6 +17,7 @@ from malachi_model.checker.search.report import Move, Trace
 from malachi_model.checker.search.tables import run_rule
 from malachi_model.checker.support.differences import differences, shown
 from malachi_model.checker.support.wording import counted
+from malachi_model.extensions.archive.mechanisms.variables import Left, Troubles
 from malachi_model.extensions.tools.explorer.stepping.known_violations import known_violations
 from malachi_model.extensions.tools.explorer.views import snapshots
 from malachi_model.extensions.tools.explorer.views.links import checksum

@@ -29,7 +29,6 @@ from malachi_model.checker.model.common.terms import MalformedError
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS, RANKED_PROTOCOL_BUGS, Bug
 from malachi_model.checker.model.malachi.bugs.today import status_of
 from malachi_model.checker.model.malachi.counterexamples import assumptions
-from malachi_model.checker.model.malachi.counterexamples.assumptions import ASSUMPTIONS
 from malachi_model.checker.model.malachi.counterexamples.catalogue import (
     COUNTEREXAMPLES,
     KnownCounterexample,
@@ -52,6 +51,7 @@ from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.exits import PROGRAM
 from malachi_model.checker.support.wording import unknown
+from malachi_model.extensions.archive.assumptions.listed import ASSUMPTIONS
 from malachi_model.extensions.tools.explorer.stepping.case_stepping import (
     NEXT,
     CallStepper,

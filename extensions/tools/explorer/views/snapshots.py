@@ -20,7 +20,6 @@ from malachi_model.checker.model.malachi.calls.rules import NOW
 from malachi_model.checker.model.malachi.cluster.search.open_search import Budget
 from malachi_model.checker.model.malachi.cluster.state import Callers, Surroundings, Task
 from malachi_model.checker.model.malachi.guarantees.notes import History
-from malachi_model.checker.model.malachi.mechanisms import variables as state_types
 from malachi_model.checker.model.scopes import fencecore
 from malachi_model.checker.report.malachi.runs.notation import (
     range_text,
@@ -32,6 +31,7 @@ from malachi_model.checker.report.malachi.runs.state_texts import is_cluster
 from malachi_model.checker.search.model import Parts
 from malachi_model.checker.support.differences import shown
 from malachi_model.checker.support.wording import counted
+from malachi_model.extensions.archive.mechanisms import variables as state_types
 from malachi_model.extensions.tools.explorer.views.marks import Mark
 from malachi_model.reference.frontend import Frontend, Options
 from malachi_model.reference.store import Latch, Log

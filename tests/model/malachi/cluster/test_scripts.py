@@ -10,8 +10,7 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.common import scopes_file
 from malachi_model.checker.model.malachi.calls.rules import RAFT
 from malachi_model.checker.model.malachi.cluster import settings
-from malachi_model.checker.model.malachi.cluster.settings import Script
-from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
+from malachi_model.checker.model.malachi.cluster.settings import Script, ScriptSettings
 from malachi_model.checker.model.malachi.scopes.building import (
     build_model,
     reject_impossible_faults,
@@ -33,8 +32,8 @@ def built(tmp_path, monkeypatch):
     def build(text):
         file.write_bytes(text.encode())
         script = Script(**read_entries()["mine"]["world"]["script"])
-        model = build_model("mine", ScopeSettings(script=script), RAFT)
-        reject_impossible_faults("mine", ScopeSettings(script=script), RAFT)
+        model = build_model("mine", ScriptSettings(script), RAFT)
+        reject_impossible_faults("mine", ScriptSettings(script), RAFT)
         return model
 
     return build

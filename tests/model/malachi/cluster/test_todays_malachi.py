@@ -13,7 +13,6 @@ from dataclasses import replace
 
 import pytest
 
-from malachi_model.checker.commands.core.assumptions import PARTS, checklist
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.bugs.today import STATUSES
@@ -22,10 +21,11 @@ from malachi_model.checker.model.malachi.calls.rules import RAFT
 from malachi_model.checker.model.malachi.cluster.search.model import ScriptSpace, scripted_model
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.cluster.steps.stepping import Stepper
-from malachi_model.checker.model.malachi.counterexamples.assumptions import ASSUMPTIONS
 from malachi_model.checker.model.malachi.guarantees import facts
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search.explore import search
+from malachi_model.extensions.archive.assumptions.command import PARTS, checklist
+from malachi_model.extensions.archive.assumptions.listed import ASSUMPTIONS
 from malachi_model.reference.variants import with_todays_behaviour
 from tests.support.outputs.schemas import validator
 from tests.support.searches.shared_searches import shortest_run

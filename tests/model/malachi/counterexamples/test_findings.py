@@ -28,14 +28,14 @@ from malachi_model.checker.model.malachi.counterexamples.catalogue import (
     model_with_invariant,
     try_remedy,
 )
-from malachi_model.checker.model.malachi.mechanisms.goals import every_batch_is_acknowledged
 from malachi_model.checker.model.malachi.scopes.building import build_model as shared_settings
-from malachi_model.checker.model.malachi.scopes.naming import settings_named
 from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Goal
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.tools.known_bugs import findings_remedies
+from malachi_model.extensions.archive.mechanisms.goals import every_batch_is_acknowledged
+from malachi_model.extensions.archive.scopes.naming import settings_named
 from malachi_model.reference import vnodes
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.clauses import clause_of

@@ -21,19 +21,20 @@ from malachi_model.checker.model.malachi.invariants.known_counterexamples import
 from malachi_model.checker.model.malachi.invariants.run_checker import RunChecker
 from malachi_model.checker.model.malachi.invariants.run_history import Instant
 from malachi_model.checker.model.malachi.invariants.subjects import event_kind
-from malachi_model.checker.model.malachi.mechanisms import state_access
-from malachi_model.checker.model.malachi.mechanisms.control_plane import (
-    ControlPlane,
-    without_guesses,
-)
-from malachi_model.checker.model.malachi.mechanisms.settings import ScopeSettings
-from malachi_model.checker.model.malachi.mechanisms.variables import record_of
-from malachi_model.checker.model.malachi.scopes.building import initial_frontend
-from malachi_model.checker.model.malachi.scopes.naming import is_scripted, settings_named
+from malachi_model.checker.model.malachi.scopes.naming import is_scripted
 from malachi_model.checker.model.scopes.scopes import SCOPES, scope_named
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Outcome
 from malachi_model.checker.support.errors import ModelError
+from malachi_model.extensions.archive.mechanisms import state_access
+from malachi_model.extensions.archive.mechanisms.control_plane import (
+    ControlPlane,
+    without_guesses,
+)
+from malachi_model.extensions.archive.mechanisms.settings import ScopeSettings
+from malachi_model.extensions.archive.mechanisms.variables import record_of
+from malachi_model.extensions.archive.scopes.building import initial_frontend
+from malachi_model.extensions.archive.scopes.naming import settings_named
 from malachi_model.reference import store, vnodes
 from malachi_model.spec import premises
 from malachi_model.spec.commands import SealSegment

@@ -1,0 +1,1 @@
+"""The command `assumptions`, and the models in which an assumption does not hold."""
