@@ -135,6 +135,8 @@ class Plan:
     """The random runs."""
     has_self_test: bool = False
     """Whether each seeded defect and known counterexample has to be found again."""
+    has_small_models: bool = False
+    """Whether the scopes of its level, and the self-test, include the small models."""
 
     untested: Sequence[Untested] = ()
     """What `select` has left out, for the verdict."""
@@ -183,13 +185,16 @@ class Plan:
         """Return the searches of the self-test. A user's rules get no seeded defects."""
         if not self.has_self_test:
             return []
-        return [
+        searches = [
             search
             for protocol in self.protocols
             for search in protocol.expected_searches()
             if search.name not in self.in_other_shards
             if not ((self.rule_files or self.left_out.has_defects) and search.kind == "defect")
         ]
+        if self.has_small_models:
+            return searches
+        return [live for search in searches if (live := search.in_live_model())]
 
 
 @dataclass

@@ -4,9 +4,14 @@ from dataclasses import replace
 from math import ceil
 
 from malachi_model.checker.check.plan import Plan
+from malachi_model.checker.check.request import Request
 from malachi_model.checker.model.common.own_design import has_own_invariants
+from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.protocols.protocols import Protocol, all_protocols
+from malachi_model.checker.registry import SMALL_MODELS
 from malachi_model.checker.versions import edits
+from malachi_model.checker.versions.invariant_files import MALACHI_INVARIANTS
+from malachi_model.checker.versions.recorded_rules import edited_files
 
 PARTS = 10
 """The slow scopes are divided by size. The first seed chooses a part, and 0 the smallest."""
@@ -38,6 +43,20 @@ def sampled(plan: Plan) -> Plan:
     if is_edited:
         return plan
     return replace(plan, left_out=plan.left_out._replace(has_defects=True))
+
+
+def needs_small_models(request: Request) -> bool:
+    """Return whether a check without names includes the small models, if they are installed.
+
+    Only they check some of the invariants, and pin each seeded defect to its own.
+    """
+    if not SMALL_MODELS.places():
+        return False
+    if request.is_recording or request.is_symbolic or request.level is Level.EXHAUSTIVE:
+        return True
+    if request.files or edited_files():
+        return True
+    return not MALACHI_INVARIANTS.are_recorded()
 
 
 def _is_rule_of_malachi(edit: edits.Edit) -> bool:

@@ -12,7 +12,7 @@ from malachi_model.checker.check.configured_fixes import configured_fixes
 from malachi_model.checker.check.machine_jobs import machine_jobs
 from malachi_model.checker.check.plan import Plan
 from malachi_model.checker.check.request import FIXED, PAST_BUGS, SYMBOLIC, Request, conflict_among
-from malachi_model.checker.check.sampling import sampled
+from malachi_model.checker.check.sampling import needs_small_models, sampled
 from malachi_model.checker.check.saving import OutFolder
 from malachi_model.checker.check.searching import Searcher, search_options_for
 from malachi_model.checker.check.wider_faults import wider_fault_jobs
@@ -88,6 +88,10 @@ def _with_scopes(plan: Plan, questions: "Questions | None") -> Plan:
     experiment = questions.change.experiment if questions else NO_EXPERIMENT
     level = request.level or Level.QUICK
     scopes = selected_scopes.scopes_named(names, level, reads_files=True, experiment=experiment)
+    if not names and needs_small_models(request):
+        plan = replace(plan, has_small_models=True)
+    elif not names:
+        scopes = tuple(scope for scope in scopes if not scope.is_archived)
     protocol = chosen_protocol(request.protocol_name, request.repairs)
     plan = replace(plan, scopes=scopes, protocols=[protocol] if protocol else all_protocols())
     if questions and request.files and not (names and all(scope.machine for scope in scopes)):

@@ -15,7 +15,9 @@ each_protocol = pytest.mark.parametrize("protocol", all_protocols(), ids=lambda 
 
 def default_scopes_of(protocol):
     """The scopes that a plain `check` searches with this protocol."""
-    return [scope.name for scope in scopes_named([]) if protocol_of(scope) == protocol]
+    return [
+        it.name for it in scopes_named([]) if protocol_of(it) == protocol and not it.is_archived
+    ]
 
 
 def passed_check(protocol, *arguments, variables=None):

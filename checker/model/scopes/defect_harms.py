@@ -57,12 +57,17 @@ def witness_defects(invariant: str) -> Iterator[Defect]:
         yield replace(fault, steps=len(trace.moves))
 
 
+def scopes_with_harm(defect: Defect) -> list[str]:
+    """Return the scripts that `defect_harms.toml` lists for a defect."""
+    return [it for it, names in _harm_entries()["shown"].items() if defect.name in names.split()]
+
+
 def find_harm(defect: Defect, *, is_quick: bool = False) -> tuple[str, Trace] | None:
     """Search for a scope in which a defect harms users; return it with a trace, or None.
 
     With `is_quick`, only the scopes that `defect_harms.toml` lists for the defect are searched.
     """
-    listed = [it for it, names in _harm_entries()["shown"].items() if defect.name in names.split()]
+    listed = scopes_with_harm(defect)
     for scope in listed if is_quick else dict.fromkeys([*listed, *CLIENT_SCOPES]):
         report = search(judged_by(defect.put_into(scope), HARMS))
         if report.stopped_by is not None:

@@ -17,6 +17,7 @@ from malachi_model.checker.model.malachi.counterexamples.catalogue import (
     counterexample_named,
 )
 from malachi_model.checker.model.malachi.fixes.declared_fixes import NO_FIXES, DeclaredFixes
+from malachi_model.checker.model.malachi.scopes.naming import is_archived
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.registry import LIVE_SCENARIOS
 from malachi_model.checker.report.common.endings import (
@@ -100,9 +101,10 @@ def reproduce_and_show(
         if not (is_whole or folder):
             return Exit.OK
         say("")
-    if chosen:
-        METER.announce(f"searching the model for {counted(len(chosen), 'known counterexample')}")
-    searched = expectations.search_recorded([expectations.expectation_of(each) for each in chosen])
+    due = chosen if is_whole or folder or form == "json" else _live_or_named(chosen, names)
+    if due:
+        METER.announce(f"searching the model for {counted(len(due), 'known counterexample')}")
+    searched = expectations.search_recorded([expectations.expectation_of(each) for each in due])
     runs, of_callers = search_with_todays_callers([] if searched.unsearched else statuses)
     played, of_runs = play_model_runs(subjects if names else [*BUGS.values()])
     items = [*searched.checklist_items(), *of_callers, *of_runs]
@@ -125,6 +127,14 @@ def reproduce_and_show(
     show_counterexamples(names, searched, is_whole=is_whole)
     # A bug without a run in the model is only described, so there is nothing to conclude.
     return end_listing(recorded_checklist(items)) if items else Exit.OK
+
+
+def _live_or_named(
+    chosen: Sequence[KnownCounterexample], names: Sequence[str]
+) -> list[KnownCounterexample]:
+    """Leave out the counterexamples of the small models, unless the user has named them."""
+    named = [*map(counterexample_named, names)]
+    return [each for each in chosen if each in named or not is_archived(each.scope)]
 
 
 def listing_lines(fixed: DeclaredFixes, *, is_whole: bool) -> Iterable[str]:

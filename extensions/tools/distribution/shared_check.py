@@ -112,6 +112,8 @@ class RecordSearch:
     """A request to search for a defect or a known counterexample, given by name."""
 
     name: str
+    is_live: bool = False
+    """Whether it is to be searched without the small models."""
 
     def __str__(self) -> str:
         return self.name
@@ -122,7 +124,8 @@ class RecordSearch:
         """
         from malachi_model.checker.report.malachi.bugs.expectations import expected_records  # noqa: PLC0415 - slow to import
 
-        job = next(each.job for each in expected_records() if each.name == self.name)
+        record = next(each for each in expected_records() if each.name == self.name)
+        job = ((self.is_live and record.in_live_model()) or record).job
         report = job.search(job.build())
         return report if report.stopped_by is None or report.has_given_up else None
 
@@ -265,7 +268,7 @@ class Sharing(Searcher):
             return
         jobs = [*map(searching.job_of, scopes), *(each.job for each in records)]
         searches: list[ScopeSearch | RecordSearch] = [self._remote(each) for each in scopes]
-        searches += [RecordSearch(each.name) for each in records]
+        searches += [RecordSearch(each.name, is_live=each.steps is None) for each in records]
         is_plain = self.request.is_plain_search
         stored = [self.cache.cached_report(job) if is_plain else None for job in jobs]
         yield from ((at, report) for at, report in enumerate(stored) if report is not None)

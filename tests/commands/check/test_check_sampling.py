@@ -48,7 +48,7 @@ def plan(monkeypatch):
 
 def left_out(check):
     names = {scope.name for scope in check.scopes}
-    return [it for it in scopes_named([]) if it.name not in names]
+    return [it for it in scopes_named([]) if it.name not in names and not it.is_archived]
 
 
 def has_defects(check):
@@ -105,7 +105,7 @@ def test_new_seeds_are_all_played(plan):
 def test_ten_first_seeds_together_search_every_scope_of_malachi(plan):
     searched = {it.name for seed in range(10) for it in plan(f"--first-seed {seed}").scopes}
 
-    assert searched == {scope.name for scope in scopes_named([]) if not scope.is_target}
+    assert searched == {it.name for it in scopes_named([]) if not (it.is_target or it.is_archived)}
 
 
 @pytest.mark.parametrize("options", ["--all-defects", "--record", "--deep"])

@@ -11,10 +11,10 @@ from dataclasses import dataclass, field, replace
 from functools import cache, partial
 from typing import Any, Literal
 
-from malachi_model.checker.model.malachi.defects.seeding import model_with
+from malachi_model.checker.model.malachi.defects.seeding import model_with, script_with
 from malachi_model.checker.model.malachi.fixes import trial_fixes
 from malachi_model.checker.model.malachi.scopes import rule_variants
-from malachi_model.checker.model.malachi.scopes.naming import mode_of
+from malachi_model.checker.model.malachi.scopes.naming import is_scripted, mode_of
 from malachi_model.checker.search.chosen_invariants import invariant_names_of, judged_by
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Model
@@ -162,6 +162,12 @@ def model_with_invariant(
     return replace(model, goals=())
 
 
+def script_with_invariant(invariant: str, mode: Mode, changes: Changes, scope: str) -> Model:
+    """Build the same for a script, without depending on the small models."""
+    model = script_with(scope, changes, tempting=invariant, is_raft=mode == "raft")
+    return replace(model, goals=())
+
+
 def resolve_remedies(names: Mapping[str, str | bool]) -> Changes:
     """Return the mapping with each string value replaced by the remedy function of that name."""
     return {
@@ -184,11 +190,12 @@ def parse_counterexample(entry: dict[str, Any]) -> KnownCounterexample:
     """Build a `KnownCounterexample` from its entry in `catalogue.toml`. Modifies the entry."""
     remedy, invariant = entry.pop("remedy", None), entry["invariant"]
     mode = entry.setdefault("mode", mode_of(entry["scope"]))
-    without = partial(
-        model_with_invariant, invariant, mode, resolve_remedies(entry.pop("with", {})), {}
-    )
+    changes = resolve_remedies(entry.pop("with", {}))
+    without = build = partial(model_with_invariant, invariant, mode, changes, {})
+    if is_scripted(entry["scope"]):
+        build = partial(script_with_invariant, invariant, mode, changes)
     counterexample = KnownCounterexample(
-        **with_tuples(entry), build=lambda: judged_by(without(entry["scope"]), {invariant})
+        **with_tuples(entry), build=lambda: judged_by(build(entry["scope"]), {invariant})
     )
     if remedy is None:
         return counterexample

@@ -12,11 +12,12 @@ from typing import Any, TypeVar
 
 from malachi_model.checker.model.malachi.calls.rules import Function, with_changes
 from malachi_model.checker.model.malachi.cluster.search.checked_model import go_on_after
-from malachi_model.checker.model.malachi.scopes.building import build_model
+from malachi_model.checker.model.malachi.scopes.building import build_model, build_script
 from malachi_model.checker.model.malachi.scopes.naming import (
     rules_for,
     settings_named,
     tolerated_counterexamples,
+    tolerated_in_script,
 )
 from malachi_model.checker.model.malachi.scopes.small_models import small_models
 from malachi_model.checker.search.chosen_invariants import (
@@ -51,6 +52,26 @@ def model_with(
     chosen = replace(scope_settings, **settings)
     rules = with_changes(rules_for(scope, scope_settings, is_raft=is_raft), changes)
     return build_model(scope, chosen, rules, counterexamples, [tempting])
+
+
+def script_with(
+    scope: str,
+    changes: Changes,
+    *,
+    tempting: str = "",
+    is_raft: bool = False,
+    counterexamples: Collection[str] = (),
+) -> Model:
+    """Return the same for a script, without depending on the small models."""
+    settings = settings_named(scope)
+    assert settings is not None, f"{scope} names a script"
+    rules = with_changes(rules_for(scope, settings, is_raft=is_raft), changes)
+    return build_script(scope, settings, rules, counterexamples, [tempting])
+
+
+def script_with_defect(scope: str, changes: Changes) -> Model:
+    """Return a script's model with a defect's changes, checked by all its invariants."""
+    return script_with(scope, changes, counterexamples=tolerated_in_script(scope))
 
 
 def build_skipping(build: Callable[[], Model], invariants: Collection[str]) -> Model:

@@ -19,11 +19,12 @@ from malachi_model.checker.model.malachi.counterexamples.catalogue import (
     KnownCounterexample,
 )
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS, defect_named
-from malachi_model.checker.model.malachi.defects.seeding import Defect
+from malachi_model.checker.model.malachi.defects.seeding import Defect, script_with_defect
 from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
-from malachi_model.checker.model.malachi.scopes.naming import scope_entries
+from malachi_model.checker.model.malachi.scopes.naming import is_archived, scope_entries
 from malachi_model.checker.model.malachi.scopes.small_models import small_models
 from malachi_model.checker.model.parallel.parallel_searches import Job, Searches
+from malachi_model.checker.model.scopes.defect_hosts import host_of
 from malachi_model.checker.model.scopes.scopes import MACHINE_SCOPES, scope_named
 from malachi_model.checker.report.common.endings import DOCUMENTED, interrupted_items, recorded_item
 from malachi_model.checker.report.common.played_defects import Titled
@@ -50,6 +51,8 @@ from malachi_model.checker.support.verdicts import (
 Named = TypeVar("Named", bound=Titled)
 UNITS = {"defect": "seeded defect", "finding": "counterexample", "assumption": "assumption"}
 """What a verdict calls each kind of search."""
+ANY = "any invariant"
+"""What a seeded defect has to violate in its script."""
 FEW_STEPS = 5
 """A counterexample of at most this many steps is usually found within a few hundred states."""
 
@@ -67,7 +70,7 @@ class ExpectedSearch:
     invariant: str | None
     """The invariant that must break; None if all invariants hold even without the assumption."""
     steps: int | None
-    """The length of the shortest counterexample."""
+    """The length of the shortest counterexample, if it is recorded."""
     scope: str
     build: Callable[[], Model]
     more: tuple[str, ...] = ()
@@ -85,7 +88,18 @@ class ExpectedSearch:
     @property
     def job(self) -> Job:
         """The `Job` that searches the model of this defect, known counterexample or assumption."""
-        return Job(self.build, f"in {self.scope}", 0 < (self.steps or 0) <= FEW_STEPS)
+        is_small = self.invariant == ANY or 0 < (self.steps or 0) <= FEW_STEPS
+        return Job(self.build, f"in {self.scope}", is_small)
+
+    def in_live_model(self) -> "ExpectedSearch | None":
+        """Return the search that takes its place without the small models, if there is one."""
+        defect = defect_named(self.name) if self.kind == "defect" else None
+        if defect is None:
+            return None if is_archived(self.scope) else self
+        if (host := host_of(defect)) is None:
+            return None
+        build = partial(script_with_defect, host, defect.changes)
+        return replace(self, scope=host, build=build, invariant=ANY, steps=None)
 
     def story(self, trace: Trace) -> RunStory:
         """Return the story of its counterexample."""
@@ -173,6 +187,8 @@ class RecordResult:
             return None if is_kept else said
         if self.trace is None:
             return f"{record.name} is not caught: no invariant of {record.scope} breaks"
+        if record.invariant == ANY:
+            return None
         if (self.caught_by, self.steps) == (record.invariant, record.steps):
             settings = scope_of(record).machine if record.bug and fixes_of(record.bug) else None
             if settings and record.bug not in known_bugs_in(settings, record.build(), self.trace):
