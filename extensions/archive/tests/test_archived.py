@@ -8,8 +8,10 @@ import pytest
 
 from malachi_model.checker.check import sampling, selected_scopes
 from malachi_model.checker.commands.main import run
+from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.malachi.defects.defects import defect_named
 from malachi_model.checker.model.malachi.scopes.naming import is_archived
+from malachi_model.checker.model.scopes.scopes import SCOPES
 from malachi_model.checker.report.malachi.bugs import expectations
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.versions.invariant_files import InvariantFiles
@@ -108,3 +110,11 @@ def test_a_defect_that_its_script_misses_fails_the_check(monkeypatch, capsys):
 
     assert run(["check", "--all-defects", "--protocol", "documented", "--jobs", "1"]) == Exit.BROKEN
     assert "D02 is not caught" in capsys.readouterr().out
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    "name", [it.name for it in SCOPES if it.is_archived and it.level is Level.QUICK]
+)
+def test_a_scope_has_its_recorded_numbers_and_reaches_its_goals(name):
+    assert run(["check", name, "--jobs", "1"]) == Exit.OK

@@ -38,8 +38,7 @@ SMALL = 40_000
 """Larger scopes are searched by the command, and not by a test."""
 
 
-@pytest.mark.slow_except(every=7)
-@pytest.mark.long_except(every=4)
+@pytest.mark.long_except(every=7)
 @pytest.mark.parametrize("assumption", NEEDED, ids=lambda each: each.name)
 def test_dropping_an_assumption_violates_its_invariant(assumption: Assumption) -> None:
     trace = search(assumption.build()).trace
@@ -50,7 +49,7 @@ def test_dropping_an_assumption_violates_its_invariant(assumption: Assumption) -
     assert steps[-1].label in trace_report(scope_of(assumption), trace, "again", steps)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     "assumption",
     [each for each in UNNEEDED if (each.states or 0) < SMALL],
@@ -81,7 +80,7 @@ def test_an_assumption_is_found_by_its_name_and_by_its_title() -> None:
     assert [each and each.name for each in found] == ["A1", "A1", None]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_ledger_is_reported_as_json(capsys: pytest.CaptureFixture[str]) -> None:
     # A `problem` of None means that the search found what the entry records.
     code = run(["assumptions", "A2", "a3", "--format", "json"])
@@ -95,7 +94,7 @@ def test_the_ledger_is_reported_as_json(capsys: pytest.CaptureFixture[str]) -> N
     ]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_copies_that_refuse_a_batch_are_told_as_refusing_it(
     capsys: pytest.CaptureFixture[str], golden
 ) -> None:

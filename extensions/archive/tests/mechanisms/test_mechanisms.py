@@ -225,7 +225,7 @@ def test_a_command_that_is_lost_or_unanswered_leaves_the_frontend_as_it_was() ->
     assert unanswered.values[step.writes.index("control")] != walk.variables["control"]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_segment_that_only_its_frontend_lists_is_recovered_like_one_without_copies() -> None:
     """[RFR-29, F1] Replaying a refused registration gives f1 a segment that no store has.
 
@@ -249,7 +249,7 @@ def test_a_plan_beyond_the_last_segment_is_not_made() -> None:
     assert not walk.outcomes("f1.2 opens a segment")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_scope_counts_the_same_whatever_the_hash_seed() -> None:
     command = [
         sys.executable,
@@ -296,7 +296,7 @@ def test_a_counterexample_is_the_same_whatever_the_hash_seed() -> None:
     assert json.loads(here.stdout) == json.loads(there.stdout)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_search_counts_the_same_as_a_textbook_search() -> None:
     model = build_model("small", ScopeSettings())
 

@@ -44,7 +44,7 @@ def test_an_owed_roll_is_settled_in_the_end_whatever_fails_once() -> None:
     assert broken(settling()) == set()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_two_frontends_settle_the_rolls_they_owe() -> None:
     """[ROL-38, P1] Whoever is second finds the segment sealed and clears its roll."""
     assert broken(settling(bounds=ScopeSettings(settles="owed rolls"))) == set()
@@ -82,13 +82,13 @@ def recovered_silently(
     return replace(seeded, unrecovered=front.unrecovered)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_frontend_that_is_behind_catches_up_in_the_end() -> None:
     """[RFR-30, RFR-32, P3, P6] One refresh, one recovery or one answered produce is enough."""
     assert broken(behind()) == set()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("rule", "stays"),
     [
@@ -111,7 +111,7 @@ def test_a_frontend_can_stay_stale_if_any_fairness_assumption_is_dropped(
     assert broken(replace(model, fair=model.fair - {rule})) == stays
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("rules", "stays"),
     [
@@ -132,7 +132,7 @@ def test_a_frontend_that_keeps_stale_state_or_ignores_updates_never_catches_up(
     assert broken(behind(rules)) == stays
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_held_batch_is_answered_in_the_end() -> None:
     """[ROL-42, P4] The fence's answer or a timeout releases the batch, even if
     one message is lost.
@@ -140,7 +140,7 @@ def test_a_held_batch_is_answered_in_the_end() -> None:
     assert broken(replace(model_named("holding"), laws=(), step_laws=())) == set()
 
 
-@pytest.mark.slow_except(every=4)
+@pytest.mark.long_except(every=4)
 @pytest.mark.parametrize("rule", sorted(FAIR["held batches"]))
 def test_a_batch_can_stay_held_if_any_fairness_assumption_is_dropped(rule: str) -> None:
     """[ROL-42, P4] If this rule need never run, a batch can wait for ever.

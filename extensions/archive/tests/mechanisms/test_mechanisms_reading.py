@@ -124,7 +124,7 @@ def test_a_group_resumes_where_it_committed() -> None:
     assert walk.shown()["c1 reads"] == "r0 at source 0, offset 1"
 
 
-@pytest.mark.slow_except(every=4)
+@pytest.mark.long_except(every=4)
 @pytest.mark.parametrize("name", ["read-overrun", "read-group-raft", "read-settling", "read-holes"])
 def test_a_scope_has_its_pinned_size_and_all_invariants_hold(name: str) -> None:
     scope = scope_named(name)
@@ -136,8 +136,7 @@ def test_a_scope_has_its_pinned_size_and_all_invariants_hold(name: str) -> None:
     assert scope.size == Size(report.states, report.transitions, report.depth)
 
 
-@pytest.mark.slow
-@pytest.mark.long_except(every=2)
+@pytest.mark.long
 @pytest.mark.parametrize(
     "bounds",
     [

@@ -103,7 +103,7 @@ def test_a_state_is_shown_in_words() -> None:
     assert (words["gone"], words["f2 counter"]) == ("none", None)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_search_with_restarts_counts_the_same_as_a_textbook_search() -> None:
     shared = ScopeSettings(batches=((1,), (1,)), segments=1, roll_at=0, refreshes=(0, 1))
     model = build_model("small", replace(shared, restarts={"f2": 1}))

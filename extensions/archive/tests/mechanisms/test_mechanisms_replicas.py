@@ -225,7 +225,7 @@ def test_a_consumer_can_read_records_that_only_the_primary_has() -> None:
     assert not served.outcomes("the consumer reads s0")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_search_with_replicas_counts_the_same_as_a_textbook_search() -> None:
     bounds = ScopeSettings(
         batches=((1,), ()),

@@ -130,8 +130,7 @@ def test_a_split_without_a_fence_is_refused() -> None:
     assert walk.shown()["f2 lists"] == "r0 active [0, 2)"
 
 
-@pytest.mark.slow
-@pytest.mark.long_except(every=3)
+@pytest.mark.long
 @pytest.mark.parametrize(
     "bounds",
     [
@@ -175,7 +174,7 @@ def test_a_split_that_asks_the_cache_alone_cannot_be_tried_again() -> None:
     assert report.trace.law.name == "a_refused_reshape_can_be_tried_again"
 
 
-@pytest.mark.slow_except(every=2)
+@pytest.mark.long_except(every=2)
 @pytest.mark.parametrize("name", ["split-again", "merge-raft"])
 def test_a_scope_has_its_pinned_size_and_all_invariants_hold(name: str) -> None:
     scope = scope_named(name)

@@ -143,7 +143,7 @@ def test_a_call_is_made_once() -> None:
     assert told.reply == Ok()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_search_with_views_counts_the_same_as_a_textbook_search() -> None:
     bounds = commanded(
         orders=((Create(), Open(OTHER)), (Open(),)),

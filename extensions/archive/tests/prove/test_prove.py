@@ -78,7 +78,7 @@ def report_of(arguments: list[str], capsys: pytest.CaptureFixture[str]) -> tuple
     return code, report
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_every_invariant_is_proved_and_a_second_proof_comes_from_the_cache(
     capsys: pytest.CaptureFixture[str], golden
 ) -> None:

@@ -328,7 +328,7 @@ def adopt_below_a_million(
     return (front, True) if last >= 1_000_000 else REFERENCE.adopt_answer(front, dispatch, last)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_run_is_found_for_a_defect_that_needs_a_million_records() -> None:
     """[PRD-23] No run of small batches breaks the invariant; a batch of a million records does."""
     invariant = "an_answer_only_raises_the_counter"
@@ -345,7 +345,7 @@ def test_a_run_is_found_for_a_defect_that_needs_a_million_records() -> None:
     assert "faults" in dict(found.scopes)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_no_run_of_the_reference_breaks_an_invariant_that_is_proved() -> None:
     """Check every proved invariant in about the first 700 states of a small cluster."""
     bounds = ScopeSettings(segments=1, refreshes=(1, 0), sweepers=("f1",), faults=1)
@@ -413,7 +413,7 @@ def test_an_smtlib_folder_that_cannot_be_created_is_a_usage_error(
     golden("prove", capsys.readouterr().err)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_step_invariant_of_the_proof_is_searched_in_scopes_that_lack_some_of_its_rules() -> None:
     """The invariant also checks the rule `record unheard`, which only some scopes have."""
     reach = search_violating_runs(rules_of(None), {"a_full_head_owes_a_roll"}, 1, most=20)

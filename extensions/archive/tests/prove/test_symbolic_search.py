@@ -74,7 +74,7 @@ def fence_with_short_bytes(log: Log) -> tuple[Log, Offset, ByteSize]:
     return closed, end, ByteSize(min(size, (1 << 32) - 1))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_rule_that_is_wrong_from_a_million_on_is_found_with_a_million_records() -> None:
     """[PRD-23] The concrete search has small batches, and misses the defect.
 
@@ -109,8 +109,7 @@ def test_a_rule_that_is_wrong_for_four_gigabytes_is_found_with_as_many() -> None
     assert found.numbers["f1.1.bytes"] == 1 << 32
 
 
-@pytest.mark.slow_except(every=12)
-@pytest.mark.long_except(every=6)
+@pytest.mark.long_except(every=12)
 @pytest.mark.parametrize("name", NUMERIC_DEFECTS)
 def test_a_numeric_defect_is_caught_by_the_same_invariant_in_as_many_steps(name: str) -> None:
     """Each seeded defect records how the concrete search catches it, and this search must agree."""
@@ -150,8 +149,7 @@ def states_within(model: Model, values: dict[str, int]) -> set[tuple[object, ...
     }
 
 
-@pytest.mark.slow
-@pytest.mark.long_except(every=4)
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("bounds", "numbers"),
     [
@@ -187,7 +185,7 @@ def restarting() -> Model:
     return build_model("alike", replace(shared, restarts={"f2": 1}))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("build", "numbers"),
     [
@@ -227,7 +225,7 @@ def test_a_batch_that_would_be_cut_in_two_is_refused(golden) -> None:
             cut_between_batches(store.cut, log, Offset(3))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_covered_state_is_dropped_and_counted() -> None:
     """Two batches of one frontend differ in whether the first has filled the segment."""
     # More states than shapes means that some shape was kept with several regions.
@@ -241,7 +239,7 @@ def test_a_covered_state_is_dropped_and_counted() -> None:
     assert result.regions > 1
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_search_says_what_bounds_are_left(golden) -> None:
     """Sizes are unbounded, but the numbers of batches and segments are not.
 
@@ -256,7 +254,7 @@ def test_a_search_says_what_bounds_are_left(golden) -> None:
     golden("check", reported["size roll"])
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_search_stops_at_a_number_of_states_and_at_a_size_of_memory() -> None:
     model = build_model("stopped", ScopeSettings(segments=2))
 
@@ -376,8 +374,7 @@ WITH_COUNTEREXAMPLE = {
 }
 
 
-@pytest.mark.slow
-@pytest.mark.long_except("F6", "F8", "F39")
+@pytest.mark.long
 @pytest.mark.parametrize(
     "counterexample", sorted({name for each in RECOGNISERS.values() for name in each.in_searches})
 )
