@@ -25,7 +25,10 @@ pytestmark = pytest.mark.slow
 
 REPAIRED = ("rolled", "split", "lagging", "healing", "expired", "operated", "pair", "single")
 SCOPES = (*CLIENT_SCOPES, "race", "read-overrun-raft", *(f"open-{it}-repaired" for it in REPAIRED))
-"""Some scopes of `check --deep`, of the open ones two acts. They reach all that is not listed."""
+"""Two archived scopes and some of `check --deep`, of the open ones two acts.
+
+They reach all that is not listed.
+"""
 SEEDS = range(850)
 """The first random runs of `check --deep` add the faults and the third acts."""
 FEW_SEEDS = range(40)
