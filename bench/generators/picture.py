@@ -16,14 +16,14 @@ from testbed.screenshots import FILE, HEADER, TARGET_FILE, mark, screen, target_
 WIDTH = 1150
 """The width in pixels: just enough to show two sets of rules side by side."""
 SCALE = 860 / WIDTH
-"""The picture is 860 pixels wide, about as GitHub shows it."""
+"""The page is 860 pixels wide, about as GitHub shows a picture."""
 GREY_TEXT = ["--disable-lcd-text"]
 """Without coloured edges on letters, the file is smaller and scales better."""
 
 
 def shoot_comparison(browser: Browser, address: str) -> bytes:
     """Return a screenshot of the two panels of a comparison."""
-    page = browser.new_page(viewport={"width": WIDTH, "height": 1400}, device_scale_factor=SCALE)
+    page = browser.new_page(viewport={"width": WIDTH, "height": 1600}, device_scale_factor=SCALE)
     page.goto(address)
     page.evaluate("queue")
     page.add_style_tag(content=".cards { visibility: hidden; }")  # the lower edge would cut it
@@ -32,7 +32,8 @@ def shoot_comparison(browser: Browser, address: str) -> bytes:
         "all => all.map(it => it.getBoundingClientRect())"
     )
     bottom = max(each["bottom"] for each in boxes)
-    return page.screenshot(clip={"x": 0, "y": top, "width": WIDTH, "height": bottom + 6 - top})
+    right = max(each["right"] for each in boxes) + 10
+    return page.screenshot(clip={"x": 0, "y": top, "width": right, "height": bottom + 6 - top})
 
 
 def shoot_window(browser: Browser, address: str) -> bytes:

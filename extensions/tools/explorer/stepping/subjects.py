@@ -211,6 +211,8 @@ def setup_for(scope: str, rule: str) -> Setup:
             return Setup(scope, remedy=name)
         case KnownCounterexample(name=name):
             return Setup(scope, finding=name)
+        case Defect(name=name) if is_of_machine(scope) and not rule.endswith(REMEDY):
+            return Setup(f"{scope}{',' if ':' in scope else ':'}defects={name}")
         case Defect(name=name) if not rule.endswith(REMEDY):
             return Setup(scope, defect=name)
         case assumptions.Assumption(name=name):
@@ -272,9 +274,11 @@ def rule_menu(scope: str, rule: str) -> list[MenuEntry]:
             ]
         }
     else:
+        takes_any = is_of_machine(scope) and "defects=" not in scope
+        fitting = (e.name for e in DEFECTS if takes_any or fits_scope(e.scope, scope))
         groups = {
             "Rules": list(dict.fromkeys((SPECIFIED, rule))),
-            "Defects": [e.name for e in DEFECTS if fits_scope(e.scope, scope) and e.name != rule],
+            "Defects": [name for name in fitting if name != rule],
             "Remedies": [
                 each.name + REMEDY
                 for each in COUNTEREXAMPLES
@@ -334,6 +338,8 @@ def is_of_target(name: str, packed_case: str = "") -> bool:
 
 def subject_of(link: Link, experiment: Experiment = NO_EXPERIMENT) -> ExplorerSubject:
     """Return what a link opens. Its budget or its run may have the actions of a user's change."""
+    if link.open in lessons() and link.scope not in {"", lessons()[link.open].scope}:
+        return open_subject(link.scope)  # a lesson of an earlier version, in a small model
     return PROGRAMS.get(link.open) or open_subject(link.open or link.scope, link.case, experiment)
 
 

@@ -66,11 +66,11 @@ def test_a_reader_does_a_lesson_saves_it_and_opens_a_file(page, server, tmp_path
     """
     page.goto(server.address)
     page.click("text=Why the sealed length")
-    page.click("#choices >> text=f1 sends the fence")
-    assert "Step 4 f1 sends the fence of t/r0/s0. All" in text(page, "#spoken")
+    page.click("#choices >> text=f1: roll()")
+    assert "Step 6 f1: roll()" in text(page, "#spoken")
     assert page.evaluate("document.activeElement.id") == "next-title"
 
-    for key in ["1", "ArrowLeft", *["ArrowRight"] * 5]:
+    for key in ["1", "ArrowLeft", *["ArrowRight"] * 6]:
         page.keyboard.press(key)
     page.click("text=The primary once it is fenced")
     assert text(page, ".why").startswith("Right.")
@@ -78,7 +78,7 @@ def test_a_reader_does_a_lesson_saves_it_and_opens_a_file(page, server, tmp_path
     page.click("text=What if f1 recorded its counter?")
     assert "lost" in text(page, ".side + .side .record.harmed")
     page.reload()
-    assert "Broken rule: ROL-3" in text(page, ".side + .side")
+    assert "acknowledged_is_durable" in text(page, ".side + .side")
     for width, scheme in ((390, "light"), (390, "dark"), (1400, "dark"), (1400, "light")):
         page.set_viewport_size({"width": width, "height": 800})
         page.emulate_media(color_scheme=scheme)
