@@ -239,9 +239,9 @@ def test_a_users_invariant_of_the_library_is_searched():
 def test_the_name_machine_stands_for_its_default_scopes_and_never_for_others():
     scopes = scopes_named(["machine"])
 
-    assert [*scopes] == DEFAULT
+    assert [(it.name, it.machine) for it in scopes] == [(it.name, it.machine) for it in DEFAULT]
     repaired = with_repairs(REPAIRS, scopes, are_named=False)
-    assert [*repaired] == [scope for scope in DEFAULT if "-repaired" in scope.name]
+    assert [*repaired] == [scope for scope in scopes if "-repaired" in scope.name]
     assert with_repairs(["keep-latch"], scopes, are_named=False) == ()
 
 

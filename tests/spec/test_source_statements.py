@@ -32,7 +32,8 @@ def written_in(path):
 @cache
 def all_tests():
     """The names of the tests in all files."""
-    return set().union(*map(written_in, HERE.rglob("test_*.py")))
+    files = [*HERE.rglob("test_*.py"), *HERE.parent.glob("extensions/*/tests/**/test_*.py")]
+    return set().union(*map(written_in, files))
 
 
 EXISTS = {
