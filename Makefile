@@ -1,5 +1,9 @@
 # malachi-model: every target sets up what it needs, and is safe to repeat.
-PYTHON ?= python3
+PYTHON ?= $(shell command -v python$(file < .python-version))
+# If the machine lacks that release, as Debian 12 does, uv fetches it.
+WITH_UV := python3 -m venv .cache/uv \
+	&& .cache/uv/bin/pip install --quiet --constraint requirements.lock uv \
+	&& .cache/uv/bin/uv venv --quiet --clear --seed .venv
 BIN := .venv/bin
 # Two stages: the command with its own dependencies, and then all tools for development.
 PLAIN := .venv/.ready
@@ -19,7 +23,7 @@ setup: $(READY) ## make .venv with the pinned packages and the command malachi-m
 
 $(PLAIN): requirements.lock pyproject.toml
 	@test -e $@ || rm -rf .venv # a setup that was cut off begins anew
-	@test -x $(BIN)/python || $(PYTHON) -m venv --clear .venv
+	@test -x $(BIN)/python || { $(if $(PYTHON),$(PYTHON) -m venv --clear .venv,$(WITH_UV)); }
 	@rm -f $@
 	$(PIP) --constraint requirements.lock --editable .
 	$(BIN)/python -m compileall -q -x /tests/ spec reference checker extensions src/malachi_model/*.py

@@ -12,7 +12,7 @@ inputs:
     default: ""
   python-version:
     description: The Python that runs malachi-model. Adapters and later steps keep the job's own.
-    default: "3.13"
+    default: "3.14"
   artifact:
     description: The artifact that keeps the reports; empty to keep none. A matrix adds the job to it.
     default: malachi-model

@@ -19,7 +19,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from bench.arguments import new_parser, one_of
+from bench.arguments import new_parser
 from malachi_model.checker.support.exits import Exit
 from malachi_model.extensions.target.roles.durability.fault_injection import NAMES
 from testbed.checkouts import COMMAND, ROOT
@@ -53,7 +53,7 @@ def cpu_seconds(checkout: Path) -> float:
 def main() -> int:
     """Print a row for each variant, or the two times."""
     parser = new_parser(__doc__)
-    parser.add_argument("variants", nargs="*", type=one_of(VARIANTS), metavar="VARIANT")
+    parser.add_argument("variants", nargs="*", choices=VARIANTS, metavar="VARIANT")
     parser.add_argument("--times", type=int, default=5)
     parser.add_argument("--whole", action="store_true")
     parser.add_argument("--cost", type=Path, metavar="RELEASE")

@@ -1,8 +1,4 @@
-"""Maps that are values: they compare and hash by content, and a change answers another map.
-
-`Map` is that of the package `immutables` where it is installed. That package has no ready build for
-Python 3.14 nor for browsers; there, `Map` is the `PersistentMap` of this module.
-"""
+"""Maps that are values: they compare and hash by content, and a change answers another map."""
 
 from collections.abc import (
     ItemsView,
@@ -13,7 +9,7 @@ from collections.abc import (
     MutableMapping,
     ValuesView,
 )
-from typing import TYPE_CHECKING, Generic, NamedTuple, Self, TypeVar, overload
+from typing import Generic, NamedTuple, Self, TypeVar, overload
 
 Key = TypeVar("Key")
 Value = TypeVar("Value")
@@ -40,7 +36,7 @@ Node = dict[Key, Value] | Branch[Key, Value]
 """A leaf is a dictionary that is never changed, ordered by the hashes of its keys."""
 
 
-class PersistentMap(Mapping[Key, Value_co]):
+class Map(Mapping[Key, Value_co]):
     """A map that never changes, and shares with its changed copies what they have in common.
 
     Its tree follows from the keys alone, so equal maps are walked in the same order.
@@ -95,12 +91,12 @@ class PersistentMap(Mapping[Key, Value_co]):
         """Return every key with its value."""
         return _entries(self._root).items()
 
-    def set(self, key: Key, value: Value_co) -> "PersistentMap[Key, Value_co]":  # type: ignore[misc] # covariance is safe, since no map is changed
+    def set(self, key: Key, value: Value_co) -> "Map[Key, Value_co]":  # type: ignore[misc] # covariance is safe, since no map is changed
         """Return a map in which a key has this value."""
         root = _with(self._root, key, value)
         return self if root is self._root else _map(root)
 
-    def delete(self, key: Key) -> "PersistentMap[Key, Value_co]":
+    def delete(self, key: Key) -> "Map[Key, Value_co]":
         """Return a map without this key, or raise KeyError if the key is missing."""
         return _map(_without(self._root, key))
 
@@ -109,7 +105,7 @@ class PersistentMap(Mapping[Key, Value_co]):
         entries: Mapping[Key, Value_co] | Iterable[tuple[Key, Value_co]] = (),
         /,
         **named: Value_co,  # type: ignore[misc] # no one can change what it answers
-    ) -> "PersistentMap[Key, Value_co]":
+    ) -> "Map[Key, Value_co]":
         """Return a map with these entries added or replaced."""
         root = self._root
         changes = _gathered(entries, named)
@@ -124,7 +120,7 @@ class PersistentMap(Mapping[Key, Value_co]):
         return MapMutation(self.items())
 
     def __eq__(self, other: object) -> bool:
-        if not isinstance(other, PersistentMap):
+        if not isinstance(other, Map):
             return NotImplemented
         return bool(self._root == other._root)
 
@@ -172,10 +168,10 @@ class MapMutation(MutableMapping[Key, Value]):
         """Give a key this value."""
         self[key] = value
 
-    def finish(self) -> PersistentMap[Key, Value]:
+    def finish(self) -> Map[Key, Value]:
         """Return the entries as a map, and close this mutation to further use."""
         entries, self._entries = self._open(), None
-        return PersistentMap(entries)
+        return Map(entries)
 
     def __enter__(self) -> Self:
         return self
@@ -184,8 +180,8 @@ class MapMutation(MutableMapping[Key, Value]):
         self._entries = None
 
 
-def _map(root: Node[Key, Value]) -> PersistentMap[Key, Value]:
-    made: PersistentMap[Key, Value] = object.__new__(PersistentMap)
+def _map(root: Node[Key, Value]) -> Map[Key, Value]:
+    made: Map[Key, Value] = object.__new__(Map)
     made._root = root  # noqa: SLF001 - this is how one is made
     made._hash = None  # noqa: SLF001 - this is how one is made
     return made
@@ -266,12 +262,3 @@ def _replaced(node: Branch[Key, Value], at: int, child: Node[Key, Value]) -> Bra
         return node
     children = (*node.children[:at], child, *node.children[at + 1 :])
     return Branch(node.size - _size(before) + _size(child), children)
-
-
-if TYPE_CHECKING:
-    Map = PersistentMap
-else:
-    try:
-        from immutables import Map
-    except ModuleNotFoundError:
-        Map = PersistentMap

@@ -33,5 +33,4 @@ def released(release: str, name: str) -> Any:  # noqa: ANN401 - JSON
 def unpack(archive: Path, folder: Path) -> None:
     """Unpack the files that a release wrote."""
     with tarfile.open(archive) as opened:
-        opened.extraction_filter = getattr(tarfile, "data_filter", None)  # from Python 3.11.4 on
-        opened.extractall(folder)  # noqa: S202 - our own archives
+        opened.extractall(folder, filter="data")

@@ -59,7 +59,7 @@ jobs:
           fetch-depth: 0 # some tests read earlier commits
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version-file: .python-version
           cache: pip
           cache-dependency-path: requirements.lock
       - uses: mamba-org/setup-micromamba@v3

@@ -11,7 +11,7 @@ import subprocess
 import sys
 import time
 
-from bench.arguments import new_parser, one_of
+from bench.arguments import new_parser
 from malachi_model.checker.model.malachi.bugs.plan import PLAN, repairs_after
 from malachi_model.reference.repair_table import REPAIRS
 
@@ -20,7 +20,7 @@ def main() -> int:
     """Check each set of repairs, and print its exit code with its verdict."""
     every = [*REPAIRS, *(str(each.number) for each in PLAN.values())]
     parser = new_parser(__doc__)
-    parser.add_argument("names", nargs="*", type=one_of(every), metavar="NAME|NUMBER")
+    parser.add_argument("names", nargs="*", choices=every, metavar="NAME|NUMBER")
     codes = []
     for name in parser.parse_args().names or every:
         repairs = ",".join(repairs_after(int(name))) if name.isdecimal() else name

@@ -14,7 +14,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 
-from bench.arguments import new_parser, one_of
+from bench.arguments import new_parser
 from malachi_model.checker.prove.engine.paths import ExcludedError
 from malachi_model.checker.prove.engine.stand_ins import symbolic_lengths
 from testbed.scenes.scene_cases import Difference, RandomDraw, explored, mismatch
@@ -68,7 +68,7 @@ def main() -> int:
     every = [scene.name for scene in SCENES]
     parser = new_parser(__doc__)
     parser.add_argument("inputs", nargs="?", type=int, default=INPUTS, metavar="INPUTS")
-    parser.add_argument("scenes", nargs="*", type=one_of(every), metavar="SCENE")
+    parser.add_argument("scenes", nargs="*", choices=every, metavar="SCENE")
     given = parser.parse_args()
     chosen = given.scenes or every
     started, seconds, departing = time.perf_counter(), 0.0, 0

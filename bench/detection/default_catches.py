@@ -35,7 +35,7 @@ from itertools import chain
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from bench.arguments import new_parser, one_of
+from bench.arguments import new_parser
 from malachi_model.checker.check.campaigns import Campaign, campaigns_for
 from malachi_model.checker.check.edit_check import EditCheck
 from malachi_model.checker.check.searching import job_of, recorded_states
@@ -296,7 +296,7 @@ def outcome_in(copy: Checkout, kind: str, bug: Bug, most_seconds: int) -> str:
 def main() -> None:
     """Print a row for each bug and the number of each outcome. Fail if a bug is lost."""
     parser = new_parser(__doc__)
-    parser.add_argument("kinds", nargs="*", type=one_of(KINDS), default=[*KINDS], metavar="KIND")
+    parser.add_argument("kinds", nargs="*", choices=KINDS, default=[*KINDS], metavar="KIND")
     parser.add_argument("--only", default="", help="take the bugs whose names match")
     parser.add_argument("--most-seconds", type=int, default=600, help="of CPU, for each bug")
     parser.add_argument("--here", help=argparse.SUPPRESS)

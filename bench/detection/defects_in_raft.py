@@ -8,7 +8,7 @@ known counterexample hides one. Run it as `python -m bench.detection.defects_in_
 import sys
 from collections import Counter
 
-from bench.arguments import new_parser, one_of
+from bench.arguments import new_parser
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS_BY_NAME
 from malachi_model.checker.model.malachi.defects.seeding import Defect
@@ -31,7 +31,7 @@ def noticed(fault: Defect) -> tuple[Scope, str] | None:
 def main() -> int:
     """Print a line for each fault, and the totals by mode. Fail if one is not noticed."""
     parser = new_parser(__doc__)
-    parser.add_argument("names", nargs="*", type=one_of(DEFECTS_BY_NAME), metavar="DEFECT")
+    parser.add_argument("names", nargs="*", choices=DEFECTS_BY_NAME, metavar="DEFECT")
     totals = Counter[str]()
     for name in parser.parse_args().names or DEFECTS_BY_NAME:
         if not scope_entry(DEFECTS_BY_NAME[name].scope):

@@ -15,7 +15,7 @@ from inspect import isfunction
 from pathlib import Path
 from typing import Any
 
-from bench.arguments import new_parser, one_of
+from bench.arguments import new_parser
 from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.prove.engine.solving import smt_script
 from malachi_model.checker.prove.repaired.needed_repairs import NEEDED
@@ -147,7 +147,7 @@ PARTS: dict[str, Callable[[], bool]] = {
 def main() -> int:
     """Run the parts that are named, or all, and go on after one that fails."""
     parser = new_parser(__doc__)
-    parser.add_argument("parts", nargs="*", type=one_of(PARTS), metavar="PART")
+    parser.add_argument("parts", nargs="*", choices=PARTS, metavar="PART")
     results = [PARTS[name]() for name in parser.parse_args().parts or PARTS]
     return int(not all(results))
 

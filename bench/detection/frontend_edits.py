@@ -12,7 +12,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from bench.arguments import new_parser, one_of
+from bench.arguments import new_parser
 from testbed.checkouts import COMMAND, cpu_seconds_of_children
 from testbed.elixir import write_checkout
 
@@ -39,7 +39,7 @@ def make_edit(edit: dict[str, Any], folder: Path) -> None:
 def main() -> None:
     """Try the edits."""
     parser = new_parser(__doc__)
-    parser.add_argument("names", nargs="*", type=one_of(EDITS), help="the edits; by default all")
+    parser.add_argument("names", nargs="*", choices=EDITS, help="the edits; by default all")
     parser.add_argument("-x", action="store_true", help="end at a mismatch, and so seek no harm")
     given, wrong = parser.parse_args(), []
     for name in given.names or EDITS:

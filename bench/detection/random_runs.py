@@ -8,7 +8,7 @@ Only a broken promise to a client counts: no invariant of a repair or a rule is 
 import statistics
 import time
 
-from bench.arguments import new_parser, one_of
+from bench.arguments import new_parser
 from malachi_model.reference.repair_table import REPAIRS
 from testbed.defects.missing_repairs import runs_without
 
@@ -16,7 +16,7 @@ from testbed.defects.missing_repairs import runs_without
 def main() -> None:
     """Print a row for each repair. End with 1 if a bug is not found in time."""
     parser = new_parser(__doc__)
-    parser.add_argument("repairs", nargs="*", type=one_of(REPAIRS), metavar="REPAIR")
+    parser.add_argument("repairs", nargs="*", choices=REPAIRS, metavar="REPAIR")
     parser.add_argument("--seconds", type=float, default=150, help="the CPU time for each repair")
     parser.add_argument("--seed", type=int, default=0)
     given, times = parser.parse_args(), []

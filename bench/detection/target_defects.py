@@ -12,7 +12,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import fields
 from typing import Any
 
-from bench.arguments import new_parser, one_of
+from bench.arguments import new_parser
 from malachi_model.checker.search.report import collector_paused
 from malachi_model.checker.support.errors import ModelError
 from malachi_model.extensions.target.model.defects.catalogue import TARGET_DEFECTS
@@ -76,7 +76,7 @@ def main() -> None:
     """Print the first run that catches each defect."""
     parser = new_parser(__doc__)
     every = [each.name for each in TARGET_DEFECTS]
-    parser.add_argument("names", nargs="*", type=one_of(every), metavar="DEFECT")
+    parser.add_argument("names", nargs="*", choices=every, metavar="DEFECT")
     parser.add_argument("--runs", type=int, default=1_500)
     parser.add_argument("--seed", type=int, default=0)
     asked = parser.parse_args()

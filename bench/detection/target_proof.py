@@ -13,7 +13,7 @@ from collections.abc import Callable
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from bench.arguments import new_parser, one_of
+from bench.arguments import new_parser
 from malachi_model.checker.prove.engine.solving import Hearer, smt_script
 from malachi_model.extensions.target.model.random.random_runs import play_seed, with_messages_judged
 from malachi_model.extensions.target.prove.bounds.narrowing import Bounds
@@ -108,7 +108,7 @@ PARTS: dict[str, Callable[[], bool]] = {
 def main() -> int:
     """Run the parts that are named, or all, and go on after one that fails."""
     parser = new_parser(__doc__)
-    parser.add_argument("parts", nargs="*", type=one_of(PARTS), metavar="PART")
+    parser.add_argument("parts", nargs="*", choices=PARTS, metavar="PART")
     results = [PARTS[name]() for name in parser.parse_args().parts or PARTS]
     return int(not all(results))
 

@@ -150,7 +150,7 @@ def _map_in_forks(
 
 def fork() -> int:
     """Do what `os.fork` does, in a process that runs no other thread of Python."""
-    # From 3.12 on, Python also warns of the idle threads that libraries such as NumPy start.
+    # Python also warns of the idle threads that libraries such as NumPy start.
     with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
         return os.fork()
 

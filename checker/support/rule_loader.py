@@ -95,7 +95,7 @@ def functions_in(module: ModuleType) -> Iterator[FunctionType]:
     values = list(vars(module).values())
     for each in values.copy():
         if isinstance(each, type) and each.__module__ == module.__name__:
-            # From Python 3.14 on, the compiler adds a function that computes the annotations.
+            # The compiler adds a function that computes the annotations.
             values += (it for name, it in vars(each).items() if not name.startswith("__annotate"))
     for function in filter(None, map(plain_function, values)):
         if function.__code__.co_filename == module.__file__:

@@ -101,7 +101,7 @@ def replaced(patches: Iterable[Patch]) -> Iterator[None]:
 
 def assign(owner: object, attribute: str, value: object) -> None:
     """Set an attribute, also if that turns a function into a generator or back."""
-    # Python warns of that from 3.13 on, because the function then returns another kind of value.
+    # Python warns of that, because the function then returns another kind of value.
     with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
         setattr(owner, attribute, value)
     _tell_observer(owner)

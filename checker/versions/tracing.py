@@ -88,7 +88,7 @@ def track_call(
 
     That call also restores the original code, or puts `probed` in its place. Returns a function
     that undoes the patch. The function stays the same object, so every reference to it sees the
-    patch. The only other way in Python 3.11 is a profiler, which doubles the time of a search.
+    patch. A profiler would double the time of a search.
     """
     code, stand_in = function.__code__, _call_stub.__code__
 

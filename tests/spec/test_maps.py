@@ -1,14 +1,11 @@
-"""The map that stands in for that of `immutables`, where that package has no ready build."""
+"""Maps that are values."""
 
 import copy
 import random
-import subprocess
-import sys
 
 import pytest
 
-from malachi_model.checker.report.lookup.citations import ROOT
-from malachi_model.spec.maps import WIDTH, Map, PersistentMap
+from malachi_model.spec.maps import WIDTH, Map
 
 
 class Clumsy(int):
@@ -30,7 +27,7 @@ def test_persistent_map_matches_a_dict_under_random_changes(key, seed):
     in reverse order, and iterate in the same order unless hashes collide.
     """
     draw = random.Random(f"{key} {seed}")
-    made, expected, earlier = PersistentMap(), {}, []
+    made, expected, earlier = Map(), {}, []
     for turn in range(1_500):
         span = 5 if turn % 500 < 50 else 400
         one, value = key(draw.randrange(span)), draw.randrange(9)
@@ -52,7 +49,7 @@ def test_persistent_map_matches_a_dict_under_random_changes(key, seed):
 
     assert max(len(each) for _, each in earlier) > WIDTH
     for one, entries in earlier:
-        again = PersistentMap(reversed(entries.items()))
+        again = Map(reversed(entries.items()))
         assert dict(one) == dict(one.items()) == entries
         assert (one, hash(one)) == (again, hash(again))
         assert key is Clumsy or list(one) == list(again) == list(again.keys())
@@ -60,14 +57,14 @@ def test_persistent_map_matches_a_dict_under_random_changes(key, seed):
 
 
 def test_persistent_map_is_immutable_and_compares_by_value():
-    one = PersistentMap({"a": (1,)}, b=2)
+    one = Map({"a": (1,)}, b=2)
 
-    assert one == PersistentMap([("b", 2), ("a", (1,))])
-    assert one != PersistentMap(a=(1,))
+    assert one == Map([("b", 2), ("a", (1,))])
+    assert one != Map(a=(1,))
     assert one != {"a": (1,), "b": 2}
     assert one.set("b", one["b"]) is one
     assert copy.deepcopy(one) == one
-    assert repr(PersistentMap(a=1)) == "Map({'a': 1})"
+    assert repr(Map(a=1)) == "Map({'a': 1})"
     with pytest.raises(TypeError):
         one["a"] = 3
     with pytest.raises(KeyError):
@@ -75,11 +72,11 @@ def test_persistent_map_is_immutable_and_compares_by_value():
     with pytest.raises(KeyError):
         one.delete("c")
     with pytest.raises(TypeError, match="unhashable"):
-        hash(PersistentMap(a=[]))
+        hash(Map(a=[]))
 
 
 def test_a_mutation_keeps_the_original_map_and_is_unusable_once_finished():
-    one = PersistentMap(a=1, b=2)
+    one = Map(a=1, b=2)
 
     with one.mutate() as changed:
         changed.set("c", 3)
@@ -90,31 +87,3 @@ def test_a_mutation_keeps_the_original_map_and_is_unusable_once_finished():
     assert (dict(one), dict(made)) == ({"a": 1, "b": 2}, {"a": 4, "c": 3})
     with pytest.raises(ValueError, match="finished"):
         changed["a"] = 5
-
-
-def test_persistent_map_has_every_public_method_of_the_immutables_map():
-    immutables = pytest.importorskip("immutables")
-    public = {name for name in dir(immutables.Map) if not name.startswith("_")}
-
-    assert Map is immutables.Map
-    assert public <= set(dir(PersistentMap))
-
-
-@pytest.mark.slow
-def test_the_reference_falls_back_to_persistent_map_without_immutables():
-    """Fewer packages change no result: the same search finds the same states."""
-    program = (
-        "import sys; sys.modules['immutables'] = None\n"
-        "from malachi_model.checker.commands.entry import main\n"
-        "from malachi_model.spec import maps; assert maps.Map is maps.PersistentMap\n"
-        "main()"
-    )
-    ended = subprocess.run(
-        [sys.executable, "-c", program, "check", "race"],
-        cwd=ROOT,
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-
-    assert (ended.returncode, ended.stderr) == (0, "")

@@ -72,8 +72,7 @@ def test_an_obligation_takes_the_paths_and_calls_the_rules_that_were_recorded():
 
 
 @pytest.mark.parametrize("name", ["client-restarted", "target-blank"])
-def test_a_scope_has_its_recorded_size_whichever_class_the_maps_have(name):
-    """`Map` comes from `immutables` where that is installed, and is our own class elsewhere."""
+def test_a_scope_has_its_recorded_size_on_every_release(name):
     scope = scope_named(name)
 
     report = search(scope.build())

@@ -116,9 +116,9 @@ class Recording:
         In Python 1 equals True, so a line with booleans needs a stricter comparison.
         """
         try:
-            for number, term, text in read_json_lines(self.path):
+            for number, term, line in read_json_lines(self.path):
                 self.line = number
-                yield number, term, text.count(b"true") + text.count(b"false")
+                yield number, term, line.count(b"true") + line.count(b"false")
         except UnreadableError as error:
             self.line = error.line
             raise terms.MalformedError(str(error)) from None

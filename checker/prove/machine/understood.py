@@ -29,7 +29,7 @@ BUILTINS = {
 }
 LIBRARIES = {
     *("abc", "bisect", "collections", "contextlib", "copy", "dataclasses", "enum", "functools"),
-    *("hashlib", "heapq", "immutables", "itertools", "math", "operator", "re", "struct", "typing"),
+    *("hashlib", "heapq", "itertools", "math", "operator", "re", "struct", "typing"),
     *("zlib", "types"),
 }
 OURS = ("malachi_model.reference.", "malachi_model.spec.", "malachi_model.checker.prove.machine.")

@@ -19,7 +19,7 @@ CHANCE = f"calls `random`: {CHOICE}"
 PURE = frozenset(
     {
         *("abc", "bisect", "builtins", "collections", "contextlib", "copy", "dataclasses", "enum"),
-        *("functools", "heapq", "immutables", "itertools", "math", "operator", "re", "typing"),
+        *("functools", "heapq", "itertools", "math", "operator", "re", "typing"),
         *("malachi_model", "malachi_own"),
     }
 )

@@ -270,8 +270,8 @@ def client_tls_context(
         context = ssl.create_default_context(cafile=ca)
     except OSError as error:
         raise CommandError(f"{ca} is not a certificate in PEM ({describe_error(error)})") from None
-    # The default differs between Pythons: 3.13 refuses a CA without a key usage, and 3.11 refuses
-    # an intermediate CA in --ca. Chain, dates and host name are checked in any case.
+    # Python's default refuses a CA without a key usage.
+    # Chain, dates and host name are checked in any case.
     context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
     return load_certificate(context, cert, key) if cert else context
 

@@ -244,8 +244,8 @@ class EventLogChecker:
         if event.name == "produce_plan":
             batches = [*planned_batches(event.fields.get("reply"))]
             is_lacking |= None in batches or "produce" not in event.header.kinds
-            for segment_id, count in filter(None, batches):
-                self.segments.note_planned(event, segment_id, count)
+            for segment_id, size in filter(None, batches):
+                self.segments.note_planned(event, segment_id, size)
         if is_lacking:
             frontend.plans_since = event.until
 

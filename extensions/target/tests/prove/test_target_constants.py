@@ -13,7 +13,7 @@ from testbed.defects.target_edits import edited
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("kept", "number"),
-    # From Python 3.14 on, byte code keeps neither of the first two among its constants.
+    # Byte code keeps neither of the first two among its constants.
     [("kept[:100]", 100), ("kept[: len(kept) % 9]", 9), ("kept[-1000:]", -1000)],
 )
 def test_a_large_constant_that_no_unknown_was_compared_with_is_reported(kept, number):
