@@ -9,7 +9,7 @@ from collections.abc import (
     MutableMapping,
     ValuesView,
 )
-from typing import Generic, NamedTuple, Self, TypeVar, overload
+from typing import NamedTuple, Self, TypeVar, overload
 
 Key = TypeVar("Key")
 Value = TypeVar("Value")
@@ -25,11 +25,11 @@ HASH_BITS = 64
 """Keys that agree in all of them stay in one leaf, however many they are."""
 
 
-class Branch(NamedTuple, Generic[Key, Value]):
+class Branch[Key, Value](NamedTuple):
     """More than WIDTH entries, in one child for each value of some bits of their keys' hashes."""
 
     size: int
-    children: tuple["Node[Key, Value]", ...]
+    children: tuple[Node[Key, Value], ...]
 
 
 Node = dict[Key, Value] | Branch[Key, Value]
@@ -91,12 +91,12 @@ class Map(Mapping[Key, Value_co]):
         """Return every key with its value."""
         return _entries(self._root).items()
 
-    def set(self, key: Key, value: Value_co) -> "Map[Key, Value_co]":  # type: ignore[misc] # covariance is safe, since no map is changed
+    def set(self, key: Key, value: Value_co) -> Map[Key, Value_co]:  # type: ignore[misc] # covariance is safe, since no map is changed
         """Return a map in which a key has this value."""
         root = _with(self._root, key, value)
         return self if root is self._root else _map(root)
 
-    def delete(self, key: Key) -> "Map[Key, Value_co]":
+    def delete(self, key: Key) -> Map[Key, Value_co]:
         """Return a map without this key, or raise KeyError if the key is missing."""
         return _map(_without(self._root, key))
 
@@ -105,7 +105,7 @@ class Map(Mapping[Key, Value_co]):
         entries: Mapping[Key, Value_co] | Iterable[tuple[Key, Value_co]] = (),
         /,
         **named: Value_co,  # type: ignore[misc] # no one can change what it answers
-    ) -> "Map[Key, Value_co]":
+    ) -> Map[Key, Value_co]:
         """Return a map with these entries added or replaced."""
         root = self._root
         changes = _gathered(entries, named)
@@ -115,7 +115,7 @@ class Map(Mapping[Key, Value_co]):
             root = _with(root, key, value)
         return _map(root)
 
-    def mutate(self) -> "MapMutation[Key, Value_co]":
+    def mutate(self) -> MapMutation[Key, Value_co]:
         """Return a mutable copy, which `finish` turns into a map again."""
         return MapMutation(self.items())
 
@@ -180,14 +180,14 @@ class MapMutation(MutableMapping[Key, Value]):
         self._entries = None
 
 
-def _map(root: Node[Key, Value]) -> Map[Key, Value]:
+def _map[Key, Value](root: Node[Key, Value]) -> Map[Key, Value]:
     made: Map[Key, Value] = object.__new__(Map)
     made._root = root  # noqa: SLF001 - this is how one is made
     made._hash = None  # noqa: SLF001 - this is how one is made
     return made
 
 
-def _gathered(
+def _gathered[Key, Value](
     entries: Mapping[Key, Value] | Iterable[tuple[Key, Value]], named: Mapping[str, Value]
 ) -> dict[Key, Value]:
     gathered = dict(entries)
@@ -195,7 +195,7 @@ def _gathered(
     return gathered
 
 
-def _tree(entries: dict[Key, Value], shift: int = 0) -> Node[Key, Value]:
+def _tree[Key, Value](entries: dict[Key, Value], shift: int = 0) -> Node[Key, Value]:
     """Build the tree for entries whose keys' hashes agree in the lowest `shift` bits."""
     if len(entries) <= WIDTH or shift > HASH_BITS:
         return {key: entries[key] for key in sorted(entries, key=hash)}
@@ -205,11 +205,11 @@ def _tree(entries: dict[Key, Value], shift: int = 0) -> Node[Key, Value]:
     return Branch(len(entries), tuple(_tree(part, shift + BITS) for part in parts))
 
 
-def _size(node: Node[Key, Value]) -> int:
+def _size[Key, Value](node: Node[Key, Value]) -> int:
     return len(node) if isinstance(node, dict) else node.size
 
 
-def _leaf(node: Node[Key, Value], key: object) -> dict[Key, Value]:
+def _leaf[Key, Value](node: Node[Key, Value], key: object) -> dict[Key, Value]:
     """Return the leaf in which a key belongs, whether or not the key is there."""
     bits = hash(key)
     while not isinstance(node, dict):
@@ -218,7 +218,7 @@ def _leaf(node: Node[Key, Value], key: object) -> dict[Key, Value]:
     return node
 
 
-def _leaves(node: Node[Key, Value]) -> Iterator[dict[Key, Value]]:
+def _leaves[Key, Value](node: Node[Key, Value]) -> Iterator[dict[Key, Value]]:
     if isinstance(node, dict):
         yield node
     else:
@@ -226,7 +226,7 @@ def _leaves(node: Node[Key, Value]) -> Iterator[dict[Key, Value]]:
             yield from _leaves(child)
 
 
-def _entries(node: Node[Key, Value]) -> dict[Key, Value]:
+def _entries[Key, Value](node: Node[Key, Value]) -> dict[Key, Value]:
     if isinstance(node, dict):
         return node
     entries: dict[Key, Value] = {}
@@ -235,7 +235,9 @@ def _entries(node: Node[Key, Value]) -> dict[Key, Value]:
     return entries
 
 
-def _with(node: Node[Key, Value], key: Key, value: Value, shift: int = 0) -> Node[Key, Value]:
+def _with[Key, Value](
+    node: Node[Key, Value], key: Key, value: Value, shift: int = 0
+) -> Node[Key, Value]:
     """Return a tree in which a key has this value, or the same tree if it already does."""
     if isinstance(node, dict):
         if key not in node:
@@ -245,7 +247,7 @@ def _with(node: Node[Key, Value], key: Key, value: Value, shift: int = 0) -> Nod
     return _replaced(node, at, _with(node.children[at], key, value, shift + BITS))
 
 
-def _without(node: Node[Key, Value], key: Key, shift: int = 0) -> Node[Key, Value]:
+def _without[Key, Value](node: Node[Key, Value], key: Key, shift: int = 0) -> Node[Key, Value]:
     """Return a tree without a key, in the shape that it would have if the key was never added."""
     if isinstance(node, dict):
         kept = node.copy()
@@ -256,7 +258,9 @@ def _without(node: Node[Key, Value], key: Key, shift: int = 0) -> Node[Key, Valu
     return _tree(_entries(tree)) if _size(tree) <= WIDTH else tree
 
 
-def _replaced(node: Branch[Key, Value], at: int, child: Node[Key, Value]) -> Branch[Key, Value]:
+def _replaced[Key, Value](
+    node: Branch[Key, Value], at: int, child: Node[Key, Value]
+) -> Branch[Key, Value]:
     before = node.children[at]
     if child is before:
         return node

@@ -70,7 +70,7 @@ Event = Literal[
 ]
 """What a step can do. An invariant that names none of these holds in every state."""
 
-_PRECONDITIONS: dict[Judgement, "Premise"] = {}
+_PRECONDITIONS: dict[Judgement, Premise] = {}
 _EVENTS: dict[Judgement, tuple[Event, ...]] = {}
 _TEMPTING: set[Judgement] = set()
 
@@ -103,7 +103,7 @@ def where(
     return marked
 
 
-def everywhere(law: Callable[P, bool]) -> Callable[P, bool]:
+def everywhere[**P](law: Callable[P, bool]) -> Callable[P, bool]:
     """Register an invariant that has no precondition."""
     _PRECONDITIONS[law] = Premise("", lambda *_, **__: True)
     return law
@@ -119,7 +119,7 @@ def after(*events: Event) -> Callable[[Callable[P, bool]], Callable[P, bool]]:
     return marked
 
 
-def tempting(law: Callable[P, bool]) -> Callable[P, bool]:
+def tempting[**P](law: Callable[P, bool]) -> Callable[P, bool]:
     """Mark an invariant as plausible but false, so that it is checked only to show known bugs."""
     _TEMPTING.add(law)
     return law

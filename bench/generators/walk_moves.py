@@ -55,7 +55,7 @@ PLAIN = (
 class Mover(Surroundings):
     """Adds one move to a draft."""
 
-    def move(self, task: "Task") -> None:
+    def move(self, task: Task) -> None:
         """Add a move: perhaps something that others do, perhaps a refresh, and then a task."""
         chance = self.chance
         if chance.random() < REFOCUSED:

@@ -6,9 +6,7 @@ and of the store are kept at index `segment - 1`.
 
 from bisect import bisect
 from collections.abc import Callable
-from typing import NamedTuple, TypeVar
-
-T = TypeVar("T")
+from typing import NamedTuple
 
 Segment = tuple[bool, int, int]
 """Whether it is sealed, where it starts, how long it is (0 while active)."""
@@ -259,7 +257,7 @@ def _end(plane: Plane) -> int:
     return start + length
 
 
-def _put(values: tuple[T, ...], place: int, value: T) -> tuple[T, ...]:
+def _put[T](values: tuple[T, ...], place: int, value: T) -> tuple[T, ...]:
     return (*values[:place], value, *values[place + 1 :])
 
 

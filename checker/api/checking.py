@@ -150,7 +150,7 @@ def checked(
 
 def _check(
     request: Request,
-    subject: "Scopes | Frontend",
+    subject: Scopes | Frontend,
     change: TriedChange,
     functions: Mapping[str, Invariant],
     leads_to: Sequence[tuple[Condition, ...]],
@@ -254,7 +254,7 @@ def _subject_of(
     change: TriedChange,
     *,
     has_code: bool,
-) -> "Scopes | Frontend":
+) -> Scopes | Frontend:
     if adapter is None:
         return Scopes(_definitions_of(scope, change, has_code=has_code))
     from malachi_model.checker.api.own_frontend import Frontend  # noqa: PLC0415 - slow to import

@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from malachi_model.checker.check.questions import Questions
 
 
-def plan_for_frontend(plan: Plan, questions: "Questions | None") -> Plan:
+def plan_for_frontend(plan: Plan, questions: Questions | None) -> Plan:
     """Choose the budgets, and start the adapter. Raises CommandError."""
     request = plan.request
     selection, broken = _budgets_for(

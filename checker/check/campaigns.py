@@ -26,11 +26,11 @@ class Campaign:
 
     protocol: Protocol
     seeds: range
-    tallies: "dict[int, Tally]" = field(default_factory=dict)
+    tallies: dict[int, Tally] = field(default_factory=dict)
     """The results of the samples that have ended, by their indices."""
-    sampled: "Sampled | None" = None
+    sampled: Sampled | None = None
     """The result of all runs, once it is known."""
-    failed_run: "ShrunkRun | None" = None
+    failed_run: ShrunkRun | None = None
     """The scope that consists of the shrunk failing run, and its report."""
     is_first_share: bool = True
     """False in every shard but the first."""
@@ -43,7 +43,7 @@ class Campaign:
         """How many runs it has."""
         return len(self.seeds) + len(self.kept)
 
-    def samples(self) -> "list[Sample]":
+    def samples(self) -> list[Sample]:
         """Return the runs in batches."""
         from malachi_model.checker.protocols import random_runs  # noqa: PLC0415 - slow to import
 
@@ -53,13 +53,13 @@ class Campaign:
         samples += (sampler.sample(range(seed, seed + 1), None) for seed in self.kept)
         return [replace(sample, goes_on=self.goes_on) for sample in samples]
 
-    def runs_before(self, sample: "Sample") -> int:
+    def runs_before(self, sample: Sample) -> int:
         """Return how many of its runs come before a batch."""
         if sample.has_both_sorts:
             return self.seeds.index(sample.seeds[0])
         return len(self.seeds) + self.kept.index(sample.seeds[0])
 
-    def index_of(self, sample: "Sample") -> int:
+    def index_of(self, sample: Sample) -> int:
         """Return the position of a batch in `samples`."""
         from malachi_model.checker.protocols.random_runs import SAMPLE  # noqa: PLC0415 - slow to import
 
@@ -67,7 +67,7 @@ class Campaign:
             return self.seeds.index(sample.seeds[0]) // SAMPLE
         return len(self.seeds[::SAMPLE]) + self.kept.index(sample.seeds[0])
 
-    def ended_tallies(self) -> "list[Tally]":
+    def ended_tallies(self) -> list[Tally]:
         """Return the results of the runs so far, even if the report leaves the campaign out."""
         return [self.sampled.tally] if self.sampled else [*self.tallies.values()]
 
@@ -78,18 +78,18 @@ class Campaigns:
 
     campaigns: list[Campaign] = field(default_factory=list)
     out: OutFolder | None = None
-    near_failure: "ShrunkRun | None" = None
+    near_failure: ShrunkRun | None = None
     """A failing run near an edit, which is none of the fixed runs."""
     is_failure_announced: bool = False
 
     @property
-    def failed_run(self) -> "ShrunkRun | None":
+    def failed_run(self) -> ShrunkRun | None:
         """The scope that consists of the shrunk failing run, and its report."""
         failed = (each.failed_run for each in self.campaigns if each.failed_run)
         return next(failed, self.near_failure)
 
     @property
-    def results(self) -> "list[Sampled]":
+    def results(self) -> list[Sampled]:
         """The results of the campaigns that have ended."""
         return [each.sampled for each in self.campaigns if each.sampled]
 
@@ -114,24 +114,24 @@ class Campaigns:
             each.is_first_share = shard.number == 1
         self.campaigns = [each for each in self.campaigns if each.size]
 
-    def _owner_of(self, sample: "Sample") -> Campaign:
+    def _owner_of(self, sample: Sample) -> Campaign:
         return next(each for each in self.campaigns if each.protocol.sampler() == sample.sampler)
 
-    def protocol_of(self, sample: "Sample") -> Protocol:
+    def protocol_of(self, sample: Sample) -> Protocol:
         """Return the protocol of which a batch has runs."""
         return self._owner_of(sample).protocol
 
-    def share_before(self, sample: "Sample") -> float:
+    def share_before(self, sample: Sample) -> float:
         """Return the share of its protocol's runs that come before a batch."""
         campaign = self._owner_of(sample)
         return campaign.runs_before(sample) / campaign.size
 
-    def samples(self) -> "list[Sample]":
+    def samples(self) -> list[Sample]:
         """Return all random runs in batches, those of the protocols in turn."""
         turns = zip_longest(*(each.samples() for each in self.campaigns))
         return [sample for turn in turns for sample in turn if sample]
 
-    def note(self, sample: "Sample", tally: "Tally") -> None:
+    def note(self, sample: Sample, tally: Tally) -> None:
         """Store the result of a batch of runs; once the first failing run is known, shrink it.
 
         The caller has applied `Tally.after_experiments`.
@@ -144,7 +144,7 @@ class Campaigns:
         if random_runs.is_failure_settled(campaign.tallies):
             self._judge(campaign, random_runs.sum_tallies(campaign.tallies))
 
-    def finish(self, playing: "Playing | None") -> None:
+    def finish(self, playing: Playing | None) -> None:
         """Judge each campaign that has no result yet. With `playing`, play its runs first."""
         from malachi_model.checker.protocols import random_runs  # noqa: PLC0415 - slow to import
 
@@ -157,12 +157,12 @@ class Campaigns:
             else:
                 self._judge(campaign, random_runs.play_all(campaign.samples(), playing))
 
-    def _announce(self, campaign: Campaign, tally: "Tally") -> None:
+    def _announce(self, campaign: Campaign, tally: Tally) -> None:
         if tally.failing is not None and not self.is_failure_announced:
             self.is_failure_announced = True
             campaign.protocol.sampled(tally, is_complete=False).announce()
 
-    def _judge(self, campaign: Campaign, tally: "Tally") -> None:
+    def _judge(self, campaign: Campaign, tally: Tally) -> None:
         """Store the result of all runs, and shrink a failure unless an earlier campaign has one."""
         self._announce(campaign, tally)
         sampled = campaign.protocol.sampled(tally, is_complete=tally.runs == campaign.size)
@@ -200,7 +200,7 @@ class Campaigns:
         }
 
 
-def shrunk_and_saved(sampled: "Sampled", out: OutFolder | None) -> "ShrunkRun | None":
+def shrunk_and_saved(sampled: Sampled, out: OutFolder | None) -> ShrunkRun | None:
     """Return the failing one of some runs, if there is one, after shrinking and saving it."""
     failure = sampled.shrink_failure()
     if failure is not None and out is not None:

@@ -115,7 +115,7 @@ def _job_items(results: Results) -> Iterator[Item]:
             yield unfinished(job.name, _why_left(results))
 
 
-def _items_of_files(results: Results, code: "OwnCode") -> Iterator[Item]:
+def _items_of_files(results: Results, code: OwnCode) -> Iterator[Item]:
     return code.items(results.evidence, results.request.without)
 
 

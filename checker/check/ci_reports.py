@@ -110,7 +110,7 @@ def _expected_failure(causes: Sequence[str]) -> str:
     return f"expected failure: violated by {causes_text(causes)}"
 
 
-def _edit_test(check: "EditCheck") -> Case:
+def _edit_test(check: EditCheck) -> Case:
     """Return the JUnit test case for the outcome of an edit."""
     failures, skipped, text = [], None, "\n".join(check.lines())
     if check.outcome in {"inherited", "not exercised", "unfinished"}:
@@ -239,7 +239,7 @@ def annotations(
     searched: Searched,
     unsearched: Unsearched,
     edits: Sequence[Edit],
-    edit_check: "EditCheck | None" = None,
+    edit_check: EditCheck | None = None,
     failure: Sequence[str] = (),
 ) -> Iterator[str]:
     """Yield GitHub annotations: errors for what failed, and warnings for work without a verdict.
@@ -262,7 +262,7 @@ def annotations(
         yield ci_formats.github_annotation("notice", known, title="Expected failures")
 
 
-def _edit_warnings(check: "EditCheck") -> Iterator[tuple[str, dict[str, Any]]]:
+def _edit_warnings(check: EditCheck) -> Iterator[tuple[str, dict[str, Any]]]:
     """Yield the text and properties of a warning at each part of an edit that has shown nothing."""
     from malachi_model.checker.check.edit_check import probe_text  # noqa: PLC0415 - only after an edit
     from malachi_model.checker.check.edit_functions import difference_lines  # noqa: PLC0415 - as above

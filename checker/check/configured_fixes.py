@@ -9,7 +9,7 @@ if TYPE_CHECKING:
     from malachi_model.checker.model.malachi.fixes.declared_fixes import DeclaredFixes
 
 
-def configured_fixes(config: Path | None) -> "DeclaredFixes | None":
+def configured_fixes(config: Path | None) -> DeclaredFixes | None:
     """Return the setting of the named or the default file, if it has one. Raises CommandError.
 
     With today's protocol, a missing list is an empty one.

@@ -55,7 +55,7 @@ class EditRuns:
     near: NearEdit
     budget: int
     """What its runs may cost together, in runs of the usual length."""
-    proof: "ProofNews | None" = None
+    proof: ProofNews | None = None
 
     def proof_items(self) -> Iterator[Item]:
         """Yield what became of the proof of the edit. Only a refutation prevents a pass."""

@@ -38,7 +38,7 @@ AFTER_AN_EDIT = {
 """The further budgets, each with the protocols in which it holds, even if a segment fills up."""
 
 
-def machine_jobs(plan: Plan, scopes: Sequence[Scope], questions: "Questions | None") -> list[Job]:
+def machine_jobs(plan: Plan, scopes: Sequence[Scope], questions: Questions | None) -> list[Job]:
     """Return the jobs of a check with the default budgets. `scopes` are those of all shards."""
     request = plan.request
     experiment = questions.change.experiment if questions else NO_EXPERIMENT

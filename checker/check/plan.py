@@ -95,15 +95,15 @@ class Subject(ABC):
     is_parallel = False
     """Whether its jobs may run in worker processes."""
 
-    def finish(self, _results: "Results", /) -> Result:
+    def finish(self, _results: Results, /) -> Result:
         """Do what has to follow the jobs."""
         return Result()
 
     @abstractmethod
-    def checklist(self, results: "Results", items: Sequence[Item], /) -> Checklist:
+    def checklist(self, results: Results, items: Sequence[Item], /) -> Checklist:
         """Return these items with the words of the verdict."""
 
-    def as_json(self, _results: "Results", /) -> dict[str, object]:
+    def as_json(self, _results: Results, /) -> dict[str, object]:
         """Return its fields of the JSON report."""
         return {}
 
@@ -148,7 +148,7 @@ class Plan:
     not_symbolic: Mapping[str, str] = field(default_factory=dict)
     """The scopes that `--data symbolic` omits, each with the reason."""
 
-    own_code: "OwnCode | None" = None
+    own_code: OwnCode | None = None
     """What the user's files have put into the machine."""
     asked_of: Callable[[Scope], Scope] | None = None
     """Puts that into a further budget."""
@@ -156,32 +156,32 @@ class Plan:
     """The names of the liveness properties that the user has asked for."""
     blaming: Callable[[], AbstractContextManager[None]] = nullcontext
     """Returns the block in which an error of a search points to the user's files."""
-    confirm: "Confirmation | None" = None
+    confirm: Confirmation | None = None
     """Repeats one search of the user's code without short cuts, and yields any disagreement."""
-    rule_files: "RuleFiles | None" = None
+    rule_files: RuleFiles | None = None
     """The files of `--with`, if they are in force in all models and not only in the machine."""
 
     are_rules_edited: bool = False
-    edit: "RuleEdit | None" = None
+    edit: RuleEdit | None = None
     """The edit of the rules, if there are random runs, even if it concerns none of them."""
-    edit_check: "EditCheck | None" = None
+    edit_check: EditCheck | None = None
     watched_edits: WatchedEdits | None = None
     """The edits that `edit_check` does not try."""
     snapshot: Snapshot | None = None
     """With `--record`, the sources as they were when the check began."""
 
     @property
-    def experiment(self) -> "Experiment | None":
+    def experiment(self) -> Experiment | None:
         """The change that `--with` has put into the machine."""
         code = self.own_code
         return code.experiment if code and code.experiment.files else None
 
     @property
-    def guided(self) -> "Sequence[EditRuns]":
+    def guided(self) -> Sequence[EditRuns]:
         """The edit-guided runs of each protocol that an edit concerns."""
         return self.edit_check.runs if self.edit_check else ()
 
-    def records(self) -> "list[ExpectedSearch]":
+    def records(self) -> list[ExpectedSearch]:
         """Return the searches of the self-test. A user's rules get no seeded defects."""
         if not self.has_self_test:
             return []
@@ -215,9 +215,9 @@ class Results:
     failure: Sequence[str] = ()
     """The most harmful violation, shrunk and told as every format shows it."""
 
-    expected: "ResultsByKind" = field(default_factory=dict)
+    expected: ResultsByKind = field(default_factory=dict)
     """The searches of the self-test."""
-    differing: "Sequence[RecordResult]" = ()
+    differing: Sequence[RecordResult] = ()
     """Those that a user's rules have changed, which is no failure."""
     target_defects: Sequence[PlayedDefect] = ()
     are_defects_left: bool = False
@@ -273,7 +273,7 @@ class Results:
         return [line for result in (*self.done, self.closing) for line in result.lines]
 
     @property
-    def caught(self) -> "list[RecordResult]":
+    def caught(self) -> list[RecordResult]:
         """The results of the searches for defects and known counterexamples."""
         return [each for results in self.expected.values() for each in results.caught]
 
@@ -308,7 +308,7 @@ class Results:
         proved = (it.proof for it in self.plan.guided if it.protocol == protocol)
         return next((proof.verdict for proof in proved if proof), None)
 
-    def records(self) -> "list[ExpectedSearch]":
+    def records(self) -> list[ExpectedSearch]:
         """Return the searches of the self-test that have to be as recorded."""
         differing = {result.record.name for result in self.differing}
         return [search for search in self.plan.records() if search.name not in differing]

@@ -146,7 +146,7 @@ class Progress:
             self._done["scope"] += scope.name in self._costs
             self._note(protocol, scope.name)
 
-    def note_sample(self, sample: "Sample", tally: "Tally") -> None:
+    def note_sample(self, sample: Sample, tally: Tally) -> None:
         """Count a batch of random runs that has ended."""
         protocol = self._plan.campaigns.protocol_of(sample)
         part = self._part(protocol)
@@ -156,7 +156,7 @@ class Progress:
             self._done["random run"] += tally.runs
         self._note(protocol, sample)
 
-    def note_record(self, record: "ExpectedSearch", done: int, total: int) -> None:
+    def note_record(self, record: ExpectedSearch, done: int, total: int) -> None:
         """Count a search for the counterexample of a seeded defect or of a known bug."""
         METER.advance((record.kind, record.name))
         METER.show(f"{done} of {total} seeded defects and known bugs found again")

@@ -28,7 +28,7 @@ Doubts = Callable[[], Iterable[str]]
 def plan_for_conditions(
     plan: Plan,
     conditions: Mapping[str, Condition],
-    fixed: "DeclaredFixes | None" = None,
+    fixed: DeclaredFixes | None = None,
     doubts: Doubts = tuple,
 ) -> Plan:
     """Return a plan that searches each of the plan's budgets for each condition."""
@@ -68,9 +68,7 @@ def _answer(plan: Plan, negation: Scope, name: str, further: Doubts) -> Result:
     return Result([item], [*lines, ""], details=(scope.name, name, answer))
 
 
-def _save_witness(
-    plan: Plan, name: str, scope: Scope, trace: "Trace", answer: "ReachResult"
-) -> None:
+def _save_witness(plan: Plan, name: str, scope: Scope, trace: Trace, answer: ReachResult) -> None:
     if (out := plan.out) is None:
         return
     if plan.request.is_symbolic or (scope.machine and scope.machine.adapt):

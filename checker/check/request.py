@@ -4,13 +4,11 @@ from collections.abc import Collection
 from dataclasses import dataclass, field, fields
 from itertools import product
 from pathlib import Path
-from typing import Any, Literal, NamedTuple, TypeVar
+from typing import Any, Literal, NamedTuple
 
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.shards import Shard
-
-Value = TypeVar("Value")
 
 SYMBOLIC, PAST_BUGS = "--data symbolic", "--past-known-bugs"
 NAMED = "a named SCOPE"
@@ -100,7 +98,7 @@ def conflict_among(options: Collection[str]) -> str | None:
     return None
 
 
-def option(name: str, default: Value) -> Value:
+def option[Value](name: str, default: Value) -> Value:
     """Declare a field that, unless it has its default, `CONFLICTS` knows by this name."""
     return field(default=default, metadata={"option": name})
 

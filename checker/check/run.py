@@ -252,7 +252,7 @@ def _result_of(plan: Plan, job: Job) -> tuple[Result | None, Sequence[str]]:
 # Random runs, edits and the self-test
 
 
-def _finish_random_runs(results: Results, playing: "Playing | None") -> None:
+def _finish_random_runs(results: Results, playing: Playing | None) -> None:
     """Add the result of the random runs, unless a scope has failed. `playing` plays them first."""
     campaigns = results.plan.campaigns
     if any(report.trace for _, report in results.reports) or not _has_work(results.plan):

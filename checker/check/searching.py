@@ -70,7 +70,7 @@ class Searcher:
         self,
         scopes: Sequence[Scope],
         _campaigns: Campaigns,
-        _records: "Callable[[], Sequence[ExpectedSearch]]",
+        _records: Callable[[], Sequence[ExpectedSearch]],
         /,
     ) -> tuple[Sequence[Scope], frozenset[str]]:
         """Return the scopes for this process, and the self-tests that are left to others."""
@@ -88,18 +88,18 @@ class Searcher:
         """Return whether a scope stays unsearched if the workers have failed to search it."""
         return False
 
-    def remote_player(self) -> "Playing | None":
+    def remote_player(self) -> Playing | None:
         """Return the function that plays random runs on remote workers, or None to play locally."""
         return None
 
     def run_all(
         self,
         scopes: Sequence[Scope],
-        records: "Sequence[ExpectedSearch]" = (),
-        samples: "Sequence[Sample]" = (),
+        records: Sequence[ExpectedSearch] = (),
+        samples: Sequence[Sample] = (),
         stages: Sequence[int] = (),
         overgrown: Collection[str] = (),
-    ) -> Generator[tuple[int, Any], None, None]:
+    ) -> Generator[tuple[int, Any]]:
         """Run searches and batches of random runs in workers, and yield each result as it ends.
 
         Each comes with its index in `scopes + records + samples`. Lower `stages` begin first.
@@ -120,7 +120,7 @@ class Searcher:
             return []
         return [it for it in scopes if it.machine and not it.size and it.name not in request.names]
 
-    def clear_in_workers(self, budgets: Sequence[Scope]) -> Generator[Search | None, None, None]:
+    def clear_in_workers(self, budgets: Sequence[Scope]) -> Generator[Search | None]:
         """Yield each budget's search in turn; None if it has to be repeated, to report on it."""
 
         def cleared(budget: Scope) -> tuple[Report, ExtraAnalyses] | None:
@@ -180,7 +180,7 @@ class Searcher:
         return Search(*how(scope, self.request, self._limits(scope), self.resources))
 
     def past_known_bugs(
-        self, first: Search, cause_of: "Callable[[Scope, Model, Trace], Cause] | None" = None
+        self, first: Search, cause_of: Callable[[Scope, Model, Trace], Cause] | None = None
     ) -> tuple[Search, str]:
         """Go on if known bugs explain a budget's violation. Also return why they explain none."""
         from malachi_model.checker.machine.scopes import past_known_bugs  # noqa: PLC0415 - slow to import

@@ -82,7 +82,7 @@ def select(request: Request, resources: ExitStack) -> Plan:
     return _plan_for_our_rules(plan, questions, resources)
 
 
-def _with_scopes(plan: Plan, questions: "Questions | None") -> Plan:
+def _with_scopes(plan: Plan, questions: Questions | None) -> Plan:
     """Add the protocols, and the scopes that the names or the level mean in them."""
     request, names = plan.request, plan.request.names
     experiment = questions.change.experiment if questions else NO_EXPERIMENT
@@ -130,7 +130,7 @@ def _refuse_options_for_files(request: Request, scopes: Sequence[Scope]) -> None
             )
 
 
-def _with_fixes(plan: Plan) -> "tuple[Plan, DeclaredFixes | None]":
+def _with_fixes(plan: Plan) -> tuple[Plan, DeclaredFixes | None]:
     """Put the setting `fixed` into the scopes of today's protocol. Return it if it applies."""
     request, fixed = plan.request, configured_fixes(plan.request.config)
     if fixed is None:
@@ -155,7 +155,7 @@ def _with_fixes(plan: Plan) -> "tuple[Plan, DeclaredFixes | None]":
     return fixes.with_fixed_scopes(plan, fixed, todays), fixed
 
 
-def _with_users_code(plan: Plan, questions: "Questions | None") -> Plan:
+def _with_users_code(plan: Plan, questions: Questions | None) -> Plan:
     """Put the user's change and invariants into the scopes, and take out those of `--without`."""
     if questions is not None:
         plan = questions.added_to(plan, plan.scopes)
@@ -190,7 +190,7 @@ def _why_not_symbolic(request: Request, scope: Scope) -> str | None:
     return "a symbolic search checks no liveness" if has_liveness else None
 
 
-def _plan_for_our_rules(plan: Plan, questions: "Questions | None", resources: ExitStack) -> Plan:
+def _plan_for_our_rules(plan: Plan, questions: Questions | None, resources: ExitStack) -> Plan:
     """Add the random runs, the self-test, the check of an edit and the machine's further jobs."""
     request, all_scopes = plan.request, plan.scopes
     if not all(scope.machine for scope in plan.scopes):

@@ -38,7 +38,7 @@ Violations = set[tuple[str, str]]
 """Known violations, as pairs of an invariant and the bug or known counterexample that breaks it."""
 
 
-def known_violations(searched: Searched, expected: "ResultsByKind | None" = None) -> Violations:
+def known_violations(searched: Searched, expected: ResultsByKind | None = None) -> Violations:
     """Return the known violations that occurred in the scopes,
     or in the searches for known counterexamples.
     """
@@ -50,7 +50,7 @@ def known_violations(searched: Searched, expected: "ResultsByKind | None" = None
     }
 
 
-def bugs_causing(violations: Violations) -> "list[ProtocolBug]":
+def bugs_causing(violations: Violations) -> list[ProtocolBug]:
     """Return the bugs that cause some of these violations, the most important first."""
     from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS  # noqa: PLC0415 - slow to import
 
@@ -69,7 +69,7 @@ def pass_claim(*, has_known_bugs: bool, causes: Collection[str] = ()) -> str:
 
 def passed_lines(
     searched: Searched,
-    expected: "ResultsByKind | None",
+    expected: ResultsByKind | None,
     sampled: Sequence[str] = (),
     *,
     has_target_defects: bool = False,
@@ -88,7 +88,7 @@ def passed_lines(
     yield "A proof of the target protocol: malachi-model prove --protocol target"
 
 
-def protocol_lines(searched: Searched, expected: "ResultsByKind | None" = None) -> Iterator[str]:
+def protocol_lines(searched: Searched, expected: ResultsByKind | None = None) -> Iterator[str]:
     """Yield what the searches have shown of each protocol that one of them ran."""
     older = [each for each in searched if each[0].mode and protocol_of(each[0]).is_of_malachi]
     repaired = [each for each in older if parse_name(each[0].name).repairs == REPAIRS.keys()]
@@ -103,7 +103,7 @@ def protocol_lines(searched: Searched, expected: "ResultsByKind | None" = None) 
     yield from _target_lines([each for each in searched if not protocol_of(each[0]).is_of_malachi])
 
 
-def _known_bug_lines(searched: Searched, expected: "ResultsByKind | None") -> Iterator[str]:
+def _known_bug_lines(searched: Searched, expected: ResultsByKind | None) -> Iterator[str]:
     """Yield a line for each protocol whose own searches have met a known bug."""
     found: defaultdict[str, Violations] = defaultdict(set)
     found["The documented protocol"] = known_violations((), expected)
@@ -139,7 +139,7 @@ def _target_lines(searched: Searched) -> Iterator[str]:
         )
 
 
-def next_command_lines(searched: Searched, expected: "ResultsByKind | None") -> Iterator[str]:
+def next_command_lines(searched: Searched, expected: ResultsByKind | None) -> Iterator[str]:
     """Yield the commands that say more about the bugs, if one occurred."""
     violations = known_violations(searched, expected)
     if not violations:

@@ -42,7 +42,7 @@ class Turns:
         self.overgrown: set[str] = set()
         """The scopes whose search was put off, because they grew far past their recorded sizes."""
 
-    def work(self, scopes: Sequence[Scope], samples: "Sequence[Sample]") -> None:
+    def work(self, scopes: Sequence[Scope], samples: Sequence[Sample]) -> None:
         """Search the scopes and play the random runs. Overgrown scopes wait for all the rest."""
         results, campaigns = self.results, self.plan.campaigns
         scopes = sorted(scopes, key=recorded_states)
@@ -81,7 +81,7 @@ class Turns:
         """Return those of some scopes whose search has neither ended nor been put off."""
         return [it for it in scopes if it.name not in {*self.results.ahead, *self.overgrown}]
 
-    def _stage_of(self, task: "Scope | Sample") -> int:
+    def _stage_of(self, task: Scope | Sample) -> int:
         """Return when a task is due. If a violation is likely, the protocols take turns."""
         if self.plan.are_rules_edited or self.request.is_fail_fast:
             return 0
@@ -100,7 +100,7 @@ class Turns:
             self.collect_results(small, [])
             self.play_near_edit(share, FEW_TRIALS)
 
-    def _take_turns(self, scopes: Sequence[Scope], samples: "Sequence[Sample]") -> None:
+    def _take_turns(self, scopes: Sequence[Scope], samples: Sequence[Sample]) -> None:
         """Alternate the edit-guided runs with these scopes and fixed runs, up to a violation."""
         self.collect_results([it for it in scopes if protocol_of(it).has_cheap_scopes], [])
         scopes = [it for it in scopes if not protocol_of(it).has_cheap_scopes]
@@ -124,7 +124,7 @@ class Turns:
             if failure is not None:
                 self.progress.show_first_violation(failure)
 
-    def collect_results(self, scopes: Sequence[Scope], samples: "Sequence[Sample]") -> None:
+    def collect_results(self, scopes: Sequence[Scope], samples: Sequence[Sample]) -> None:
         """Run the searches and random runs, store their results, and show the first violation.
 
         A violation ends the work if there are samples, or with `--fail-fast`.

@@ -30,7 +30,7 @@ class JudgeOutcome:
         """The verdict on these files."""
         return conclude(self.checklist)
 
-    def with_first_items(self, items: Iterable[Item]) -> "JudgeOutcome":
+    def with_first_items(self, items: Iterable[Item]) -> JudgeOutcome:
         """Return the outcome with more items at the top of its checklist."""
         checklist = replace(self.checklist, items=[*items, *self.checklist.items])
         return replace(self, checklist=checklist)

@@ -585,7 +585,9 @@ def _flaw_in(result: object, kind: object) -> str | None:
     return None if flaw is None else f"returns {flaw}"
 
 
-def _expect(call: str, reply: object, kind: type[Reply], *, is_partial: bool = False) -> Reply:
+def _expect[Reply](
+    call: str, reply: object, kind: type[Reply], *, is_partial: bool = False
+) -> Reply:
     """Return a reply of this kind, or raise RequestError. `is_partial`: some of it took effect."""
     if isinstance(reply, kind):
         return reply

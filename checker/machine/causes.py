@@ -63,7 +63,7 @@ class HarmfulRun:
         taken = [it for it in states_along(start, self.steps) if it.step.action not in messages]
         return len(taken) == len(requests)
 
-    def with_stand_ins(self, start: State) -> Iterator[tuple[list[str], "HarmfulRun"]]:
+    def with_stand_ins(self, start: State) -> Iterator[tuple[list[str], HarmfulRun]]:
         """Yield each run in which actions of a machine take the place of those that it lacks."""
         own = spontaneous_of(start_in(self._model)).keys() - spontaneous_of(start).keys()
         new = [*dict.fromkeys(step.action for step in self.steps if step.action in own)]

@@ -92,7 +92,7 @@ class Experiment:
         added = self.kinds, *self.changes["adds"].values()
         return bool(self.changes["replaces"]["action"]) or any(added)
 
-    def without_effect(self) -> "Experiment":
+    def without_effect(self) -> Experiment:
         """Return one that replaces the same built-in actions, each by a call of `original`."""
         versions = [Version(it.action, _unchanged, takes_original=True) for it in self.versions]
         return Experiment(self.files, versions=versions)

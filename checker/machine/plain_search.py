@@ -12,7 +12,7 @@ from functools import cache
 from graphlib import CycleError, TopologicalSorter
 from itertools import pairwise
 from operator import attrgetter, not_
-from typing import Any, NamedTuple, TypeVar, cast
+from typing import Any, NamedTuple, cast
 
 from malachi_model.checker.machine import growth
 from malachi_model.checker.machine.confirming import confirmed_trace
@@ -56,8 +56,6 @@ from malachi_model.reference.machine.state import State, Step
 from malachi_model.spec.maps import Map
 from malachi_model.spec.typed import Typed
 
-Cause = TypeVar("Cause")
-
 BATCH = 256
 """So many states are expanded between two looks at the limits."""
 FRONTENDS, NETWORK = range(2)
@@ -82,7 +80,7 @@ class Choice(NamedTuple):
     needs_message: bool
 
 
-def is_acyclic(causes: Mapping[Cause, Iterable[Cause]]) -> bool:
+def is_acyclic[Cause](causes: Mapping[Cause, Iterable[Cause]]) -> bool:
     """Return whether no message leads to itself. Then the delivery of messages always ends."""
     try:
         TopologicalSorter(causes).prepare()
@@ -199,7 +197,7 @@ class PlainSearch:
         except MemoryError:
             self._parents.clear()
             return self._report(None, "memory")
-        except (Exception, SystemExit):  # noqa: BLE001 - the ordinary search will raise it again
+        except Exception, SystemExit:  # noqa: BLE001 - the ordinary search will raise it again
             return None
         if self._culprit is None:
             return self._report(None, stopped_by)

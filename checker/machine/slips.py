@@ -11,7 +11,6 @@ from contextlib import contextmanager, suppress
 from dataclasses import fields
 from functools import lru_cache
 from types import FrameType
-from typing import TypeVar
 
 from malachi_model.checker.machine.lists import actions_of, code_of, messages_of
 from malachi_model.checker.machine.variables import NO_VARIABLES, fields_of, key_of
@@ -37,7 +36,6 @@ _CACHE_IGNORES = (
     "observed",
 )
 
-Result = TypeVar("Result")
 
 IMMUTABLE = "use a tuple, a frozenset, a Map or a frozen dataclass"
 COPIES = "to have a message under way twice, give it a further argument that counts the copies"
@@ -247,7 +245,7 @@ def _place_of(frame: FrameType, line: int) -> tuple[str, int]:
     return path_in_model(frame.f_code.co_filename) or frame.f_code.co_filename, line
 
 
-def explained(call: Callable[[], Result], function: object) -> Result:
+def explained[Result](call: Callable[[], Result], function: object) -> Result:
     """Return the result of a call that runs `function`. Reword the errors that are usual slips."""
     try:
         return observed(call, lambda result: _gist(call()) == _gist(result))[0]

@@ -154,7 +154,7 @@ class TracedGraph:
         self.is_whole = True
         return 0
 
-    def _column(self, word: int) -> "npt.NDArray[np.int64]":
+    def _column(self, word: int) -> npt.NDArray[np.int64]:
         """Return one word of each state."""
         import numpy as np  # noqa: PLC0415 - slow to import
 
@@ -281,7 +281,7 @@ class TracedGraph:
         except OutOfTimeError:
             self._passes.stopped_by = "max_seconds"
 
-    def _lasso(self, goal: ProgressGoal, work: Block) -> "Lasso":
+    def _lasso(self, goal: ProgressGoal, work: Block) -> Lasso:
         """Return a short run into one of the fair components that were found."""
         import numpy as np  # noqa: PLC0415 - slow to import
 

@@ -102,7 +102,7 @@ class Recording:
 def _guarded(method: Callable[..., Any]) -> Callable[..., Any]:
     """Let an error in a method spoil the trace, since the plain machine would not raise it."""
 
-    def guarded(state: "TracedState", *arguments: object) -> object:
+    def guarded(state: TracedState, *arguments: object) -> object:
         try:
             return method(state, *arguments)
         except Exception:
@@ -286,13 +286,13 @@ class TracedState(State):
     def __class__(self) -> type:
         return type(self.recording.numbering.start)
 
-    def __copy__(self) -> "TracedState":
+    def __copy__(self) -> TracedState:
         other = type(self)(self.recording, self.recording.copy_of(self.flush()))
         inherited = {name: getattr(self, name) for name in ("_step", "_who", "_restarts")}
         _dict_of(other).update(inherited, _known=dict(self._known))
         return other
 
-    def before_the_step(self) -> "TracedState":
+    def before_the_step(self) -> TracedState:
         """Return the state that is being expanded, to which an action property compares this."""
         return type(self)(self.recording, self.recording.copy_of(0, k.EXPANDED))
 
@@ -316,7 +316,7 @@ class TracedState(State):
         return helper(self, *arguments)
 
     @_guarded
-    def after_run(self, frontends: tuple[str, ...], step: int) -> "TracedState":
+    def after_run(self, frontends: tuple[str, ...], step: int) -> TracedState:
         """Return what `invariants.run` does, given the id of an action that is no message."""
         recording = self.recording
         register = recording.copy_of(self.flush())
@@ -332,7 +332,7 @@ class TracedState(State):
         return after if k.DONE in results else self
 
     @_guarded
-    def after_message(self, step: Step) -> "TracedState | None":
+    def after_message(self, step: Step) -> TracedState | None:
         """Return what `actions.take` does with a message, by that message's own tree."""
         recording = self.recording
         register = recording.copy_of(self.flush())

@@ -122,7 +122,7 @@ class Tracer:
             self._runs[task.function] += 1
             if (is_own or self._runs[task.function] in SAMPLED) and step >= k.SETTLE:
                 recording.is_lost |= not repeats(ending)
-        except (KeyboardInterrupt, MemoryError):
+        except KeyboardInterrupt, MemoryError:
             raise
         except BaseException:  # noqa: BLE001 - the plain machine will raise it again
             recording.is_lost = True

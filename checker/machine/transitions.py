@@ -37,7 +37,7 @@ class Transition(NamedTuple):
     """The states around one step, which is `after.step`."""
 
     before: State
-    after: "Watched"
+    after: Watched
 
 
 class Watched(State):
@@ -48,7 +48,7 @@ class Watched(State):
     """What its last step has told the control plane."""
     watched_disks: tuple[Map[SegmentId, Copies], ...] = ()
     """The disks at each of those commands."""
-    watched_states: ClassVar[list["Watched"]]
+    watched_states: ClassVar[list[Watched]]
     """All states that were made from the same first one, in order."""
 
     def begin(self, step: Step) -> Self:

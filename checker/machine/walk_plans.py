@@ -7,7 +7,6 @@ modules list. Which of them go together is learned from the modules' `USAGE` and
 
 from collections.abc import Iterable, Mapping, Sequence
 from random import Random
-from typing import TypeVar
 
 from malachi_model.checker.machine.budgets import BUDGETED, CONSTANTS, MOST_RECORDS
 from malachi_model.checker.machine.usages import usages
@@ -16,7 +15,6 @@ from malachi_model.checker.search.swarm import Kind, Setting, draw_settings, wit
 from malachi_model.reference.machine.state import PAGE, REPLICAS
 
 Plan = dict[str, int]
-Option = TypeVar("Option")
 
 WRITES = ("produce", "write")
 SETTINGS = (
@@ -41,7 +39,7 @@ MOST_WRITES, MOST_OTHERS = 4, 3
 """How often a plan may have each way of writing, and each other kind."""
 
 
-def draw_from(dice: Random, options: Sequence[Option]) -> Option:
+def draw_from[Option](dice: Random, options: Sequence[Option]) -> Option:
     """Draw one of some options."""
     return options[draw_below(dice, len(options))]
 

@@ -63,7 +63,7 @@ class Run(NamedTuple):
 class _Cursor:
     """The end of a walk, with its messages in the order in which they were sent."""
 
-    def __init__(self, walker: "Walker", take: Take) -> None:
+    def __init__(self, walker: Walker, take: Take) -> None:
         self._walker, self._take = walker, take
         self.state = walker.start
         self.mail = sorted(self.state.network, key=str)

@@ -127,19 +127,19 @@ class Protocol(ABC):
         """Return the seeds of the random runs that a check of this level plays."""
 
     @abstractmethod
-    def sampler(self) -> "Sampler":
+    def sampler(self) -> Sampler:
         """Return what plays its random runs, in any process."""
 
     @abstractmethod
-    def sampled(self, tally: "Tally", *, is_complete: bool) -> "Sampled":
+    def sampled(self, tally: Tally, *, is_complete: bool) -> Sampled:
         """Return the result of its random runs, which shrinks, shows and saves a failing one."""
 
     @abstractmethod
-    def is_concerned(self, edit: "RuleEdit", /) -> bool:
+    def is_concerned(self, edit: RuleEdit, /) -> bool:
         """Return whether an edit can change one of its runs."""
 
     @abstractmethod
-    def watcher(self, edit: "RuleEdit", /) -> "Watcher":
+    def watcher(self, edit: RuleEdit, /) -> Watcher:
         """Return what plays its runs near an edit that concerns it."""
 
     def guided_runs(self, fixed_runs: int) -> int:
@@ -154,7 +154,7 @@ class Protocol(ABC):
         """Repeat what an edit touches of a proof that an extension has; None if there is none."""
         return None
 
-    def expected_searches(self) -> "list[ExpectedSearch]":
+    def expected_searches(self) -> list[ExpectedSearch]:
         """Return its defects and known counterexamples that a search has to show."""
         return []
 
@@ -170,7 +170,7 @@ class Protocol(ABC):
         """Return the one of them that has this id or title, or None."""
         return None
 
-    def new_requests(self, _tally: "Tally", /) -> dict[str, int]:
+    def new_requests(self, _tally: Tally, /) -> dict[str, int]:
         """Return how often each request that the user has added or extended was answered."""
         return {}
 
@@ -183,8 +183,8 @@ class Protocol(ABC):
         return False
 
     def coverage(
-        self, _scopes: Sequence[Scope], _searches: "Searches", _workers: int, /
-    ) -> "tuple[int, list[Probe]] | None":
+        self, _scopes: Sequence[Scope], _searches: Searches, _workers: int, /
+    ) -> tuple[int, list[Probe]] | None:
         """Return how many branch outcomes its roles have, and those that the scopes miss."""
         return None
 
@@ -210,19 +210,19 @@ class _OfCalls(Protocol):
     def guided_runs(self, fixed_runs: int) -> int:
         return max(fixed_runs, min(GUIDED_FACTOR * fixed_runs, ENOUGH_GUIDED))
 
-    def sampler(self) -> "ClusterSampler":
+    def sampler(self) -> ClusterSampler:
         from malachi_model.checker.model.parallel.campaign import ClusterSampler
 
         return ClusterSampler(frozenset(self.repairs), self.callers)
 
-    def sampled(self, tally: "Tally", *, is_complete: bool) -> "Sampled":
+    def sampled(self, tally: Tally, *, is_complete: bool) -> Sampled:
         from malachi_model.checker.protocols.random_runs import ClusterSampled
 
         return ClusterSampled(
             self.adjective, self.options, tally, is_complete, self.repairs, callers=self.callers
         )
 
-    def is_concerned(self, edit: "RuleEdit", /) -> bool:
+    def is_concerned(self, edit: RuleEdit, /) -> bool:
         unused: tuple[str, ...] = (MACHINE, "reference/target/")
         if self.callers != "today":  # today's protocol runs some of the repairs too
             unused += TODAY.own_sources
@@ -234,12 +234,12 @@ class _OfCalls(Protocol):
                 )
         return not all(each.path.startswith(unused) for each in edit.edits)
 
-    def watcher(self, edit: "RuleEdit", /) -> "Watcher":
+    def watcher(self, edit: RuleEdit, /) -> Watcher:
         from malachi_model.checker.model.edits.cluster_watcher import ClusterWatcher
 
         return ClusterWatcher(self.sampler(), edit)
 
-    def expected_searches(self) -> "list[ExpectedSearch]":
+    def expected_searches(self) -> list[ExpectedSearch]:
         from malachi_model.checker.report.malachi.bugs.expectations import expected_records
 
         return [search for search in expected_records() if search.protocol == self.name]
@@ -252,7 +252,7 @@ class _Documented(_OfCalls):
         chosen = super().scopes_among(own, are_named=are_named)
         return tuple(scopes) if are_named else chosen
 
-    def defects(self) -> "Sequence[Defect]":
+    def defects(self) -> Sequence[Defect]:
         from malachi_model.checker.model.malachi.defects.defects import DEFECTS
 
         return DEFECTS

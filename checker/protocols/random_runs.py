@@ -40,7 +40,7 @@ from malachi_model.checker.support.verdicts import the_protocol
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.versions.own_rules import OWN
 
-Playing = Callable[[Sequence[Sample]], Generator[tuple[int, Tally], None, None]]
+Playing = Callable[[Sequence[Sample]], Generator[tuple[int, Tally]]]
 """Plays samples, and yields the index and the tally of each as it ends."""
 SAMPLE = 50
 """How many seeds are handed to a core at once. Its fork costs as much as three runs."""

@@ -47,7 +47,7 @@ def read_file(name: str) -> str | None:
         with (cache_folder() / name).open(encoding="utf-8") as file:
             is_trusted = configured_folder() is not None or is_private(os.fstat(file.fileno()))
             return file.read() if is_trusted else None
-    except (OSError, UnicodeDecodeError):
+    except OSError, UnicodeDecodeError:
         return None
 
 

@@ -289,13 +289,13 @@ class Model:
 
     They are used only if symmetry reduction is requested, and are then verified against the rules.
     """
-    own_search: Callable[["Model", Any], Any] | None = field(default=None, compare=False)
+    own_search: Callable[[Model, Any], Any] | None = field(default=None, compare=False)
     """An optional factory of a faster search that is specific to this model.
 
     It takes the model and the limits, and returns a search whose `run` gives the same report as the
     plain search. It returns None if the model was changed so that this search does not apply.
     """
-    reduced_search: Callable[["Model", Any], Any] | None = field(default=None, compare=False)
+    reduced_search: Callable[[Model, Any], Any] | None = field(default=None, compare=False)
     """The search of a model that has too many states to visit each. It replaces every engine.
 
     It takes the model and the limits, and returns the report. Its counts are its own, and its
@@ -305,9 +305,9 @@ class Model:
     """After so many states a search gives up, whatever limits its caller has."""
     needed_bounds: Mapping[str, str] = field(default_factory=dict)
     """The bounds that some state has to hit, each with the name of the goal that this counts as."""
-    review: Callable[["Model", Any], Any] | None = field(default=None, compare=False)
+    review: Callable[[Model, Any], Any] | None = field(default=None, compare=False)
     """Takes the model and a search's report, and corrects what only the model's bounds caused."""
-    traced_search: Callable[["Model", Any, Any], Any] | None = field(default=None, compare=False)
+    traced_search: Callable[[Model, Any, Any], Any] | None = field(default=None, compare=False)
     """A faster search, for a model whose steps read less than they declare.
 
     It takes the model, the limits and the options. It returns the report that the plain search

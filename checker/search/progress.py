@@ -89,8 +89,8 @@ class EdgeArrays:
 
     def __init__(
         self,
-        starts: "array[int]",
-        targets: "array[int]",
+        starts: array[int],
+        targets: array[int],
         require_time: Callable[[], None] = lambda: None,
     ) -> None:
         self._require_time = require_time
@@ -186,7 +186,7 @@ class EdgeArrays:
         return core
 
     def fair_flags(
-        self, component: Numbers, steps: "array[int]", fair_steps: frozenset[int]
+        self, component: Numbers, steps: array[int], fair_steps: frozenset[int]
     ) -> Marks:
         """Return for each strongly connected component whether a fair run can stay in it.
 
@@ -245,7 +245,7 @@ def _bool_array(given: bytearray) -> Marks:
     return np.frombuffer(bytes(given), np.bool_).copy()
 
 
-def _copy_to_numpy(given: "array[int]") -> Numbers:
+def _copy_to_numpy(given: array[int]) -> Numbers:
     """Copy an array of 64-bit integers into a NumPy array."""
     return np.frombuffer(given, np.int64).copy() if len(given) else np.zeros(0, np.int64)
 

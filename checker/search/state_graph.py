@@ -201,7 +201,7 @@ def components(
     targets: Sequence[int],
     region: bytearray,
     require_time: Callable[[], None] = lambda: None,
-) -> "array[int]":
+) -> array[int]:
     """Return the number of each node's strongly connected component, or -1 outside the region.
 
     The edges of node `n` are `targets[starts[n]:starts[n + 1]]`; edges that leave the region are
@@ -232,7 +232,7 @@ class _Tarjan:
         self._visits = 0
         self._component_count = 0
 
-    def run(self) -> "array[int]":
+    def run(self) -> array[int]:
         """Return each node's strongly connected component; negative outside the region."""
         for node, is_inside in enumerate(self._region):
             if is_inside and not self._low[node]:

@@ -15,12 +15,11 @@ from collections import Counter
 from collections.abc import Collection, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from math import sqrt
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from random import Random  # the cache of verdicts could not follow it
 
-Option = TypeVar("Option")
 
 Preferences = tuple[tuple[str, float], ...]
 """The names of some kinds and settings, each with a factor that makes it likelier to be drawn."""
@@ -55,7 +54,7 @@ class Setting:
     """The share of the runs that have one of the other values, if no kind needs that."""
 
 
-def draw_weighted(dice: "Random", weights: Mapping[Option, float]) -> Option:
+def draw_weighted[Option](dice: Random, weights: Mapping[Option, float]) -> Option:
     """Draw one key of a table, with a probability in proportion to its weight."""
     point = dice.random() * sum(weights.values())
     *earlier, last = weights
@@ -67,7 +66,7 @@ def draw_weighted(dice: "Random", weights: Mapping[Option, float]) -> Option:
 
 
 def draw_kinds(
-    dice: "Random", table: Sequence[Kind], count: int, preferences: Preferences = ()
+    dice: Random, table: Sequence[Kind], count: int, preferences: Preferences = ()
 ) -> tuple[str, ...]:
     """Draw `count` different kinds. Return their names and those of all that they need, sorted."""
     factors = dict(preferences)
@@ -93,7 +92,7 @@ def with_prerequisites(table: Sequence[Kind], names: Iterable[str]) -> tuple[str
 
 
 def draw_settings(
-    dice: "Random",
+    dice: Random,
     table: Sequence[Setting],
     needed: Collection[str] = (),
     preferences: Preferences = (),

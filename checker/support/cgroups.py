@@ -41,5 +41,5 @@ def _read_integers(file: Path) -> list[int]:
     """Return the integers in a file, or an empty list if it is missing or contains `max`."""
     try:
         return [int(word) for word in file.read_text("ascii").split()]
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return []

@@ -414,7 +414,7 @@ def parse_line(line: bytes, decoder: json.JSONDecoder = WHOLE) -> Any:  # noqa: 
         value = orjson.loads(line)
         if not may_have_float(line, decoder) and round_trips(value, line):
             return value
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         # The patient decoder says what is wrong, if anything is.
         pass
     return parse_strictly(line, decoder)

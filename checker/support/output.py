@@ -232,7 +232,7 @@ class TaskCounts:
         return f"searched so far: {', '.join(parts)}"
 
 
-def track_progress(
+def track_progress[Answer](
     answers: Iterable[tuple[int, Answer]], kinds: Sequence[str]
 ) -> Iterator[tuple[int, Answer]]:
     """Yield each pair of a task's index and its result, and show the progress meanwhile.
@@ -249,7 +249,7 @@ def track_progress(
             yield index, answer
 
 
-def run_in_parallel(
+def run_in_parallel[Task, Answer](
     work: Callable[[Task], Answer | None], tasks: Sequence[Task], name_of: Callable[[Task], str]
 ) -> tuple[dict[int, Answer], tuple[str, ...]]:
     """Run `work` on the tasks in parallel, showing progress; return results by task index.

@@ -9,7 +9,7 @@ if TYPE_CHECKING:
 
 
 @lru_cache(maxsize=1)
-def _process(pid: int) -> "psutil.Process":
+def _process(pid: int) -> psutil.Process:
     """Return a process. That takes longer than a look at its memory, which a search does often."""
     import psutil  # noqa: PLC0415 - slow to import, and a browser lacks it
 

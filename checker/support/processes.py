@@ -71,12 +71,12 @@ def cores() -> int:
     return min([count or 1, *map(math.ceil, cpu_quotas())])
 
 
-def map_in_workers(
+def map_in_workers[Task, Answer](
     work: Callable[[Task], Answer],
     tasks: Sequence[Task],
     workers: int,
     batches: Sequence[Sequence[int]] | None = None,
-) -> Generator[tuple[int, Answer], None, None]:
+) -> Generator[tuple[int, Answer]]:
     """Run `work` on the tasks in forked workers, and yield (index, result) as each finishes.
 
     The results must be picklable; the tasks need not be, since the workers are forks. A worker's
@@ -92,9 +92,9 @@ def map_in_workers(
     return _map_in_forks(work, tasks, workers, batches)
 
 
-def map_in_order(
+def map_in_order[Task, Answer](
     work: Callable[[Task], Answer], tasks: Sequence[Task], workers: int, together: int = 1
-) -> Generator[Answer, None, None]:
+) -> Generator[Answer]:
     """Do what `map_in_workers` does, but yield the results in the order of the tasks.
 
     So whoever stops at the first failure finds the same one with any number of workers.
@@ -114,7 +114,7 @@ def _can_fork() -> bool:
 
 
 @contextmanager
-def meanwhile(
+def meanwhile[Task, Answer](
     work: Callable[[Task], Answer], tasks: Sequence[Task]
 ) -> Iterator[Iterator[tuple[Task, Answer]]]:
     """Begin each task in a fork, and yield an iterator that waits for their answers.
@@ -131,12 +131,12 @@ def meanwhile(
         yield ((tasks[at], it) for _, at, it in answers if not isinstance(it, BaseException))
 
 
-def _map_in_forks(
+def _map_in_forks[Task, Answer](
     work: Callable[[Task], Answer],
     tasks: Sequence[Task],
     most: int,
     batches: Iterable[Sequence[int]],
-) -> Generator[tuple[int, Answer], None, None]:
+) -> Generator[tuple[int, Answer]]:
     forks = (Fork(work, tasks, batch) for batch in batches if batch)
     with closing(collect_answers(forks, most, lambda: REQUEST.is_made)) as answers:
         for worker, index, answer in answers:
@@ -174,7 +174,7 @@ class Worker(ABC):
         """Wait for the next answer, which is an exception if the task raised or the worker died."""
         try:
             answer = pickle.load(self.answers)  # noqa: S301 - written by our own child
-        except (EOFError, pickle.UnpicklingError):
+        except EOFError, pickle.UnpicklingError:
             answer = self.death()
         self.has_failed = isinstance(answer, BaseException)
         return answer
@@ -219,7 +219,7 @@ class Fork(Worker):
             os.waitpid(self.pid, 0)
 
 
-def _run_fork(
+def _run_fork[Task](
     work: Callable[[Task], object], tasks: Sequence[Task], pipe: int, mask: Iterable[int]
 ) -> NoReturn:
     """Run the tasks, write each result or exception to `pipe`, and end the process."""
@@ -248,7 +248,7 @@ def _portable(error: BaseException) -> BaseException:
 
 def collect_answers(
     waiting: Iterator[Worker], most: int, is_stopped: Callable[[], bool]
-) -> Generator[tuple[Worker, int, Any], None, None]:
+) -> Generator[tuple[Worker, int, Any]]:
     """Keep `most` workers busy, and yield each answer after its worker and its task's index.
 
     Taking a worker from `waiting` sets it to work. Those that are busy at the end are stopped.

@@ -198,7 +198,7 @@ def _is_wanted() -> bool:
     return os.environ.get(SWITCH, "") in {"", "0"}
 
 
-def _new_bar() -> "ProgressBar | None":
+def _new_bar() -> ProgressBar | None:
     if sys.stderr is None or not sys.stderr.isatty() or os.environ.get("TERM") == "dumb":
         return None
     # Not later: a signal handler draws the bar, and may have interrupted another import.

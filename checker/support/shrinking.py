@@ -9,15 +9,12 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from math import inf
-from typing import Generic, TypeVar
 
 from malachi_model.checker.support.errors import EndlessRuleError, InternalError, ModelError
 from malachi_model.checker.support.processes import REQUEST
 
 # They only end the shrinking of a real failure.
 _CACHE_IGNORES = ("ALLOWANCE", "REQUEST", "best_effort")
-
-Step = TypeVar("Step")
 
 
 @contextmanager
@@ -29,7 +26,7 @@ def best_effort() -> Iterator[None]:
     """
     try:
         yield
-    except (OSError, MemoryError):
+    except OSError, MemoryError:
         raise
     except (Exception, EndlessRuleError) as error:
         is_of_the_model = isinstance(error, ModelError | InternalError | EndlessRuleError)
@@ -98,7 +95,7 @@ def limits_of_shrinking() -> list[str]:
 
 
 @dataclass
-class Shrinker(Generic[Step]):
+class Shrinker[Step]:
     """Removes stretches of steps from a run, as long as the rest fails in the same way."""
 
     steps: Sequence[Step]

@@ -4,13 +4,10 @@ from collections.abc import Iterable, Iterator, Mapping
 from collections.abc import Set as AbstractSet
 from dataclasses import fields, is_dataclass
 from functools import cache
-from typing import Any, TypeVar
-
-Key = TypeVar("Key")
-Item = TypeVar("Item")
+from typing import Any
 
 
-def grouped(pairs: Iterable[tuple[Key, Item]]) -> dict[Key, list[Item]]:
+def grouped[Key, Item](pairs: Iterable[tuple[Key, Item]]) -> dict[Key, list[Item]]:
     """Return the items of each key. Both keep their order, and the pairs need not be sorted."""
     groups: dict[Key, list[Item]] = {}
     for key, item in pairs:

@@ -87,9 +87,9 @@ class Branch:
     node: ast.AST
     """The code at which its probe goes."""
     line: int
-    within: "Branch | None"
+    within: Branch | None
     """A branch that a call has to take before it can take this one; None for the call itself."""
-    holder: "Branch | None"
+    holder: Branch | None
     """The branch of the statement, case or skippable expression that it is written in."""
     is_failure: bool
     """Whether it only serves to raise an exception, which no correct run does."""
@@ -119,7 +119,7 @@ class _Place(NamedTuple):
     holder: Branch | None = None
     is_failure: bool = False
 
-    def after(self, branch: Branch | None) -> "_Place":
+    def after(self, branch: Branch | None) -> _Place:
         """Return the place behind a branch that is known to be taken, if there is one."""
         return self if branch is None else self._replace(within=branch)
 

@@ -34,7 +34,7 @@ class Way(NamedTuple):
 
     conditions: Sequence[ast.AST]
     """One of these, if there are any."""
-    inputs: "Sequence[Sequence[Way]]" = ()
+    inputs: Sequence[Sequence[Way]] = ()
     """And one way of each value that they read."""
 
 
@@ -106,7 +106,7 @@ def _is_culprit(write: Write) -> bool:
 class DataFlow:
     """The values that the variables of one function get, and under which conditions."""
 
-    def __init__(self, of_helper: "Callable[[ast.expr], DataFlow | None]") -> None:
+    def __init__(self, of_helper: Callable[[ast.expr], DataFlow | None]) -> None:
         self._of_helper = of_helper
         self._is_open = False
         self._writes: dict[str, list[Write]] = {}

@@ -65,7 +65,7 @@ class Failures:
     def __init__(
         self,
         function: Function,
-        of_helper: "Callable[[ast.expr], Failures | None]",
+        of_helper: Callable[[ast.expr], Failures | None],
         flow_of_helper: Callable[[ast.expr], DataFlow | None],
     ) -> None:
         """The callbacks analyse a function whose result is returned, and one that is only read."""

@@ -69,7 +69,7 @@ class Node(NamedTuple):
     members: list[Value] | None
     is_collection: bool
     """Whether it may gain and lose members."""
-    parent: "Node | None"
+    parent: Node | None
     position: int
 
     def replaced(self, new: Value) -> Value:

@@ -20,10 +20,9 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from operator import methodcaller
 from types import CodeType, FunctionType, ModuleType
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 from weakref import WeakKeyDictionary
 
-Cache = TypeVar("Cache")
 OBSERVER = "__observer__"
 """The global variable in which a user's file has its observer."""
 RULES = ("malachi_model.reference",)
@@ -33,7 +32,7 @@ _REGISTRY: WeakKeyDictionary[Any, Callable[[Any], object]] = WeakKeyDictionary()
 """Each registered cache that is still alive, with the function that clears it."""
 
 
-def register_cache(cache: Cache, clear: Callable[[Cache], object] | None = None) -> None:
+def register_cache[Cache](cache: Cache, clear: Callable[[Cache], object] | None = None) -> None:
     """Have a cache cleared around every patch, by `clear(cache)` or else by its `cache_clear`."""
     _REGISTRY[cache] = clear or _CACHE_CLEAR
 

@@ -34,7 +34,7 @@ class Failure(NamedTuple):
     """Those of the probes on its last conditions. Without any, a call is enough."""
     missing: str
     """What a verdict says if none has reported."""
-    inputs: "Sequence[Sequence[Failure]]" = ()
+    inputs: Sequence[Sequence[Failure]] = ()
     """For each value that those conditions read, the ways in which it can come about."""
 
 
@@ -219,7 +219,7 @@ class ProbedInvariants:
         try:
             source = self._sources[file] = self._sources.get(file) or _Source(file)
             names = {**function.__globals__, **getclosurevars(function).nonlocals}
-        except (SyntaxError, ValueError):
+        except SyntaxError, ValueError:
             return None
         if (definition := source.definition_of(function.__code__)) is None:
             return None

@@ -22,7 +22,7 @@ from itertools import chain
 from operator import attrgetter
 from pathlib import Path
 from types import CodeType, FunctionType, ModuleType
-from typing import Any, Generic, NamedTuple, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 from malachi_model.checker.support.checkouts import path_in_model
 from malachi_model.checker.support.rule_loader import codes_in, compile_file, functions_in
@@ -34,7 +34,6 @@ Label = str | int
 Labels = Mapping[int, Label]
 """The label of each branch that gets a probe, by the number of the branch."""
 Value = TypeVar("Value")
-Point = TypeVar("Point")
 _FILE_AND_NAME = attrgetter("co_filename", "co_qualname")
 _NOTEBOOK = "replaced by a _Notebook"
 _OBSERVER = "_observer"
@@ -264,7 +263,7 @@ def _with_notebook(notebook: object, code: CodeType) -> CodeType:
     return code.replace(co_consts=tuple(map(filled, code.co_consts)))
 
 
-class ProbedModules(Generic[Point]):
+class ProbedModules[Point]:
     """Some loaded modules, compiled again with probes at the branches that a tool has chosen."""
 
     def __init__(

@@ -130,7 +130,7 @@ def kind_of_line(line: bytes) -> Kind | None:
     """Return the kind of file that a header or event in this line shows, or None without one."""
     try:
         found: Line = json_object_in(COLOUR.sub(b"", line), is_native=True) or {}
-    except (MalformedError, orjson.JSONDecodeError, RecursionError):
+    except MalformedError, orjson.JSONDecodeError, RecursionError:
         return None
     if (known_event_name(found) and "node" in found) or "resourceLogs" in found:
         return "events"

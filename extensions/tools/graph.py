@@ -257,7 +257,7 @@ MOST_VARIABLES_SHOWN = 6
 """The most state variables that a drawn node shows. With more, a tooltip shows them."""
 
 
-def as_networkx(graph: Graph) -> "nx.MultiDiGraph[int]":
+def as_networkx(graph: Graph) -> nx.MultiDiGraph[int]:
     """Convert a graph to NetworkX. Each node has `depth`, `states` and its state variables.
 
     The values of the variables are converted to strings.

@@ -31,7 +31,7 @@ class Attempt:
     acknowledged: int = FOR_EVER
     is_refused: bool = False
 
-    def may_follow(self, other: "Attempt") -> bool:
+    def may_follow(self, other: Attempt) -> bool:
         """Whether it can be stored after another attempt."""
         if self.begun == other.begun:
             return other.index < self.index
@@ -46,7 +46,7 @@ class Page:
     stream: str
     asked: int
     is_final: bool
-    before: list["Page"]
+    before: list[Page]
     """The earlier pages of its reading."""
     answered: int = 0
     records: tuple[Record, ...] = ()
@@ -56,7 +56,7 @@ class Page:
     """Whether it had records of an earlier run, which `records` leaves out."""
 
     @property
-    def reading(self) -> list["Page"]:
+    def reading(self) -> list[Page]:
         """The pages up to this one."""
         return [*self.before, self]
 

@@ -112,6 +112,6 @@ def edges() -> Iterator[str]:
                 line = to_json_bytes(encode_transition(one)).decode()
                 if decode_transition(line) == one:
                     lines.setdefault(line)
-            except (TypeError, AttributeError, MalformedError):
+            except TypeError, AttributeError, MalformedError:
                 print(f"left out: {name}, {why}", file=sys.stderr)  # noqa: T201 - a warning
     yield from lines

@@ -58,7 +58,7 @@ def is_noticed(invariant: Invariant, cases: Iterable[Case]) -> bool:
         try:
             if case.holds(invariant) is bool(case.broken):
                 return True
-        except (AttributeError, IndexError, KeyError, NameError, TypeError, ValueError):
+        except AttributeError, IndexError, KeyError, NameError, TypeError, ValueError:
             return True
     return False
 

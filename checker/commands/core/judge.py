@@ -205,7 +205,7 @@ def refuse_unused_options(options: Mapping[str, Any], groups: Sequence[FileGroup
             raise CommandError(f"{said}: leave it out")
 
 
-def protocol_of_case(path: Path) -> "Protocol | None":
+def protocol_of_case(path: Path) -> Protocol | None:
     """Return the protocol that a case names. For an invalid one, its run will report the error."""
     from malachi_model.checker.model.cases import case_files, case_types  # noqa: PLC0415 - as above
     from malachi_model.checker.model.common.terms import MalformedError  # noqa: PLC0415 - as above

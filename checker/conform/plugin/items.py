@@ -305,7 +305,7 @@ class Evidence:
         if is_empty and session.exitstatus == pytest.ExitCode.OK:
             session.exitstatus = pytest.ExitCode.NO_TESTS_COLLECTED
 
-    def pytest_terminal_summary(self, terminalreporter: "pytest.TerminalReporter") -> None:
+    def pytest_terminal_summary(self, terminalreporter: pytest.TerminalReporter) -> None:
         """Print how many scenarios passed."""
         if self._is_judging:
             selected = counted(len(self._selected), "selected scenario")
@@ -362,7 +362,7 @@ def pytest_collection_modifyitems(
         items.extend(ConformNode.from_parent(session, name=NODE, nodeid=NODE).collect())
 
 
-def pytest_terminal_summary(terminalreporter: "pytest.TerminalReporter") -> None:
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     """Print the conformance level that each adapter reached, from the reports of all processes."""
     reports = [report for group in terminalreporter.stats.values() for report in group]
     results = [dict(report.user_properties) for report in reports if is_final_report(report)]

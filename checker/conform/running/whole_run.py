@@ -48,7 +48,7 @@ if TYPE_CHECKING:
     from malachi_model.checker.conform.running.search import Search
 
 
-def run_test(asked: RunOptions, search: "Search") -> Exit:
+def run_test(asked: RunOptions, search: Search) -> Exit:
     """Test a frontend, and write the reports. Raises CommandError."""
     if asked.config is not None:
         say(f"configuration: {printable(str(asked.config))}")
@@ -84,7 +84,7 @@ def run_test(asked: RunOptions, search: "Search") -> Exit:
     return report_results(asked, _with_search(asked, found, search), before, every)
 
 
-def _with_search(asked: RunOptions, found: RunResults, search: "Search") -> RunResults:
+def _with_search(asked: RunOptions, found: RunResults, search: Search) -> RunResults:
     if reason := asked.why_no_search(found.summary):
         results = asked.without_search(reason)
     else:

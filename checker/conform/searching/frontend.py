@@ -64,7 +64,7 @@ class Asking(NamedTuple):
 
     request: Request
     effect: Effect | None
-    following: dict[Any, "Node"]
+    following: dict[Any, Node]
     """What comes next, for each answer."""
 
 

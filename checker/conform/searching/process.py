@@ -72,7 +72,7 @@ class Call:
     """A call that the adapter has answered. It also stands for the state after it."""
 
     number: int
-    before: "Call | None"
+    before: Call | None
     op: str
     args: dict[str, Term]
     exchanges: tuple[Exchange, ...]
@@ -84,7 +84,7 @@ class Call:
         """Whether it must leave the frontend as it is."""
         return WIRE_OPERATIONS[self.op].is_query
 
-    def history(self) -> list["Call"]:
+    def history(self) -> list[Call]:
         """Return the calls from `open` up to this one."""
         calls = [self]
         while calls[-1].before is not None:

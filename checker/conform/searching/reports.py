@@ -89,7 +89,7 @@ class Searched(NamedTuple):
     """That of the share which this budget ends."""
 
     @staticmethod
-    def of(result: Result, audit: Audit | None = None) -> "Searched":
+    def of(result: Result, audit: Audit | None = None) -> Searched:
         """Return that part of a result."""
         trace = result.trace and trace_json(displayed_trace(result.scope, result.trace))
         states, budget = result.report.states if result.report else None, result.budget

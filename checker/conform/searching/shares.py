@@ -42,7 +42,7 @@ class Audit(NamedTuple):
     has_digest: bool
 
     @staticmethod
-    def of_all(audits: Sequence["Audit"]) -> "Audit":
+    def of_all(audits: Sequence[Audit]) -> Audit:
         """Return the sum of some audits."""
         return Audit(
             tuple(dict.fromkeys(doubt for it in audits for doubt in it.doubts)),

@@ -43,7 +43,7 @@ def calls_for(states: int, *, is_default: bool) -> int:
 class History:
     """The calls of one frontend since its `open`."""
 
-    before: "History | None"
+    before: History | None
     expected: Made
     """The last call, as the merging search has made it."""
     done: Done

@@ -19,7 +19,7 @@ from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.machine.scopes.tapping import Happened, tappable, tapped
 from malachi_model.checker.machine.variables import fields_of
 from malachi_model.checker.machine.walk_plans import Plan
-from malachi_model.checker.model.malachi.calls.rules import Rules  # noqa: TC001 - loaded anyway
+from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.calls.todays_rules import protocol_rules
 from malachi_model.checker.search.chosen_invariants import model_without
 from malachi_model.checker.support.checkouts import MACHINE

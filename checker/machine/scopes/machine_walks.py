@@ -58,7 +58,7 @@ class Kept(NamedTuple):
 class Trial:
     """Some walks, or a small search. `failures` does the work."""
 
-    def __init__(self, change: Change, work: Callable[["Trial"], Iterator[Failure]]) -> None:
+    def __init__(self, change: Change, work: Callable[[Trial], Iterator[Failure]]) -> None:
         self.change, self._work = change, work
         self.judge = Judge(change)
         self.walks = 0
@@ -154,7 +154,7 @@ class Walks:
             kept.note(dice, settings, log, differences)
 
     def _next(
-        self, dice: Random, corpus: "_Corpus"
+        self, dice: Random, corpus: _Corpus
     ) -> tuple[MachineSettings, Plan, tuple[Sequence[Step], Sequence[Step]]]:
         """Draw a budget, what is to be spent of it, and the steps before and after that."""
         is_safe = self._change.is_design or not self._change.is_comparable

@@ -67,9 +67,9 @@ class Scope:
     """The command that shows it again, if `check` cannot."""
     file: str = ""
     """The user's file that defines it; empty for the listed scopes and their variants."""
-    confirm: "Callable[[tuple[str, ...], Limits], None] | None" = None
+    confirm: Callable[[tuple[str, ...], Limits], None] | None = None
     """Called with `without` if a file's scope holds. Raises if one of its faults never happens."""
-    script: "Script | None" = None
+    script: Script | None = None
     """The script of a scope of the cluster, from which a counterexample can be shrunk."""
     is_uncut: bool = False
     """Whether it is for the covering search, which uses one core and has no recorded size."""
@@ -90,7 +90,7 @@ class Scope:
         """Return the model of a budget with other constants, which may be symbolic."""
         return self.build(numbers=numbers)
 
-    def changed_by(self, change: Callable[[Model], Model]) -> "Scope":
+    def changed_by(self, change: Callable[[Model], Model]) -> Scope:
         """Return this scope with a change of its model, such as a further invariant."""
         return replace(self, build=partial(_changed, self.build, change))
 

@@ -64,7 +64,7 @@ class Tally:
     failing: int | None = None
     evidence: Evidence = field(default_factory=Evidence)
 
-    def add(self, other: "Tally") -> None:
+    def add(self, other: Tally) -> None:
         """Count the walks that come next."""
         self.walks += other.walks
         self.steps += other.steps

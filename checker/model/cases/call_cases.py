@@ -289,7 +289,7 @@ def run_call_case(case: case_types.CallCase) -> CaseResult:
     return new_call_run(case, keeps_states=False).result()
 
 
-def new_call_run(case: case_types.CallCase, *, keeps_states: bool = True) -> "CallCaseRun":
+def new_call_run(case: case_types.CallCase, *, keeps_states: bool = True) -> CallCaseRun:
     """Return a new run of a case. Raises MalformedError if it names an unknown invariant."""
     if case.breaks is not None:
         require_known("invariant of calls named", case.breaks.invariant, checked_invariants())

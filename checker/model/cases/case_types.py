@@ -54,7 +54,7 @@ class Setup:
     experiment: Experiment = field(default=NO_EXPERIMENT, compare=False, repr=False)
     """The change that the command has loaded, to play the case with. It is not saved."""
 
-    def with_change_of(self, scope: Scope) -> "Setup":
+    def with_change_of(self, scope: Scope) -> Setup:
         """Return the setup of a run in a scope that may have a user's change."""
         if scope.machine and (experiment := scope.machine.experiment):
             return replace(self, files=tuple(experiment.files), experiment=experiment)

@@ -31,7 +31,7 @@ class Undiminished(int):
     It imitates a frontend that does not reduce a page's record limit while it fills the page.
     """
 
-    def __sub__(self, _used: int) -> "Undiminished":
+    def __sub__(self, _used: int) -> Undiminished:
         return self
 
 

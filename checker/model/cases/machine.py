@@ -99,7 +99,7 @@ class Testbed:
         """The rules of the protocol, with the repairs."""
         return rules_with(self.repairs)
 
-    def copy(self) -> "Testbed":
+    def copy(self) -> Testbed:
         """Return a cluster in the same state, on which calls leave this one unchanged."""
         tables = dict(self.frontends), dict(self.opened), dict(self.snapshots)
         return Testbed(self.backend, self.empty, self.repairs, *tables)

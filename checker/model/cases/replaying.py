@@ -90,7 +90,7 @@ class LastSeen:
 
 def replay_call(
     file: str, machine: Testbed, call: CallLine, seen: LastSeen, known: Iterable[Deviation]
-) -> "CallDifference | KnownDeviation | None":
+) -> CallDifference | KnownDeviation | None:
     """Replay one recorded call on the reference, and return how the two differ, if they do.
 
     After a difference, the replay continues from the recorded state.

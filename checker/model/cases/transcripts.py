@@ -83,7 +83,7 @@ class Transcript:
         """Return the steps written so far as a case with this heading."""
         return CallCase(heading, self._run.case.plane, tuple(self.steps))
 
-    def add_run(self, first: RunStep, played: Sequence[RunStep]) -> "Transcript":
+    def add_run(self, first: RunStep, played: Sequence[RunStep]) -> Transcript:
         """Convert the steps of a run into steps of the case, and return this object.
 
         `first` is the run's initial state. Raises RecordingError if no calls can reach it.

@@ -114,7 +114,7 @@ def own_items(
 
 
 def items_of_invariants(
-    failures: "Mapping[str, list[Failure] | None]", evidence: Evidence, *, is_optional: bool
+    failures: Mapping[str, list[Failure] | None], evidence: Evidence, *, is_optional: bool
 ) -> Iterator[Item]:
     """Yield what became of some invariants, given the ways in which each can fail."""
     from malachi_model.checker.model.common.own_file import TIMED

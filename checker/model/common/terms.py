@@ -6,14 +6,14 @@ A value is validated when it is read as a particular type, and every error names
 import json
 from codecs import BOM_UTF8
 from collections.abc import Collection
-from typing import IO, TypeAlias
+from typing import IO
 
 import orjson
 
 from malachi_model.checker.support.inputs import STRICT, UnreadableError, is_too_deep, parse_line
 from malachi_model.checker.support.wording import printable, unknown
 
-Term: TypeAlias = "bool | int | str | list[Term] | dict[str, Term] | None"
+type Term = "bool | int | str | list[Term] | dict[str, Term] | None"
 """A JSON value without floats. A float in a file is rejected where a number is expected."""
 
 SHOWN = 60

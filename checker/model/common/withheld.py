@@ -3,16 +3,15 @@
 from collections.abc import Callable, Collection
 from dataclasses import fields
 from functools import cache, partial
-from typing import Any, NoReturn, TypeVar
+from typing import Any, NoReturn
 
 from malachi_model.checker.model.common.refused_reads import refuse
 
-Value = TypeVar("Value")
 Refusal = Callable[[str, Any], NoReturn]
 """Refuses the read of a field, given its name and the value that has it."""
 
 
-def visible_node(node: Value, cleared: tuple[str, ...] = ()) -> Value:
+def visible_node[Value](node: Value, cleared: tuple[str, ...] = ()) -> Value:
     """Return a node's state without the `cleared` fields, and those with `compare=False`.
 
     A search takes states that differ only in the latter for one, and keeps the first.
@@ -33,7 +32,7 @@ def _uncompared_fields(kind: type) -> tuple[str, ...]:
     return tuple(field.name for field in fields(kind) if not field.compare)
 
 
-def hiding(value: Value, names: tuple[str, ...], refusal: Refusal) -> Value:
+def hiding[Value](value: Value, names: tuple[str, ...], refusal: Refusal) -> Value:
     """Return a copy of a dataclass value, as an instance of a subclass that refuses some fields."""
     kind: type = type(value)
     return copy_without(value, names, _subclass_refusing(kind, names, refusal))
@@ -45,7 +44,7 @@ def _subclass_refusing(kind: type, names: tuple[str, ...], refusal: Refusal) -> 
     return type(kind.__name__, (kind,), {"__slots__": (), **refusals})
 
 
-def copy_without(value: Value, names: Collection[str], kind: type) -> Value:
+def copy_without[Value](value: Value, names: Collection[str], kind: type) -> Value:
     """Copy a dataclass value into an instance of `kind`, and leave some fields unset."""
     copy: Value = object.__new__(kind)
     for field in fields(kind):

@@ -120,7 +120,7 @@ class LargeBounds(Bounds):
     """The range that a value names. Each element of a collection has its own."""
 
     @classmethod
-    def drawn(cls) -> "LargeBounds":
+    def drawn(cls) -> LargeBounds:
         """Return the bounds of the current run."""
         others = [it for name in "su" if dice().is_odd("topics") for it in _range_ids(name, 1)]
         ranges = (*_range_ids(TOPIC, dice().most["ranges"]), *others)

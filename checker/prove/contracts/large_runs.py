@@ -143,7 +143,7 @@ class LargeRuns:
                     self._judge(self._scene())
             except ExcludedError:
                 continue
-            except (RuleError, MemoryError):
+            except RuleError, MemoryError:
                 raise
             except Exception as error:  # noqa: BLE001 - a rule may raise anything
                 words = error_in_words(error)

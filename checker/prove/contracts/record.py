@@ -103,7 +103,7 @@ class Record:
         try:
             saved: dict[str, Any] = json.loads(self._path.read_bytes())
             return saved if saved.pop("seal") == hash_of_text(json.dumps(saved)) else {}
-        except (OSError, ValueError, LookupError, TypeError, AttributeError):
+        except OSError, ValueError, LookupError, TypeError, AttributeError:
             return {}
 
     def shows_in_calls(self, name: str) -> bool:

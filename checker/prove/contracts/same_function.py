@@ -88,12 +88,12 @@ def is_same(old: ast.FunctionDef, before: Version, new: ast.FunctionDef, after: 
             given[it.arg] = term("given", it.arg, kind=hints.get(it.arg, object))
         old_tree = _explore(before, 0, lambda path: path.run(old, given))
         new_tree = _explore(after, 0, lambda path: path.run(new, given))
-    except (_UnsupportedError, RecursionError, NameError):  # the last is from an annotation
+    except _UnsupportedError, RecursionError, NameError:  # the last is from an annotation
         return False
     return old_tree == new_tree
 
 
-def _explore(version: Version, depth: int, run: Callable[["_Path"], Term]) -> Term:
+def _explore(version: Version, depth: int, run: Callable[[_Path], Term]) -> Term:
     """Return the decision tree of some code."""
     leaves: list[tuple[Answers, Term]] = []
     waiting: list[Answers] = [{}]

@@ -26,7 +26,7 @@ class Term:
 
     name: str
     kind: Kind = field(default=None, compare=False, repr=False)
-    parts: tuple["Term", ...] = field(default=(), compare=False, repr=False)
+    parts: tuple[Term, ...] = field(default=(), compare=False, repr=False)
     """The elements of a tuple that the code has built."""
     value: Any = field(default=None, compare=False, repr=False)
     """The object behind a global name."""

@@ -104,7 +104,7 @@ def _calculate(operation: ast.AST, *operands: object) -> object:
         return None  # the exponent is then reported as a constant itself
     try:
         return _ARITHMETIC[type(operation)](*numbers)
-    except (ArithmeticError, TypeError, ValueError):
+    except ArithmeticError, TypeError, ValueError:
         return None
 
 

@@ -60,7 +60,7 @@ class Atom(NamedTuple):
         return f"{_format_sum(self.parts, 0)} {sign[self.kind, self.holds]} {self.bound}"
 
     @property
-    def negated(self) -> "Atom":
+    def negated(self) -> Atom:
         """Return the negation of this constraint."""
         return self._replace(holds=not self.holds)
 
@@ -77,7 +77,7 @@ class Decider(Protocol):
     def decide(self, atom: Atom) -> bool:
         """Return whether the constraint holds on the current path."""
 
-    def quotient(self, number: "Number", divisor: int) -> "Number":
+    def quotient(self, number: Number, divisor: int) -> Number:
         """Return the integer quotient of a number and a positive constant."""
 
 
@@ -91,7 +91,7 @@ class SyntacticEquality:
         """Return False: sums that are written differently count as unequal."""
         return False
 
-    def quotient(self, number: "Number", _divisor: int) -> "Number":
+    def quotient(self, number: Number, _divisor: int) -> Number:
         """Raise NotSymbolicError: no division is expected while values are only compared."""
         raise NotSymbolicError(
             f"the symbolic integer {number} cannot be divided during a comparison"
@@ -447,6 +447,6 @@ class KnownBounds:
             least = bound if atom.kind == "==" else bound + 1
             self.least[parts] = max(least, self.least.get(parts, least))
 
-    def copy(self) -> "KnownBounds":
+    def copy(self) -> KnownBounds:
         """Return an independent copy of these facts."""
         return KnownBounds(dict(self.least), dict(self.most), set(self.other))

@@ -19,7 +19,7 @@ from __future__ import annotations  # a cache cannot hash the classes of `ast`
 
 import ast
 import linecache
-from collections.abc import Iterable, Iterator  # noqa: TC003 - a cache resolves these
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from inspect import currentframe
 from itertools import islice

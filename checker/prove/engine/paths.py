@@ -16,7 +16,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import Generic, Protocol, TypeVar, cast
+from typing import Protocol, TypeVar, cast
 
 from malachi_model.checker.prove.engine.integers import DECIDERS, Atom, KnownBounds, Number, unknown
 from malachi_model.checker.prove.engine.solving import Clause, Solver, Values
@@ -51,7 +51,7 @@ class Draw(ABC):
         if not holds():
             raise ExcludedError("an assumption does not hold")
 
-    def once(self, name: str, make: Callable[["Draw"], Value]) -> Value:
+    def once(self, name: str, make: Callable[[Draw], Value]) -> Value:
         """Return the value cached under this name; the first call creates it with `make`."""
         if name not in self.made:
             self.made[name] = make(self)
@@ -104,7 +104,7 @@ Result = TypeVar("Result")
 
 
 @dataclass(frozen=True, slots=True)
-class CodePath(Generic[Result]):
+class CodePath[Result]:
     """One execution path through a function, with its constraints and its result."""
 
     picks: Mapping[str, int]
@@ -186,7 +186,7 @@ class Explorer(Draw):
         self._names: set[str] = set()
         self._known: dict[str, object] = {}
 
-    def paths(self, run: Callable[[], Result]) -> Generator[CodePath[Result], None, None]:
+    def paths(self, run: Callable[[], Result]) -> Generator[CodePath[Result]]:
         """Run the function `run` once for each feasible execution path, and yield the paths.
 
         While the caller handles a path, its constraints are still on the solver's stack. Raises
@@ -269,7 +269,7 @@ class Explorer(Draw):
         if all(clauses):
             self._sofar.assumed.append(clauses)
 
-    def branches(self, run: Callable[[], Result]) -> Generator[CodePath[Result], None, None]:
+    def branches(self, run: Callable[[], Result]) -> Generator[CodePath[Result]]:
         """Yield the paths of `run` under the current path's constraints, which stay unchanged."""
         inner = Explorer(self.solver)
         inner.witness = dict(self.witness)

@@ -6,7 +6,7 @@ is cached.
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Generic, TypeVar
+from typing import TypeVar
 
 from malachi_model.checker.prove.engine.integers import Atom, NotSymbolicError, Number, deciding
 from malachi_model.checker.prove.engine.solving import Clause, Solver, Values
@@ -133,7 +133,7 @@ Result = TypeVar("Result")
 
 
 @dataclass(frozen=True, slots=True)
-class RegionPath(Generic[Result]):
+class RegionPath[Result]:
     """One execution path of a function: the values of the unknowns that take it, and its result."""
 
     region: int
@@ -224,7 +224,7 @@ class PathFinder:
         raise NotSymbolicError(f"{number} is divided")
 
 
-def _can_merge(
+def _can_merge[Result](
     found: tuple[Turns, RegionPath[Result | Raised]], turns: Turns, outcome: Result | Raised
 ) -> bool:
     """Return whether two paths differ only in their last branch and have the same result."""

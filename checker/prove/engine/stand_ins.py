@@ -15,7 +15,7 @@ from enum import Enum
 from functools import _lru_cache_wrapper, lru_cache
 from operator import methodcaller
 from types import MethodType
-from typing import Any, ClassVar, Generic, NoReturn, TypeVar, cast
+from typing import Any, ClassVar, NoReturn, cast
 
 from malachi_model.checker.model.malachi.calls.first_topic import RANGE, TOPIC
 from malachi_model.checker.model.malachi.invariants.projection import (
@@ -44,9 +44,6 @@ from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Count, Millis, RangeId, Record, Roll, State
 
 _CACHE_IGNORES = ("_LISTINGS", "builtins", "id", "sys")  # a memo, `len`, and the loaded modules
-
-Key = TypeVar("Key")
-Value = TypeVar("Value")
 
 
 class MapStandIn(StandIn, dict):  # type: ignore[type-arg, misc] # only its storage is used
@@ -78,7 +75,7 @@ class TupleStandIn(StandIn):
     real_type = tuple
 
 
-class LazyMap(MapStandIn, Generic[Key, Value]):
+class LazyMap[Key, Value](MapStandIn):
     """A map with at most one entry, whose symbolic value is chosen when the map is first read."""
 
     def __init__(self, name: str, key: Key, make: Callable[[Draw], Value | None]) -> None:
@@ -104,12 +101,14 @@ class LazyMap(MapStandIn, Generic[Key, Value]):
         return self.real_value().update(changes) if changes else self
 
 
-def lazy_map(name: str, key: Key, make: Callable[[Draw], Value | None]) -> Map[Key, Value]:
+def lazy_map[Key, Value](
+    name: str, key: Key, make: Callable[[Draw], Value | None]
+) -> Map[Key, Value]:
     """Return a map with at most one entry, which `make` creates when the map is first read."""
     return cast("Map[Key, Value]", LazyMap(name, key, make))
 
 
-class LazyTuple(TupleStandIn, Generic[Value]):
+class LazyTuple[Value](TupleStandIn):
     """A tuple that is one of several options; the choice is made when it is first read."""
 
     def __init__(self, name: str, options: tuple[tuple[Value, ...], ...]) -> None:
@@ -124,7 +123,7 @@ class LazyTuple(TupleStandIn, Generic[Value]):
         return hash(self.real_value())
 
 
-def lazy_tuple(name: str, options: tuple[tuple[Value, ...], ...]) -> tuple[Value, ...]:
+def lazy_tuple[Value](name: str, options: tuple[tuple[Value, ...], ...]) -> tuple[Value, ...]:
     """Return a tuple that is one of `options`; the choice is made when it is first read."""
     return cast("tuple[Value, ...]", LazyTuple(name, options))
 
@@ -235,7 +234,7 @@ class LazySeen:
         self.front = front
         self.changes = changes or {}
 
-    def copy_with(self, **changes: object) -> "LazySeen":
+    def copy_with(self, **changes: object) -> LazySeen:
         """Return a copy with some fields replaced, without evaluating any lazy field."""
         for name in changes.keys() - self.__dataclass_fields__.keys():
             raise TypeError(f"Seen has no field {name}")
@@ -266,7 +265,7 @@ class LazySeen:
             for name in _SHOWN
         )
 
-    def _has_same_source(self, other: "LazySeen", name: str) -> bool:
+    def _has_same_source(self, other: LazySeen, name: str) -> bool:
         """Return whether both objects compute the named field from the identical frontend value."""
         if name in self.changes or name in other.changes:
             return False
@@ -451,12 +450,12 @@ class RunTuple(tuple[Record, ...]):
     def __repr__(self) -> str:
         return self._refuse() if is_asked_by_the_reference() else super().__repr__()
 
-    def __add__(self, later: tuple[Record, ...]) -> "RunTuple":  # type: ignore[override] # only of records
+    def __add__(self, later: tuple[Record, ...]) -> RunTuple:  # type: ignore[override] # only of records
         if isinstance(later, StandIn):
             return NotImplemented
         return type(self)(tuple.__add__(self, later))
 
-    def __radd__(self, earlier: tuple[Record, ...]) -> "RunTuple":
+    def __radd__(self, earlier: tuple[Record, ...]) -> RunTuple:
         return type(self)(tuple.__add__(earlier, self))
 
     def __getitem__(self, part: Any) -> Any:  # noqa: ANN401 - as for a tuple
@@ -470,7 +469,7 @@ class RunTuple(tuple[Record, ...]):
             return record
         raise IndexError("tuple index out of range")
 
-    def _between(self, low: int, high: int) -> "RunTuple":
+    def _between(self, low: int, high: int) -> RunTuple:
         """Return the records from the position `low` up to `high`."""
         found = []
         for record in self:

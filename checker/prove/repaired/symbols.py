@@ -227,22 +227,22 @@ class _Consecutive(StandIn):
     def __bool__(self) -> bool:
         return self != 0
 
-    def __add__(self, more: int) -> "_Consecutive":
+    def __add__(self, more: int) -> _Consecutive:
         return _Consecutive(self.run, self.first + self._common(more), self.loop)
 
     __radd__ = __add__
 
-    def __sub__(self, less: int) -> "_Consecutive":
+    def __sub__(self, less: int) -> _Consecutive:
         return self + -less
 
-    def __mod__(self, divisor: int) -> "_Consecutive":
+    def __mod__(self, divisor: int) -> _Consecutive:
         if self._common(divisor) < 1:
             self.refuse("its remainder by a divisor that is not positive")
         rest = _Consecutive(self.run, self.first % divisor, self.loop)
         rest.__lt__(divisor)  # which shortens the group to where the remainders begin again
         return rest
 
-    def __and__(self, mask: int) -> "_Consecutive":
+    def __and__(self, mask: int) -> _Consecutive:
         # Only a mask of the form 2**n - 1 is the same as a remainder.
         if mask & (mask + 1):
             raise NotSymbolicError("offsets are masked by something other than their low bits")
@@ -284,10 +284,10 @@ class RunList(SymbolicLength, TupleStandIn):
         self.runs = runs
         self.size = sum(each.count for each in runs)
 
-    def __add__(self, other: object) -> "RunList":
+    def __add__(self, other: object) -> RunList:
         return RunList(*self.runs, *runs_of(other)) if isinstance(other, tuple) else NotImplemented
 
-    def __radd__(self, other: object) -> "RunList":
+    def __radd__(self, other: object) -> RunList:
         return RunList(*runs_of(other), *self.runs) if isinstance(other, tuple) else NotImplemented
 
     def __iter__(self) -> Iterator[RecordRun]:
@@ -311,7 +311,7 @@ class RunList(SymbolicLength, TupleStandIn):
                 done += piece.count
             place += run.count
 
-    def __getitem__(self, part: slice | int) -> "RunList":
+    def __getitem__(self, part: slice | int) -> RunList:
         if not isinstance(part, slice) or part.step is not None:
             raise NotSymbolicError("a log is indexed by something other than a plain slice")
         low = from_start(part.start, 0, self.size)

@@ -84,7 +84,7 @@ class ProofOutcome:
             elif invariant["verdict"] == "unknown" and not is_explained:
                 self.unknown.append((f"{invariant['law']}, {result['step']}", invariant["unknown"]))
 
-    def downgrade_dependents(self, everything: "ProofOutcome") -> None:
+    def downgrade_dependents(self, everything: ProofOutcome) -> None:
         """Change `proved` to `unknown` for invariants whose proof may assume an unproved invariant.
 
         `everything` is the result for all invariants, including those that were not requested.

@@ -32,7 +32,7 @@ def wrap_text(text: str, width: int) -> list[str]:
     return wrapped(text, width=width) or [""]
 
 
-def rich_facts(title: str, said: Iterable[tuple[str, str]]) -> Iterator["RenderableType"]:
+def rich_facts(title: str, said: Iterable[tuple[str, str]]) -> Iterator[RenderableType]:
     """Yield a title and a table of labelled facts as Rich renderables, for a terminal."""
     from rich.table import Table  # noqa: PLC0415 - not needed in a pipe, and slow to import
     from rich.text import Text  # noqa: PLC0415 - slow to import
@@ -44,7 +44,7 @@ def rich_facts(title: str, said: Iterable[tuple[str, str]]) -> Iterator["Rendera
     yield table
 
 
-def rendered(pieces: Iterable["RenderableType"]) -> str:
+def rendered(pieces: Iterable[RenderableType]) -> str:
     """Return Rich renderables as the text for a terminal."""
     from rich.console import Console  # noqa: PLC0415 - not needed in a pipe, and slow to import
 

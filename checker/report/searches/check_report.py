@@ -38,7 +38,7 @@ INCOMPLETE = "no violation found in the states checked, but the search is incomp
 """A search that stops early may have collected states that it has not checked."""
 
 
-def sampled_phrase(searched: "Searched") -> str:
+def sampled_phrase(searched: Searched) -> str:
     """Return what has to follow the verdict of a check: which parts its searches only sampled."""
     if len(searched) == 1:
         return searched[0][1].caveat
@@ -186,7 +186,7 @@ class ExtraAnalyses:
 
 
 def recorded_change_lines(
-    searched: Searched, expected: "ResultsByKind", *, is_whole: bool = False
+    searched: Searched, expected: ResultsByKind, *, is_whole: bool = False
 ) -> Iterator[str]:
     """Yield lines on the scopes, defects and counterexamples that differ from their records.
 

@@ -26,7 +26,7 @@ def abridged(report: Iterable[str], folder: Path | None) -> list[str]:
         return lines
     try:
         path = _save("\n".join(lines) + "\n", folder)
-    except (OSError, UnicodeError, CommandError):
+    except OSError, UnicodeError, CommandError:
         return lines
     middle = [lines[start:end] for start, end in pairwise(starts[FIRST : 1 - LAST])]
     marked = [step for step in middle if any(map(FULL_MARK.match, step))][:MARKED]

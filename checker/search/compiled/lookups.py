@@ -132,7 +132,7 @@ class RuleEvaluator:
         self._results = array("q")
         return self._sum
 
-    def repeat_calls(self, calls: "array[int]") -> bool:
+    def repeat_calls(self, calls: array[int]) -> bool:
         """Repeat the rule calls of a checkpoint in their original order, and keep the results.
 
         Return False if a call refers to a value that does not exist, which means that the rules
@@ -370,7 +370,7 @@ class ResultCache:
         for slot, entry in zip(key_words[1::stride], entries, strict=True):
             slots[(slot - base) // WORD] = entry
 
-    def _append_outcomes(self, outcomes: "array[int]") -> None:
+    def _append_outcomes(self, outcomes: array[int]) -> None:
         """Append packed outcomes to the cache's array of outcomes, growing it if needed."""
         used = self._outcome_count * (self.layout.words + 1)
         self._outcomes.ensure_size(used + len(outcomes))
@@ -556,7 +556,7 @@ class GroupedCache(ResultCache):
         self._count += count
         self.most = self._most.view.tolist()
 
-    def regrouped(self, groups: Sequence[Group]) -> "GroupedCache":
+    def regrouped(self, groups: Sequence[Group]) -> GroupedCache:
         """Return an empty table for another grouping of the same steps."""
         return GroupedCache(self._steps, groups)
 

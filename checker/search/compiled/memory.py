@@ -16,11 +16,8 @@ from array import array
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import TypeVar
 
 from malachi_model.checker.support.process_memory import mapped_bytes
-
-Mapped = TypeVar("Mapped")
 
 WORD, HALF = 8, 4
 """The sizes of a 64-bit and of a 32-bit integer, in bytes."""
@@ -175,7 +172,7 @@ class Block:
             ctypes.memset(self.address + start, 0, min(PORTION, words * WORD - start))
             self.release_ram()
 
-    def move_to_file(self, words: int, path: Path) -> "Block":
+    def move_to_file(self, words: int, path: Path) -> Block:
         """Move the first `words` elements to a new, file-backed array, and return that array.
 
         It has the same size as this one, which is unusable afterwards. Raises OSError if the disk
@@ -224,7 +221,7 @@ def bytes_to_map(words: int) -> int:
     return size if size < HUGE else -(-size // HUGE) * HUGE
 
 
-def map_or_raise(size: int, call: Callable[[], Mapped]) -> Mapped:
+def map_or_raise[Mapped](size: int, call: Callable[[], Mapped]) -> Mapped:
     """Call `call` to map memory, and return its result. Raises MemoryError if mapping fails."""
     try:
         return call()

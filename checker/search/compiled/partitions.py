@@ -109,7 +109,7 @@ class Partition:
         """The address of the array of visited states. It may change when the array grows."""
         return self._log.address
 
-    def add_states(self, machine: "Kernels", rows: tuple[int, int]) -> None:
+    def add_states(self, machine: Kernels, rows: tuple[int, int]) -> None:
         """Add the states that are new to this half of the visited set.
 
         `rows` is their address and count. If memory is short, this takes several passes, each over
@@ -128,7 +128,7 @@ class Partition:
         """Enlarge the array of visited states now, so that adding `rows` more cannot move it."""
         self._log.ensure_size((self.count + rows) * self.words)
 
-    def _add_portion(self, machine: "Kernels", last: int, portion: int) -> None:
+    def _add_portion(self, machine: Kernels, last: int, portion: int) -> None:
         """Add the input states, up to index `last`, whose hash falls into slice `portion`."""
         context, view, start = self._context, self._context.view, 0
         while start < last:
@@ -156,7 +156,7 @@ class Partition:
         view[k.HASHES] = self._hashes.address
         view[k.PORTION], view[k.PORTION_SHIFT] = portion, WORD_BITS - 1 - self._portion_bits
 
-    def _grow(self, machine: "Kernels") -> None:
+    def _grow(self, machine: Kernels) -> None:
         """Double the hash index and rebuild it; raise MemoryError if it is at its largest size."""
         if self._bits == MOST_BITS:
             raise MemoryError(f"a search can store only about {PARTITIONS * self.count:,} states")

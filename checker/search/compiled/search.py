@@ -583,7 +583,7 @@ class Compiled:
             self._rules.calls,
         )
 
-    def resume_from(self, frontier: Frontier, calls: "array[int]", rows: Sequence[bytes]) -> bool:
+    def resume_from(self, frontier: Frontier, calls: array[int], rows: Sequence[bytes]) -> bool:
         """Restore the search from a checkpoint. Return False if the model no longer fits it.
 
         `frontier` is the position of the search, and `rows` has the packed states of each half.

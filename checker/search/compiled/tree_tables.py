@@ -202,7 +202,7 @@ class Trees:
             self.misses.extend((step, *register))
         self._learn(step, register, free or 2 * self.register_halves)
 
-    def repeat_misses(self, misses: "array[int]") -> int | None:
+    def repeat_misses(self, misses: array[int]) -> int | None:
         """Trace a checkpoint's steps again. Return the checksum; None if an id is unknown."""
         size = 1 + self.register_halves
         try:

@@ -66,7 +66,7 @@ def target_diagram(name: str) -> str | None:
     return next(filter(None, diagrams), None)
 
 
-def look_up(name: str) -> tuple[Explanation | None, list["IdEntry"]]:
+def look_up(name: str) -> tuple[Explanation | None, list[IdEntry]]:
     """Return this id's invariant, defect or counterexample (or None), and its other meanings.
 
     The id of a rule or a property that has exactly one invariant gives that invariant. Raises
@@ -91,14 +91,14 @@ def look_up(name: str) -> tuple[Explanation | None, list["IdEntry"]]:
     return look_up_fallback(wanted)
 
 
-def other_id_entries(wanted: str) -> list["IdEntry"]:
+def other_id_entries(wanted: str) -> list[IdEntry]:
     """Return the meanings of an id apart from invariants, defects, counterexamples and rules."""
     from malachi_model.checker.tools.explain.known_ids import catalogues_for, entries_of  # noqa: PLC0415 - slow to import
 
     return entries_of(wanted, catalogues_for(wanted))
 
 
-def look_up_fallback(wanted: str) -> tuple[Explanation | None, list["IdEntry"]]:
+def look_up_fallback(wanted: str) -> tuple[Explanation | None, list[IdEntry]]:
     """Finish `look_up` for the ids that are slow to find, such as rules and glossary words."""
     from malachi_model.checker.tools.explain.known_ids import (  # noqa: PLC0415 - slow to import
         PROOF,
@@ -136,14 +136,14 @@ def look_up_fallback(wanted: str) -> tuple[Explanation | None, list["IdEntry"]]:
     raise CommandError(said + hint)
 
 
-def entry_json(entry: "IdEntry") -> dict[str, object]:
+def entry_json(entry: IdEntry) -> dict[str, object]:
     """Return one meaning of an id as a JSON object."""
     facts = [{"what": what, "said": said} for what, said in entry.facts]
     return {"kind": entry.kind, "name": entry.name, "facts": facts}
 
 
 def explanation_texts(
-    found: Explanation | None, told: DisplayedRun, entries: Sequence["IdEntry"]
+    found: Explanation | None, told: DisplayedRun, entries: Sequence[IdEntry]
 ) -> Iterator[str]:
     """Yield the explanation of each meaning of an id: tables on a terminal, else plain text."""
     described = [(entry.heading, *_facts_and_story(entry)) for entry in entries]
@@ -161,7 +161,7 @@ def explanation_texts(
         yield "\n".join([rendered(pieces), *story])
 
 
-def _facts_and_story(entry: "IdEntry") -> tuple[tuple[tuple[str, str], ...], list[str]]:
+def _facts_and_story(entry: IdEntry) -> tuple[tuple[tuple[str, str], ...], list[str]]:
     from malachi_model.checker.tools.explain.known_ids import facts_and_story  # noqa: PLC0415 - slow to import
 
     return facts_and_story(entry)

@@ -57,7 +57,7 @@ class Activity:
     order: Order | None = None
     only: Place | None = None
     """With a place, only the collections there get the other order."""
-    ran: set["Observer"] = field(default_factory=set)
+    ran: set[Observer] = field(default_factory=set)
     unordered: dict[Place, set[frozenset[Any]]] = field(default_factory=dict)
     """Where it has gone through a set or a Map, and which members those had."""
     refusal: RuleError | None = None
@@ -120,7 +120,7 @@ def _in_this_order(collection: Any) -> Any:  # noqa: ANN401 - any value
     return rearranged(collection, activity.order)
 
 
-def _pop(members: set[Value]) -> Value:
+def _pop[Value](members: set[Value]) -> Value:
     for member in _in_this_order(members):
         members.remove(member)
         return member  # type: ignore[no-any-return] # it is one of them
@@ -168,7 +168,7 @@ class _Text:
     def __init__(self, text: object = None) -> None:
         self._text = text
 
-    def __getattr__(self, literal: str) -> "_Text":
+    def __getattr__(self, literal: str) -> _Text:
         if literal.isidentifier():
             raise AttributeError(literal)
         return _Text(ast.literal_eval(literal))
@@ -371,7 +371,7 @@ def _watched(function: Any) -> Any:  # noqa: ANN401 - any callable
     return sources.profiled(function, _refuse) if callable(function) else function
 
 
-def _during(activity: Activity, call: Callable[[], Value]) -> Value:
+def _during[Value](activity: Activity, call: Callable[[], Value]) -> Value:
     """Make a call, and raise RuleError if the user's code has depended on more than the state."""
     outer, NOW.activity = NOW.activity, activity
     try:
@@ -385,7 +385,9 @@ def _during(activity: Activity, call: Callable[[], Value]) -> Value:
     return result
 
 
-def observed(call: Callable[[], Value], repeats: Callable[[Value], bool]) -> tuple[Value, bool]:
+def observed[Value](
+    call: Callable[[], Value], repeats: Callable[[Value], bool]
+) -> tuple[Value, bool]:
     """Return the result of a call, and whether a user's code has run in it. Raises RuleError.
 
     If that code has gone through a set, `repeats(result)` is asked under each other order. It has

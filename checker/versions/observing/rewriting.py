@@ -12,7 +12,7 @@ import ast
 from collections.abc import Iterator
 from copy import deepcopy
 from itertools import count
-from typing import Any, TypeVar
+from typing import Any
 
 from malachi_model.checker.versions.definitions import is_docstring
 from malachi_model.checker.versions.patching import OBSERVER
@@ -24,7 +24,6 @@ BLIND_TO_ORDER = frozenset(
 LOOK_UPS = frozenset({"get", "getattr", "pop"})
 PICKS = frozenset({"max", "min", "next"})
 """These return one of their arguments' members, not the result of the call that ran last."""
-Node = TypeVar("Node", bound=ast.AST)
 
 
 def with_hooks(tree: ast.Module) -> ast.Module:
@@ -145,7 +144,7 @@ class _Origins(ast.NodeTransformer):
         return value
 
 
-def _at_line(statement: Node, line: int) -> Node:
+def _at_line[Node: ast.AST](statement: Node, line: int) -> Node:
     for node in ast.walk(statement):
         vars(node).update(lineno=line, end_lineno=line, col_offset=0, end_col_offset=0)
     return statement

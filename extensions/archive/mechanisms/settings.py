@@ -169,7 +169,7 @@ class ScopeSettings:
     """The options with which the frontends are opened."""
     policies: Map[vocabulary.PolicyName, vocabulary.TopicPolicy] = field(default_factory=Map)
     """The defined topic policies, by name."""
-    further: "ScopeSettings | None" = None
+    further: ScopeSettings | None = None
     """Extra `orders` and `operator` commands that a setting in the scope's name can add."""
 
     idle: frozenset[str] = frozenset()

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from functools import partial
 from operator import call, not_
 from types import MappingProxyType, NoneType
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from malachi_model.checker.model.malachi.calls.event_recorder import Recorder
 from malachi_model.checker.model.malachi.calls.step_events import Done
@@ -14,7 +14,6 @@ from malachi_model.extensions.archive.mechanisms.variables import Answered, Fenc
 from malachi_model.spec.values import replace
 
 Outcomes = Sequence[Outcome]
-Function = TypeVar("Function", bound=Callable[..., object])
 Condition = Callable[[Any], bool]
 """A predicate on the value of one state variable."""
 Conditions = Mapping[str, Condition]
@@ -113,7 +112,7 @@ def owner_of(rule: Callable[..., object]) -> object:
     return getattr(rule, "__self__", rule)
 
 
-def with_owner(rule: Function, owner: object) -> Function:
+def with_owner[Function: Callable[..., object]](rule: Function, owner: object) -> Function:
     """Return `rule` bound to `owner` instead, keeping its conditions and partial arguments."""
     if isinstance(rule, ConditionalRule):
         return replace(rule, rule=with_owner(rule.rule, owner))

@@ -5,7 +5,7 @@ equal, and the search visits only one.
 """
 
 from dataclasses import dataclass
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from malachi_model.checker.model.malachi.calls.first_topic import TOPIC
 from malachi_model.checker.model.malachi.invariants import projection
@@ -210,7 +210,7 @@ class FailingOver:
     answers: tuple[FenceAnswer, ...] = ()
     """The answers so far, sorted by broker so that their order of arrival does not matter."""
 
-    def with_answer(self, answer: FenceAnswer) -> "FailingOver":
+    def with_answer(self, answer: FenceAnswer) -> FailingOver:
         """Return this failover with one more answer added."""
         heard = sorted((*self.answers, answer), key=lambda each: each.broker)
         return replace(self, answers=tuple(heard))
@@ -247,7 +247,7 @@ class Expiring:
     """The brokers that still have a copy, sorted so that the order of removal does not matter."""
     is_listed: bool = True
 
-    def without(self, broker: Broker) -> "Expiring | None":
+    def without(self, broker: Broker) -> Expiring | None:
         """Return this removal with one broker's copy done, or None if nothing is left to do."""
         left = tuple(each for each in self.brokers if each != broker)
         return replace(self, brokers=left) if left or self.is_listed else None
@@ -369,10 +369,7 @@ class Troubles:
     """The number of times that the consumer restarts from its committed cursor."""
 
 
-Counts = TypeVar("Counts", Left, Troubles)
-
-
-def spend(left: Counts, count: str) -> Counts:
+def spend[Counts: (Left, Troubles)](left: Counts, count: str) -> Counts:
     """Return a copy of the budget `left` with one use of the field named `count` removed.
 
     A number is decremented, and a tuple loses its first item.
@@ -399,11 +396,11 @@ class Reads:
     begun: tuple[PendingRead, ...] = ()
     """The reads under way, in the order in which they began."""
 
-    def begin(self, begun: PendingRead) -> "Reads":
+    def begin(self, begun: PendingRead) -> Reads:
         """Return a copy with one more read in progress, and one fewer left in the budget."""
         return Reads(self.left - 1, (*self.begun, begun))
 
-    def with_commands(self, commands: tuple[Command, ...]) -> "Reads":
+    def with_commands(self, commands: tuple[Command, ...]) -> Reads:
         """Return a copy in which `commands` are added to each pending read's `since`.
 
         These are the frontend's own commands that succeeded after the read began.

@@ -9,7 +9,7 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, fields, is_dataclass, replace
 from functools import partial
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.malachi.invariants import projection
@@ -178,7 +178,6 @@ def _batch_name_of_record(record: Record) -> str:
 
 Cut = Callable[[Log, Offset], Log]
 Batches = Mapping[str, tuple[Record, ...]]
-Function = TypeVar("Function", bound=Callable[..., object])
 
 
 @dataclass(frozen=True, slots=True)
@@ -250,7 +249,7 @@ def _step_with_batches(step: Step, batches: Batches) -> Step:
     return replace(step, rule=_forbid_batch_splits(_rebind(step.rule, batches)))
 
 
-def _forbid_batch_splits(rule: Function) -> Function:
+def _forbid_batch_splits[Function: Callable[..., object]](rule: Function) -> Function:
     """Return the rule, changed to raise an error if it truncates a copy inside a batch."""
     owner: Any = owner_of(rule)
     rules: Any = getattr(owner, "rules", None)
@@ -272,7 +271,7 @@ def cut_between_batches(cut: Cut, log: Log, edge: Offset) -> Log:
     return cut(log, edge)
 
 
-def _rebind(function: Function, batches: Batches) -> Function:
+def _rebind[Function: Callable[..., object]](function: Function, batches: Batches) -> Function:
     """Return a method of a batch's producer, rebound to use that batch's records in `batches`.
 
     Any other function is returned unchanged.

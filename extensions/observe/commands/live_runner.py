@@ -12,7 +12,7 @@ from math import ceil
 from pathlib import Path
 from secrets import token_urlsafe
 from tempfile import TemporaryDirectory
-from typing import Any, Generic, NoReturn, TypeVar
+from typing import Any, NoReturn
 
 from malachi_model.checker.commands.options import split_command
 from malachi_model.checker.support import output
@@ -66,12 +66,10 @@ OTHER_SIGNALS = (
 """The signals that do not end a process, that cannot be caught, or that mean it has crashed."""
 SCENARIO_RETENTION_MS = 1000
 """The demo's age limit in a scenario that waits for records to expire."""
-Result = TypeVar("Result")
-Reported = TypeVar("Reported", LiveResult, Experiment)
 
 
 @dataclass(frozen=True, slots=True)
-class Formats(Generic[Result]):
+class Formats[Result]:
     """The functions that format one kind of result."""
 
     schema: str
@@ -399,7 +397,7 @@ def _signals_as_interrupts() -> Iterator[None]:
             signal.signal(each, signal.SIG_DFL)
 
 
-def _run_with_progress(run: Callable[[Watcher], Coroutine[Any, Any, Result]]) -> Result:
+def _run_with_progress[Result](run: Callable[[Watcher], Coroutine[Any, Any, Result]]) -> Result:
     """Perform a run, show its progress line, and let it notice signals."""
     try:
         with _signals_as_interrupts(), METER.running():
@@ -445,7 +443,7 @@ async def _demo_testbed(
         yield Testbed(demo.addresses, access, settings, asked.out, asked.demo_name())
 
 
-def _write_reports(
+def _write_reports[Reported: (LiveResult, Experiment)](
     asked: LiveOptions, result: Reported, runs: Sequence[LiveResult], formats: Formats[Reported]
 ) -> None:
     """Write the page of each run and each requested report file, and print the result."""

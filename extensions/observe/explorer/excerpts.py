@@ -72,7 +72,7 @@ def unpack_excerpt(word: str) -> Excerpt:
     damaged = ExplorerError(DAMAGED.format("its events cannot be read"))
     try:
         found: Excerpt = decode_as(Excerpt, json.loads(unpack(word)))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise damaged from None
     if not all(0 <= each < len(found.frames) for each in (found.at, *found.contradicts)):
         raise damaged

@@ -70,11 +70,11 @@ class ReadPage:
     """A consume call and the page of records that it returned."""
 
     reader: HistoryClient
-    stream: "PageStream"
+    stream: PageStream
     began: int
     """The line on which the call began. `line` is the one on which it ended."""
     is_final: bool
-    parent: "ReadPage | None"
+    parent: ReadPage | None
     gaps: tuple[Excuse, ...]
     """The reasons why records may be missing before or inside this page."""
     line: int = 0
@@ -90,7 +90,7 @@ class ReadPage:
 
     It does not depend on their order. It is None if records may have been skipped on the way.
     """
-    children: tuple["ReadPage", ...] | list["ReadPage"] = ()
+    children: tuple[ReadPage, ...] | list[ReadPage] = ()
     is_end: bool = False
     """Whether the reader reached the stream's end with this page, after all produces.
 
@@ -272,7 +272,7 @@ class DeliveredCopy:
     page: ReadPage
     at: int
     """The number of records that the reader received before this one, in this chain of pages."""
-    previous: "DeliveredCopy | None"
+    previous: DeliveredCopy | None
     """The previous delivery with the same key."""
     latest: RecordCopy
     """Of the records with this key that the reader has received so far, the one sent last."""

@@ -52,7 +52,7 @@ def split_text(
     while depth and (opening := OBJECT.search(text, at)):
         try:
             json_object, end = object_at(text, opening.start())
-        except (RecursionError, ValueError):
+        except RecursionError, ValueError:
             break
         if before := text[at : opening.start()].strip(", \t"):
             yield LinePart(before, context)

@@ -347,7 +347,7 @@ class JepsenHistory:
                     )
                 elif name not in KNOWN:
                     self._others.setdefault(name, line)
-            except (LookupError, RecursionError, TypeError, ValueError):
+            except LookupError, RecursionError, TypeError, ValueError:
                 raise self._source.error_at(
                     line, "it is not an operation of the kafka workload"
                 ) from None

@@ -13,7 +13,7 @@ from bisect import bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from malachi_model.checker.model.common.terms import as_text
 from malachi_model.checker.support.verdicts import Untested
@@ -31,7 +31,6 @@ from malachi_model.extensions.observe.histories.native import quote
 from malachi_model.extensions.observe.histories.offsets import PartitionLog, ReadRun, SentRecord
 
 Partition = tuple[str, int]
-Value = TypeVar("Value")
 
 PRODUCER = frozenset({"producer_send_success", "producer_send_error"})
 CONSUMER = frozenset(
@@ -63,7 +62,7 @@ def judge_client_logs(sources: Iterable[HistoryFile], *, is_complete: bool) -> H
     return logs.judge_partitions(is_complete=is_complete)
 
 
-def read_log_file(logs: "Logs", source: HistoryFile) -> None:
+def read_log_file(logs: Logs, source: HistoryFile) -> None:
     """Read every event of a file into `logs`. The file may mix the logs of several containers."""
     tools: dict[str, ClientLogParser] = {}
     writers, skipped = Writers(), 0
@@ -480,7 +479,7 @@ def partition_of(event: dict[str, Any]) -> Partition:
     return typed_field(event, "topic", str), typed_field(event, "partition", int)
 
 
-def typed_field(event: dict[str, Any], name: str, kind: type[Value]) -> Value:
+def typed_field[Value](event: dict[str, Any], name: str, kind: type[Value]) -> Value:
     """Return an event's field. Raises KeyError if absent, TypeError if of another type."""
     value: Value = event[name]
     if type(value) is not kind:

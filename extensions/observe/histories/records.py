@@ -27,7 +27,7 @@ class Attempt:
 
     client: anomalies.HistoryClient
     begun: int
-    records: list["HistoryRecord"]
+    records: list[HistoryRecord]
     outcome: anomalies.Outcome = "lost"
     ended: int = 0
 
@@ -41,7 +41,7 @@ class Attempt:
 class KeyQueue:
     """The records that have the same key, and so must keep their order."""
 
-    stored: list["RecordCopy"] = field(default_factory=list)
+    stored: list[RecordCopy] = field(default_factory=list)
     """This key's records that are known to be stored, sorted by the time by which each was."""
 
 
@@ -52,7 +52,7 @@ class HistoryRecord:
     name: Name
     queue: KeyQueue
     attempts: tuple[Attempt, ...] | list[Attempt] = ()
-    copies: tuple["RecordCopy", ...] = ()
+    copies: tuple[RecordCopy, ...] = ()
     """The copies of this record that the log may hold: one for each send that was not refused.
 
     They are in the order of the sends.
@@ -78,7 +78,7 @@ class RecordCopy:
     """The produce call that stored this copy of the record, if only one call can have done so."""
     index: int = 0
     """The record's index in the batch of the produce call that stored it."""
-    previous: "RecordCopy | None" = None
+    previous: RecordCopy | None = None
     """The stored record with the same key that comes before this one in its batch, if known."""
     is_acknowledged: bool = False
     delivered: float = NEVER
@@ -101,7 +101,7 @@ class RecordCopy:
         """The time by which all copies of the record had been stored; `NEVER` if it is unknown."""
         return self.stored if self.is_single else NEVER
 
-    def precedes(self, other: "RecordCopy") -> bool:
+    def precedes(self, other: RecordCopy) -> bool:
         """Return whether the produce calls prove that this record was stored before `other`.
 
         It was if it comes first in the same batch, or was stored before the other record was first

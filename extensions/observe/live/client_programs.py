@@ -129,7 +129,7 @@ def parse_reply(request: Fields, line: bytes) -> Fields:
     """Parse the line with which a program answers a request. Raises ValueError."""
     try:
         reply = _parse_exactly(line)
-    except (ValueError, ArithmeticError, RecursionError, orjson.JSONEncodeError):
+    except ValueError, ArithmeticError, RecursionError, orjson.JSONEncodeError:
         reply = None
     if not isinstance(reply, dict):
         raise ValueError("that is not a JSON object, and logs belong on standard error")  # noqa: TRY004 - bad input, not a wrong call

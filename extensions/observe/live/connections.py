@@ -133,7 +133,7 @@ class Connection:
     """One connection to a node. Requests may overlap: replies are matched by correlation id."""
 
     def __init__(
-        self, node: "LiveNode", reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+        self, node: LiveNode, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
         self._node, self._writer = node, writer
         self._correlation = 0
@@ -262,7 +262,7 @@ async def _is_goodbye(head: bytes, reader: asyncio.StreamReader) -> bool:
 class LiveNode:
     """One node of the tested cluster, and the connections to it."""
 
-    def __init__(self, nodes: "Nodes", address: Address, certified: str) -> None:
+    def __init__(self, nodes: Nodes, address: Address, certified: str) -> None:
         self._nodes, self.access = nodes, nodes.access
         self.address, self.name = address, str(address)
         self._tls_name = nodes.access.server_name or certified

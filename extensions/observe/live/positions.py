@@ -47,7 +47,7 @@ def decode_cursor(cursor: str) -> dict[int, Position] | None:
             number = _read_integer(term)
             _expect(term, PAIR)
             positions[number] = _read_integer(term), _read_integer(term)
-    except (ValueError, FrameError):
+    except ValueError, FrameError:
         return None
     return positions
 

@@ -170,7 +170,7 @@ class EventLogChecker:
         if ("index" in line or line.get("effects")) and "command" in self.report.kinds:
             try:
                 needed = indexes_read(event) + command_indexes(event)
-            except (MalformedError, RecursionError):
+            except MalformedError, RecursionError:
                 needed = []  # the error is reported when the call is checked
         if node not in self._waiting and (not needed or self._has_entries(needed)):
             self._catch_malformed(self._judge_call, event)

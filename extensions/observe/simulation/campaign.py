@@ -324,7 +324,7 @@ class Campaign:
         kept = min(first, found, key=lambda it: it.harm.familiarity if it.harm else 0)
         self.bugs[kind] = SeedFailure(kept.run, kept.harm, first.seeds + found.seeds)
 
-    def add(self, later: "Campaign") -> None:
+    def add(self, later: Campaign) -> None:
         """Merge the counts, coverage and failures of a later range of seeds into these results."""
         self.seed = later.seed
         self.runs += later.runs

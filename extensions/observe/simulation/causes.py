@@ -49,7 +49,7 @@ class Rerun(NamedTuple):
     blank: Frontend | None = None
     """A frontend with the run's hash functions; None for those of the reference."""
 
-    def play(self, variation: Variation, *, reads_more: bool = False) -> "_Replay":
+    def play(self, variation: Variation, *, reads_more: bool = False) -> _Replay:
         """Return the cluster at the end of a variation of the run."""
         cluster = _Replay(self, variation, reads_more=reads_more)
         play_actions(cluster)

@@ -161,10 +161,10 @@ class ReferenceCoverage:
         if not is_query:
             self._last[node] = rule_bits
 
-    def add(self, other: "ReferenceCoverage") -> None:
+    def add(self, other: ReferenceCoverage) -> None:
         """Merge the branches and rule pairs that other runs reached into this coverage."""
         self.reached |= other.reached
-        for bit, after in other._after_spec_rule.items():  # noqa: SLF001 - of the same class
+        for bit, after in other._after_spec_rule.items():
             self.pairs += (after & ~self._after_spec_rule[bit]).bit_count()
             self._after_spec_rule[bit] |= after
 

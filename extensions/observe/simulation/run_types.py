@@ -135,7 +135,7 @@ class ClientHarm(NamedTuple):
             return Familiarity.UNLISTED
         return Familiarity.KNOWN if self.holes else Familiarity.NEW
 
-    def is_like(self, other: "ClientHarm") -> bool:
+    def is_like(self, other: ClientHarm) -> bool:
         """Return whether two harms violate one invariant, and share a cause or both have none."""
         shares_a_cause = self.holes == other.holes or not set(self.holes).isdisjoint(other.holes)
         return self.invariant == other.invariant and shares_a_cause

@@ -85,7 +85,7 @@ class State:
     sent: Bits
     sets: tuple[Bits, ...]
     """The possible states of each node, in the order of `Graph.nodes`."""
-    parent: "State | None" = None
+    parent: State | None = None
     move: Move | None = None
     depth: int = 0
     histories_on_path: Bits = 1
@@ -96,7 +96,7 @@ class State:
     is_covered: bool = False
     """Whether a state that was found later covers this one, which then need not be visited."""
 
-    def path(self) -> list["State"]:
+    def path(self) -> list[State]:
         """Return the states from the first to this one."""
         path = [self]
         while (parent := path[-1].parent) is not None:
@@ -226,7 +226,7 @@ class Graph:
             if state.sets[node_index] == parent.sets[node_index]
         }
 
-    def random_path(self, random: "Random", most_moves: int) -> list[State]:
+    def random_path(self, random: Random, most_moves: int) -> list[State]:
         """Return the states of one run of random moves, for checks that need only a sample."""
         state = self.saturate(self.first())
         while state.depth < most_moves and (moves := self.moves(state)):

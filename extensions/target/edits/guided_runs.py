@@ -206,7 +206,7 @@ def arrangements() -> Sequence[Arrangement]:
     """Return the runs of the seeded defects. Each reaches the race that one guard is there for."""
     try:
         from malachi_model.extensions.target.model.defects.catalogue import TARGET_DEFECTS  # noqa: PLC0415 - it may fail
-    except (ImportError, AttributeError):
+    except ImportError, AttributeError:
         return ()  # A defect names what the edit has removed. The check of the defects says so.
     return list(dict.fromkeys(defect.shown_in for defect in TARGET_DEFECTS))
 

@@ -164,7 +164,7 @@ class TargetWatcher:
         return seen._replace(places=list(places.values()), history=history)
 
     def _place_after_stale_news(
-        self, player: ComparingPlayer, index: int, surroundings: "_Surroundings", dice: Random
+        self, player: ComparingPlayer, index: int, surroundings: _Surroundings, dice: Random
     ) -> Iterator[Place]:
         """Repeat an edited step after its node has got some old messages again.
 
@@ -245,7 +245,7 @@ class TargetWatcher:
                 )
 
     def _place_of_other_event(
-        self, played: Played, at: int, earlier: Played, surroundings: "_Surroundings", dice: Random
+        self, played: Played, at: int, earlier: Played, surroundings: _Surroundings, dice: Random
     ) -> Iterator[Place]:
         """Give the event of the step `earlier` to a node in its state after the step `played`.
 

@@ -22,7 +22,7 @@ MOST_CELLS = 5
 
 def columns_of(
     truth: Truth, lost: Collection[Disk], marks: Marks, proposed: Iterable[Segment] = ()
-) -> Iterator["Column"]:
+) -> Iterator[Column]:
     """Yield a column for each segment that is listed or proposed, or that a disk still has."""
     for name in sorted(truth.listings):
         for segment in sorted(truth.segments_ever(name), key=lambda each: each.id):

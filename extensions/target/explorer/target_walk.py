@@ -187,7 +187,7 @@ class TargetWalk:
         """Whether only a part of a step that ends the faults has been played."""
         return len(self.player.played) > self.frames[-1]
 
-    def until(self, frame: int, rule: str | None = None) -> "TargetWalk":
+    def until(self, frame: int, rule: str | None = None) -> TargetWalk:
         """Return the first actions of this run, as far as they can happen under the rule."""
         # Replay the steps that end by this frame, and then single actions of the next step.
         steps = bisect_right(self.frames, frame) - 1
@@ -202,7 +202,7 @@ class TargetWalk:
                 walk.player.do(played.action)
         return walk
 
-    def again(self, steps: int, rule: str | None = None) -> "TargetWalk":
+    def again(self, steps: int, rule: str | None = None) -> TargetWalk:
         """Return the first steps of this run, as far as they can happen under the rule."""
         walk = TargetWalk(self.subject, rule or self.rule)
         for token, step in zip(self.tokens[:steps], self.steps, strict=False):

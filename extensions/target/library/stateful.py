@@ -4,7 +4,6 @@ import sys
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import cached_property
-from typing import TypeVar
 
 try:
     from hypothesis import strategies
@@ -19,7 +18,6 @@ from malachi_model.extensions.target.library.cluster import Cluster
 from malachi_model.reference.target.messages import Produce
 from malachi_model.spec.vocabulary import Record, TopicName
 
-Option = TypeVar("Option")
 KEYS = strategies.sampled_from([None, b"a", b"b", b"c"])
 PICKS = strategies.integers(0, 11)
 """Picks one of several options, by the remainder."""
@@ -158,5 +156,5 @@ class ClusterMachine(RuleBasedStateMachine):
         return Record(key, b"%d" % self._values)
 
 
-def _picked(options: Sequence[Option], pick: int) -> Option:
+def _picked[Option](options: Sequence[Option], pick: int) -> Option:
     return options[pick % len(options)]

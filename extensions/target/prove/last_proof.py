@@ -142,7 +142,7 @@ def _read_record() -> _Record:
         record = _Record(*(content[name] for name in _Record._fields))
         if content["seal"] == record.seal:
             return record
-    except (OSError, ValueError, LookupError, TypeError):
+    except OSError, ValueError, LookupError, TypeError:
         pass
     return _Record({}, {}, {}, {})
 

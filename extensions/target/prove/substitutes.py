@@ -85,7 +85,7 @@ def _hash_of(function: Any) -> str:  # noqa: ANN401 - whatever has taken a funct
     """Return a hash of a function's code and of the numbers that it names, without its comments."""
     try:
         tree = parse_stripped(dedent(getsource(function)), is_typed=False)
-    except (OSError, TypeError, SyntaxError):
+    except OSError, TypeError, SyntaxError:
         return "unknown"
     named = sorted({node.id for node in ast.walk(tree) if isinstance(node, ast.Name)})
     numbers = [it for it in map(unwrap(function).__globals__.get, named) if isinstance(it, int)]

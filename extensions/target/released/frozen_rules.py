@@ -32,13 +32,13 @@ class _Unused(type):
     to take a step. This is a metaclass: each placeholder is a class, so annotations can contain it.
     """
 
-    def __getattr__(cls, name: str) -> "_Unused":
+    def __getattr__(cls, name: str) -> _Unused:
         """Return another placeholder, except for the special names that Python looks up."""
         if name.startswith("__"):
             raise AttributeError(name)
         return _Unused(name, (), {})
 
-    def __call__(cls, *_args: object, **_named: object) -> "_Unused":
+    def __call__(cls, *_args: object, **_named: object) -> _Unused:
         """Return the placeholder itself, for a constant such as the plan of a defect's run."""
         return cls
 

@@ -122,11 +122,11 @@ class TrackedMap(Mapping[Value, Value]):
         """Return every key with its value."""
         return self.entries.items()
 
-    def set(self, key: Value, value: Value) -> "TrackedMap":
+    def set(self, key: Value, value: Value) -> TrackedMap:
         """Return a map in which a key has this value."""
         return TrackedMap(self.entries.set(key, value), self.origin, self.touched | {key})
 
-    def delete(self, key: Value) -> "TrackedMap":
+    def delete(self, key: Value) -> TrackedMap:
         """Return a map without this key."""
         return TrackedMap(self.entries.delete(key), self.origin, self.touched | {key})
 

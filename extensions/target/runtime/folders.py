@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Literal, TypeVar
+from typing import Literal
 
 import orjson
 
@@ -33,7 +33,6 @@ PLACEHOLDER_DISK = 0
 BROKERS, SEGMENT_BYTES = 3, 4 * 2**20
 VNODE, COORDINATOR, FRONTENDS = "v1", "c1", ("f1", "f2")
 
-Saved = TypeVar("Saved")
 Writer = Literal["the reference", "a program"]
 
 
@@ -214,7 +213,7 @@ def _write(path: Path, value: object) -> None:
     sync(path, path.parent)
 
 
-def _read(path: Path, kind: type[Saved]) -> Saved:
+def _read[Saved](path: Path, kind: type[Saved]) -> Saved:
     try:
         fields = parse_object(path.read_bytes(), "the file")
         if (version := terms.whole(fields.pop("format", None), "format")) != FORMAT:

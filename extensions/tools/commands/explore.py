@@ -10,7 +10,6 @@ from dataclasses import replace
 from itertools import islice
 from pathlib import Path
 from threading import Thread
-from typing import TypeVar
 
 import click
 
@@ -56,7 +55,6 @@ from malachi_model.extensions.tools.explorer.terminal import Terminal, menu_line
 from malachi_model.extensions.tools.explorer.views import links
 from malachi_model.extensions.tools.explorer.views.links import version
 
-Item = TypeVar("Item")
 OPEN = "open-rolled"
 """The scope that the explorer opens if the user asks for repairs, but names nothing to open."""
 PORT = 8737
@@ -332,7 +330,7 @@ def link_to_log(paths: list[Path], mapping: str | None = None) -> links.Link:
     return links.Link(version=version(), log=excerpt.pack())
 
 
-def with_progress(events: Iterable[Item]) -> Iterator[Item]:
+def with_progress[Item](events: Iterable[Item]) -> Iterator[Item]:
     """Yield the events unchanged, and show a progress line for a long log."""
     for done, event in enumerate(events, 1):
         if done % 10_000 == 0:

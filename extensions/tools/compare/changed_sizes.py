@@ -60,7 +60,7 @@ class Reachable:
         texts = [list(map(shown, values)) for values in self.run.tables.values]
         return [tuple(map(getitem, texts, row)) for row in self.run.rows]
 
-    def missing_from(self, other: "Reachable") -> tuple[int, Trace]:
+    def missing_from(self, other: Reachable) -> tuple[int, Trace]:
         """Return how many of these states `other` lacks, and the shortest run to one of them."""
         known = set(other.states)
         own = [at for at, state in enumerate(self.states) if state not in known]

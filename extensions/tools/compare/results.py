@@ -28,7 +28,7 @@ class Origin:
     fields: tuple[str, ...] = ()
     """The fields of the function's result that differ; empty if they are unknown."""
 
-    def is_like(self, other: "Origin") -> bool:
+    def is_like(self, other: Origin) -> bool:
         """Return whether two causes name the same function, with overlapping or unknown fields."""
         overlap = not self.fields or not other.fields or {*self.fields} & {*other.fields}
         files = {each.place.partition(":")[0] for each in (self, other)}
@@ -134,7 +134,7 @@ class Comparison:
     or an interrupt stopped.
     """
 
-    def add(self, other: "Comparison") -> None:
+    def add(self, other: Comparison) -> None:
         """Merge another partial result into this one."""
         for each in fields(self):
             getattr(self, each.name).extend(getattr(other, each.name))

@@ -60,7 +60,7 @@ def zip_package() -> bytes:
 
 
 @contextmanager
-def connect_scheduler(address: str) -> Iterator["Scheduler"]:
+def connect_scheduler(address: str) -> Iterator[Scheduler]:
     """Yield a connection to a Dask scheduler once it has a worker, or raise CommandError."""
     if not address.strip():  # Dask would start a cluster of its own
         raise CommandError("--scheduler is empty: give an address such as tcp://10.0.0.5:8786")
@@ -203,7 +203,7 @@ class Scheduler:
 
     def run_all(
         self, work: Callable[[Task, Show], Answer], tasks: Sequence[Task], tell: Show | None
-    ) -> Generator[tuple[int, Answer], None, None]:
+    ) -> Generator[tuple[int, Answer]]:
         """Run `work` on each task on the workers, and yield (index, result) as each finishes.
 
         A task that gets no result is left out, and a message says why. An error in `work` is raised

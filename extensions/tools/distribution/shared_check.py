@@ -191,7 +191,7 @@ class Sharing(Searcher):
         self,
         scopes: Sequence[Scope],
         campaigns: Campaigns,
-        records: "Callable[[], Sequence[ExpectedSearch]]",
+        records: Callable[[], Sequence[ExpectedSearch]],
         /,
     ) -> tuple[Sequence[Scope], frozenset[str]]:
         """Keep this shard's share of the scopes, their parts, the runs and the self-tests."""
@@ -215,7 +215,7 @@ class Sharing(Searcher):
                 self.split[scope.name] = parts
 
     def _share_of(
-        self, shard: Shard, scopes: Sequence[Scope], records: "Sequence[ExpectedSearch]"
+        self, shard: Shard, scopes: Sequence[Scope], records: Sequence[ExpectedSearch]
     ) -> tuple[Sequence[Scope], frozenset[str]]:
         """Deal out the scopes or their parts, largest first, and then the self-tests."""
         by_size = sorted(scopes, key=lambda each: (-searching.recorded_states(each), each.name))
@@ -254,11 +254,11 @@ class Sharing(Searcher):
     def run_all(
         self,
         scopes: Sequence[Scope],
-        records: "Sequence[ExpectedSearch]" = (),
+        records: Sequence[ExpectedSearch] = (),
         samples: Sequence[Sample] = (),
         stages: Sequence[int] = (),
         overgrown: Collection[str] = (),
-    ) -> Generator[tuple[int, Any], None, None]:
+    ) -> Generator[tuple[int, Any]]:
         """Run the searches on the workers, unless cached; yield each index and result.
 
         With a scheduler there are no `samples`: `remote_player` plays them after the scopes.
@@ -330,8 +330,8 @@ class Sharing(Searcher):
         return ends
 
     def part_reports(
-        self, whole: ScopeSearch, parts: Sequence[Part], count: "ProgressCount"
-    ) -> Generator[tuple[Part, Report | None], None, None]:
+        self, whole: ScopeSearch, parts: Sequence[Part], count: ProgressCount
+    ) -> Generator[tuple[Part, Report | None]]:
         """Search the parts of a split search, and yield each with its report as it ends.
 
         They run on the scheduler's workers, or else on local cores.

@@ -77,7 +77,7 @@ Projection = Callable[[Parts], str]
 
 def draw_life_cycle(
     name: str, title: str, projection: Projection, scopes: tuple[str, ...]
-) -> "GraphDrawing":
+) -> GraphDrawing:
     """Draw the first states of some scopes, with the calls that lead from one to another.
 
     `projection` reduces each state to a label, and states with the same label share a node.
@@ -293,7 +293,7 @@ def draw_imports(root: Path = ROOT) -> GraphDrawing:
     return draw_arrows("packages", "Which package imports which", arrows)
 
 
-def transitive_reduction(found: "nx.DiGraph[str]") -> Iterator[tuple[str, str]]:
+def transitive_reduction(found: nx.DiGraph[str]) -> Iterator[tuple[str, str]]:
     """Yield the edges of a graph's transitive reduction, and all edges within cycles."""
     # Each cycle becomes one node, and `of` maps the original nodes to these.
     circles = nx.condensation(found)

@@ -471,7 +471,7 @@ def outcome(expression, given, valuation):
     """Return the meaning of an expression, the class of its error, or `REFUSED`."""
     try:
         value = eval(compiled(expression), REFERENCE | given)  # noqa: S307 - of our templates
-    except (integers.NotSymbolicError, TypeError, AttributeError):
+    except integers.NotSymbolicError, TypeError, AttributeError:
         return REFUSED  # none of these lets a proof pass
     except (LookupError, ValueError, ArithmeticError, ExcludedError) as error:
         return type(error)

@@ -8,7 +8,6 @@ to fences stay in flight until a test delivers or loses them.
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 from malachi_model.reference import frontend as frontends
 from malachi_model.reference import store
@@ -56,7 +55,6 @@ from tests.support.oracles.values import B1, NOW, TOPIC, ControlPlane, record
 
 KEYS = (b"a", b"b", b"c", b"d", b"e")
 Answer = tuple[Roll, Offset, ByteSize]
-Sent = TypeVar("Sent")
 
 
 @dataclass
@@ -310,6 +308,6 @@ def segments_by_range(
         yield range_id, sorted(listed, key=lambda pair: (pair[1].start_offset, pair[0]))
 
 
-def _taken(waiting: list[Sent], pick: int) -> list[Sent]:
+def _taken[Sent](waiting: list[Sent], pick: int) -> list[Sent]:
     """Remove one message from those in flight, and return it in a list; [] if there is none."""
     return [waiting.pop(pick % len(waiting))] if waiting else []

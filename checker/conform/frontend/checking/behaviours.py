@@ -97,7 +97,7 @@ class CallInput(NamedTuple):
     faults: tuple[environment.Injected, ...]
     now: Millis
 
-    def with_args(self, **changed: object) -> "CallInput":
+    def with_args(self, **changed: object) -> CallInput:
         """Return this call with some other arguments."""
         return self._replace(args={**self.args, **changed})
 

@@ -115,7 +115,7 @@ class CallMismatch:
     """In a walk, the cause with which the frontend fails the first scenario of `bug`."""
     alias: CauseKey | None = field(default=None, compare=False)
     """The key in comparison with all experimental fixes, which released lists of failures have."""
-    earlier: "CallMismatch | None" = field(default=None, compare=False)
+    earlier: CallMismatch | None = field(default=None, compare=False)
     """What had gone wrong before, in a request or a state that the run's level does not check."""
     applied: Applied | None = field(default=None, compare=False)
     command: str = field(default="", compare=False)
@@ -124,7 +124,7 @@ class CallMismatch:
     """If `rule_id` blames that command, the rule that it replaced, which known failures list."""
 
     @property
-    def first(self) -> "CallMismatch":
+    def first(self) -> CallMismatch:
         """The first thing that went wrong in the run, which reports lead with."""
         return self.earlier or self
 

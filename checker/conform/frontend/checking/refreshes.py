@@ -33,7 +33,7 @@ class Refresh:
     calls: tuple[str, ...] = ()
     """The last two calls."""
 
-    def after(self, op: str, before: Frontend, accepted: Iterable[Command] = ()) -> "Refresh":
+    def after(self, op: str, before: Frontend, accepted: Iterable[Command] = ()) -> Refresh:
         """Return the progress after one more call, which began in the state `before`."""
         moved = replace(self, calls=(*self.calls[-1:], op))
         if before.journal is not None:

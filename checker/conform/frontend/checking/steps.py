@@ -95,7 +95,7 @@ class RunEnvironment:
         self.backend = backend
         self._remembered: dict[str, Views] = {}
 
-    def fork(self) -> "RunEnvironment":
+    def fork(self) -> RunEnvironment:
         """Return a copy that can go on in another way."""
         other = RunEnvironment(self.backend)
         other._remembered.update(self._remembered)

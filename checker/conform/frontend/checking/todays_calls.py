@@ -73,11 +73,11 @@ class Today:
     lacking: frozenset[str] = frozenset()
     """The rules of `WRAPPERS_OF_RULE` that are left out."""
 
-    def without(self, rule_id: str) -> "Today":
+    def without(self, rule_id: str) -> Today:
         """Return this protocol without one of its rules."""
         return replace(self, lacking=self.lacking | {rule_id})
 
-    def with_fixed(self, bug: str) -> "Today":
+    def with_fixed(self, bug: str) -> Today:
         """Return this protocol without one more bug."""
         return replace(self, fixed_bugs=self.fixed_bugs | {bug})
 

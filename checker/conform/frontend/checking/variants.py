@@ -176,7 +176,7 @@ class Repairs:
         """The repairs that change how the control plane applies commands."""
         return self.all_names & OF_PLANE
 
-    def with_optional(self, names: Collection[str]) -> "Repairs":
+    def with_optional(self, names: Collection[str]) -> Repairs:
         """Return a copy in which the named repairs are optional instead of required."""
         demanded, certain = self.demanded.difference(names), self.certain.difference(names)
         return replace(self, allowed=self.all_names, demanded=demanded, certain=certain)

@@ -102,7 +102,7 @@ def shortest_runs(results: Iterable[suite_run.ScenarioResult]) -> Runs:
     return runs
 
 
-def recurring_causes(broker: "FaultyBroker", runs: Runs, level: Level) -> set[CauseKey]:
+def recurring_causes(broker: FaultyBroker, runs: Runs, level: Level) -> set[CauseKey]:
     """Replay failing runs on a frontend with a seeded defect; return the causes that recur."""
     adapter = broker.adapter()
     bench = Bench(lambda: InProcess(adapter), Limits())
@@ -127,9 +127,7 @@ class CatchingScenario:
     """The number of calls that remain after all unnecessary steps are removed."""
 
 
-def earliest_catch(
-    broker: "FaultyBroker", scenarios: Iterable[Scenario]
-) -> CatchingScenario | None:
+def earliest_catch(broker: FaultyBroker, scenarios: Iterable[Scenario]) -> CatchingScenario | None:
     """Play the scenarios on a defective frontend, and return the one that catches it best, if any.
 
     The lowest level wins, and then the fewest calls.
@@ -145,7 +143,7 @@ def earliest_catch(
     return None
 
 
-def catching_bench(broker: "FaultyBroker") -> Bench:
+def catching_bench(broker: FaultyBroker) -> Bench:
     """Return a bench for a defective frontend. If it only leaves a bug open, require the fix."""
     adapter = broker.adapter()
     trials = (trial_fix_for(broker.protocol_bug),) if broker.protocol_bug else ()

@@ -307,7 +307,7 @@ def known_failures_toml(
 
 
 def build_entry(
-    found: "FoundCause",
+    found: FoundCause,
     old: KnownFailure | None,
     shared: KnownFailure | None,
     played: AbstractSet[str],

@@ -9,7 +9,7 @@ records in one of them becomes a single record, which may make another step need
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from math import ceil
-from typing import Any, Generic, TypeVar
+from typing import Any, TypeVar
 
 from malachi_model.checker.conform.frontend.checking.steps import BrokerCall, Step
 from malachi_model.checker.model.common.wire_codecs import Memoized
@@ -27,7 +27,7 @@ PARTS = 16
 """A list with more items is shortened by whole parts, because each trial of it takes long."""
 
 
-class StepShrinker(Generic[Item]):
+class StepShrinker[Item]:
     """Makes a failing run shorter and simpler by trying a limited number of distinct candidates."""
 
     def __init__(self, fails: Fails[Item], trials: int = TRIALS) -> None:

@@ -218,7 +218,7 @@ class FaultSchedule:
 class CommandLink(NamedTuple):
     """A node in the linked list of the commands that changed the control plane."""
 
-    before: "CommandLink | None"
+    before: CommandLink | None
     command: Command
     now: Millis | None
 

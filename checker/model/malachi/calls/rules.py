@@ -83,7 +83,6 @@ WINDOW = Millis(1)
 """How long a frontend waits for the answer to a fence before it may send it again."""
 
 Function = Callable[..., Any]
-Rule = TypeVar("Rule", bound=Function)
 Result = TypeVar("Result")
 Profile = Literal[
     "core", "plan", "roll", "reshape", "history", "heal", "recover", "cache", "policy"
@@ -212,7 +211,7 @@ def domain_violations_over(front: Frontend, view: View) -> Map[TopicName, Count]
     return placing.domain_violations(front, vnodes.merged(view))
 
 
-def call(
+def call[Rule: Function](
     function: Rule, profile: Profile, *, on_wire: Function | None = None, **details: Changes
 ) -> Rule:
     """Declare a field of `Rules` as a call of a frontend, with `function` as its default.
@@ -510,7 +509,7 @@ class Rules(Calls):
         recover = self._with_wrappers("recover", partial(calling.recover, calls=self))
         return recover(front, ends)
 
-    def with_changes(self, changes: Changes) -> "Rules":
+    def with_changes(self, changes: Changes) -> Rules:
         """Return these rules with some changes. The reference builds its variants with this."""
         return with_changes(self, changes)
 

@@ -58,14 +58,14 @@ def act(
     return register
 
 
-def message(function: Function) -> Function:
+def message[Function: Callable[..., None]](function: Function) -> Function:
     """Register a function as a later step of an act, which is dropped if its frontend restarts."""
     assert function.__name__ not in TASKS, "each task has a name of its own"
     TASKS[function.__name__] = function
     return function
 
 
-def arrival(function: Function) -> Function:
+def arrival[Function: Callable[..., None]](function: Function) -> Function:
     """Register a function as a message that arrives even if its sender has restarted."""
     ARRIVING.add(function.__name__)
     return message(function)

@@ -50,7 +50,7 @@ class Used(NamedTuple):
     """The number of produces that each frontend has begun."""
     commits: int = 0
 
-    def after(self, task: Task, frontends: Sequence[str]) -> "Used":
+    def after(self, task: Task, frontends: Sequence[str]) -> Used:
         """Return the counts of produces and commits, with the act `task` counted if it is one."""
         own = frontends.index(task.front) if task.name.startswith("produce") else None
         records = tuple(made + (at == own) for at, made in enumerate(self.records))

@@ -66,7 +66,7 @@ class DeclaredFix:
         """Whether the fix is only in the maintainer's frontend, in a form that we do not know."""
         return not (self.changes or self.file)
 
-    def as_ours(self) -> "DeclaredFix":
+    def as_ours(self) -> DeclaredFix:
         """Return the entry with our smallest fix of its bug in the place of the maintainer's."""
         smallest = next((it.changes for it in options_of(self.bug) if it.changes), ())
         return self if self.changes else DeclaredFix(self.entry, self.bug, frozenset(smallest))
@@ -95,12 +95,12 @@ class DeclaredFixes:
         return [fix for fix in self.entries if fix.is_own_way]
 
     @property
-    def ours(self) -> "DeclaredFixes":
+    def ours(self) -> DeclaredFixes:
         """The same entries, with our smallest fix in the place of each of the maintainer's."""
         return DeclaredFixes(tuple(fix.as_ours() for fix in self.entries))
 
     @property
-    def without_frontend(self) -> "DeclaredFixes":
+    def without_frontend(self) -> DeclaredFixes:
         """The entries for a check that runs no frontend, and so no fix that is only there.
 
         Ours stands in for such a fix only if another entry needs it. Alone, ours may do harm.
@@ -115,7 +115,7 @@ class DeclaredFixes:
         return DeclaredFixes(tuple(entries), self.outside)
 
     @property
-    def around(self) -> "DeclaredFixes":
+    def around(self) -> DeclaredFixes:
         """The entries that our callers, stores and control plane get, around a user's frontend."""
         return DeclaredFixes(
             tuple(
@@ -174,12 +174,12 @@ class DeclaredFixes:
         own = {str(fix.file): fix.functions for fix in self.own}
         return todays_rules_with(self.changes | further, own)
 
-    def with_advised_fix(self, bug: Bug) -> "DeclaredFixes":
+    def with_advised_fix(self, bug: Bug) -> DeclaredFixes:
         """Return these fixes with the entry for one more bug."""
         added = DeclaredFix(bug.name, bug, frozenset(advised_changes(bug)))
         return DeclaredFixes((*self.entries, added))
 
-    def with_entries(self, entries: Iterable[str]) -> "DeclaredFixes":
+    def with_entries(self, entries: Iterable[str]) -> DeclaredFixes:
         """Return these fixes with more of ours. Each replaces any older entry of its bug."""
         added = read_fixes([*entries], Path()).entries
         return DeclaredFixes(tuple({fix.bug.name: fix for fix in self.entries + added}.values()))
@@ -199,7 +199,7 @@ class DeclaredFixes:
             and (missing := [name for name in step.changes if name not in self.ours.covered])
         ]
 
-    def without_file(self, file: Path | None) -> "DeclaredFixes":
+    def without_file(self, file: Path | None) -> DeclaredFixes:
         """Return the same claims, but with no rules in one of the files."""
         return DeclaredFixes(
             tuple(

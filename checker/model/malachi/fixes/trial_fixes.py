@@ -4,7 +4,7 @@ Like a defect, a remedy takes the function that it replaces, and then that funct
 """
 
 from collections.abc import Callable, Iterable
-from typing import Any, TypeVar
+from typing import Any
 
 from malachi_model.checker.model.malachi.calls.first_topic import TOPIC
 from malachi_model.checker.model.malachi.calls.rules import NOW
@@ -58,7 +58,6 @@ from malachi_model.spec.words import rank_of
 Answering = Callable[[View, Command], tuple[View, CommandReply]]
 Moving = Callable[..., Frontend]
 Called = tuple[Frontend, Any]
-Reply = TypeVar("Reply")
 
 
 # The journal, and what a refresh installs and replays
@@ -270,7 +269,7 @@ def unlearned_is_unrecovered(
     return original(front, range_id, *given)
 
 
-def reading_to_the_listed_edge(
+def reading_to_the_listed_edge[Reply](
     original: Callable[..., Reply], front: Frontend, range_id: RangeId, *given: object
 ) -> Reply:
     """[RDG-1] Read a range and its ancestors at least to the highest sealed ends in the view.

@@ -8,14 +8,12 @@ holds the records of pending produces that have no reason to fail yet.
 """
 
 from collections.abc import Callable, Iterable
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from malachi_model.checker.model.malachi.guarantees import facts
 from malachi_model.checker.model.malachi.guarantees.observation import Observation
 from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import Millis, RangeId
-
-Key = TypeVar("Key")
 
 
 class Excuse(NamedTuple):
@@ -146,7 +144,7 @@ def on_time_passed(observer: Observation, fact: facts.TimePassed) -> None:
         on_disturbed(observer, facts.Disturbed())
 
 
-def waits_within(
+def waits_within[Key](
     waits: Map[Key, Millis], waiting: Iterable[Key], step: Millis, window: Millis
 ) -> Map[Key, Millis]:
     """Return for how long each of `waiting` has waited after `step`, if for less than a window."""

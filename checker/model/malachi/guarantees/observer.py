@@ -36,7 +36,7 @@ VALUES_OF_HISTORY, VALUES_OF_EXPOSURE = attrgetter(*OF_HISTORY), attrgetter(*OF_
 
 def observe(
     configuration: Configuration, history: History, happened: Iterable[Fact], *, is_wrong: bool
-) -> "Observer":
+) -> Observer:
     """Process one step's facts on a copy of a history, and return the observer with its answers.
 
     `is_wrong` says that the step's request has to be refused.

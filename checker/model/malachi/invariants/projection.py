@@ -1,7 +1,7 @@
 """Converts frontends, views and logs to the types of `spec.truth`, which invariants take."""
 
 from collections.abc import Callable, Hashable, Mapping
-from typing import TYPE_CHECKING, Generic, ParamSpec, TypeVar
+from typing import TYPE_CHECKING
 
 from malachi_model.checker.versions.patching import register_cache
 from malachi_model.reference.calling import PendingRead
@@ -17,11 +17,9 @@ from malachi_model.spec.vocabulary import PolicyName, Range, RangeId, State, Top
 _CACHE_IGNORES = ("id",)  # it is the key of a memo
 
 MOST_KEPT = 1 << 16
-Given = ParamSpec("Given")
-Answer = TypeVar("Answer")
 
 
-class IdentityCached(Generic[Given, Answer]):
+class IdentityCached[**Given, Answer]:
     """Caches a function of immutable values by the identity of its first argument.
 
     Hashing a frontend costs more than most of these functions, and a search passes the same

@@ -53,12 +53,12 @@ class Subject(dict[str, Any]):
     """
 
     __slots__ = ("after", "before", "event", "range_id", "segment_id")
-    values_by_key: ClassVar[Mapping[str, Callable[["Subject"], object]]] = {}
+    values_by_key: ClassVar[Mapping[str, Callable[[Subject], object]]] = {}
     """For each key, the function that computes its value on first use. `table` sets this."""
 
     def __init__(
         self,
-        step: "StepEvents",
+        step: StepEvents,
         event: Any = None,  # noqa: ANN401 # of any call
         range_id: Any = None,  # noqa: ANN401 # None only where no parameter needs it
         segment_id: Any = None,  # noqa: ANN401 # the same
@@ -70,7 +70,7 @@ class Subject(dict[str, Any]):
         value = self[key] = self.values_by_key[key](self)
         return value
 
-    def bind(self, values: Mapping[str, object]) -> "Subject":
+    def bind(self, values: Mapping[str, object]) -> Subject:
         """Set the values of some of the invariant's parameters, and return this subject."""
         self.update(values)
         return self

@@ -16,7 +16,7 @@ import re
 from collections.abc import Callable
 from contextlib import suppress
 from functools import cache, partial
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.calls.todays_rules import rules_for_callers
@@ -36,7 +36,6 @@ from malachi_model.checker.versions import recorded_rules
 from malachi_model.reference.today_table import CODE_BUGS, OF_TODAY
 from malachi_model.reference.vnodes import View, merged
 
-Answer = TypeVar("Answer")
 NEW_IDS = "new-range-ids"
 RANGE_NAME = re.compile(r"\br(?P<number>\d+)\b(?=(?:\.s\d+)?(?: of (?P<topic>\w)\b)?)")
 
@@ -148,7 +147,7 @@ def replay_on_recorded_rules(replay: Replay) -> Replayed | None:
     return answer
 
 
-def call_on_recorded_rules(call: Callable[[], Answer], *, is_whole: bool) -> Answer | None:
+def call_on_recorded_rules[Answer](call: Callable[[], Answer], *, is_whole: bool) -> Answer | None:
     """Make a call in the child; return None if it fails there. See `import_recorded_rules`."""
     child = _replaying_process(os.getpid(), is_whole=is_whole)
     # The inner pickle lets the child go on if it lacks one of the call's classes.

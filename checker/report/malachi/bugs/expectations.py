@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from malachi_model.checker.machine.budgets import MachineSettings
 from malachi_model.checker.machine.scopes.machine_bugs import known_bugs_in
@@ -48,7 +48,6 @@ from malachi_model.checker.support.verdicts import (
     conclude,
 )
 
-Named = TypeVar("Named", bound=Titled)
 UNITS = {"defect": "seeded defect", "finding": "counterexample", "assumption": "assumption"}
 """What a verdict calls each kind of search."""
 ANY = "any invariant"
@@ -91,7 +90,7 @@ class ExpectedSearch:
         is_small = self.invariant == ANY or 0 < (self.steps or 0) <= FEW_STEPS
         return Job(self.build, f"in {self.scope}", is_small)
 
-    def in_live_model(self) -> "ExpectedSearch | None":
+    def in_live_model(self) -> ExpectedSearch | None:
         """Return the search that takes its place without the small models, if there is one."""
         defect = defect_named(self.name) if self.kind == "defect" else None
         if defect is None:
@@ -232,7 +231,7 @@ class RecordResults:
         """The names of the searches that found no violation."""
         return [each.record.name for each in self.caught if each.trace is None]
 
-    def as_recorded(self) -> "RecordResults":
+    def as_recorded(self) -> RecordResults:
         """Return these results without those that differ from their records."""
         return replace(self, caught=tuple(each for each in self.caught if not each.problem))
 
@@ -294,7 +293,7 @@ def scope_of(record: ExpectedSearch | Assumption) -> Scope:
     return scope
 
 
-def select_named(
+def select_named[Named: Titled](
     kind: str, names: Sequence[str], known: Sequence[Named], find: Callable[[str], Named | None]
 ) -> tuple[Named, ...]:
     """Return the items that `names` select by name or title, each once; all if `names` is empty."""

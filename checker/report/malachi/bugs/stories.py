@@ -320,7 +320,7 @@ if TYPE_CHECKING:
     from rich.console import RenderableType
 
 
-def rich_explanation(found: Explanation, told: DisplayedRun) -> Iterator["RenderableType"]:
+def rich_explanation(found: Explanation, told: DisplayedRun) -> Iterator[RenderableType]:
     """Yield an explanation as Rich renderables, with tables, for a terminal."""
     from rich.text import Text  # noqa: PLC0415 - not needed in a pipe, and slow to import
 
@@ -333,7 +333,7 @@ def rich_explanation(found: Explanation, told: DisplayedRun) -> Iterator["Render
         yield from ("", Text(DIAGRAM), Text(told.diagram.rstrip("\n")))
 
 
-def _rich_run(found: Explanation, told: DisplayedRun) -> Iterator["RenderableType"]:
+def _rich_run(found: Explanation, told: DisplayedRun) -> Iterator[RenderableType]:
     """Yield a counterexample as Rich renderables."""
     # Only here: a pipe needs none of it, and it is slow to import.
     from rich.padding import Padding  # noqa: PLC0415 - slow to import

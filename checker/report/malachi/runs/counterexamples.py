@@ -117,7 +117,7 @@ UNSAFE = re.compile(r"[^A-Za-z0-9.+-]+")
 
 
 def save_trace(
-    folder: Path, name: str, about: str, setup: "Setup", scope: Scope, trace: Trace
+    folder: Path, name: str, about: str, setup: Setup, scope: Scope, trace: Trace
 ) -> None:
     """Write a counterexample in each format that applies, named by the first word of `name`."""
     from malachi_model.checker.model.cases.case_files import case_to_toml  # noqa: PLC0415 - slow to import
@@ -142,7 +142,7 @@ def save_trace(
             save_diagram(folder, stem, story, is_violation=True)
 
 
-def _model_of_case(setup: "Setup", scope: Scope) -> "CaseModel":
+def _model_of_case(setup: Setup, scope: Scope) -> CaseModel:
     if scope.machine:
         from malachi_model.checker.model.cases.scope_runs import budget_model  # noqa: PLC0415 - slow to import
 
@@ -152,7 +152,7 @@ def _model_of_case(setup: "Setup", scope: Scope) -> "CaseModel":
     return case_model(setup)
 
 
-def _exported(scope: Scope, trace: Trace, name: str, about: str) -> "ExportedRun":
+def _exported(scope: Scope, trace: Trace, name: str, about: str) -> ExportedRun:
     if scope.machine:
         from malachi_model.checker.model.cases import state_traces  # noqa: PLC0415 - slow to import
 
@@ -175,7 +175,7 @@ def save_diagram(folder: Path, stem: str, story: RunStory, *, is_violation: bool
     replace_file(folder / f"{stem}.mmd", sequence_mermaid(scene, notes))
 
 
-def save_exported(folder: Path, stem: str, exported: "ExportedRun", *, has_defect: bool) -> None:
+def save_exported(folder: Path, stem: str, exported: ExportedRun, *, has_defect: bool) -> None:
     """Write a counterexample's states, and if possible its case and its calls, to files.
 
     Warn if replaying the calls leads to other states than the trace has. The calls are made without

@@ -84,7 +84,7 @@ def triggered_causes(scope: Scope, trace: Trace) -> list[str]:
     return [bug for bug, invariants in harms if trace.law.name in invariants]
 
 
-def explaining_bug(scope: Scope, trace: Trace) -> "ProtocolBug | None":
+def explaining_bug(scope: Scope, trace: Trace) -> ProtocolBug | None:
     """Return the bug that a scope was written to show, if the counterexample is that bug's.
 
     It is not if an edit has changed one of its steps.

@@ -246,7 +246,7 @@ def _cluster_sentences(state: Parts) -> Iterator[str]:
         yield f"The log begins with {counted(len(written), 'acknowledged record')}."
 
 
-def _setting_sentences(script: "Script", text: str) -> Iterator[str]:
+def _setting_sentences(script: Script, text: str) -> Iterator[str]:
     """Yield the settings that a reader needs for the steps in `text`."""
     if script.roll_at:
         yield f"It is full after {counted(script.roll_at, 'record')} from one frontend."

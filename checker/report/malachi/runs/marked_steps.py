@@ -170,7 +170,7 @@ def _tasks_in(step: Step, before: Parts, move: Move) -> list[Any] | None:
 
 def _run_task(
     variables: Sequence[Any],
-    task: "Task",
+    task: Task,
     fault_at: int | None,
     earlier: Sequence[ShownStep],
     model: Model,

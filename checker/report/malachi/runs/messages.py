@@ -156,7 +156,7 @@ def shortened_label(label: str) -> str:
     return label if acts == label else f"the audit fails: {acts.rpartition(' / ')[2]}"
 
 
-def _replay_in_small_model(step: Step, before: Parts, after: Parts, log: "_MessageLog") -> None:
+def _replay_in_small_model(step: Step, before: Parts, after: Parts, log: _MessageLog) -> None:
     """Add the messages and bugs of a step of a small model to `log`."""
     planes: list[Any] = [before["control"], after["control"]]
     events = events_in(step, before, after)
@@ -167,7 +167,7 @@ def _replay_in_small_model(step: Step, before: Parts, after: Parts, log: "_Messa
     log.note_listing_after_create_or_delete(0, planes[1])
 
 
-def _replay_in_cluster(step: Step, before: Parts, label: str, log: "_MessageLog") -> str:
+def _replay_in_cluster(step: Step, before: Parts, label: str, log: _MessageLog) -> str:
     """Add the messages and bugs of a step of the cluster to `log`, and return its label.
 
     The messages of an audit are those of its last act, which fails, and of the acts that change the

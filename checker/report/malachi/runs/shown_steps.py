@@ -44,7 +44,7 @@ class ShownStep:
     messages: tuple[Message, ...] = ()
     bugs: tuple[ProtocolBug, ...] = ()
     """The bugs that open in this step."""
-    acts: tuple["ShownStep", ...] = ()
+    acts: tuple[ShownStep, ...] = ()
     """For a failed audit, each of its acts that says or changes something."""
     place: int = 0
     """For an act of an audit, its place among all acts of that audit, counted from 1."""

@@ -175,7 +175,7 @@ def _listing(view: View) -> Map[str, str]:
     return Map(texts)
 
 
-def _copy_entries(disks: "Disks") -> Entries:
+def _copy_entries(disks: Disks) -> Entries:
     for segment_id, copies in disks.items():
         for broker, log in copies.items():
             yield f"{brief(segment_id)} at {broker}", copy_text(log)

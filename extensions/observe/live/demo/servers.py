@@ -311,7 +311,7 @@ def make_certificate(folder: Path) -> tuple[Path, Path]:
     ]
     try:
         subprocess.run(command, check=True, capture_output=True)  # noqa: S603 - no user's words
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         said = "the demo makes its certificate with `openssl`, which failed or is missing"
         raise CommandError(f"{said}: install it, or leave out --tls") from None
     return certificate, key

@@ -50,7 +50,7 @@ class CopyState(NamedTuple):
     They may still have taken effect.
     """
 
-    def has_same_end_and_fence(self, later: "CopyState") -> bool:
+    def has_same_end_and_fence(self, later: CopyState) -> bool:
         """Whether the copy has neither changed its length nor gained or lost its fence since."""
         return self.end == later.end and self.is_fenced == later.is_fenced
 

@@ -194,7 +194,7 @@ class LogEvent:
     header: LogHeader
     is_behind_gap: bool = False
     """Whether events of the same node may be missing just before this one."""
-    ahead: Collection["LogEvent"] = ()
+    ahead: Collection[LogEvent] = ()
     """The later events of the same file that have already been read."""
     prepared: object = None
     """The parsed call with the results of its checks, if they were computed in advance.
@@ -203,7 +203,7 @@ class LogEvent:
     """
 
 
-def with_cache(read: Reader[Value]) -> Reader[Value]:
+def with_cache[Value](read: Reader[Value]) -> Reader[Value]:
     """Wrap a decoding function with a cache of its results, which is emptied when it is full."""
     known: dict[bytes, Value] = {}
 

@@ -55,7 +55,7 @@ def parse_time(term: Any, name: str, unit: str | None = None) -> float:  # noqa:
     if type(term) is not int and type(term) is not float:
         try:
             date = datetime.fromisoformat(term)
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             raise wrong_value(name, "milliseconds or a date of RFC 3339", term) from None
         return date.replace(tzinfo=date.tzinfo or UTC).timestamp() * 1000
     if unit is None and looks_like_milliseconds(term):

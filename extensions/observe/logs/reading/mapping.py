@@ -113,7 +113,7 @@ def compile_reference(term: str) -> Template:
             raise MalformedError(f"the mapping asks for {term}, which the line does not have")
         try:
             return CONVERSIONS[conversion](value) if conversion else value
-        except (TypeError, ValueError, OverflowError):
+        except TypeError, ValueError, OverflowError:
             raise MalformedError(f"the mapping asks for {term}, which is {value!r:.60}") from None
 
     return look_up

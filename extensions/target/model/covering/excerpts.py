@@ -127,7 +127,7 @@ class WriteOnly(Excerpt):
 
     __slots__ = ()
 
-    def set(self, _key: object, _value: object) -> "WriteOnly":
+    def set(self, _key: object, _value: object) -> WriteOnly:
         """Drop the entry. The result is a new object, as with a real map, because `is` can tell."""
         return WriteOnly(self._tripwire)
 

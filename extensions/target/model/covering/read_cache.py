@@ -19,7 +19,7 @@ case the function catches that error.
 from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass, field, is_dataclass
 from itertools import count
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from malachi_model.extensions.target.model.covering.excerpts import (
     Excerpt,
@@ -27,15 +27,13 @@ from malachi_model.extensions.target.model.covering.excerpts import (
     Tripwire,
 )
 
-Result = TypeVar("Result")
-
 
 class StandIn(Excerpt):
     """Takes the place of a dataclass, and logs which of its fields a cached call reads."""
 
     __slots__ = ("_cache", "_serial", "_value")
 
-    def __init__(self, value: object, cache: "ReadCache[Any]") -> None:
+    def __init__(self, value: object, cache: ReadCache[Any]) -> None:
         super().__init__(cache.tripwire)
         self._value, self._cache = value, cache
         self._serial = next(cache.serials)
@@ -67,7 +65,7 @@ class _Decision:
     """For each value of the field, the next decision or the result."""
 
 
-class ReadCache(Generic[Result]):
+class ReadCache[Result]:
     """The results of one function, as one decision tree for each key.
 
     The key must identify all of the function's input that is not behind a stand-in.

@@ -94,7 +94,7 @@ class SystemInterface(Protocol):
     scope: TargetScope
     signals: Signals
     failure: Bits
-    free: "dict[Address, FreeCoordinator]"
+    free: dict[Address, FreeCoordinator]
 
     def post(self, sender: Address, to: Address, message: Message) -> Bits:
         """Return the events that a message makes possible."""
@@ -208,7 +208,7 @@ class FreeCoordinator:
         event = self.system.signals.event(part, reduced)
         return [arrival for arrival, events in self.arrivals.items() if events & event]
 
-    def random_walk(self, sent: Bits, random: "Random") -> Walk:
+    def random_walk(self, sent: Bits, random: Random) -> Walk:
         """Run the real role from its initial state, on random inputs from the messages in `sent`.
 
         Unlike a round, a walk has many ticks, gets complete messages, and may restart anywhere.
@@ -243,7 +243,7 @@ class FreeCoordinator:
         return Walk(self.name, (*usual, *others), tuple(sends))
 
     def _random_events(
-        self, usual: Sequence[Arrival], others: Sequence[Arrival], random: "Random"
+        self, usual: Sequence[Arrival], others: Sequence[Arrival], random: Random
     ) -> Iterator[Arrival | Fire | Restart]:
         """Yield the events of a walk: some messages in a random order, then a tick, and so on.
 
@@ -610,9 +610,9 @@ class CoordinatorSlice:
             sent = 0
             for send in sends:
                 sent |= self._events_of_send(send)
-        except (KeyboardInterrupt, MemoryError):
+        except KeyboardInterrupt, MemoryError:
             raise
-        except (Exception, SystemExit):  # noqa: BLE001 - the replay reports the error
+        except Exception, SystemExit:  # noqa: BLE001 - the replay reports the error
             return node, system.failure
         except BaseException as error:  # a role was stopped in an endless loop: do not replay it
             raise model_error_from(name, error) from error

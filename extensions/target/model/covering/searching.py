@@ -166,7 +166,7 @@ class _OutOfWorkError(Exception):
     """A last look for a violation has taken `MOST_SHALLOW_WORK`."""
 
 
-def search_lossy(scope: TargetScope, model: Model, limits: "Limits") -> Report:
+def search_lossy(scope: TargetScope, model: Model, limits: Limits) -> Report:
     """Search a scope with a lossy network, for the invariants and goals that `model` has.
 
     Each failed shortcut starts a new attempt, until one gives a verdict or reaches a limit.
@@ -193,7 +193,7 @@ def search_lossy(scope: TargetScope, model: Model, limits: "Limits") -> Report:
             return attempt.report(None, "memory")
 
 
-def _report_on_giving_up(attempt: "Attempt", reason: str, depths: Sequence[int] = DEPTHS) -> Report:
+def _report_on_giving_up(attempt: Attempt, reason: str, depths: Sequence[int] = DEPTHS) -> Report:
     """Report a violation among the states that are within reach, or else that the search gave up.
 
     A counter that grows for ever is often wrong after its first few steps. So this checks the
@@ -217,7 +217,7 @@ def _report_on_giving_up(attempt: "Attempt", reason: str, depths: Sequence[int] 
 class Attempt:
     """One search of a scope, by one method."""
 
-    def __init__(self, scope: TargetScope, model: Model, limits: "Limits", method: Method) -> None:
+    def __init__(self, scope: TargetScope, model: Model, limits: Limits, method: Method) -> None:
         self.scope, self.model, self.limits, self.method = scope, model, limits, method
         self._most_work: int | None = None
         invariants: list[Law | StepLaw] = [*model.laws, *model.step_laws]

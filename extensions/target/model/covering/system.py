@@ -116,7 +116,7 @@ class CopySummary(NamedTuple):
     lead: Lead | None = None
 
     @staticmethod
-    def at(store: Store, key: SegmentId) -> "CopySummary":
+    def at(store: Store, key: SegmentId) -> CopySummary:
         """Summarise a store's copy. A missing copy counts as empty, or as removed if expired."""
         copy = store.copies.get(key)
         if copy is None:
@@ -224,9 +224,9 @@ class TargetSystem:
         """Return a node's state after an event, and the messages and the note of that step."""
         try:
             return self._step(node, state, event)
-        except (KeyboardInterrupt, MemoryError, ReadsMoreError):
+        except KeyboardInterrupt, MemoryError, ReadsMoreError:
             raise
-        except (Exception, SystemExit):  # noqa: BLE001 - the replay reports the error
+        except Exception, SystemExit:  # noqa: BLE001 - the replay reports the error
             return state, self.failure
         except BaseException as error:  # a role was stopped in an endless loop: do not replay it
             raise model_error_from(node, error) from error

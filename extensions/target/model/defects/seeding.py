@@ -30,8 +30,6 @@ from malachi_model.spec.vocabulary import RangeId
 
 Role = Literal["frontend", "store", "vnode", "coordinator"]
 Mistake = TypeVar("Mistake", bound=Callable[[Any, Any], Any])
-AnyNode = TypeVar("AnyNode", bound=Node)
-AnyMessage = TypeVar("AnyMessage", bound=Message)
 LIGHT_LOAD = Serve(0, (TOPIC,))
 """The liveness phase of most arranged runs."""
 
@@ -162,7 +160,7 @@ def seeder(role: Role) -> Callable[..., Callable[[Mistake], Mistake]]:
 # What several mistakes do.
 
 
-def misconfigured(
+def misconfigured[AnyNode: Node](
     step: Callable[[AnyNode, Any], tuple[AnyNode, Sends]],
     node: AnyNode,
     event: Event,
@@ -173,7 +171,7 @@ def misconfigured(
     return replace(after, settings=node.settings), sends
 
 
-def without(
+def without[AnyNode: Node](
     stepped: tuple[AnyNode, Sends], is_dropped: Callable[[Any], bool]
 ) -> tuple[AnyNode, Sends]:
     """Return a step without some of its messages."""
@@ -181,7 +179,7 @@ def without(
     return node, tuple(each for each in sends if not is_dropped(each.message))
 
 
-def with_messages(
+def with_messages[AnyNode: Node, AnyMessage: Message](
     stepped: tuple[AnyNode, Sends], kind: type[AnyMessage], change: Callable[[AnyMessage], Message]
 ) -> tuple[AnyNode, Sends]:
     """Return a step in which each message of one kind is changed."""

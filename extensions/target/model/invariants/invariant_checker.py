@@ -14,7 +14,7 @@ whatever it does not change. So this module uses `is` to skip unchanged parts ch
 """
 
 from collections.abc import Callable, Iterable, Iterator
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from malachi_model.checker.model.common import own_invariants
 from malachi_model.extensions.target.model.invariants.answer_invariants import ANSWER_INVARIANTS
@@ -82,7 +82,6 @@ from malachi_model.spec.values import replace
 if TYPE_CHECKING:
     from malachi_model.spec.vocabulary import SegmentId, TopicName
 
-Subject = TypeVar("Subject")
 
 SAFETY_INVARIANTS = (
     *COPY_INVARIANTS,
@@ -96,7 +95,7 @@ OF_CHANGES = (*LISTING_INVARIANTS, *OWN.added["change"])
 OF_ANSWERS = (*ANSWER_INVARIANTS, *OWN.added["call"])
 
 
-def violations_of(
+def violations_of[Subject](
     invariants: Iterable[Callable[[Truth, Subject], str | None]], truth: Truth, subject: Subject
 ) -> Iterator[Violation]:
     """Yield the violations of some invariants, for one segment, change or call.

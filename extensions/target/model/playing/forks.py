@@ -11,16 +11,15 @@ copied too.
 from copy import copy
 from dataclasses import fields, is_dataclass
 from functools import cache
-from typing import Any, TypeVar
+from typing import Any
 
 from malachi_model.extensions.target.model.playing.player import Player
 from malachi_model.extensions.target.model.simulator.transport import Played
 
-AnyPlayer = TypeVar("AnyPlayer", bound=Player)
 _PACKAGE = "malachi_model.extensions.target.model."
 
 
-def forked(player: AnyPlayer) -> AnyPlayer:
+def forked[AnyPlayer: Player](player: AnyPlayer) -> AnyPlayer:
     """Return a player in the same state, whose further steps leave the given one as it is."""
     made: AnyPlayer = _Copier().copy_of(player)
     return made

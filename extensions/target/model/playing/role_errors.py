@@ -37,7 +37,7 @@ def playing(player: Player, who: str) -> Iterator[None]:
         yield
     except ViolationError:
         return
-    except (KeyboardInterrupt, MemoryError):
+    except KeyboardInterrupt, MemoryError:
         raise
     except BaseException as error:
         steps = [step_text(each) for each in player.played]

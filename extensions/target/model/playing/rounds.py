@@ -70,7 +70,7 @@ class Rounds:
     """Fires the timers and delivers the messages of a cluster whose faults have ended."""
 
     def __init__(
-        self, player: Player, dice: "Random", conditions: Conditions, *, varies_order: bool = False
+        self, player: Player, dice: Random, conditions: Conditions, *, varies_order: bool = False
     ) -> None:
         self.player = player
         self.network = player.network

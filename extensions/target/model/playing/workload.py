@@ -131,27 +131,27 @@ JOIN_WITHOUT_RACK = 0.1  # placement has to cope with a missing attribute
 class Contents:
     """Draws the values that a request only carries. These are short, so that a run reads well."""
 
-    def key(self, dice: "Random") -> bytes | None:
+    def key(self, dice: Random) -> bytes | None:
         """Draw the key of a record."""
         return dice.choice(KEYS)
 
-    def record(self, _dice: "Random", plain: Record, /) -> Record:
+    def record(self, _dice: Random, plain: Record, /) -> Record:
         """Return a record with the key of a plain one. Different values have to stay different."""
         return plain
 
-    def batch_length(self, dice: "Random", usual: Sequence[int], /) -> int:
+    def batch_length(self, dice: Random, usual: Sequence[int], /) -> int:
         """Draw how many records a batch has, given the lengths that the run has chosen."""
         return dice.choice(usual)
 
-    def group(self, dice: "Random") -> Group:
+    def group(self, dice: Random) -> Group:
         """Draw a consumer group, mostly the same."""
         return GROUPS[0] if dice.random() < FIRST_GROUP else GROUPS[1]
 
-    def page_size(self, dice: "Random") -> int:
+    def page_size(self, dice: Random) -> int:
         """Draw the most records that a consumer asks for."""
         return dice.choice((1, 2, 100))
 
-    def attributes(self, _dice: "Random", rack: str, /) -> Attributes:
+    def attributes(self, _dice: Random, rack: str, /) -> Attributes:
         """Return the attributes of a broker that joins in a rack."""
         return Map(rack=rack)
 
@@ -161,7 +161,7 @@ class Workload:
 
     def __init__(
         self,
-        dice: "Random",
+        dice: Random,
         truth: Truth,
         names: Sequence[TopicName],
         kinds: Sequence[str],

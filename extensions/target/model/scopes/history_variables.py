@@ -187,7 +187,7 @@ class Listed(NamedTuple):
     membership: Membership
 
     @staticmethod
-    def by(vnode: Vnode) -> "Listed":
+    def by(vnode: Vnode) -> Listed:
         """Return that part of a vnode's state. A vnode has a ring only once it has joined."""
         return Listed(vnode.name, bool(vnode.ring), vnode.entries, vnode.membership)
 

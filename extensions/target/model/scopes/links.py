@@ -244,7 +244,7 @@ class Reactions:
         """Let the node take an offered event. An exception of its role becomes a ModelError."""
         try:
             return take_step(self.wiring, node, offer)
-        except (KeyboardInterrupt, MemoryError):
+        except KeyboardInterrupt, MemoryError:
             raise
         except BaseException as error:
             # Only here is it known which of a step's events the role has failed on.

@@ -33,7 +33,7 @@ def new_settings(settings: Settings) -> dict[str, object]:
     return {name: getattr(settings, name) for name in names}
 
 
-def with_new_settings_drawn(dice: "Random", settings: Settings) -> Settings:
+def with_new_settings_drawn(dice: Random, settings: Settings) -> Settings:
     """Draw each new setting. It keeps its default if `Settings` raises ValueError for the value."""
     for name, default in new_settings(settings).items():
         values = _values_of(get_type_hints(type(settings))[name], default)

@@ -110,7 +110,7 @@ def _any_collection(scene: Chooser, hint: Hint, name: str) -> object:
     return kind(any_of_type(scene, part, f"{name}.{place}") for place, part in enumerate(parts))
 
 
-def build(
+def build[Value](
     scene: Chooser,
     kind: type[Value],
     name: str,

@@ -175,7 +175,7 @@ class AnyHistory(History):
                 found = either(all_equal(key, change.key), change.value, found)
         return found
 
-    def changed(self, key: Key, **values: object) -> "AnyHistory":
+    def changed(self, key: Key, **values: object) -> AnyHistory:
         """Return the history in which some functions have new values for these arguments."""
         changes = (Change(name, key, value) for name, value in values.items())
         return replace(self, changes=(*self.changes, *changes))
@@ -202,7 +202,7 @@ class AnyHistory(History):
         """Return the number below which a range's segments have been seen to exceed some limits."""
         return int_of(self.value("over_limits", range_key(range_id), *limits_key(limits)))
 
-    def segment(self, segment_id: SegmentId) -> "AnySegment":
+    def segment(self, segment_id: SegmentId) -> AnySegment:
         """Return the history of a segment."""
         return AnySegment(self, segment_id)
 

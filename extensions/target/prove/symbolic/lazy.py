@@ -16,7 +16,7 @@ once with each result. `equal` and `all_of` build a formula instead, which does 
 from collections.abc import Callable, Mapping
 from collections.abc import Set as AbstractSet
 from dataclasses import fields
-from typing import Any, TypeVar
+from typing import Any
 
 from malachi_model.checker.prove.engine.constants import FEW
 from malachi_model.checker.prove.engine.formulas import integer_if
@@ -26,8 +26,6 @@ from malachi_model.checker.prove.engine.proxies import StandIn, UnsupportedError
 from malachi_model.checker.support.formulas import Formula, all_of, equal
 from malachi_model.reference.target.values import RequestId
 from malachi_model.spec.values import replace
-
-Value = TypeVar("Value")
 
 
 class Lazy:
@@ -120,7 +118,7 @@ def is_lazy(value: object) -> bool:
     return type(value) is Lazy
 
 
-def settled(value: Value) -> Value:
+def settled[Value](value: Value) -> Value:
     """Return a real instance of a dataclass that may be lazy. This chooses all of its fields."""
     return value.__class__(**changed_fields(None, value))
 
@@ -181,7 +179,7 @@ class AnySet(StandIn):
         """Return the members, which makes the choice for every broker."""
         return frozenset(broker for broker in self.brokers if broker in self).union(*self.others)
 
-    def __or__(self, more: object) -> "AnySet":
+    def __or__(self, more: object) -> AnySet:
         """Return the union without choosing any member. The shared name keeps the choices alike."""
         if not isinstance(more, set | frozenset):
             return NotImplemented

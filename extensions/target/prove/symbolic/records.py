@@ -80,7 +80,7 @@ class Run(SymbolicLength, TupleStandIn):
         self.contents, self.pieces = contents, pieces
         self.size = sum(piece.length for piece in pieces)
 
-    def __add__(self, other: object) -> "Run":
+    def __add__(self, other: object) -> Run:
         """Concatenate, and merge adjacent pieces, because each piece costs paths in a slice."""
         pieces = list(self.pieces)
         for piece in self._known_pieces(other):
@@ -92,7 +92,7 @@ class Run(SymbolicLength, TupleStandIn):
         contents = other.contents if isinstance(other, Run) else self.contents
         return type(self)(contents, *pieces)
 
-    def __radd__(self, other: object) -> "Run":
+    def __radd__(self, other: object) -> Run:
         """Handle `() + run`, as when records are appended to an empty tuple."""
         return type(self)(self.contents, *self._known_pieces(other)) + self
 

@@ -64,7 +64,7 @@ class Content(NamedTuple):
         count = max(0, min(count, self.size - offset))
         return self.used()[offset : offset + count].ljust(count, b"\0")
 
-    def written(self, offset: int, data: bytes) -> "Content":
+    def written(self, offset: int, data: bytes) -> Content:
         """Return the content after a write."""
         if not data:
             return self
@@ -81,7 +81,7 @@ class Content(NamedTuple):
             chunks[index] = new.rstrip(b"\0")
         return _content(chunks, max(self.size, end))
 
-    def resized(self, size: int) -> "Content":
+    def resized(self, size: int) -> Content:
         """Return the content after it was cut or extended."""
         whole, rest = divmod(size, CHUNK)
         cut = [chunk[:rest].rstrip(b"\0") for chunk in self.chunks[whole : whole + 1]]
@@ -214,7 +214,7 @@ class Tree:
     directories: dict[int, dict[str, Inode]] = field(default_factory=dict)
     contents: dict[int, Content] = field(default_factory=dict)
 
-    def copy(self) -> "Tree":
+    def copy(self) -> Tree:
         """Return a tree that can be changed independently."""
         directories = {number: dict(names) for number, names in self.directories.items()}
         return Tree(directories, dict(self.contents))
@@ -278,7 +278,7 @@ class FileSystem:
         self._recent: dict[int, Change] = {}
         """The changes that `_base` lacks: the unsynced ones, and those that have to follow one."""
 
-    def copy(self) -> "FileSystem":
+    def copy(self) -> FileSystem:
         """Return a file system that can be changed independently."""
         other = FileSystem(self._base.copy())
         other.unsynced = dict(self.unsynced)

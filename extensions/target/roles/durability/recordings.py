@@ -80,7 +80,7 @@ class Replayed(NamedTuple):
 class Origin(NamedTuple):
     """The crash after which a process was started."""
 
-    recording: "Recording"
+    recording: Recording
     crash: Crash
     files: FileSystem
     """What the new process found. After a kill, some of it is not synced."""

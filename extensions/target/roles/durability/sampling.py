@@ -9,9 +9,7 @@ import re
 from collections.abc import Iterable, Sequence
 from functools import lru_cache
 from itertools import chain, islice, zip_longest
-from typing import TypeVar
 
-Fault = TypeVar("Fault")
 SERIAL = re.compile(r"[0-9a-f]*[0-9][0-9a-f]*")
 
 
@@ -21,7 +19,7 @@ def shape_of(path: str) -> str:
     return SERIAL.sub("#", path)
 
 
-def in_turns(groups: Iterable[Sequence[Fault]], most: int | None = None) -> list[Fault]:
+def in_turns[Fault](groups: Iterable[Sequence[Fault]], most: int | None = None) -> list[Fault]:
     """Return the first fault of each group, then the second of each, and so on."""
     faults = (each for each in chain.from_iterable(zip_longest(*groups)) if each is not None)
     return list(islice(faults, most))

@@ -48,6 +48,6 @@ def _answers_as(role: str, adapter: AdapterSpec, limits: Limits) -> bool:
     ):
         try:
             programs.handshake()
-        except (ChannelError, ProgramError, StartError):
+        except ChannelError, ProgramError, StartError:
             return False
     return True

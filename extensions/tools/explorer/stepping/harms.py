@@ -238,7 +238,7 @@ def _sharing_an_offset(before: DrawnCluster, after: DrawnCluster) -> Harm | None
     )
 
 
-def _newly_acknowledged(mark: Mark, where: str) -> "Witness":
+def _newly_acknowledged(mark: Mark, where: str) -> Witness:
     """Return the witness for an invariant that fails when a batch is acknowledged."""
 
     def witness(before: DrawnCluster, after: DrawnCluster) -> Harm | None:

@@ -170,7 +170,7 @@ class Walk:
         steps, end = len(self.tokens), stages.readable(self.path[-1].text)
         return str(replace(self.link, at=steps, state="")), f"{counted(steps, 'step')}, to: {end}"
 
-    def left_run(self) -> "Walk | None":
+    def left_run(self) -> Walk | None:
         """Return the run with which the subject opens, if this one has branched away from it."""
         if self.subject.lesson or not self.subject.recorded:
             return None

@@ -63,7 +63,7 @@ class Visit:
     broken: tuple[Violated, ...] = ()
     notes: tuple[str, ...] = ()
     """Remarks to show at this state, for example that the case expects another outcome."""
-    following: dict[str, "Visit"] = field(default_factory=dict)
+    following: dict[str, Visit] = field(default_factory=dict)
     shown: tuple[ShownStep, ...] = ()
     """The steps up to here with their messages; empty in a case of calls."""
     loops: dict[str, int] = field(default_factory=dict)

@@ -91,7 +91,7 @@ def unpack(word: str) -> str:
     stream = zlib.decompressobj()
     try:
         text = stream.decompress(urlsafe_b64decode(f"{word}=="), FILE_BYTES + 1).decode()
-    except (ValueError, zlib.error):
+    except ValueError, zlib.error:
         raise ExplorerError(DAMAGED.format("its content cannot be unpacked")) from None
     if not stream.eof:
         raise ExplorerError(DAMAGED.format("its content has no end"))

@@ -45,7 +45,7 @@ class Box:
     kind: str
     title: str = ""
     text: str = ""
-    boxes: list["Box"] = field(default_factory=list)
+    boxes: list[Box] = field(default_factory=list)
     style: str = ""
     note: str = ""
     """A remark on how the box relates to the rest of the picture.

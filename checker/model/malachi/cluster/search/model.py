@@ -38,7 +38,7 @@ class _Queue:
     tasks: tuple[Task, ...]
     first: dict[bool, Work] = field(default_factory=dict)
     """The first task, with a fault and without."""
-    after: dict[Sent, "_Queue | None"] = field(default_factory=dict)
+    after: dict[Sent, _Queue | None] = field(default_factory=dict)
     """What remains after the first task, by the messages that it sent."""
 
 

@@ -77,7 +77,7 @@ class Audit(NamedTuple):
     """
 
     work: Work
-    rest: "Audit | None"
+    rest: Audit | None
     found: dict[tuple[Node, Notes], tuple[Node, Notes, Verdict]]
     """For each state in which the audit began, the state in which it ended, and the verdict.
 

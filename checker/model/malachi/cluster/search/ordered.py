@@ -101,7 +101,7 @@ class RunStep(NamedTuple):
             if message.words == words and (not self.segment or _segment_of(message) == self.segment)
         ]
 
-    def by_segment(self, messages: Tasks) -> "RunStep":
+    def by_segment(self, messages: Tasks) -> RunStep:
         """Return this step with its message named by its segment, if it could be another's."""
         if self.line:
             return self

@@ -45,7 +45,7 @@ control plane before and after.
 
 def create_cluster_search(
     model: Model, limits: Limits, space: Space, weighed: Callable[[Verdict], Verdicts]
-) -> "ClusterSearch | None":
+) -> ClusterSearch | None:
     """Return a `ClusterSearch`, or None if the model has features that it cannot check."""
     if model.goals or model.limits or progress_goals(model):
         return None
@@ -113,7 +113,7 @@ class ClusterSearch:
                 plane = state[1].numbers[PLANE]
                 try:
                     moves = moves_of(state)
-                except (KeyboardInterrupt, MemoryError):
+                except KeyboardInterrupt, MemoryError:
                     raise
                 except BaseException:
                     self._rerun_for_error(state)

@@ -34,7 +34,7 @@ class Option:
     """Computes the work that remains after this option has run, from the messages it sent."""
     is_free: bool = False
     """Whether this option is not counted against the allowed acts if it changes nothing."""
-    agendas: dict[Sent, "Agenda"] = field(default_factory=dict)
+    agendas: dict[Sent, Agenda] = field(default_factory=dict)
 
 
 @dataclass(slots=True, eq=False)
