@@ -129,7 +129,7 @@ class Experiment:
     def layer(self) -> Layer:
         """What it adds to the machine. Raises RuleError."""
         try:
-            class_of(tuple(self.kinds))
+            class_of(tuple(self.kinds))  # type: ignore[arg-type] # a class is hashable
         except TypeError as error:
             said = f"its states cannot be combined ({error}): leave out slots=True"
             raise RuleError(said, self.files[-1]) from None

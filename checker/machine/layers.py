@@ -62,7 +62,8 @@ def extended(start: State, layers: Sequence[Layer]) -> State:
     )
     values = {it.name: getattr(start, it.name) for it in fields(start) if it.init}
     values["constants"] = replace(start.constants, added=added)
-    return class_of(tuple(kind for layer in layers for kind in layer.kinds))(**values)
+    kinds = tuple(kind for layer in layers for kind in layer.kinds)
+    return class_of(kinds)(**values)  # type: ignore[arg-type] # a class is hashable
 
 
 def _replacements(versions: Sequence[Version]) -> Mapping[Function, Function]:

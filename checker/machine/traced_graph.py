@@ -287,8 +287,8 @@ class TracedGraph:
 
         from malachi_model.checker.search.progress import FairRuns  # noqa: PLC0415 - as above
 
-        rows = np.frombuffer(work.view, np.uint32, (self._nodes.count + 1) * g.WORK_BYTES // HALF)
-        rows = rows.reshape(self._nodes.count + 1, -1)
+        words = np.frombuffer(work.view, np.uint32, (self._nodes.count + 1) * g.WORK_BYTES // HALF)
+        rows = words.reshape(self._nodes.count + 1, -1)
         roots, marks = rows[1:, g.COMPONENT].astype(np.int64), self._column(g.MARKS)
         return FairRuns(self._state_graph(), is_thorough=True).lasso_into(
             np.where(rows[roots, g.IS_FAIR], roots, -1),

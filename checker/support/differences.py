@@ -14,8 +14,8 @@ class Absent:
 
 
 ABSENT = Absent()
-Names = Mapping[type, Callable[[Any], str]]
-"""The types whose values are printed by a name, and not with their members."""
+Names = Mapping[type, Any]
+"""The types whose values are printed by a name, each with the function that returns it."""
 NO_NAMES: Names = {}
 
 
@@ -73,7 +73,7 @@ def shown(
     `leaf` formats the values that have no members.
     """
     if type(value) in names:
-        return names[type(value)](value)
+        return str(names[type(value)](value))
     content = as_compound(value, names)
     if content is None:
         return leaf(value)

@@ -212,7 +212,7 @@ def orders_in(nodes: Iterable[Node], id_types: Collection[type]) -> set[Hashable
     The result also says which collections are empty. A fact that holds in no real value is a hint
     that a made-up value cannot occur.
     """
-    groups: dict[Hashable, list[tuple[str, Value]]] = defaultdict(list)
+    groups: dict[object, list[tuple[str, Value]]] = defaultdict(list)
     sizes: set[Hashable] = set()
     for node in nodes:
         if node.is_collection:

@@ -116,7 +116,7 @@ class ForeignFrontend:
     _trees: dict[Hashable, Node] = field(default_factory=dict)
     _parts: dict[tuple[str, bytes], Any] = field(default_factory=dict)
     _logs: dict[Metadata, tuple[tuple[Command, Millis | None], ...]] = field(default_factory=dict)
-    _encoded: dict[Hashable, Term] = field(default_factory=dict)
+    _encoded: dict[object, Term] = field(default_factory=dict)
 
     def note_command(self, before: View, command: Command, after: View) -> None:
         """Remember how the control plane came to a state, for an adapter that takes logs."""

@@ -13,7 +13,7 @@ import orjson
 from malachi_model.checker.support.inputs import STRICT, UnreadableError, is_too_deep, parse_line
 from malachi_model.checker.support.wording import printable, unknown
 
-type Term = "bool | int | str | list[Term] | dict[str, Term] | None"
+type Term = bool | int | str | list[Term] | dict[str, Term] | None
 """A JSON value without floats. A float in a file is rejected where a number is expected."""
 
 SHOWN = 60

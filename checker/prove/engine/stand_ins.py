@@ -57,7 +57,7 @@ class MapStandIn(StandIn, dict):  # type: ignore[type-arg, misc] # only its stor
 
     def __iter__(self) -> Iterator[Any]:
         # `Map` goes through the keys, and reads their values from the dict's own storage.
-        entries = self.real_value()
+        entries: Map[Any, Any] = self.real_value()
         dict.clear(self)
         dict.update(self, entries.items())
         return iter(entries)

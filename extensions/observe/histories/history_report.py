@@ -17,6 +17,7 @@ from malachi_model.extensions.observe.histories.anomalies import (
 SHOWN = 10
 """The most anomalies of each kind, and the most readers, that the text report lists."""
 OUTCOMES: dict[Outcome, str] = {"ok": "acknowledged", "fail": "refused", "lost": "unknown"}
+ANSWERS: dict[Outcome, str] = {**OUTCOMES, "ok": "answered"}
 RESULTS = {
     Exit.OK: "no anomaly",
     Exit.BROKEN: "anomalies",
@@ -66,7 +67,7 @@ CALLS_SAID = {
 def summary_lines(verdict: anomalies.HistoryVerdict) -> Iterator[str]:
     """Yield summary lines: the outcomes of the calls, and how many records were judged."""
     for op in sorted(verdict.calls, key=lambda each: (each != "produce", each != "consume", each)):
-        words = OUTCOMES if op in {"produce", "commit"} else OUTCOMES | {"ok": "answered"}
+        words = OUTCOMES if op in {"produce", "commit"} else ANSWERS
         outcomes = ", ".join(f"{verdict.calls[op][each]:,} {word}" for each, word in words.items())
         yield f"{CALLS_SAID.get(op, f'{op} calls')}: {outcomes}"
     acknowledged = counted(verdict.acknowledged, "acknowledged record")

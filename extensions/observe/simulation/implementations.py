@@ -210,7 +210,8 @@ class AdapterMember:
         if self._capabilities.opaque - {"opened_at"}:
             return CallOutput(reply, None, state)
         view = replace(BLANK.view, vnodes=Map({vnodes.DEFAULT_VNODE: state.view}))
-        parts = {name: getattr(state, name) for name in PARTS} | {"view": view}
+        parts = {name: getattr(state, name) for name in PARTS}
+        parts["view"] = view
         return CallOutput(reply, replace(self.blank, **parts), state)
 
     def _exchange(

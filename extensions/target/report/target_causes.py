@@ -8,6 +8,7 @@ from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from typing import Any
 
 from malachi_model.checker.report.common.edited_code import Ran, edited_code_lines, noting_lines
 from malachi_model.checker.report.common.story_parts import DEFECT, EDIT, Mark, Words
@@ -86,7 +87,7 @@ def _mark_between(played: Played, correct: Result, actual: Stepped) -> Mark | No
     if correct == actual:
         return None
     _, without, with_it = difference_of("", str(played.node), correct, actual)
-    kind = type(played.message or played.action), kind_of_difference(correct, actual)
+    kind: Any = type(played.message or played.action), kind_of_difference(correct, actual)
     return Mark(kind, without, with_it, correct is None or correct.sends != actual.sends)
 
 

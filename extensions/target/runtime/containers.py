@@ -58,7 +58,8 @@ class LongList(Sequence[Value]):
         return (*earlier, *self.backing.in_memory[max(0, start - on_disk) : max(0, stop - on_disk)])
 
     def __iter__(self) -> Iterator[Value]:
-        return iter(self[:])
+        values: tuple[Value, ...] = self[:]
+        return iter(values)
 
     def __reversed__(self) -> Iterator[Value]:
         return reversed(self[:])

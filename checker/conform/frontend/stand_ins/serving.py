@@ -256,7 +256,8 @@ def frontend_in_state(frontend: Frontend, found: reported_state.State) -> Fronte
         for each in view.vnodes
     }
     parts = {name: getattr(found, name) for name in reported_state.PARTS}
-    return replace(frontend, **parts | {"view": replace(view, vnodes=view.vnodes.update(owners))})
+    parts["view"] = replace(view, vnodes=view.vnodes.update(owners))
+    return replace(frontend, **parts)
 
 
 def reference_adapter(

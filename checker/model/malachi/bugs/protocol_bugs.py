@@ -53,7 +53,7 @@ def repair_in_words(name: str) -> str:
 
 def _parse_protocol_bug(entry: dict[str, Any]) -> ProtocolBug:
     repairs = in_plan_order(entry["repairs"])
-    lists = {"repairs": repairs, "breaks": tuple(entry["breaks"])}
+    lists: dict[str, Any] = {"repairs": repairs, "breaks": tuple(entry["breaks"])}
     return ProtocolBug(closed_by=" ".join(map(repair_in_words, repairs)), **(entry | lists))
 
 

@@ -76,7 +76,9 @@ def parse_effect(term: Line) -> tuple[Effect, object]:
     if not isinstance(kind, str) or kind not in REQUESTS:
         raise wrong_value("effects.kind", "command, replicate, read or policy", kind)
     given, name = fields(request, "effects.request"), "effects.request"
-    parts = [read(field(given, each, name), name) for each, read in REQUESTS[kind].items()]
+    parts: list[Any] = [
+        read(field(given, each, name), name) for each, read in REQUESTS[kind].items()
+    ]
     if kind == "replicate":
         match reply:
             case {"error": ["sealed", int(end)]}:

@@ -19,6 +19,7 @@ from itertools import islice
 from math import inf
 from operator import attrgetter
 from pathlib import Path
+from typing import cast
 
 import orjson
 
@@ -443,7 +444,6 @@ def json_object_in(raw: bytes, *, is_native: bool) -> Line | None:
     if PIECE.search(prefix):
         raise MalformedError("a line that was cut off runs into this one; both count as lost")
     end = raw.rfind(b"}") + 1
-    found: Line
     try:
         found = log_format.parse_json(raw[opening.start() : None if b"{" in raw[end:] else end])
     except orjson.JSONDecodeError as error:
@@ -451,7 +451,7 @@ def json_object_in(raw: bytes, *, is_native: bool) -> Line | None:
         if not is_native or not is_logger_suffix(error.doc[error.pos :]):
             raise
         found = log_format.parse_json(error.doc[: error.pos].encode())
-    return found
+    return cast("Line", found)
 
 
 def is_logger_suffix(suffix: str) -> bool:

@@ -390,7 +390,7 @@ class NodeRule:
         for reaction in self.taken(node, offering):
             # The source's new value goes after the outgoing links. If the source is the node's link
             # to itself, that is its index too, so what the node sends itself is added to it.
-            links = [*rest[:count], reaction.offer.left]
+            links: list[Any] = [*rest[:count], reaction.offer.left]
             for index, messages, alone in reaction.sent:
                 if self.wiring.is_fair:
                     links[index] = with_messages(links[index], messages, is_fair=True)

@@ -158,7 +158,7 @@ def _skipped_steps(recording: Recording, dice: Random) -> set[int]:
     return {step for steps in shuffled for step in steps[SIMILAR_STEPS:]}
 
 
-def shape(operation: Change | Sync) -> Hashable:
+def shape(operation: Change | Sync) -> object:
     """Return what the operations of one kind on the files of one kind have in common."""
     return type(operation), _is_deletion(operation), shape_of(operation.path)
 

@@ -252,7 +252,7 @@ def offered_calls(name: str, front: Frontend, fresh: str) -> Iterator[tuple[str,
         args, said = {"range": [each.topic, each.seq]}, id_text(each)
         if each in heads:
             yield f"fences the head of {said}", CallStep(name, "active_roll", args, keep=fresh)
-        page = args | {"cursor": "start", "max": 10}
+        page: dict[str, Any] = {**args, "cursor": "start", "max": 10}
         yield f"reads {said} from the start", CallStep(name, "read_consume", page)
     yield "refreshes", CallStep(name, "refresh")
     yield "restarts", CallStep(name, "restart")
