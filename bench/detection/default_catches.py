@@ -190,8 +190,9 @@ class DefectiveSampler(ClusterSampler):
 
 def kept_parts(bug: Bug) -> Iterator[Part]:
     """Yield the parts of today's default, those first that are most likely worth their time."""
+    default = (it for it in ALL_SCOPES if it.level is Level.QUICK and not it.is_archived)
     scopes = sorted(
-        (it for it in ALL_SCOPES if it.level is Level.QUICK and protocol_of(it) in bug.protocols),
+        (it for it in default if protocol_of(it) in bug.protocols),
         key=recorded_states,
     )
     own = [it for it in scopes if parse_name(it.name).base == parse_name(bug.scope).base]

@@ -11,7 +11,6 @@ from malachi_model.checker.protocols.protocols import Protocol, all_protocols
 from malachi_model.checker.registry import SMALL_MODELS
 from malachi_model.checker.versions import edits
 from malachi_model.checker.versions.invariant_files import MALACHI_INVARIANTS
-from malachi_model.checker.versions.recorded_rules import edited_files
 
 PARTS = 10
 """The slow scopes are divided by size. The first seed chooses a part, and 0 the smallest."""
@@ -53,8 +52,6 @@ def needs_small_models(request: Request) -> bool:
     if not SMALL_MODELS.places():
         return False
     if request.is_recording or request.is_symbolic or request.level is Level.EXHAUSTIVE:
-        return True
-    if request.files or edited_files():
         return True
     return not MALACHI_INVARIANTS.are_recorded()
 

@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from malachi_model.checker.check import sampling, selected_scopes
+from malachi_model.checker.check import selected_scopes
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.malachi.defects.defects import defect_named
@@ -95,10 +95,11 @@ def test_an_edited_invariant_includes_them(monkeypatch):
     assert small_parts(unsampled_plan()) == (True, True)
 
 
-def test_an_edited_rule_includes_them(monkeypatch):
-    monkeypatch.setattr(sampling, "edited_files", lambda: ["rolling.py"])
+def test_a_users_rule_leaves_them_out(tmp_path):
+    file = tmp_path / "mine.py"
+    file.write_text("def produce_plan(original, *given):\n    return original(*given)\n")
 
-    assert small_parts(unsampled_plan()) == (True, True)
+    assert small_parts(unsampled_plan("--with", str(file))) == (False, False)
 
 
 @pytest.mark.slow

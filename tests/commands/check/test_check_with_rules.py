@@ -65,7 +65,7 @@ def checked(capsys):
 
 
 @pytest.fixture
-def whole(checked, monkeypatch):
+def whole(checked, monkeypatch, with_small_models):  # noqa: ARG001 - a fixture
     """Like `checked`, for a small whole check of the documented protocol."""
     scopes = selected_scopes.scopes_named([WRITING, REFRESHING], Level.QUICK)
     records = [it for it in expectations.expected_records() if it.name in {"F6", "D03"}]
