@@ -5,6 +5,7 @@ from dataclasses import fields, is_dataclass
 from types import NoneType, UnionType
 from typing import Any, Literal, NewType, Union, get_args, get_origin
 
+from malachi_model.checker.support.signatures import annotations_of
 from malachi_model.checker.support.wording import cut_middle
 
 LONGEST_VALUE = 80
@@ -45,7 +46,7 @@ def wrong_field(value: object) -> str | None:
     if is_dataclass(value):
         kinds = {each.name: each.type for each in fields(value)}
     else:
-        kinds = getattr(type(value), "__annotations__", {}) if isinstance(value, tuple) else {}
+        kinds = annotations_of(type(value)) if isinstance(value, tuple) else {}
     for name, kind in kinds.items():
         if not fits(getattr(value, name), kind):
             return f"{type(value).__name__}, whose {name} must be {type_text(kind)}"

@@ -18,6 +18,7 @@ from malachi_model.checker.search.contract import why_mutable
 from malachi_model.checker.support.checkouts import path_in_model
 from malachi_model.checker.support.errors import RuleError
 from malachi_model.checker.support.rule_errors import OWN_RULES, as_rule_error, is_own
+from malachi_model.checker.support.signatures import annotations_of, signature
 from malachi_model.checker.support.wording import unknown
 from malachi_model.checker.versions.observing.observer import observed
 from malachi_model.checker.versions.observing.sources import CHANCE
@@ -58,7 +59,7 @@ def slip(function: object, said: str) -> RuleError:
 
 def initial_slip(kind: type, field: str, said: str) -> RuleError:
     """Return an error at the line of a class of states that declares a variable."""
-    owner = next(it for it in kind.__mro__ if field in inspect.get_annotations(it))
+    owner = next(it for it in kind.__mro__ if field in annotations_of(it))
     lines, first = inspect.getsourcelines(owner)
     place = next((at for at, line in enumerate(lines) if line.strip().startswith(f"{field}:")), 0)
     file = inspect.getfile(owner)
@@ -134,7 +135,7 @@ def _are_tuples(choices: object) -> bool:
 def _why_unfit(action: Action, count: int) -> str | None:
     """Return why an action cannot take so many arguments after `state`, or None if it can."""
     try:
-        inspect.signature(action).bind(None, *range(count))
+        signature(action).bind(None, *range(count))
     except TypeError as error:
         return str(error)
     return None

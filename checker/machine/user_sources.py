@@ -6,12 +6,13 @@ import sys
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping
 from functools import cached_property, lru_cache, wraps
-from inspect import Parameter, Signature, getclosurevars, signature
+from inspect import Parameter, Signature, getclosurevars
 from types import ModuleType
 from typing import Any
 
 from malachi_model.checker.support.checkouts import PROGRAM_FOLDERS, path_in_model
 from malachi_model.checker.support.errors import RuleError
+from malachi_model.checker.support.signatures import signature
 from malachi_model.checker.support.values import values_in
 from malachi_model.checker.versions.probed_invariants import written_function
 from malachi_model.reference.machine import actions, invariants

@@ -13,13 +13,14 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Hashable, Iterator, MappingView, Sequence
 from copy import copy
 from functools import partial, wraps
-from inspect import BoundArguments, Parameter, Signature, signature
+from inspect import BoundArguments, Parameter, Signature
 from itertools import cycle
 from math import inf
 from operator import call
 from random import Random
 from typing import Any, NamedTuple
 
+from malachi_model.checker.support.signatures import signature
 from malachi_model.checker.versions.definitions import definitions_by_name
 from malachi_model.checker.versions.mutated_values import Value
 from malachi_model.checker.versions.own_edits import OwnEdit, OwnRule

@@ -7,10 +7,10 @@ they suit the replay of a few steps. `noting_first_calls` is cheap enough for a 
 import sys
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack, contextmanager
-from inspect import signature
 from types import CodeType, FrameType, FunctionType
 from typing import Any
 
+from malachi_model.checker.support.signatures import signature
 from malachi_model.checker.versions.patching import assign
 
 Listener = Callable[[FrameType, str, object], object]

@@ -132,3 +132,32 @@ def test_an_invariant_that_never_applied_is_undecided_everywhere(check):
     (case,) = (it for it in cases if it.get("name") == "never_applies [own]")
     assert (code, [it.tag for it in case]) == (Exit.UNDETERMINED, ["skipped"])
     assert malachi_model.check(ONE, invariants=[never_applies]).verdict == "undecided"
+
+
+def test_a_name_that_only_a_type_checker_imports_may_stand_in_an_annotation(check):
+    text = """
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+from malachi_model.reference.machine.state import State
+if TYPE_CHECKING:
+    from types import Absent
+
+@dataclass
+class Counting(State):
+    pings: Absent = 0
+
+def record_fence[Rest](original, front: Absent, *rest: Rest) -> Absent:
+    return original(front, *rest)
+
+def ping(state: Absent) -> None:
+    state.pings += 1
+
+def few(state: Absent) -> bool:
+    return state.pings < 2
+
+SPONTANEOUS, ALWAYS = {ping: [()]}, [few]
+"""
+
+    codes = [check(f"{ONE},roll=1,ping={it} --with own.py", own_py=text)[0] for it in (1, 2)]
+
+    assert codes == [Exit.OK, Exit.BROKEN]

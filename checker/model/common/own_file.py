@@ -4,13 +4,14 @@ import ast
 import sys
 from collections.abc import Callable, Iterable, Mapping
 from functools import wraps
-from inspect import isfunction, signature
+from inspect import isfunction
 from types import ModuleType
 from typing import Any
 
 from malachi_model.checker.machine.user_sources import OURS, refuse_namesakes, syntax_of
 from malachi_model.checker.support.checkouts import path_in_model
 from malachi_model.checker.support.errors import RuleError
+from malachi_model.checker.support.signatures import signature
 from malachi_model.checker.versions.probed_invariants import (
     ProbedInvariants,
     noting_calls,

@@ -7,7 +7,6 @@ report, and their own rules. That file looks like `local_fixes.py`, but each fun
 of the rule that it replaces.
 """
 
-import inspect
 import json
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
@@ -31,6 +30,7 @@ from malachi_model.checker.model.malachi.fixes.fix_options import cases_of, opti
 from malachi_model.checker.support.errors import EndlessRuleError
 from malachi_model.checker.support.exits import CommandError, unknown_name
 from malachi_model.checker.support.rule_errors import as_rule_error
+from malachi_model.checker.support.signatures import signature
 from malachi_model.checker.support.wording import DataFileError, listed, unknown
 from malachi_model.checker.versions.evidence import note
 from malachi_model.reference.local_fixes import LOCAL_FIXES
@@ -314,7 +314,7 @@ def signatures(rules: Iterable[str]) -> str:
     declared = []
     for name in rules:
         rule = getattr(RAFT, name)
-        parameters = inspect.signature(rule).parameters if rule else ["..."]
+        parameters = signature(rule).parameters if rule else ["..."]
         declared.append(f"{name}({', '.join(['original', *(p.lstrip('_') for p in parameters)])})")
     return listed(declared)
 

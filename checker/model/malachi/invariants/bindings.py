@@ -4,7 +4,6 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cache, partial
 from importlib import import_module
-from inspect import signature
 from operator import itemgetter
 from typing import Any, Literal, get_type_hints
 
@@ -23,6 +22,7 @@ from malachi_model.checker.model.malachi.invariants.table import (
     Overrides,
     Trigger,
 )
+from malachi_model.checker.support.signatures import signature
 from malachi_model.checker.support.values import grouped
 from malachi_model.spec.premises import Judgement, events_of, laws_read
 

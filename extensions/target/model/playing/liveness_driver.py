@@ -85,7 +85,7 @@ class FixedDice(Random):
         return 0
 
 
-def dice_of(plan: Serve) -> Random:  # quoted, since the cache of verdicts follows annotations
+def dice_of(plan: Serve) -> Random:
     """Return fresh dice for the choices that a plan leaves open."""
     return Random(plan.seed) if plan.is_random else FixedDice()  # noqa: S311 - it has to repeat
 
