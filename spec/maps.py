@@ -120,7 +120,8 @@ class Map(Mapping[Key, Value_co]):
         return MapMutation(self.items())
 
     def __eq__(self, other: object) -> bool:
-        if not isinstance(other, Map):
+        # A symbolic map passes `isinstance`, but has no tree, so it has to answer itself.
+        if type(other) is not Map:
             return NotImplemented
         return bool(self._root == other._root)
 
