@@ -278,7 +278,7 @@ def with_built_in_violation(case: case_types.ScopeCase, stage: CaseModel) -> cas
     plain = replace(case, breaks=None)
     broken = ScopeRun(plain, stage).result().broken
     if case.breaks and case.invariant not in {it.invariant for it in broken}:
-        about = f"This run violates {case.invariant}, which is not checked when the case is played."
+        about = f"This run was found for {case.invariant}, which is not checked when it is played."
         plain = replace(plain, heading=replace(case.heading, about=about))
     if not broken:
         return plain

@@ -12,6 +12,7 @@ from functools import cache
 from typing import get_args
 
 from malachi_model.checker.machine.liveness import built_in_pairs, lacking_in, sentence_of
+from malachi_model.checker.machine.moves import recovery_comes_to_an_end
 from malachi_model.checker.machine.optional_modules import built_in_invariants
 from malachi_model.checker.model.cases.deviations import known_deviations
 from malachi_model.checker.model.cases.machine import CALLS as RECORDED_CALLS
@@ -200,14 +201,20 @@ def describe_scope(name: str) -> Facts:
     yield "search it", scope.command
 
 
+def machine_invariants() -> dict[str, Callable[..., object]]:
+    """Return each invariant that the report on a budget can name."""
+    return {**built_in_invariants(), recovery_comes_to_an_end.__name__: recovery_comes_to_an_end}
+
+
 def describe_machine_invariant(name: str) -> Facts:
     """Describe an invariant of the machine, with the budgets in which a known bug violates it."""
-    invariant = built_in_invariants()[name]
+    invariant = machine_invariants()[name]
     yield "says", " ".join((invariant.__doc__ or "").split())
     is_always = invariant in getattr(sys.modules[invariant.__module__], "ALWAYS", ())
     yield "checked", "in every state" if is_always else "once the cluster is at rest"
     code = invariant.__code__
-    yield "code", f"{path_in_model(code.co_filename)}:{code.co_firstlineno}"
+    if path := path_in_model(code.co_filename):
+        yield "code", f"{path}:{code.co_firstlineno}"
     for scope, entry in scope_entries().items():
         if "shows" in entry and entry["shows"]["invariant"] == name:
             yield "violated by", f"{entry['shows']['bug']}: malachi-model check {scope}"
@@ -340,7 +347,7 @@ _FIRST = (
 _LAST = (
     Catalogue("guarantee", WHILE_A_FAULT_LASTS.keys, describe_guarantee),
     Catalogue("invariant of whole runs", OF_WHOLE_RUNS.keys, describe_run_invariant),
-    Catalogue("invariant of the machine", built_in_invariants, describe_machine_invariant),
+    Catalogue("invariant of the machine", machine_invariants, describe_machine_invariant),
     Catalogue("liveness property of the machine", built_in_pairs, describe_machine_liveness),
     Catalogue("message of the target", TARGET_MESSAGES.keys, describe_target_message),
     word_catalogue("notation", lambda: {"legend": (("in a run", "\n".join(whole_legend())),)}),

@@ -200,3 +200,8 @@ def test_a_name_of_the_core_is_explained_without_the_further_catalogues():
 
     for folder in ("conform", "observe.logs", "model.target.invariants", "tools.explorer"):
         assert f"malachi_model.checker.{folder}" not in done.stderr.split()
+
+
+def test_the_invariant_that_the_checker_adds_to_each_budget_is_explained(capsys):
+    assert run(["explain", "recovery_comes_to_an_end"]) == Exit.OK
+    assert "at rest" in capsys.readouterr().out
