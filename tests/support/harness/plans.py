@@ -17,7 +17,8 @@ def unsampled_plan(*options):
     plans = []
 
     def only_select(request):
-        plans.append(select.select(request, ExitStack()))
+        with ExitStack() as resources:  # or the rules of a file would stay in force
+            plans.append(select.select(request, resources))
         return Reported(Exit.OK)
 
     with (
