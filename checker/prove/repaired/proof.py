@@ -85,7 +85,8 @@ def functions_of_reference() -> dict[str, FunctionType]:
     for name, module in lemma.MODULES.items():
         for word, value in vars(module).items():
             function = unwrap(value) if callable(value) else value
-            if isfunction(function) and function.__module__ == module.__name__:
+            is_written = isfunction(function) and word != "__annotate__"
+            if is_written and function.__module__ == module.__name__:
                 found[f"{name}.{word}"] = function
     return found
 
