@@ -64,7 +64,7 @@ def report_authoritative(
         output.complain(
             f"this proves only smaller invariants of the documented protocol. {THEOREMS}"
         )
-    steps = list(obligations(REFERENCE, asked.segments))
+    steps = tuple(obligations(REFERENCE, asked.segments))
     results = prove_all(asked, changed, workers, is_fresh=is_fresh, steps=steps, run=run_obligation)
     wanted = sorted({*(invariants or invariant_names())} - asked.without)
     outcome = ProofOutcome([filter_result(result, invariants) for result in results], wanted)

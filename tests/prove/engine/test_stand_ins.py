@@ -493,6 +493,7 @@ def outcomes(kind, expression, seed, free):
 
 
 @pytest.mark.slow_except("lazy_ranges")
+@pytest.mark.filterwarnings("ignore:Bitwise inversion")  # a drawn expression may be ~(a < b)
 @pytest.mark.parametrize("kind", PAIRS)
 def test_a_stand_in_does_what_the_real_value_does_or_refuses(kind):
     dice, operations = random.Random(kind), PAIRS[kind][1]

@@ -61,9 +61,10 @@ SURVIVORS = {
     ),
     "syncfs of its own file system and of others": (
         (
-            "import ctypes; syncfs = ctypes.CDLL(None).syncfs; f = new('a'); write(f, b'x');"
+            "import ctypes; libc = ctypes.CDLL(None); syncfs = libc.syncfs;"
+            " f = new('a'); write(f, b'x');"
             " syncfs(open('..', O_RDONLY)); write(f, b'y'); syncfs(pipe()[0]);"
-            " syncfs(open('/proc', O_RDONLY)); syncfs(memfd_create('m'))"
+            " syncfs(open('/proc', O_RDONLY)); syncfs(libc.memfd_create(b'm', 0))"
         ),
         {"a": b"x"},
     ),
