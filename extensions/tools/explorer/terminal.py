@@ -25,15 +25,18 @@ from malachi_model.extensions.tools.explorer.views.picture import Box
 
 KEYS = "Type a step's number and Enter. Or: b back, f forward, ? all commands, q quit."
 LOG_KEYS = "b back, f forward, h all events, v this event, i the report of `judge`, q quit."
-COMMANDS = (
-    "NUMBER    take that step\nb, f      go back, go forward (an empty line does that too)\nh, g N"
-    "    list the entire run, go to the state after step N\nr, r N    list the runs that you"
-    " branched away from, return to one\nw, w NAME list other rules, show this run beside them; `w"
-    " off` ends that\nx         go on under the rules that stand beside\nv, i      list all values"
-    " of the state, list the invariants\nl         print the link to this state\ns FILE    save"
-    " the run up to here as a case\no, o NAME list what can be opened, open a name or a link\nq   "
-    "      quit"
-)
+COMMANDS = """\
+NUMBER    take that step
+b, f      go back, go forward (an empty line does that too)
+h, g N    list the entire run, go to the state after step N
+r, r N    list the runs that you branched away from, return to one
+w, w NAME list other rules, show this run beside them; `w off` ends that
+x         go on under the rules that stand beside
+v, i      list all values of the state, list the invariants
+l         print the link to this state
+s FILE    save the run up to here as a case
+o, o NAME list what can be opened, open a name or a link
+q         quit"""
 MARKS = "In the picture * marks what the last step changed, or what differs under other rules."
 HELP = f"""\
 {COMMANDS}
