@@ -34,6 +34,9 @@ PAST_BUGS_LIMIT = (
     "Only one run to each such state was judged, and none was followed past a violation of safety."
 )
 
+NUMBERED = {"defects": "seeded defects", "findings": "counterexamples of known bugs"}
+"""The kinds of searches whose ids mean nothing to a reader. Only JSON and JUnit list those."""
+
 Violations = set[tuple[str, str]]
 """Known violations, as pairs of an invariant and the bug or known counterexample that breaks it."""
 
@@ -152,10 +155,7 @@ def next_command_lines(searched: Searched, expected: ResultsByKind | None) -> It
     if flaws := [it.name for it in bugs_causing(known_violations(searched)) if it.name not in BUGS]:
         yield f"Flaws of its design alone:      malachi-model findings {' '.join(flaws)}"
     if protocol_bugs := bugs_causing(losses(violations)) or bugs_causing(violations):
-        names = {name for _, name in violations}
-        variants = protocol_bugs[0].variants
-        example = next((each for each in variants if each in names), next(iter(variants)))
-        yield f"A counterexample for one bug:   malachi-model explain {example}"
+        yield f"A counterexample for one bug:   malachi-model findings {protocol_bugs[0].name}"
 
 
 def losses(violations: Violations) -> Violations:
@@ -187,5 +187,9 @@ def undecided_lines(searched: Searched) -> Iterator[str]:
 
 
 def not_searched_lines(names: Mapping[str, Sequence[str]]) -> Iterator[str]:
-    """Yield a line for each kind in `names`, such as scopes, listing those not searched."""
-    return (names_line(f"{kind} not searched: ", some) for kind, some in names.items())
+    """Yield a line for each kind in `names`, such as scopes, with those not searched."""
+    for kind, some in names.items():
+        if kind in NUMBERED:
+            yield f"{NUMBERED[kind]} not searched: {len(some):,}"
+        else:
+            yield names_line(f"{kind} not searched: ", some)

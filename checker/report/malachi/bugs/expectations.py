@@ -266,21 +266,22 @@ def search_recorded(records: Sequence[ExpectedSearch]) -> RecordResults:
         ends = dict(
             track_progress(searches.run_all(jobs, cores()), [each.kind for each in records])
         )
-    return _pair_with_reports(dict(enumerate(records)), ends)
+    results = _pair_with_reports(dict(enumerate(records)), ends)
+    if results.unsearched:
+        complain(f"interrupted: {', '.join(results.unsearched)} not searched")
+    return results
 
 
 def _pair_with_reports(
     records: Mapping[int, ExpectedSearch], ends: Mapping[int, Report]
 ) -> RecordResults:
-    """Pair each expected search with its report, and warn of those that have no report."""
+    """Pair each expected search with its report, and name those that have no report."""
     caught = (
         RecordResult(each, ends[at].trace, ends[at].states)
         for at, each in records.items()
         if at in ends
     )
     left = tuple(each.name for at, each in records.items() if at not in ends)
-    if left:
-        complain(f"interrupted: {', '.join(left)} not searched")
     return RecordResults(tuple(caught), left)
 
 
