@@ -207,15 +207,8 @@ def guide_lines(guide: Guide) -> Iterator[str]:
 
 def help_lines(screen: Screen) -> list[str]:
     """Return the commands that work on a screen, and the words of its picture."""
-    if not screen.words:
-        return [HELP]
-    return [
-        COMMANDS,
-        GO_ON,
-        MORE,
-        MARKS,
-        *(f"{word}: {meaning}" for word, meaning in screen.words.items()),
-    ]
+    commands = [HELP] if screen.film is None else [COMMANDS, GO_ON, MORE, MARKS]
+    return [*commands, *(f"{word}: {meaning}" for word, meaning in screen.words.items())]
 
 
 def menu_lines(entries: Iterable[MenuEntry]) -> Iterator[str]:

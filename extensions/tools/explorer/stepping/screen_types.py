@@ -9,7 +9,7 @@ from malachi_model.extensions.tools.explorer.stepping.lessons import Lesson, Les
 from malachi_model.extensions.tools.explorer.stepping.open_run import ViolationSearch
 from malachi_model.extensions.tools.explorer.stepping.stages import Choice
 from malachi_model.extensions.tools.explorer.views.costs import user_impact
-from malachi_model.extensions.tools.explorer.views.picture import Box
+from malachi_model.extensions.tools.explorer.views.picture import FRONTEND_ROWS, Box
 from malachi_model.spec.clauses import Clause, clauses
 
 
@@ -191,8 +191,8 @@ class Screen:
     """The messages of the current step, and the mark of a bug that opens in it."""
     diagram: str = ""
     """The run up to the current step as a sequence diagram in SVG, if it was asked for."""
-    words: dict[str, str] = field(default_factory=dict)
-    """The words of the picture with their meanings, unless they are the documented protocol's."""
+    words: dict[str, str] = field(default_factory=FRONTEND_ROWS.copy)
+    """The words of the picture with their meanings."""
     film: Film | None = None
     meaning: str = ""
     """For the machine, why the current step has failed, or what its action's docstring says."""

@@ -31,6 +31,17 @@ from malachi_model.spec.vocabulary import ConsumeCursor, RangeId, Record, Segmen
 
 MOST_RECORDS = 12
 """The most records of a log that are drawn. A longer log shows only its last records."""
+FRONTEND_ROWS = {
+    "view": "A frontend's cached copy of the control plane's metadata. It may be out of date.",
+    "writes to": "The segment to which a frontend sends the next batch of a range.",
+    "counter": "A frontend's guess of the next offset in a range.",
+    "pending roll": "A segment that the frontend has decided to end, but has not yet sealed.",
+    "awaits": "A fence that the frontend has sent, and whose answer it has not yet got.",
+    "unrecovered": "A range whose end the frontend could not learn, so it refuses consumers.",
+    "journal": "A frontend's own commands since its last refresh.",
+    "places on": "The brokers among which a frontend chooses the replicas of a new segment.",
+}
+"""What each row of a frontend's box means."""
 GONE = {"fact": ("fact", "none"), "listed": ("nothing", "not listed")}
 """The placeholder to draw where an element of the picture has disappeared.
 

@@ -24,6 +24,7 @@ from malachi_model.extensions.tools.explorer.screens import LEFT_IT
 from malachi_model.extensions.tools.explorer.stepping import programs
 from malachi_model.extensions.tools.explorer.stepping.machine_stepping import FAULTY_ACTIONS, MARKS
 from malachi_model.extensions.tools.explorer.stepping.subjects import PROGRAMS
+from malachi_model.extensions.tools.explorer.terminal import help_lines
 from malachi_model.extensions.tools.explorer.views.links import ExplorerError
 from malachi_model.reference.machine import actions, invariants
 from testbed.checkouts import ROOT, Checkout
@@ -490,3 +491,12 @@ def test_a_number_of_two_digits_takes_that_choice_and_a_cut_case_says_so(page, s
     page.click("#draw")
     page.wait_for_selector("#diagram img")
     assert page.evaluate("$('diagram').scrollWidth <= $('diagram').clientWidth")
+
+
+def test_the_help_explains_each_row_of_a_frontend():
+    screen = after(link_to("machine"), "f1: produce", "f1: roll")
+    boxes = re.findall(r"(?m)^Frontend .*\n((?: .*\n)+)", picture(screen))
+    rows = set(re.findall(r"(?m)^  ([a-z ]+):", "".join(boxes)))
+
+    assert rows >= {"view", "counter", "pending roll", "awaits", "journal"}
+    assert rows <= {line.partition(":")[0] for line in help_lines(screen)} & {*screen.words}
