@@ -19,6 +19,7 @@ from malachi_model.checker.protocols.protocols import DOCUMENTED, REPAIRED, TODA
 from malachi_model.checker.report.searches.search_json import as_json
 from malachi_model.checker.search.report import with_evidence
 from malachi_model.checker.versions.evidence import gathering
+from tests.support.harness.sharing import shared
 
 PROTOCOLS = {protocol.name: protocol for protocol in (DOCUMENTED, TODAY, REPAIRED)}
 FURTHER = {"documented": ("read-empty-raft", "read-remade")}
@@ -72,6 +73,7 @@ def compare(protocol, task, *rules):
 
 
 @cache
+@shared
 def called_in(protocol, task):
     return compare(protocol, task, *ALL_RULES)
 
