@@ -151,14 +151,14 @@ def a_range_whose_end_is_unknown_serves_no_page(seen: Seen, answer: Page | Refus
 
 
 @after("a page")
-@where("the page has room left", lambda passage, _: len(passage.page.records) < passage.budget)
+@where("the page is empty", lambda passage, _: len(passage.page.records) == 0)
 def a_page_with_room_has_read_to_the_known_end(passage: Passage, seen: Seen) -> bool:
-    """[RDG-33] A page that is not full reaches the known end of the range itself. (S18, S19, P5)
+    """[RDG-33] An empty page reaches the known end of the range itself. (S18, S19, P5)
 
     That is the highest end of the segments in the view that are not empty. A sealed segment ends
-    at its edge, and an active one at the counter.
+    at its edge, and an active one at the counter. Any other page may end early (RDG-17).
     """
-    if len(passage.page.records) >= passage.budget:
+    if len(passage.page.records) > 0:
         return True
     source, offset = cursor_of(passage.page.cursor)
     ends = []

@@ -21,7 +21,6 @@ from malachi_model.checker.model.malachi.random.rule_invariants import (
 from malachi_model.checker.search.model import Model, Parts, StepLaw
 from malachi_model.reference.machine import actions
 from malachi_model.reference.machine.state import State, position_of
-from malachi_model.spec.laws.reading import a_page_with_room_has_read_to_the_known_end
 from malachi_model.spec.premises import Judgement, clause_cited, contract_sentence
 from malachi_model.spec.vocabulary import Dispatch
 
@@ -34,10 +33,7 @@ def _not_in_force(repairs: frozenset[str]) -> frozenset[Judgement]:
 
 @cache
 def _exemptions(repairs: frozenset[str], *, is_today: bool) -> dict[str, Test]:
-    exempt = exemptions(repairs, is_today=is_today)
-    # [RDG-17] A page may end anywhere after its first record. Only an empty one claims the end.
-    name = a_page_with_room_has_read_to_the_known_end.__name__
-    return {**exempt, name: lambda subject: bool(subject["passage"].page.records)}
+    return exemptions(repairs, is_today=is_today)
 
 
 def broken_contracts(

@@ -46,7 +46,7 @@ class _Turn:
 
     def __init__(self) -> None:
         self._own = dict(vars(reading))
-        self._held = AnyRun(None, b"", count=integer("held"))
+        self.held = AnyRun(None, b"", count=integer("held"))
         self.is_last = self.keeps_the_page = True
 
     def patches(self) -> AbstractContextManager[None]:
@@ -61,9 +61,9 @@ class _Turn:
 
     def _resume(self, *given: Drawn) -> object:
         *first, walk, room, read = given
-        walk = replace(walk, records=tuple_of_runs([self._held]), skips=(_EARLIER_SKIP,))
+        walk = replace(walk, records=tuple_of_runs([self.held]), skips=(_EARLIER_SKIP,))
         try:
-            page = self._own["_consume"](*first, walk, self._held.count + room, read)
+            page = self._own["_consume"](*first, walk, self.held.count + room, read)
         except _TurnEndedError as ended:
             (page,) = ended.args
             self.is_last = False
@@ -71,8 +71,8 @@ class _Turn:
         if not hasattr(page, "cursor"):
             return page
         records = [*page.records]
-        self.keeps_the_page &= records[:1] == [self._held] and page.skips[:1] == walk.skips
-        added = tuple_of_runs(run for run in records if run is not self._held)
+        self.keeps_the_page &= records[:1] == [self.held] and page.skips[:1] == walk.skips
+        added = tuple_of_runs(run for run in records if run is not self.held)
         return Page(added, page.cursor, tuple(it for it in page.skips if it is not _EARLIER_SKIP))
 
 
@@ -111,7 +111,7 @@ class _Request:
                     invariants.a_turn_adds_only_of_its_source, self._passage(), stood, *added
                 )
 
-        return [*self._page_checks(is_over=turn.is_last), of_turn]
+        return [*self._page_checks(is_over=turn.is_last, earlier=turn.held.count), of_turn]
 
     def read_consume(self) -> list[Check]:
         """Read a whole page."""
@@ -167,11 +167,12 @@ class _Request:
             counter, None, None, None, None, self._stream.listing(self._own), (), is_recovered
         )
 
-    def _page_checks(self, *, is_over: bool) -> list[Check]:
+    def _page_checks(self, *, is_over: bool, earlier: Drawn = 0) -> list[Check]:
         def of_reply() -> Iterator[Case]:
             stream, answer = self._stream, self._answer
             yield case(invariants.a_range_whose_end_is_unknown_serves_no_page, self._seen(), answer)
-            if is_over and isinstance(answer, Page):
+            # After `earlier` records the page is not empty, whatever this turn adds.
+            if is_over and isinstance(answer, Page) and earlier == 0:
                 seen = self._seen(min(stream.readable_end(self._own), stream.ends[self._own]))
                 yield case(
                     invariants.a_page_with_room_has_read_to_the_known_end, self._passage(), seen

@@ -94,6 +94,7 @@ def of_pages() -> Iterator[Case]:
         holds=[
             (passage(PAGE), replace(SEEN, listing=SEALED)),
             (passage(full), replace(SEEN, listing=SEALED)),
+            (replace(passage(full), budget=Count(2)), replace(SEEN, listing=SEALED)),
         ],
         broken=[
             (passage(replace(PAGE, cursor=Cursor(0, Offset(3)))), replace(SEEN, listing=SEALED)),

@@ -319,14 +319,14 @@ def _assumed_ends(it: Read, view: View) -> Iterator[tuple[RangeId, int]]:
     block = metadata_of(view, it.range_id.topic).ranges.get(it.range_id)
     if block is None or isinstance(it.reply, Refusal) or it.start == DONE:
         return
-    # The read has finished `sources[first:last]`, from its start up to its new cursor. A page with
-    # room left has also finished the range in which that cursor stands.
+    # The read has finished `sources[first:last]`, from its start up to its new cursor. A page may
+    # end after any record (RDG-17), so only an empty one has also finished its cursor's range.
     sources = (it.range_id,) if it.call == "read" else (*block.parents, it.range_id)
     first, offset = it.start if isinstance(it.start, Cursor) else (0, 0)
     cursor = getattr(it.reply, "cursor", None)
     last = cursor.source if isinstance(cursor, Cursor) else len(sources)
     if isinstance(it.reply, Page):
-        last += len(it.reply.records) < it.budget
+        last += not it.reply.records
     elif it.call == "read" and isinstance(it.reply, Records):
         return
     for source in sources[first:last]:

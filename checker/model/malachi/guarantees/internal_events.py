@@ -143,7 +143,6 @@ class Read(NamedTuple):
     call: str
     range_id: RangeId
     start: HistoryCursor
-    budget: int
     asked: Sequence[Asked]
     reply: object
 

@@ -17,6 +17,7 @@ from malachi_model.checker.model.malachi.cluster.search.model import scripted_mo
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.defects.seeding import build_skipping
 from malachi_model.checker.model.malachi.invariants.of_repairs import OF_REPAIRS
+from malachi_model.checker.model.malachi.random.rule_invariants import TracedPlayer
 from malachi_model.checker.model.malachi.scopes.naming import settings_named
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.search.chosen_invariants import (
@@ -485,3 +486,18 @@ def test_an_open_search_goes_on_to_the_harm_behind_a_skipped_invariant():
     assert search(build()).trace.law.name == slip.invariant.__name__
     harm = search(build_skipping(build, [slip.invariant.__name__])).trace.law.name
     assert harm == "a_producer_is_told_where_its_records_are"
+
+
+@pytest.mark.parametrize("repairs", [(), tuple(REPAIRS)], ids=["documented", "repaired"])
+def test_a_page_may_end_after_its_first_record(repairs):
+    """[RDG-17] Only an empty page says that the range ends."""
+
+    def one_record(read_consume, front, range_id, cursor, _most, read):
+        return read_consume(front, range_id, cursor, 1, read)
+
+    rules = with_changes(add_repairs(RAFT, repairs), {"read_consume": one_record})
+    steps = ("1: f1 produces p0 q0 at once", "2: a new consumer reads through f1 at once")
+
+    player = TracedPlayer(Script(messages="apart", steps=steps), rules).play_script()
+
+    assert not player.violations
