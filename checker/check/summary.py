@@ -154,7 +154,8 @@ def next_command_lines(searched: Searched, expected: ResultsByKind | None) -> It
     yield f"{heading:<32}malachi-model findings  # the model lacks {outside}"
     if flaws := [it.name for it in bugs_causing(known_violations(searched)) if it.name not in BUGS]:
         yield f"Flaws of its design alone:      malachi-model findings {' '.join(flaws)}"
-    if protocol_bugs := bugs_causing(losses(violations)) or bugs_causing(violations):
+    protocol_bugs = bugs_causing(losses(violations)) or bugs_causing(violations)
+    if protocol_bugs and protocol_bugs[0].name not in flaws:
         yield f"A counterexample for one bug:   malachi-model findings {protocol_bugs[0].name}"
 
 
