@@ -496,8 +496,8 @@ def test_a_page_may_end_after_its_first_record(repairs):
         return read_consume(front, range_id, cursor, 1, read)
 
     rules = with_changes(add_repairs(RAFT, repairs), {"read_consume": one_record})
-    steps = ("1: f1 produces p0 q0 at once", "2: a new consumer reads through f1 at once")
+    steps = ("1: f1 produces p0 q0 at once", "2: the consumer reads a page of 3 through f1")
 
     player = TracedPlayer(Script(messages="apart", steps=steps), rules).play_script()
 
-    assert not player.violations
+    assert (player.violations, player.broken) == ({}, set())
