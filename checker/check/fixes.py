@@ -216,7 +216,8 @@ class Fixes(Subject):
         return Result([failed], is_violation=True, evidence=evidence, details=tried)
 
     def _try_budget(self, budget: Scope) -> Result:
-        searcher, cause_of = self.plan.searcher, BudgetTrial(FixTrial(self.fixed)).cause_of
+        searcher, trial = self.plan.searcher, FixTrial(self.fixed)
+        cause_of = BudgetTrial(trial).cause_of
         with self.fixed.blaming_files(), collector_paused(), gathering() as evidence:
             search, objection = searcher.past_known_bugs(searcher.search_once(budget), cause_of)
             scope, report, analyses = search
@@ -229,7 +230,7 @@ class Fixes(Subject):
         elif self.is_whole and not report.stopped_by:
             # A fix may rightly keep an action of a default budget from happening.
             item = replace(item, is_optional=True)
-        tried = Tried(bugs=report.but_for)
+        tried = Tried(costs=trial.costs, bugs={*report.but_for} - trial.costs)
         if isinstance(item, Failed):
             return Result([item], lines, is_violation=True, evidence=evidence, details=tried)
         passed = replace(report, evidence=evidence)

@@ -13,9 +13,11 @@ from malachi_model.checker.model.malachi.bugs.today import ABSENT_BUGS
 from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.fixes.declared_fixes import DeclaredFixes
 from malachi_model.checker.model.malachi.fixes.fix_check import TODAY
+from malachi_model.checker.model.malachi.fixes.fix_results import Harm
 from malachi_model.checker.model.scopes.fix_trial import ADDED, UNEXPLAINED, FixTrial
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
+from malachi_model.reference.machine.optional.retention import retention_keeps_to_its_limits
 from malachi_model.reference.machine.state import State
 from malachi_model.reference.variants import CHANGES
 
@@ -37,7 +39,7 @@ class BudgetTrial:
         self._rules_with = cache(trial.fixed.rules)
 
     def cause_of(self, scope: Scope, model: Model, trace: Trace) -> Cause:
-        """Return the open bug that explains a violation, or why it counts against the fixes."""
+        """Return the open bug or the cost behind a violation, or why it counts against a fix."""
         trial, settings, run = self._trial, scope.machine, HarmfulRun(model, trace)
         assert settings is not None, "it is a budget"
 
@@ -53,6 +55,11 @@ class BudgetTrial:
             return Cause(objection="which does not happen without your change")
         if trial.fixed.own and is_kept_by(trial.before):
             return Cause(objection="which does not happen with our fix in the place of yours")
+        # Our own fix has it too. A late expiry is then a cost, as it is in the cluster's runs.
+        is_late = trace.law.name == retention_keeps_to_its_limits.__name__
+        if is_late and run.is_harmful_from(start_of(settings, trial.before)):
+            trial.costs.add(Harm.RETENTION)
+            return Cause([Harm.RETENTION])
         # A fix may turn one harm into another, such as a loss into an error.
         is_new = is_kept_by(TODAY) and all(is_kept_by(TODAY, it.name) for it in model.laws)
         # It may also allow a request, such as by showing a segment, that then meets an open bug.
