@@ -317,7 +317,7 @@ class Fixes(Subject):
                 yield Untested(fix.entry, "the other entries close its cases without this file")
         yield from self._untestable_code()
         yield from (
-            Untested(listed(fix.leaves), f"{fix.entry} leaves that harm", is_optional=True)
+            Untested(f"the rest of {fix.bug.name}", f"{fix.entry} leaves it", is_optional=True)
             for fix in self.fixed.partial
         )
         if edited_files():

@@ -64,6 +64,11 @@ class Bug:
         """The flaw of the protocol behind this bug; None if the model has no such flaw."""
         return _PROTOCOL_BUGS.get(self.name)
 
+    @property
+    def open_cases(self) -> str:
+        """The cases that its smaller fix `leaves`, in words."""
+        return "; ".join(_PROTOCOL_BUGS[self.name].variants[case] for case in self.leaves)
+
 
 def reachable_counterexamples(bug: ProtocolBug) -> list[Status]:
     """Return the statuses of a bug's counterexamples that can happen in today's Malachi."""

@@ -248,7 +248,7 @@ class DeclaredFixes:
                 changes = listed(sorted(fix.changes & self.changes))
                 lines.append(f"Fixed: {fix.entry}, by our changes: {changes}.")
             if fix in self.partial:
-                lines.append(f"{fix.bug.name} stays open for {listed(fix.leaves)}.")
+                lines.append(f"{fix.bug.name} stays open: {fix.bug.open_cases}.")
         named = {fix.bug.name for fix in self.entries}
         if others := [bug for bug in self.bugs if bug not in named]:
             lines.append(f"These changes also fix {listed(others)}.")

@@ -51,7 +51,7 @@ def outcome_of_option_a(bug: Bug) -> str:
         others = f", with {listed(bug.passes_with)}" if bug.passes_with else ""
         sentences.append(f"It passes after step {bug.passes_after}{others}.")
     if bug.leaves:
-        sentences.append(f"The bug stays open for {listed(bug.leaves)}.")
+        sentences.append(f"The bug stays open: {bug.open_cases}.")
     return " ".join(sentences)
 
 
