@@ -268,7 +268,7 @@ def summary_lines(bug: Bug) -> Iterator[str]:
     }
     if bug.instead and bug.repairs:
         facts["Fix B"] = " ".join(f"`{name}`: {PLAN[name].change}" for name in bug.repairs)
-        outcome = f"{bug.warning} {outcome_of_option_a(bug)}".lstrip()
+        outcome = f"{bug.warning} {outcome_of_option_a(bug, is_brief=True)}".lstrip()
         facts["Fix A"] = f"It is smaller, and not in our order. {outcome}"
     else:
         facts |= {heading: whole[heading] for heading in ("Fix A", "Fix B") if heading in whole}
