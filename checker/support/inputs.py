@@ -156,7 +156,7 @@ def read_batches(
 ) -> Iterator[list[tuple[int, bytes]]]:
     """Yield numbered non-blank lines in batches of about `size` bytes. Raises UnreadableError.
 
-    A line from a pipe is yielded without waiting for the next line.
+    A line from a pipe is yielded without waiting for the next line, unless it ends in a lone CR.
     """
     number, begun = 1, bytearray()
     try:

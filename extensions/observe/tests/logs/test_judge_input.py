@@ -181,9 +181,10 @@ def test_each_node_may_have_its_own_file(tmp_path):
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("unfinished", "end", "encoding"),
-    [("", "\n", "utf-8"), ('{"ev', "\n", "utf-8"), ("", "\r\n", "utf-16"), ("", "\r", "utf-8")],
+    [("", "\n", "utf-8"), ('{"ev', "\n", "utf-8"), ("", "\r\n", "utf-16"), ("{", "\r", "utf-8")],
 )
 def test_a_pipe_is_judged_while_it_is_open(unfinished, end, encoding):
+    """Only the next byte shows whether a carriage return is the whole end of a line."""
     fence = {"event": "fence", "node": "b", "time": 0, "segment": [["t", 0], 0]}
     events = [fence | {"reply": {"ok": [end, 0]}} for end in (1, 2)]
     command = [sys.executable, "-m", "malachi_model.checker", "judge", "-"]
