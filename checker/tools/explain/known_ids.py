@@ -13,7 +13,8 @@ from typing import get_args
 
 from malachi_model.checker.machine.liveness import built_in_pairs, lacking_in, sentence_of
 from malachi_model.checker.machine.moves import recovery_comes_to_an_end
-from malachi_model.checker.machine.optional_modules import built_in_invariants
+from malachi_model.checker.machine.optional_modules import built_in_invariants, optional_actions
+from malachi_model.checker.machine.variables import CONSTANTS
 from malachi_model.checker.model.cases.deviations import known_deviations
 from malachi_model.checker.model.cases.machine import CALLS as RECORDED_CALLS
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS, RANKED_PROTOCOL_BUGS
@@ -53,12 +54,15 @@ from malachi_model.checker.report.malachi.bugs.explanations import remedy_facts
 from malachi_model.checker.report.malachi.runs.modes import mode_in_words
 from malachi_model.checker.report.malachi.runs.notation import whole_legend
 from malachi_model.checker.support.checkouts import path_in_model
+from malachi_model.checker.support.signatures import signature
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.tools.explain.by_name import invariants_of_spec_rule
 from malachi_model.checker.tools.known_bugs.budgets import budget_showing
 from malachi_model.checker.tools.traceability import broker_map
 from malachi_model.checker.tools.traceability.machine_stories import stories_about
 from malachi_model.checker.tools.traceability.properties import checks_by_property
+from malachi_model.reference.machine.actions import ACTIONS
+from malachi_model.reference.machine.state import State, initial
 from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.target.messages import Message
 from malachi_model.spec.clauses import TARGET, clauses, page
@@ -66,12 +70,13 @@ from malachi_model.spec.freedoms import FREEDOMS
 from malachi_model.spec.premises import in_words
 
 REMEDY = "-remedy"
+FIXED_FIELDS = (*CONSTANTS, "step")
 FOREIGN_TERM = "term of Kafka or Raft"
 SHARED_NAMES = frozenset(
     {
         *("append", "command", "commands", "copy", "fence", "heal", "history", "p1", "p2", "p3"),
         *("p4", "p5", "p6", "p7", "policy", "position", "produce", "read", "recover", "refresh"),
-        *("roll", "seal", "snapshot", "stores", "views"),
+        *("drop", "reshape", "roll", "seal", "snapshot", "stores", "views"),
         *("a_producer_is_told_where_its_records_are", "a_wrong_request_is_refused"),
         *("late-seal-hides-the-head", "no_acknowledged_record_is_lost"),
         "no_consumer_gets_more_than_it_asked_for",
@@ -231,6 +236,31 @@ def describe_machine_liveness(name: str) -> Facts:
     yield "search it", "malachi-model check machine-timers"
 
 
+def machine_actions() -> dict[str, Callable[..., object]]:
+    """Return the actions and messages of the machine and of its optional modules, by name."""
+    return {**{action.__name__: action for action in ACTIONS}, **optional_actions()}
+
+
+def describe_machine_action(name: str) -> Facts:
+    """Describe an action of the machine, with the parameters that a replacement has to take."""
+    code = (action := machine_actions()[name]).__code__
+    yield from docstring_facts(action)
+    yield "written as", f"{name}({', '.join(signature(action).parameters)})"
+    yield "code", f"{path_in_model(code.co_filename)}:{code.co_firstlineno}"
+
+
+def describe_machine_state(_: str) -> Facts:
+    """Describe the class whose variables an action or an invariant reads."""
+    yield from docstring_facts(State)
+    yield "variables", ", ".join(it.name for it in fields(State) if it.name not in FIXED_FIELDS)
+    yield "methods", ", ".join(name for name in State.__dict__ if _is_helper_of_state(name))
+    yield "code", str(path_in_model(initial.__code__.co_filename))
+
+
+def _is_helper_of_state(name: str) -> bool:
+    return not name.startswith("_") and name not in State.__dataclass_fields__
+
+
 def describe_freedom(name: str) -> Facts:
     """Describe a way in which an implementation may differ from the reference."""
     freedom = next(each for each in FREEDOMS if each.name == name)
@@ -348,6 +378,8 @@ _LAST = (
     Catalogue("guarantee", WHILE_A_FAULT_LASTS.keys, describe_guarantee),
     Catalogue("invariant of whole runs", OF_WHOLE_RUNS.keys, describe_run_invariant),
     Catalogue("invariant of the machine", machine_invariants, describe_machine_invariant),
+    Catalogue("action of the machine", machine_actions, describe_machine_action),
+    Catalogue("class of the machine", lambda: [State.__name__], describe_machine_state),
     Catalogue("liveness property of the machine", built_in_pairs, describe_machine_liveness),
     Catalogue("message of the target", TARGET_MESSAGES.keys, describe_target_message),
     word_catalogue("notation", lambda: {"legend": (("in a run", "\n".join(whole_legend())),)}),

@@ -41,6 +41,7 @@ from malachi_model.extensions.target.model.invariants.statements import (
     INVARIANTS as TARGET_INVARIANTS,
 )
 from malachi_model.extensions.tools.explorer.stepping.lessons import all_lessons
+from malachi_model.reference.machine.actions import ACTIONS
 from malachi_model.reference.machine.invariants import ALWAYS, AT_REST
 from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.target.messages import Message
@@ -92,6 +93,7 @@ IDS = {
     "function|call": [name for each in clauses() for name in each.functions],
     "control plane command": [name for each in clauses() for name in each.commands],
     "invariant of the machine": [each.__name__ for each in (*ALWAYS, *AT_REST)],
+    "action of the machine": [*(each.__name__ for each in ACTIONS), "pause", "write"],
     "guarantee": WHILE_A_FAULT_LASTS,
     "invariant of whole runs": OF_WHOLE_RUNS,
     "invariant of the target": TARGET_INVARIANTS,
@@ -141,6 +143,15 @@ def test_an_id_with_several_meanings_gets_all_in_every_format(capsys, monkeypatc
         assert run(["explain", "read", "--format", form]) == Exit.OK
         said = capsys.readouterr().out
         assert all(f"read ({kind})" in said.lower() for kind in kinds)
+
+
+def test_an_action_of_the_machine_has_its_parameters_and_the_state_its_variables():
+    _, (action,) = look_up("acknowledge")
+    (state,) = (it for it in look_up("State")[1] if it.kind == "class of the machine")
+
+    assert dict(action.facts)["written as"] == "acknowledge(state, batch, offset)"
+    assert "acknowledged" in dict(state.facts)["variables"].split(", ")
+    assert "listed_records" in dict(state.facts)["methods"].split(", ")
 
 
 def test_a_rule_with_several_invariants_or_none_is_explained_itself():
