@@ -45,7 +45,8 @@ def first_difference(
 ) -> list[str]:
     """Return lines on a run that `theirs` has played, compared with the protocol of `adapter`."""
     if mismatch := strict.first_mismatch(adapter, theirs.process, theirs):
-        lines = (theirs.names.in_words(f"  {line}") for line in mismatch.lines())
+        # Its number counts calls, which are not the steps of the machine's run.
+        lines = (theirs.names.in_words(f"  {line}") for line in mismatch.lines(has_step=False))
         return [f"{FIRST} {mismatch.op}:", *lines]
     reference = adapter.reference_with(adapter.repairs, local_fixes_of(adapter.fixed))
     options = theirs.names.with_own_hash(reference.blank.options)

@@ -101,6 +101,7 @@ def test_a_counterexample_names_the_call_and_becomes_a_regression_test(checked):
     assert code == Exit.BROKEN
     assert "A new process of your adapter has played this run." in said
     assert "The first call that differs from the reference is record_fence" in said
+    assert "at step" not in said
     assert checked(saved)[0] == Exit.BROKEN
     configure()
     assert checked(saved)[0] == Exit.OK

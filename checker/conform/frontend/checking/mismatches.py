@@ -175,13 +175,14 @@ class CallMismatch:
             got = f"another {got}"
         return f"expected {expected}, got {got}" if self.allowed else self.outcome
 
-    def lines(self) -> Iterator[str]:
+    def lines(self, *, has_step: bool = True) -> Iterator[str]:
         """Yield the lines that describe the mismatch, listing at most `PLACES` differences."""
         if self.earlier is not None:
-            yield from self.earlier.lines()
+            yield from self.earlier.lines(has_step=has_step)
             yield "this level notices only what follows:"
         where = self.op or "the conversation"
-        yield f"{self.outcome} at step {self.step + 1}, {where}: {self.text}"
+        when = f"at step {self.step + 1}," if has_step else "in"
+        yield f"{self.outcome} {when} {where}: {self.text}"
         if self.rule_id:
             yield f"  {self.rule_id}: {sentence_of(self.rule_id)}"
             yield f"  {harm_sentence(self.rule_id)}"
