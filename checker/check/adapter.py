@@ -182,7 +182,9 @@ class Frontend(Subject):
         if not (found.report and isinstance(found.item, Passed)):
             return Result([found.item])
         doubts = (
-            [] if engine.has_digest else ["no state is such a one, but the adapter sends no digest"]
+            []
+            if engine.has_digest
+            else ["no run reaches such a state, but the adapter sends no digest"]
         )
         item = judge_witness(subject, found.scope, found.report, doubts)
         return Result([item], details=reports.Searched.of(found))

@@ -110,4 +110,4 @@ def judge_witness(name: str, scope: Scope, report: Report, doubts: Sequence[str]
         case Passed() if doubts:
             return Untested(name, "; ".join(doubts), kind="undetermined")
         case Passed():
-            return Failed(name, "no state within this budget is such a one", "unreachable")
+            return Failed(name, "no run within this budget reaches such a state", "unreachable")

@@ -178,8 +178,10 @@ def parse_events(
         count += 1
         faults += isinstance(event, FaultNote)
         yield number, event
-    said = "it is empty" if count < 0 else f"it has no footer after {count} events"
-    raise Cutoff(f"{name} was cut off: {said}")
+    if count < 0:
+        raise Cutoff(f"{name} was cut off: it is empty")
+    footer = '{"footer": {"events": N}}'
+    raise Cutoff(f"{name} was cut off: after {count} events, it has no footer such as {footer}")
 
 
 def parse_header(header: object) -> Promise:
