@@ -17,7 +17,7 @@ from malachi_model.checker.model.malachi.counterexamples.catalogue import (
     counterexample_named,
 )
 from malachi_model.checker.model.malachi.fixes.declared_fixes import NO_FIXES, DeclaredFixes
-from malachi_model.checker.model.malachi.scopes.naming import is_archived
+from malachi_model.checker.model.malachi.scopes.naming import is_scripted
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.registry import LIVE_SCENARIOS
 from malachi_model.checker.report.common.endings import (
@@ -134,7 +134,7 @@ def _live_or_named(
 ) -> list[KnownCounterexample]:
     """Leave out the counterexamples of the small models, unless the user has named them."""
     named = [*map(counterexample_named, names)]
-    return [each for each in chosen if each in named or not is_archived(each.scope)]
+    return [each for each in chosen if each in named or is_scripted(each.scope)]
 
 
 def listing_lines(fixed: DeclaredFixes, *, is_whole: bool) -> Iterable[str]:

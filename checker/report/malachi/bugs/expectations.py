@@ -21,7 +21,7 @@ from malachi_model.checker.model.malachi.counterexamples.catalogue import (
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS, defect_named
 from malachi_model.checker.model.malachi.defects.seeding import Defect, script_with_defect
 from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
-from malachi_model.checker.model.malachi.scopes.naming import is_archived, scope_entries
+from malachi_model.checker.model.malachi.scopes.naming import is_scripted, scope_entries
 from malachi_model.checker.model.malachi.scopes.small_models import small_models
 from malachi_model.checker.model.parallel.parallel_searches import Job, Searches
 from malachi_model.checker.model.scopes.defect_hosts import host_of
@@ -94,7 +94,7 @@ class ExpectedSearch:
         """Return the search that takes its place without the small models, if there is one."""
         defect = defect_named(self.name) if self.kind == "defect" else None
         if defect is None:
-            return None if is_archived(self.scope) else self
+            return self if self.kind == "budget" or is_scripted(self.scope) else None
         if (host := host_of(defect)) is None:
             return None
         build = partial(script_with_defect, host, defect.changes)
