@@ -50,7 +50,7 @@ REVIEWED = {
     "machine.invariants.keys_keep_their_order": "1913288f",
     "machine.invariants.own_writes_are_served": "32b35d46",
     "machine.invariants.consumer_catches_up": "d7b8905b",
-    "machine.invariants._unwritable_place": "f93e5595",
+    "machine.invariants._unwritable_place": "d1e25fa6",
     # It sorts messages by their text, and any order will do.
     "machine.invariants._after_next_message": "733e2c1a",
     # They run within a read, and deliver the same records wherever a page ends.
@@ -172,7 +172,7 @@ def _texts_of(value: object, seen: set[tuple[str, str]], *, is_whole: bool) -> I
     loops = [definition] if is_whole else [it for it in ast.walk(definition) if _is_loop(it)]
     followed = {node for loop in loops for node in ast.walk(loop)}
     for call in [it for it in ast.walk(definition) if isinstance(it, ast.Call)]:
-        gets_state = any(getattr(it, "id", "") == "state" for it in call.args)
+        gets_state = _gets_state(call, sys.modules[module])
         for node in (call.func, *call.args):
             if not callable(callee := _global_of(node, sys.modules[module])):
                 continue
@@ -180,6 +180,13 @@ def _texts_of(value: object, seen: set[tuple[str, str]], *, is_whole: bool) -> I
                 yield from _texts_of(callee, seen, is_whole=True)
             else:
                 yield _label_of(callee)
+
+
+def _gets_state(call: ast.Call, module: ModuleType) -> bool:
+    """Return whether an argument is named `state`, at the call or as the first parameter."""
+    code = getattr(_global_of(call.func, module), "__code__", None)
+    first = code.co_varnames[: min(code.co_argcount, 1)] if code else ()
+    return "state" in {*first, *(getattr(it, "id", "") for it in call.args)}
 
 
 def _is_loop(node: ast.AST) -> bool:

@@ -330,7 +330,7 @@ def test_the_budgets_of_a_plain_check_hold_without_a_doubt(is_thorough):
 @pytest.mark.parametrize(
     ("file", "function", "line", "exit_code", "said"),
     [
-        ("machine/actions", "acknowledge", "if offset > 2**31: return", BROKEN, "2,147,483,648"),
+        ("machine/actions", "acknowledge", "if offset > 2**31: return", BROKEN, "1,073,741,825"),
         ("store", "append_past_latch", "records = records[:1000]", BROKEN, "batch1 = 1,001"),
         ("store", "byte_size", "log = log or log", UNDECIDED, "reference/store.py:"),
     ],
