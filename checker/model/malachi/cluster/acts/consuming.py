@@ -253,7 +253,7 @@ def _call_read(cluster: Cluster, call: str, range_id: RangeId, *given: Any) -> A
         return got
 
     reply = getattr(cluster.rules, call)(cluster.front, range_id, *given, serve)
-    start = given[0] if given else START
+    start, *_ = given or (START,)
     cursor = Cursor(0, start) if call == "read" else start
     cluster.emit(Read(call, range_id, cursor, asked, reply))
     return reply
