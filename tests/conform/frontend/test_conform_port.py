@@ -117,7 +117,10 @@ def test_a_known_failure_that_names_the_rule_of_the_symptom_stays_known(tmp_path
 
 @pytest.mark.parametrize("jobs", [1, 2])
 def test_exitfirst_stops_at_the_first_failure(jobs, capsys):
-    code = run(["conform", "run", "-x", f"-j{jobs}", "--only=reshape-*", "--", *port_command("X2")])
+    # Two scenarios fail, so the first failure is never the last result, whichever worker is faster.
+    port = port_command("X1", "X2")
+
+    code = run(["conform", "run", "-x", f"-j{jobs}", "--only=reshape-*", "--", *port])
 
     said = capsys.readouterr().out
     played, selected = re.search(r"stopped by -x after (\d+) of (\d+)", said).groups()
