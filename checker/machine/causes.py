@@ -48,9 +48,13 @@ class HarmfulRun:
         moves = zip(run_of(self._model, self._trace), self._trace.moves, strict=True)
         return [taken[0].after.step for taken, move in moves if move.step != SETTLING]
 
+    def end_from(self, start: State) -> State:
+        """Return the state after those of its actions that can be taken."""
+        return _replayed(start, self.steps)
+
     def is_harmless_from(self, start: State, invariant: str = "") -> bool:
         """Return whether its actions keep an invariant, by default the violated one."""
-        return _keeps(_replayed(start, self.steps), invariant or self.invariant)
+        return _keeps(self.end_from(start), invariant or self.invariant)
 
     def is_harmful_from(self, start: State) -> bool:
         """Return whether its actions violate the same invariant, if the machine has that one."""

@@ -4,10 +4,12 @@ from dataclasses import replace
 from functools import cache, partial
 
 from malachi_model.checker.machine.causes import Fix, HarmfulRun
+from malachi_model.checker.machine.lists import settled
 from malachi_model.checker.machine.scopes.machine_bugs import size_of_local_fix
 from malachi_model.checker.machine.scopes.machine_scopes import model_of, start_of
 from malachi_model.checker.machine.scopes.past_known_bugs import Cause
 from malachi_model.checker.machine.scopes.scope_types import Scope
+from malachi_model.checker.machine.transitions import harm_by_name
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import bugs_left_in, fixes_of
 from malachi_model.checker.model.malachi.bugs.today import ABSENT_BUGS
 from malachi_model.checker.model.malachi.calls.rules import Rules
@@ -17,7 +19,8 @@ from malachi_model.checker.model.malachi.fixes.fix_results import Harm
 from malachi_model.checker.model.scopes.fix_trial import ADDED, UNEXPLAINED, FixTrial
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
-from malachi_model.reference.machine.optional.retention import retention_keeps_to_its_limits
+from malachi_model.reference.machine.actions import outcomes
+from malachi_model.reference.machine.optional import retention
 from malachi_model.reference.machine.state import State
 from malachi_model.reference.variants import CHANGES
 
@@ -56,10 +59,9 @@ class BudgetTrial:
         if trial.fixed.own and is_kept_by(trial.before):
             return Cause(objection="which does not happen with our fix in the place of yours")
         # Our own fix has it too. A late expiry is then a cost, as it is in the cluster's runs.
-        is_late = trace.law.name == retention_keeps_to_its_limits.__name__
-        if is_late and run.is_harmful_from(start_of(settings, trial.before)):
-            trial.costs.add(Harm.RETENTION)
-            return Cause([Harm.RETENTION])
+        is_of_limits = run.invariant == retention.retention_keeps_to_its_limits.__name__
+        if is_of_limits and run.is_harmful_from(start_of(settings, trial.before)):
+            return self._cost_of_expiry(run.end_from(start_of(settings)))
         # A fix may turn one harm into another, such as a loss into an error.
         is_new = is_kept_by(TODAY) and all(is_kept_by(TODAY, it.name) for it in model.laws)
         # It may also allow a request, such as by showing a segment, that then meets an open bug.
@@ -81,3 +83,11 @@ class BudgetTrial:
             return Cause(objection=ADDED if is_new else UNEXPLAINED)
         bug = causes[0].bug
         return Cause(objection=f"so {bug} is not fixed") if bug in fixed else Cause([bug])
+
+    def _cost_of_expiry(self, state: State) -> Cause:
+        """Accept a late expiry, unless retention removes too much with any of its limits."""
+        retained = outcomes(settled(state), retention.retain, state.constants.frontends[0])
+        if any(harm_by_name(it, retention.nothing_expires_early.__name__) for it in retained):
+            return Cause(objection="and with some limits a record then expires early")
+        self._trial.costs.add(Harm.RETENTION)
+        return Cause([Harm.RETENTION])
