@@ -95,7 +95,6 @@ def symbolic_budgets(protocols: Collection[str], *, is_thorough: bool) -> list[s
 def search_all_numbers(searcher: Searcher, names: Sequence[str]) -> Result:
     """Search some budgets for all batch sizes and offsets, up to the first that fails."""
     METER.show("searching the machine for all batch sizes and offsets")
-    searcher.cache.stop_tracing()  # or else the traced rules would be taken for edited ones
     items: list[Item] = []
     for name in names:
         scope = machine_scope(name, OF_A_VARIANT)

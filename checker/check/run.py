@@ -81,8 +81,6 @@ def _check_our_rules(results: Results, progress: Progress) -> None:
         progress.expect()
         playing = plan.searcher.remote_player()
         is_done = _search_scopes(results, progress, plays_runs=playing is None)
-        if plan.jobs:  # a symbolic search would take the traced rules for edited ones
-            plan.searcher.cache.stop_tracing()
         _run_jobs(results, progress)
         _finish_random_runs(results, playing)
         if not (results.is_broken or results.error):

@@ -176,6 +176,7 @@ class Searcher:
         """Search a scope for all batch sizes and offsets."""
         from malachi_model.checker.check import symbolic  # noqa: PLC0415 - slow to import
 
+        self.cache.stop_tracing()  # or else the traced rules would be taken for edited ones
         how = symbolic.search_budget if scope.machine else OPTIONS.part("check --data symbolic")
         return Search(*how(scope, self.request, self._limits(scope), self.resources))
 
