@@ -258,7 +258,7 @@ class Streams:
         return ChannelError("error/exit", reason)
 
 
-NO_MESSAGE = "sent what is no message"
+NO_MESSAGE = "sent an invalid message"
 LIKE_A_MESSAGE = re.compile(rb'\W{0,9}\{.*"(type|body)"')
 
 

@@ -65,7 +65,7 @@ def dripping(number: bytes) -> Iterator[bytes]:
 
 
 GOOD = b'{"type":"reply","id":%s,"value":' + OK + b"}"
-NO_MESSAGE = "error/protocol at step 1, open: sent what is no message: "
+NO_MESSAGE = "error/protocol at step 1, open: sent an invalid message: "
 NEXT = "fail/reply at step 2, create_topic: answers what is not allowed"
 """The first reply is taken, and the next is judged."""
 REPLIES_AND_REPORTS: dict[str, tuple[Say, str]] = {

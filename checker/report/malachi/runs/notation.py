@@ -67,7 +67,7 @@ TERMS = {
     "recovery|seed_range": "In a recovery, a frontend asks brokers where a range ends.",
     r"\bjournal": "A journal has the commands that a frontend applies again after a refresh.",
     "coordinator": "The coordinator does failovers, and runs on a frontend.",
-    "other caller": "The other caller is retention, an operator, or a frontend that has no lane.",
+    "other caller": "The other caller is retention, an operator, or a frontend that is not shown.",
     r"commits \S+ at ((\d+)\.(\d+))": r"The position \1 is offset \3 of source \2.",
     r"\bsource \d": "The sources of a range are its ancestors and then itself, counted from 0.",
     "is asked(?! to)": "`is asked` shows what a frontend answers about topics and groups.",
