@@ -74,7 +74,7 @@ def main() -> int:
         type=shlex.split,
         default=[],
         metavar="TEXT",
-        help="for the method's command, as in --options='--first-seed 5000 --jobs 2'",
+        help="for the method's command, as in --options='--first-seed 5000'",
     )
     given = parser.parse_args()
     for path in given.paths:
