@@ -20,6 +20,7 @@ from malachi_model.checker.model.malachi.cluster.search.checked_model import Jud
 from malachi_model.checker.model.malachi.cluster.search.model import answers_in
 from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS, broken_invariants
 from malachi_model.checker.model.malachi.random.replaying import call_on_recorded_rules
+from malachi_model.checker.model.scopes.excused_runs import is_widened
 from malachi_model.checker.report.common.narrators import Narrator, Replay, narrator_of
 from malachi_model.checker.report.malachi.runs.answer_harm import describe_answer
 from malachi_model.checker.search.explore import search
@@ -40,7 +41,7 @@ def control_of(scope: Scope, trace: Trace, edits: Sequence[Edit]) -> Control:
             return "new"
         if (before := call_on_recorded_rules(replay, is_whole=True)) is None:
             return "undecided"
-        if not subjects <= before:
+        if not subjects <= before or is_widened(scope, trace.law.name):
             return "new"
         # A run of the target holds its settings, so the recorded rules get an edited default too.
         if not (scope.extension and _changes_a_default()):
