@@ -10,6 +10,7 @@ of messages, L1 also replies, L2 also the frontend's requests, and L3 also its s
 any JSON value.
 """
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from types import MappingProxyType
@@ -117,6 +118,8 @@ class Welcome:
     level: Level
     capabilities: Capabilities = field(default_factory=Capabilities)
     token: str = ""
+    version: str = ""
+    """The version of Malachi that it drives, such as `0.30.0`; empty for a port."""
 
 
 def hello_message(limits: Limits) -> Message:
@@ -225,6 +228,7 @@ def _check_version(term: Term, path: str) -> Term:
     return term
 
 
+VERSION = re.compile(r"[0-9]{1,9}\.[0-9]{1,9}\.[0-9]{1,9}([-+][0-9A-Za-z.+-]{1,100})?")
 WORD = wire_codecs.string_codec(str)
 NAMES = string_set_codec(WORD)
 NUMBER: Codec[int] = Codec(lambda value: value, count, {"type": "integer", "minimum": 0})
@@ -281,13 +285,15 @@ def read_welcome(message: Message) -> Welcome:
     """Decode a `welcome` message, cutting a long implementation name. Raises MalformedError."""
     if type_of(message) != "welcome":
         raise wrong_value("type", "welcome", message["type"])
-    rest = {"capabilities": {}, "token": "", **message}
-    check_fields(rest, *WELCOME, "capabilities", "token")
+    rest = {"capabilities": {}, "token": "", "version": "", **message}
+    check_fields(rest, *WELCOME, "capabilities", "token", "version")
     found = {name: codec.decode(message[name], name) for name, codec in WELCOME.items()}
     capabilities = read_capabilities(fields(rest["capabilities"], "capabilities"))
     implementation = found["implementation"][:IMPLEMENTATION]
-    token = text(rest["token"], "token")
-    return Welcome(implementation, found["ops"], found["level"], capabilities, token)
+    token, version = text(rest["token"], "token"), text(rest["version"], "version")
+    if version and not VERSION.fullmatch(version):
+        raise wrong_value("version", "a version such as 0.30.0", version)
+    return Welcome(implementation, found["ops"], found["level"], capabilities, token, version)
 
 
 def read_capabilities(terms: dict[str, Term]) -> Capabilities:
@@ -422,7 +428,7 @@ def adapter_schemas() -> dict[str, Schema]:
     return {
         "welcome": message_schema(
             "welcome",
-            {"capabilities": capabilities, "token": name},
+            {"capabilities": capabilities, "token": name, "version": name},
             **{each: codec.schema for each, codec in WELCOME.items()},
         ),
         "effect": {"oneOf": effects},
