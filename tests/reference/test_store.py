@@ -4,9 +4,11 @@
 with the primary first, the segment's start, the batch, and the followers that it reaches.
 """
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from malachi_model.reference.calling import append_at_follower
 from malachi_model.reference.store import (
     NO_QUORUM,
     Log,
@@ -20,7 +22,7 @@ from malachi_model.reference.store import (
 )
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Appended, Eof, Records, Sealed
-from malachi_model.spec.vocabulary import Broker, Count, Offset, Record
+from malachi_model.spec.vocabulary import Broker, Count, Dispatch, Offset, Record
 
 P, Q, X = Broker("p"), Broker("q"), Broker("x")
 ALL = frozenset((P, Q, X))
@@ -209,3 +211,36 @@ def test_a_read_gives_the_same_records_after_later_appends_and_fences() -> None:
 
     assert read(longer, Offset(3), Count(2)) == seen
     assert read(closed, Offset(3), Count(2)) == seen
+
+
+@pytest.mark.parametrize("replicas", [2, 3, 4, 5])
+def test_a_follower_confirms_a_batch_if_it_is_reached_and_open(replicas):
+    """[ROL-32] The rule that counts the holders only ever gets the segment's own replica set."""
+    brokers = (P, Q, X, Broker("y"), Broker("z"))[:replicas]
+    sent = Dispatch(None, P, None, brokers, 0, batch("b"), 1, 1, 1)
+    before, after = log_of(0, "a"), log_of(0, "a", "b")
+    closed, _, _ = fence(after)
+
+    def rule(copies, replica_set, *given):
+        assert replica_set == brokers
+        return append_with_quorum(copies, replica_set, *given)
+
+    def delivered(held, *, is_reached=True):
+        return append_at_follower(rule, sent, before, Q, held, is_reached=is_reached)
+
+    assert delivered(None) == delivered(before) == delivered(after) == (after, Appended(1))
+    assert delivered(closed) == (closed, NO_QUORUM)
+    assert delivered(after, is_reached=False) == (after, NO_QUORUM)
+
+
+def test_a_follower_that_has_not_stored_a_batch_does_not_confirm_it():
+    """[ROL-32] The other four replicas would be a majority without it."""
+    sent = Dispatch(None, P, None, (P, Q, X, Broker("y"), Broker("z")), 0, batch("b"), 1, 1, 1)
+    before = log_of(0, "a")
+
+    def skipping(copies, replica_set, base, records, reached):
+        return append_with_quorum(copies, replica_set, base, records, reached - {Q})
+
+    found = append_at_follower(skipping, sent, before, Q, before, is_reached=True)
+
+    assert found == (before, NO_QUORUM)
