@@ -35,7 +35,7 @@ def write_exunit_tests(
     """Write an ExUnit test to `folder` for each counterexample that has one, and list the tests.
 
     `fixed` is the setting in the file `config`, or None if there is no such setting. Raises
-    CommandError if a search contradicts `today.toml`.
+    CommandError if a search contradicts a bug's file.
     """
     tested = [each for each in statuses if each.promise]
     if not tested:

@@ -255,7 +255,7 @@ def show_plan(names: Sequence[str], form: Format = "text") -> Exit:
 
 
 def show_bug_report(names: Sequence[str]) -> Exit:
-    """Print the report on the one named bug, unless a search contradicts `today.toml`."""
+    """Print the report on the one named bug, unless a search contradicts its file."""
     if len(names) != 1:
         raise CommandError(f"--issue needs one bug, as in: findings {next(iter(BUGS))} --issue")
     bug = bug_named(names[0])

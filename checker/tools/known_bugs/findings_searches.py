@@ -32,7 +32,7 @@ def search_with_todays_callers(
     """Search whether each counterexample can happen with the callers that today's Malachi has.
 
     Return the runs that harm clients by counterexample, and whether each result agrees with
-    `today.toml`.
+    its bug's file.
     """
     runs = {}
     items: list[Item] = []
@@ -41,7 +41,7 @@ def search_with_todays_callers(
         name = f"{status.counterexample} with today's callers"
         if status.is_in_code != bool(run):
             found = "an invariant breaks" if run else "no invariant breaks"
-            reason = f"it is listed as {status.verdict} in today.toml, but {found}"
+            reason = f"it is listed as {status.verdict}, but {found}"
             items.append(Failed(name, f"{reason} in {status.scope}"))
             continue
         items.append(Passed(name, 1, "scope"))
@@ -62,7 +62,7 @@ def play_model_runs(subjects: Sequence[Bug | ProtocolBug]) -> tuple[dict[str, Tr
         if report.stopped_by is not None:
             raise KeyboardInterrupt
         if report.trace is None:
-            reason = "it is listed in bugs.toml, but its run violates no property"
+            reason = "it is listed as a bug, but its run violates no property"
             items.append(Failed(bug.name, reason))
         else:
             items.append(Passed(bug.name, 1, "scripted run"))

@@ -76,5 +76,5 @@ def bug_named(name: str) -> Bug:
 
 
 def statuses_of(chosen: Sequence[KnownCounterexample]) -> list[Status]:
-    """Return what `today.toml` says about these counterexamples."""
+    """Return what the bugs' files say about these counterexamples."""
     return [STATUSES[each.name] for each in chosen if each.name in STATUSES]

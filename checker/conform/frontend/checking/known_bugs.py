@@ -1,4 +1,4 @@
-"""Recognises a mismatch as a symptom of one of Malachi's known bugs (`malachi/bugs/bugs.toml`).
+"""Recognises a mismatch as a symptom of one of Malachi's known bugs (`malachi/bugs/known/`).
 
 A long walk meets one bug in many calls, and the first field that differs is another one each time.
 So a symptom is recognised by the state in which the bug acts. That alone proves nothing: it counts

@@ -1,15 +1,17 @@
-"""The bugs that Malachi has today, with their places in its source: see `bugs.toml`."""
+"""The bugs that Malachi has today, with their places in its source: see `known/`."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from malachi_model.checker.model.common.bug_files import bug_files
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
+    OVERVIEW,
     PROTOCOL_BUGS,
     ProtocolBug,
     protocol_bug_of,
 )
-from malachi_model.checker.model.malachi.bugs.repair_order import LISTED, in_plan_order
+from malachi_model.checker.model.malachi.bugs.repair_order import in_plan_order
 from malachi_model.checker.model.malachi.bugs.today import STATUSES, Evidence, Status, status_of
 
 
@@ -17,7 +19,7 @@ from malachi_model.checker.model.malachi.bugs.today import STATUSES, Evidence, S
 class Bug:
     """A protocol bug that Malachi's callers can reach, or another place where it does harm.
 
-    `bugs.toml` explains the fields.
+    `known/README.md` explains the fields.
     """
 
     name: str
@@ -75,12 +77,11 @@ def reachable_counterexamples(bug: ProtocolBug) -> list[Status]:
     return [STATUSES[each] for each in bug.variants if STATUSES[each].is_reachable]
 
 
-def _parse_bug(name: str, entry: Mapping[str, Any]) -> Bug:
-    """Build a `Bug` from its entry in `bugs.toml` and from the protocol bug
-    of the same name, if any.
-    """
-    entry = {
-        **entry,
+def _parse_bug(name: str, file: Mapping[str, Any]) -> Bug:
+    """Build a `Bug` from its file, and from the protocol bug of the same name, if any."""
+    read_elsewhere = {"rank", "first", "budgets", "design", "counterexamples"}
+    entry = {key: value for key, value in file.items() if key not in read_elsewhere}
+    entry |= {
         "places": {place: fault for place, (_, fault) in entry["places"].items()},
         "lines": {place: line for place, (line, _) in entry["places"].items()},
     }
@@ -94,7 +95,7 @@ def _parse_bug(name: str, entry: Mapping[str, Any]) -> Bug:
         "evidence": status_of(protocol_bug).evidence,
         **entry,
     }
-    return Bug(name, protocol_bug.title, repairs=repairs, **fields)
+    return Bug(name, repairs=repairs, **fields)
 
 
 def bug_shown_by(counterexample: str) -> Bug | None:
@@ -121,19 +122,26 @@ def bug_name_of(cause: str) -> str | None:
 
 def source_of(place: str) -> tuple[str, str]:
     """Return the file of a place such as `Broker.put_cache/3`, and the Malachi commit we read."""
-    file, commit = LISTED["modules"][place.partition(".")[0]]
+    file, commit = OVERVIEW["modules"][place.partition(".")[0]]
     return file, commit
 
 
 _PROTOCOL_BUGS = {each.name: each for each in PROTOCOL_BUGS}
-REPOSITORY: str = LISTED["repository"]
-BUGS: Mapping[str, Bug] = {name: _parse_bug(name, each) for name, each in LISTED["bugs"].items()}
+REPOSITORY: str = OVERVIEW["repository"]
+BUGS: Mapping[str, Bug] = {
+    name: _parse_bug(name, file) for name, file in bug_files().items() if "rank" in file
+}
 """Malachi's bugs by name, the worst first."""
-FIRST: Mapping[str, str] = LISTED["first"]
+FIRST: Mapping[str, str] = {
+    name: reason
+    for (_, reason), name in sorted(
+        (file["first"], name) for name, file in bug_files().items() if "first" in file
+    )
+}
 """The names of the leading bugs, in that order, each with the reason for its rank."""
-NOT_FIRST: str = LISTED["not_first"]
+NOT_FIRST: str = OVERVIEW["not_first"]
 """Why a bug that does as much harm as those in `FIRST` is not among them."""
-FIXED: Mapping[str, str] = LISTED["fixed"]
+FIXED: Mapping[str, str] = OVERVIEW["fixed"]
 """For each known deviation that today's source no longer has, the reason."""
 RANKED_PROTOCOL_BUGS: tuple[ProtocolBug, ...] = (
     *(each.protocol_bug for each in BUGS.values() if each.protocol_bug),

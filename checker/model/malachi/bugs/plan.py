@@ -1,4 +1,4 @@
-"""The order in which we advise fixing Malachi's bugs, and the repairs in it: see `bugs.toml`.
+"""The order in which we advise fixing Malachi's bugs, and the repairs in it: see `plan.toml`.
 
 A *change* is a repair, or a local fix, which has the name of its bug. A *step* of the order is one
 or more changes that are released together.

@@ -1,13 +1,11 @@
-"""Groups counterexamples by the protocol bug or broken assumption behind them:
-`protocol_bugs.toml`.
-"""
+"""Groups counterexamples by the protocol bug or broken assumption behind them: see `known/`."""
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
-from typing import Any, Literal
+from typing import Literal
 
+from malachi_model.checker.model.common.bug_files import bug_files
 from malachi_model.checker.model.malachi.bugs.repair_order import (
-    LISTED,
     STEPS,
     in_plan_order,
     repairs_needed_by,
@@ -51,16 +49,26 @@ def repair_in_words(name: str) -> str:
     return f"{said} Adopt it only with {needs}." if needs else said
 
 
-def _parse_protocol_bug(entry: dict[str, Any]) -> ProtocolBug:
-    repairs = in_plan_order(entry["repairs"])
-    lists: dict[str, Any] = {"repairs": repairs, "breaks": tuple(entry["breaks"])}
-    return ProtocolBug(closed_by=" ".join(map(repair_in_words, repairs)), **(entry | lists))
+def _protocol_bugs() -> Iterator[ProtocolBug]:
+    files = {name: file for name, file in bug_files().items() if "design" in file}
+    for name, file in sorted(files.items(), key=lambda pair: pair[1]["design"]["rank"]):
+        design = file["design"]
+        repairs = in_plan_order(design["repairs"])
+        yield ProtocolBug(
+            name,
+            file["title"],
+            **{key: design[key] for key in ("way", "seen_as", "likelihood", "because")},
+            closed_by=" ".join(map(repair_in_words, repairs)),
+            variants={case: entry["variant"] for case, entry in file["counterexamples"].items()},
+            repairs=repairs,
+            breaks=tuple(design["breaks"]),
+        )
 
 
-_LISTED = shipped_toml("malachi_model.checker.model.malachi.bugs", "protocol_bugs.toml")
-PROTOCOL_BUGS: tuple[ProtocolBug, ...] = tuple(map(_parse_protocol_bug, _LISTED["bug"]))
+OVERVIEW = shipped_toml("malachi_model.checker.model.malachi.bugs", "overview.toml")
+PROTOCOL_BUGS: tuple[ProtocolBug, ...] = tuple(_protocol_bugs())
 """All known bugs of the protocol, the most important first."""
-ASSUMED: Mapping[str, str] = _LISTED["assumed"]
+ASSUMED: Mapping[str, str] = OVERVIEW["assumed"]
 """For each counterexample that needs a broken assumption, the name of that assumption."""
 
 
@@ -87,6 +95,6 @@ def bugs_left_in(rules: Rules) -> tuple[str, ...]:
 def fixes_of(bug: str) -> frozenset[str]:
     """Return the changes of the rules that close a bug: its repairs, or else its local fix."""
     repairs = [repair for known in PROTOCOL_BUGS if known.name == bug for repair in known.repairs]
-    if "model_run" in (entry := LISTED["bugs"].get(bug, {})):
+    if "model_run" in (entry := bug_files().get(bug, {})):
         repairs += entry.get("repairs", [])
     return frozenset(with_dependencies(repairs) or CHANGES & {bug})

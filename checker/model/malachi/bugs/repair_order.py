@@ -1,4 +1,4 @@
-"""The one order in which reports list repairs: that of the plan in `bugs.toml`.
+"""The one order in which reports list repairs: that of the plan in `plan.toml`.
 
 `REPAIRS` has another order, in which the repairs wrap a rule. Names of scopes and stored files keep
 that one.
@@ -11,7 +11,7 @@ from malachi_model.checker.support.inputs import shipped_toml
 from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.today_table import ADOPTED
 
-LISTED = shipped_toml("malachi_model.checker.model.malachi.bugs", "bugs.toml")
+LISTED = shipped_toml("malachi_model.checker.model.malachi.bugs", "plan.toml")
 STEPS: Mapping[str, int] = {
     name: number for number, changes in enumerate(LISTED["order"], 1) for name in changes
 }

@@ -1,19 +1,20 @@
-"""Records whether each bug and counterexample can happen in today's Malachi: see `today.toml`.
+"""Records whether each bug and counterexample can happen in today's Malachi: see `known/`.
 
 That depends on how Malachi really calls its frontend, which differs from its documentation.
 """
 
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
-from typing import Any, Literal, get_args
+from typing import Literal, get_args
 
+from malachi_model.checker.model.common.bug_files import bug_files
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
+    OVERVIEW,
     PROTOCOL_BUGS,
     ProtocolBug,
     bugs_with_invariants,
 )
-from malachi_model.checker.model.malachi.bugs.repair_order import LISTED, in_plan_order
-from malachi_model.checker.support.inputs import shipped_toml
+from malachi_model.checker.model.malachi.bugs.repair_order import in_plan_order
 from malachi_model.reference.today_table import CODE_BUGS
 
 Verdict = Literal["reachable", "fixed", "impossible"]
@@ -34,7 +35,7 @@ EVIDENCE: Mapping[Evidence, str] = {
 class Status:
     """Whether one counterexample can happen in today's Malachi, and how that is known.
 
-    `today.toml` explains the fields.
+    `known/README.md` explains the fields.
     """
 
     counterexample: str
@@ -76,17 +77,18 @@ class Status:
         return f"{said}: {self.note}" if self.note else said
 
 
-def _parse_status(bug: ProtocolBug, counterexample: str, entry: Mapping[str, Any]) -> Status:
+def _parse_status(bug: ProtocolBug, counterexample: str) -> Status:
+    entry = {**bug_files()[bug.name]["counterexamples"][counterexample]}
+    del entry["variant"]
     scope = f"{entry['scope']}:callers=today" if "scope" in entry else ""
     repairs = in_plan_order(entry.get("repairs", bug.repairs))
     return Status(counterexample, **{**entry, "scope": scope, "repairs": repairs})
 
 
-_LISTED = shipped_toml("malachi_model.checker.model.malachi.bugs", "today.toml")
-VERSION: str = _LISTED["version"]
+VERSION: str = OVERVIEW["version"]
 """The newest version of Malachi at which a file was read; other files were read at older ones."""
 STATUSES: Mapping[str, Status] = {
-    counterexample: _parse_status(bug, counterexample, _LISTED["counterexamples"][counterexample])
+    counterexample: _parse_status(bug, counterexample)
     for bug in PROTOCOL_BUGS
     for counterexample in bug.variants
 }
@@ -106,9 +108,7 @@ def status_of(bug: ProtocolBug) -> Status:
 
 ABSENT_BUGS = frozenset(each.name for each in PROTOCOL_BUGS if not status_of(each).is_in_code)
 """The bugs of the documented protocol that today's Malachi does not have."""
-BROKEN_BY_CODE_BUG: Mapping[str, list[str]] = {
-    bug: LISTED["bugs"][bug]["breaks"] for bug in CODE_BUGS
-}
+BROKEN_BY_CODE_BUG: Mapping[str, list[str]] = {bug: bug_files()[bug]["breaks"] for bug in CODE_BUGS}
 """The invariants that each bug of `CODE_BUGS` breaks."""
 
 
@@ -116,7 +116,7 @@ def bugs_open_today(bugs: Collection[str]) -> tuple[tuple[str, tuple[str, ...]],
     """Return each named bug that Malachi's code has, with the invariants that it breaks."""
     of_code = ((bug, tuple(breaks)) for bug, breaks in BROKEN_BY_CODE_BUG.items() if bug in bugs)
     of_protocol = (
-        (bug, (*breaks, *_LISTED["also_breaks"].get(bug, ())))
+        (bug, (*breaks, *bug_files()[bug]["design"].get("also_breaks", ())))
         for bug, breaks in bugs_with_invariants(set(bugs) - ABSENT_BUGS)
     )
     # The first bug that fits gets the blame, and those of the code have the narrower triggers.

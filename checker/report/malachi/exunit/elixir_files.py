@@ -33,7 +33,7 @@ These fixes belong in code that the helper only imitates, such as `BrokerServer`
 def exunit_files(runs: Mapping[str, HarmfulRun]) -> dict[str, str]:
     """Return the text of each generated ExUnit file, by file name.
 
-    `runs` holds the shortest run of each counterexample that has a `promise` in `today.toml`.
+    `runs` holds the shortest run of each counterexample that has a `promise` in its bug's file.
     """
     found = {
         f"{bug.name.replace('-', '_')}_test.exs": _test_file_text(bug, tested)

@@ -474,7 +474,7 @@ def script_subject(bug: Bug) -> ExplorerSubject:
 
 def scenario_subject(bug: Bug) -> ExplorerSubject:
     """Open a bug's first scenario, at the step that Malachi answers unlike the reference."""
-    assert bug.wrong_step is not None, "bugs.toml names it beside the scenarios"
+    assert bug.wrong_step is not None, "the bug's file names it beside the scenarios"
     file = files("malachi_model.checker").joinpath(SCENARIOS, f"{bug.scenarios[0]}.toml")
     case = parse(file.read_text("utf-8"))
     rule_id = case.heading.rule_ids[0]

@@ -29,7 +29,7 @@ from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.chosen_invariants import judged_by
 
 
-def test_every_counterexample_has_one_line_in_protocol_bugs_toml():
+def test_every_counterexample_is_in_the_file_of_one_bug():
     placed = [*ASSUMED, *(name for bug in PROTOCOL_BUGS for name in bug.variants)]
 
     assert sorted(placed) == sorted(each.name for each in COUNTEREXAMPLES)
