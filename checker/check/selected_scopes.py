@@ -131,10 +131,14 @@ def with_protocol(
     """Return the scopes that `names` mean in a protocol. Raises CommandError if one has another."""
     # `machine` stands for scopes of three protocols, among which the options may choose.
     are_named = any(name != MACHINE for name in names)
-    if are_named and protocol == TODAY:
-        scopes = scopes_named(
-            [*map(_argument_for_today, scopes)], reads_files=True, experiment=experiment
-        )
+    if are_named and protocol.release:
+        arguments = [_argument_in(protocol, scope) for scope in scopes]
+        scopes = scopes_named(arguments, reads_files=True, experiment=experiment)
+    elif protocol.release and protocol != TODAY:
+        # Only the newest release has listed scopes, so an earlier one borrows them.
+        todays = TODAY.scopes_among(scopes, are_named=False)
+        own = [it.name.replace("callers=today", f"callers={protocol.name}") for it in todays]
+        scopes = scopes_named(own, experiment=experiment)
     chosen = protocol.scopes_among(scopes, are_named=are_named)
     if not protocol.repairs:
         return chosen
@@ -146,13 +150,13 @@ def with_protocol(
     return with_repairs(protocol.repairs, documented, experiment, are_named=True)
 
 
-def _argument_for_today(scope: Scope) -> str:
-    """Return how to name a budget in today's protocol, unless it has chosen one itself."""
+def _argument_in(release: Protocol, scope: Scope) -> str:
+    """Return how to name a budget in a release, unless it has chosen a protocol itself."""
     name = scope.name
     if scope.machine and protocol_of(scope) == DOCUMENTED:
         if "callers" in _settings_written_in(scope):
             raise _names_its_protocol(scope)
-        name += f"{',' if ':' in name else ':'}callers=today"
+        name += f"{',' if ':' in name else ':'}callers={release.name}"
     return scope.argument_for(name)
 
 

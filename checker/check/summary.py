@@ -113,6 +113,8 @@ def _known_bug_lines(searched: Searched, expected: ResultsByKind | None) -> Iter
     for scope, report in searched:
         if protocol_of(scope) == TODAY:
             which = "Today's protocol"
+        elif release := protocol_of(scope).release:
+            which = f"Malachi {release.version}"
         elif parse_name(scope.name).repairs:
             which = "With only some repairs, the protocol"
         else:

@@ -14,10 +14,12 @@ from malachi_model.checker.protocols.protocols import (
     Protocol,
     all_protocols,
     protocol_of,
+    protocol_of_release,
 )
 from malachi_model.checker.report.searches import search_verdicts
 from malachi_model.checker.report.searches.search_verdicts import Searched
 from malachi_model.checker.support.wording import counted
+from malachi_model.reference.releases import RELEASES
 
 VIOLATED, CHANGED, UNFINISHED = "VIOLATES an invariant", "differs from the baseline", "unfinished"
 UNDECIDED, KNOWN_BUGS, CLEAN = "undecided", "only known bugs", "no violation found"
@@ -107,7 +109,7 @@ def rows_of(results: Results) -> Iterator[Row]:
             result = VIOLATED
         elif result in {UNLISTED_BUG, KNOWN_BUGS, CLEAN}:
             result = _result_of_other_checks(results, protocol) or result
-        if protocol in {DOCUMENTED, TODAY} and result in {KNOWN_BUGS, CLEAN}:
+        if (protocol == DOCUMENTED or protocol.release) and result in {KNOWN_BUGS, CLEAN}:
             result = _loss_result(results, protocol, searched, bugs_in_runs) or result
         if protocol == REPAIRED and result == CLEAN:
             result = KNOWN_LIMITS
@@ -173,4 +175,5 @@ def table_lines(rows: Sequence[Row]) -> Iterator[str]:
 
 def _in_order() -> list[Protocol]:
     """Return the protocols of the table, in the order in which a check takes them."""
-    return [*dict.fromkeys((DOCUMENTED, TODAY, *all_protocols()))]
+    releases = map(protocol_of_release, RELEASES)
+    return [*dict.fromkeys((DOCUMENTED, *releases, *all_protocols()))]

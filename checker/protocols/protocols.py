@@ -7,7 +7,7 @@ A method imports what is slow to import, so that a command pays only for what it
 
 from abc import ABC, abstractmethod
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Literal, NamedTuple
@@ -26,6 +26,7 @@ from malachi_model.checker.support.checkouts import MACHINE
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.verdicts import the_protocol
 from malachi_model.checker.versions.invariant_files import MALACHI_INVARIANTS, InvariantFiles
+from malachi_model.reference.releases import NAMED, NEWEST, OLDEST, Release
 from malachi_model.reference.repair_table import REPAIRS
 
 if TYPE_CHECKING:
@@ -95,6 +96,11 @@ class Protocol(ABC):
     run_seconds: float = 0.08
     """The CPU time of a typical random run. It only weighs tasks, so it may be rough."""
 
+    @property
+    def release(self) -> Release | None:
+        """The release of Malachi that it is, if it is one without further changes."""
+        return None if self.repairs else NAMED.get(self.callers)
+
     def can_search(self, scope: Scope) -> bool:
         """Return whether a scope can be searched with this protocol."""
         return protocol_of(scope) == self
@@ -105,10 +111,10 @@ class Protocol(ABC):
         if others and are_named:
             other = protocol_of(others[0])
             advice = "leave out the option that chooses another"
-            if others[0].machine and (other, self) == (DOCUMENTED, TODAY):
-                advice = "for today's, add the setting callers=today to its name"
-            elif others[0].script and (other, self) == (DOCUMENTED, TODAY):
-                advice += ", or give the scope the setting callers=today"
+            if others[0].machine and other == DOCUMENTED and self.release:
+                advice = f"for {self.adjective}, add the setting callers={self.name} to its name"
+            elif others[0].script and other == DOCUMENTED and self.release:
+                advice += f", or give the scope the setting callers={self.name}"
             raise CommandError(
                 f"{others[0].name} is a scope of {the_protocol(other.adjective)}: {advice}"
             )
@@ -204,7 +210,7 @@ class _OfCalls(Protocol):
         save_trace(folder, name, scope.sentence, Setup(scope.full_name or scope.name), scope, trace)
 
     def seeds(self, level: Level) -> range:
-        is_partly_repaired = self.callers != "today" and 0 < len(self.repairs) < len(REPAIRS)
+        is_partly_repaired = self.callers not in NAMED and 0 < len(self.repairs) < len(REPAIRS)
         return range(0 if is_partly_repaired else RUNS[level])
 
     def guided_runs(self, fixed_runs: int) -> int:
@@ -224,7 +230,7 @@ class _OfCalls(Protocol):
 
     def is_concerned(self, edit: RuleEdit, /) -> bool:
         unused: tuple[str, ...] = (MACHINE, "reference/target/")
-        if self.callers != "today":  # today's protocol runs some of the repairs too
+        if self.callers not in NAMED:  # today's protocol runs some of the repairs too
             unused += TODAY.own_sources
             if not self.repairs:
                 unused += (
@@ -248,7 +254,7 @@ class _OfCalls(Protocol):
 class _Documented(_OfCalls):
     def scopes_among(self, scopes: Sequence[Scope], *, are_named: bool) -> tuple[Scope, ...]:
         """Also accept a named scope with today's callers, which is a setting of its own scopes."""
-        own = [each for each in scopes if protocol_of(each) != TODAY]
+        own = [each for each in scopes if not protocol_of(each).release]
         chosen = super().scopes_among(own, are_named=are_named)
         return tuple(scopes) if are_named else chosen
 
@@ -296,7 +302,7 @@ DOCUMENTED: Protocol = _Documented(
 TODAY: Protocol = _OfCalls(
     name="today",
     adjective="today's",
-    label="today (as Malachi is built)",
+    label=f"today (Malachi {NEWEST.version})",
     options=" --protocol today",
     json_field="today_sampled",
     seeds_suffix=" of today's protocol",
@@ -304,25 +310,48 @@ TODAY: Protocol = _OfCalls(
     has_expected_searches=True,
     proves_edits=True,
     has_cheap_scopes=True,
-    own_sources=("reference/today.py", "reference/today_table.py", "reference/local_fixes.py"),
+    own_sources=(
+        "reference/today.py",
+        "reference/today_table.py",
+        "reference/releases/",
+        "reference/local_fixes.py",
+    ),
     alarm_seeds=(3135, 4865, 5527, 8294, 12027, 17060, 17988, 19754),
 )
 REPAIRED = protocol_with(REPAIRS)
 
 
 @cache
+def protocol_of_release(release: Release) -> Protocol:
+    """Return the protocol of a release of Malachi. Only the newest has recorded results."""
+    if release == NEWEST:
+        return TODAY
+    return replace(
+        TODAY,
+        name=release.version,
+        adjective=release.version,
+        label=f"Malachi {release.version}",
+        options=f" --protocol {release.version}",
+        seeds_suffix=f" of Malachi {release.version}",
+        callers=release.version,
+        has_expected_searches=False,
+        proves_edits=False,
+    )
+
+
+@cache
 def planned_protocol() -> Protocol:
-    """Return today's protocol after all steps of `findings --plan`. It has only random runs."""
+    """Return the oldest release after all steps of `findings --plan`. It has only random runs."""
     from malachi_model.checker.model.malachi.bugs.repair_order import STEPS
 
     return _OfCalls(
         name="planned",
         adjective="planned",
-        label="planned (today with our plan)",
+        label=f"planned ({OLDEST.version} with our plan)",
         options=" --protocol today --plan",
         json_field="planned_sampled",
         seeds_suffix=" of the planned protocol",
-        callers="today",
+        callers=OLDEST.version,
         repairs=tuple(STEPS),
     )
 
@@ -339,9 +368,9 @@ def protocol_of(scope: Scope) -> Protocol:
         return _named(scope.extension)
     repairs = parse_name(scope.full_name or scope.name).repairs
     settings = scope.script or scope.machine
-    if settings and settings.callers == "today":
+    if settings and settings.release:
         if repairs.isdisjoint(REPAIRS):
-            return TODAY
+            return protocol_of_release(settings.release)
         if repairs == {*planned_protocol().repairs}:
             return planned_protocol()
     return protocol_with(repairs)
@@ -356,5 +385,7 @@ def chosen_protocol(name: str | None, repairs: Collection[str] = ()) -> Protocol
 
 def _named(name: str) -> Protocol:
     """Raise CommandError for the protocol of a missing extension."""
+    if name in NAMED:
+        return protocol_of_release(NAMED[name])
     found = next((each for each in all_protocols() if each.name == name), None)
     return found or ADDED_PROTOCOLS.part(name)

@@ -270,7 +270,7 @@ class ClusterSampled(Sampled):
             lines.append(f"{key} = {json.dumps(value, indent=4 if key == 'steps' else None)}")
         scope = name
         if self.repairs:  # only a name with today's callers can have local fixes
-            callers = ":callers=today" if self.callers == "today" else ""
+            callers = "" if self.callers == "documented" else f":callers={self.callers}"
             scope = with_repairs(name + callers, self.repairs)
         lines += [
             "",

@@ -87,7 +87,7 @@ def size_of_local_fix(bug: str) -> int:
 
 def _fixes_in(settings: MachineSettings) -> Iterator[Fix]:
     """Yield the local fix and the repairs of each bug that a scope has, the worst bug first."""
-    rules, is_today = rules_of(settings), settings.callers == "today"
+    rules, is_today = rules_of(settings), settings.release is not None
     unrepaired = {bug.name: bug.repairs for bug in open_bugs(rules.repairs)}
     for bug in BUGS.values():
         # The documented protocol has this bug too, although it is meant to behave that way.
@@ -111,6 +111,6 @@ def _with_repairs(settings: MachineSettings, changes: frozenset[str]) -> State:
 
 
 def _with_local_fix(settings: MachineSettings, bug: str) -> State:
-    if settings.callers == "today":
+    if settings.release:
         return _with_repairs(settings, frozenset({bug}))
     return start_of(settings, rules_of(settings).with_changes(LOCAL_FIXES[bug]))

@@ -51,6 +51,7 @@ from malachi_model.reference.machine.state import (
     Step,
     initial,
 )
+from malachi_model.reference.releases import NAMED
 from malachi_model.reference.repair_table import REPAIRS
 
 # These only refuse a model, which then has no result, or serve a search that is never cached.
@@ -98,8 +99,8 @@ def parse_machine(name: str, experiment: Experiment = NO_EXPERIMENT) -> MachineS
     if is_any_size := given.get("segment_records") == "any":
         given["segment_records"] = "0"
     callers = given.pop("callers", "documented")
-    if callers == "today" and parsed.repairs == {*REPAIRS}:
-        return "-repaired and callers=today are two protocols: leave out one"
+    if callers in NAMED and parsed.repairs == {*REPAIRS}:
+        return f"-repaired and callers={callers} are two protocols: leave out one"
     defects = defects_named(given.pop("defects")) if "defects" in given else {}
     assert not isinstance(defects, str), "`_mistake_in` has accepted them"
     listed = scope_entries().get(parsed.base, {}).get("budget", {})
@@ -140,7 +141,7 @@ def _mistake_in_cluster(settings: MachineSettings) -> str:
         return f"{primaries} primaries need as many brokers: write primaries={brokers}"
     # Each stop may move the primary.
     leaders = min(max(settings.budget.get("stop", 0) + 1, primaries), brokers)
-    return _mistake_in_nodes(frontends, brokers, leaders) if settings.callers == "today" else ""
+    return _mistake_in_nodes(frontends, brokers, leaders) if settings.release else ""
 
 
 def _mistake_in_nodes(frontends: int, brokers: int, leaders: int) -> str:
@@ -155,7 +156,7 @@ def _mistake_in_nodes(frontends: int, brokers: int, leaders: int) -> str:
 def _mistake_in(word: str, value: str, own_actions: Collection[str]) -> str:
     """Return what is wrong with a setting, or "". `parse_name` has taken out the valid repairs."""
     if word == "callers":
-        return "" if value in CALLERS else "write callers=today, or leave it out"
+        return "" if value in CALLERS else f"write callers={' or '.join(NAMED)}, or leave it out"
     if word == "defects":
         return found if isinstance(found := defects_named(value), str) else ""
     if word in {"repairs", "without"}:
@@ -274,7 +275,7 @@ def start_of(settings: MachineSettings, rules: Rules | None = None) -> State:
     chosen = cast("machine_rules.Rules", rules)
     constants = {**settings.constants}
     written = constants.pop("written", 0)
-    start = initial(chosen, is_today=settings.callers == "today", **constants)
+    start = initial(chosen, is_today=settings.release is not None, **constants)
     layers = layers_for(settings.budget, settings.experiment.layer if settings.experiment else None)
     start = extended(start, layers) if layers else start
     for _ in range(written):

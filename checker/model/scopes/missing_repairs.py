@@ -26,7 +26,7 @@ def missing_repairs(scopes: Iterable[Scope]) -> Iterator[Untested]:
         )
 
         settings = scope.script or scope.machine
-        present = named | OF_TODAY if settings and settings.callers == "today" else named
+        present = named | OF_TODAY if settings and settings.release else named
         needs = {repair: {*repairs_needed_by(repair)} - present for repair in in_plan_order(named)}
         if missing := in_plan_order(set().union(*needs.values())):
             needing = listed([repair for repair, lacked in needs.items() if lacked])

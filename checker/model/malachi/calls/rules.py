@@ -479,6 +479,8 @@ class Rules(Calls):
     """The names of the repairs that were applied to these rules."""
     code_bugs: frozenset[str] = frozenset()
     """The names of the bugs of `CODE_BUGS` that these rules have."""
+    release: str = ""
+    """The version of Malachi whose rules these are; empty for the documented and repaired ones."""
     around: tuple[tuple[str, Function], ...] = ()
     """The defects and repairs that wrap the methods in `COMPOSITE`, by name, innermost first."""
 

@@ -16,6 +16,7 @@ from malachi_model.checker.model.malachi.cluster.state import (
 )
 from malachi_model.reference import hashing
 from malachi_model.reference.frontend import DEFAULT_SEGMENT_MAX_BYTES, Options, RankFun
+from malachi_model.reference.releases import NAMED, Release
 from malachi_model.spec.vocabulary import Broker, ByteSize, Millis, VnodeId
 
 UNRELIABLE = (
@@ -86,7 +87,8 @@ class Script:
     callers: str = "documented"
     """Which code calls the frontends: `documented` as specified, or `today` as in Malachi.
 
-    `today` includes Malachi's fixes and its redirects to the leader: see `leading`.
+    `today` is the newest release, and a version such as `v0.28.3` names any. A release includes
+    Malachi's fixes and its redirects to the leader: see `leading`.
     """
     leaders: str = "first"
     """A new segment's primary: the lowest broker, or with `alternating` b1 and b2 in turn.
@@ -107,6 +109,11 @@ class Script:
     """On how many of the `racks` a segment has to be; 0 for as many as it has replicas."""
     demands: str = ""
     """A further invariant that the run of `steps` has to keep, whatever known bug it meets."""
+
+    @property
+    def release(self) -> Release | None:
+        """The release of Malachi that `callers` names; None for the documented callers."""
+        return NAMED.get(self.callers)
 
     @property
     def is_open(self) -> bool:
@@ -140,7 +147,7 @@ class Script:
             window=Millis(self.window),
             tick=Millis(self.tick) or None,
             bits=self.bits,
-            is_today=self.callers == "today",
+            is_today=self.release is not None,
             has_instant_delivery=self.messages == "joined",
         )
         return replace(setup, most_pages=PAGES_OF_A_RUN) if self.steps else setup

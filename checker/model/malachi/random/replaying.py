@@ -124,7 +124,7 @@ def with_new_ids(step: RunStep, control: View) -> RunStep:
 
 def replay_of(script: Script, rules: Rules, *, is_traced: bool) -> Replay:
     """Return the request to play a script with the repairs that some rules have."""
-    if script.callers != "today":
+    if script.release is None:
         return Replay(script, rules.repairs, is_traced)
     fixed_bugs = CODE_BUGS.keys() - rules.code_bugs
     return Replay(script, (rules.repairs - OF_TODAY).union(fixed_bugs), is_traced)

@@ -4,6 +4,7 @@ import re
 from functools import cache
 from typing import NamedTuple
 
+from malachi_model.reference.releases import NAMED
 from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.today_table import CODE_BUGS
 
@@ -65,7 +66,7 @@ def parse_name(name: str) -> ScopeName:
     base, stores, mode, is_repaired, settings = found.groups("")
     repairs, others = set(REPAIRS if is_repaired else ()), []
     given = settings[1:].split(",") if settings else []
-    code_bugs = CODE_BUGS if "callers=today" in given else {}
+    code_bugs = CODE_BUGS if any(f"callers={it}" in given for it in NAMED) else {}
     for setting in given:
         said = OF_REPAIRS.fullmatch(setting)
         names = {*said[2].split("+")} if said else set()

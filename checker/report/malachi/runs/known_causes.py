@@ -79,7 +79,7 @@ def triggered_causes(scope: Scope, trace: Trace) -> list[str]:
     from malachi_model.checker.report.malachi.runs.messages import replay_steps
 
     triggered = {bug for step in replay_steps(scope.build(), trace) for bug in step.triggered}
-    is_today = scope.script is not None and scope.script.callers == "today"
+    is_today = scope.script is not None and scope.script.release is not None
     harms = bugs_open_today(triggered) if is_today else bugs_with_invariants(triggered)
     return [bug for bug, invariants in harms if trace.law.name in invariants]
 

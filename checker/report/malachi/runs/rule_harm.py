@@ -98,8 +98,9 @@ def _harm_later_in_the_run(scope: Scope, run: Script) -> str:
 def _harm_in_a_random_run(scope: Scope) -> str:
     """Describe the first of some random runs that breaks a promise, with its command; or ""."""
     protocols = {"": ClusterSampler(frozenset()), " --repaired": ClusterSampler(frozenset(REPAIRS))}
-    if scope.script and scope.script.callers == "today":
-        protocols = {" --protocol today": ClusterSampler(frozenset(), "today")}
+    if scope.script and scope.script.release:
+        callers = scope.script.callers
+        protocols = {f" --protocol {callers}": ClusterSampler(frozenset(), callers)}
     # Leave out the multiples of `TRACED`: their runs check the rules too.
     seeds = (each for each in SEEDS if each % TRACED)  # the others end at the broken rule
     for seed, (option, protocol) in product(seeds, protocols.items()):

@@ -255,7 +255,7 @@ def rule_in_words(rule: str, scope: str = "") -> str:
         case None if rule != SPECIFIED:
             return f"With the rules of {rule}" if rule in PROGRAMS else f"Mode {rule}"
         case _:
-            is_today = machine and machine.callers == "today"
+            is_today = machine and machine.release is not None
             return ("As in today's Malachi" if is_today else "As specified") + seeded
 
 
