@@ -24,16 +24,21 @@ from malachi_model.checker.machine.model import limit_of_liveness
 from malachi_model.checker.machine.scopes.machine_scopes import MACHINE
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.machine.transitions import harm_at_end
+from malachi_model.checker.model.common.bug_files import (
+    on_release,
+)
 from malachi_model.checker.model.common.own_design import has_own_invariants
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.edits.fix_watcher import try_guided_runs
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS
+from malachi_model.checker.model.malachi.bugs.plan import advised_changes
 from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.cluster.settings import ScriptSettings
 from malachi_model.checker.model.malachi.fixes.declared_fixes import (
     DeclaredFixes,
     label,
 )
-from malachi_model.checker.model.malachi.fixes.fix_check import CASES, TODAY, closed_cases
+from malachi_model.checker.model.malachi.fixes.fix_check import CASES, closed_cases
 from malachi_model.checker.model.malachi.fixes.fix_options import cases_of, options_of
 from malachi_model.checker.model.malachi.fixes.fix_results import Harm, recorded
 from malachi_model.checker.model.malachi.scopes.naming import name_of_run, settings_named
@@ -44,7 +49,9 @@ from malachi_model.checker.model.scopes.fix_trial import (
     FixTrial,
 )
 from malachi_model.checker.model.scopes.own_scopes import definitions_in
+from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.protocols import protocols
+from malachi_model.checker.protocols.protocols import protocol_of_release
 from malachi_model.checker.report.common.failures import broken_lines
 from malachi_model.checker.report.malachi.bugs.fix_reports import (
     HARMS,
@@ -68,10 +75,12 @@ from malachi_model.checker.support.verdicts import (
     Item,
     Passed,
     Untested,
+    the_protocol,
 )
 from malachi_model.checker.support.wording import counted, listed, printable
 from malachi_model.checker.versions.evidence import gathering
 from malachi_model.checker.versions.recorded_rules import edited_files
+from malachi_model.reference.releases import NEWEST, Release
 
 COSTS = {**HARMS, Harm.OUTAGE: "a read keeps failing that today misses a record in silence"}
 BATCH = 18
@@ -102,12 +111,19 @@ def with_fixed_scopes(plan: Plan, fixed: DeclaredFixes, todays: Sequence[Scope])
         # Each harmful path is played again on both versions, which takes minutes in a large scope.
         reason = "with `fixed`, a large scope is searched only if you name it"
         untested += (
-            Untested(it.name, reason, is_optional=True) for it in todays if not it.is_small
+            Untested(it.name, reason, is_optional=True) for it in todays if not _is_small(it)
         )
-        todays = [scope for scope in todays if scope.is_small]
+        todays = [scope for scope in todays if _is_small(scope)]
     scopes = [with_fixes(scope, fixed) if scope.machine else scope for scope in todays]
-    broken = budgets_with_bugs(protocols.TODAY, scopes) if plan.broken_budgets else {}
+    broken = (
+        budgets_with_bugs(protocol_of_release(fixed.release), scopes) if plan.broken_budgets else {}
+    )
     return replace(plan, scopes=scopes, untested=untested, broken_budgets=broken)
+
+
+def _is_small(scope: Scope) -> bool:
+    """Return whether a scope is small in the newest release, which alone has recorded sizes."""
+    return (scope_named(on_release(scope.name, NEWEST)) or scope).is_small
 
 
 def with_confirmation(plan: Plan, fixed: DeclaredFixes) -> Plan:
@@ -116,16 +132,16 @@ def with_confirmation(plan: Plan, fixed: DeclaredFixes) -> Plan:
         return plan
     confirm = replace(
         plan.confirm or Confirmation(TriedChange(())),
-        fixes=partial(_load_rules, plan.request.config),
+        fixes=partial(_load_rules, plan.request.config, fixed.release),
         fix_labels=[label(fix.file, rule) for fix in fixed.own for rule in fix.functions],
     )
     return replace(plan, confirm=confirm)
 
 
-def _load_rules(config: Path | None, repairs: frozenset[str]) -> Rules:
+def _load_rules(config: Path | None, release: Release, repairs: frozenset[str]) -> Rules:
     fixed = configured_fixes(config)
     assert fixed is not None, "the first process has found the setting"
-    return fixed.without_frontend.rules(repairs)
+    return fixed.on(release).without_frontend.rules(repairs)
 
 
 def plan_for_fixes(plan: Plan, fixed: DeclaredFixes) -> Plan:
@@ -151,7 +167,7 @@ class Fixes(Subject):
         """Yield the work, with what is most likely to fail first."""
         named = {scope.name for scope in self.plan.scopes}
         for case, bug in self.fixed.cases.items():
-            if self.is_whole or CASES[case] in named:
+            if self.is_whole or on_release(CASES[case], self.fixed.release) in named:
                 try_case = partial(FixTrial.try_case, case=case, bug=bug)
                 yield self._job(Passed(f"the case {case}", 1, "case"), try_case)
         if self.is_whole:
@@ -165,7 +181,9 @@ class Fixes(Subject):
                 name = "the script" if scope.is_one_run else scope.name
                 yield self._job(Passed(name, 1, "scope"), partial(_try_scope, scope))
         if self.is_whole and self.fixed.own:
-            for case in (case for fix in self.fixed.own for case in cases_of(fix.bug)):
+            for case in (
+                case for fix in self.fixed.own for case in cases_of(fix.bug, self.fixed.release)
+            ):
                 item = Passed(f"the case {case} with further acts", 1, "varied case")
                 yield self._job(item, partial(FixTrial.try_variations, case=case))
             guide = partial(_try_guided_runs, self.seeds.stop)
@@ -174,7 +192,7 @@ class Fixes(Subject):
     def single_runs(self) -> Iterator[Job]:
         """Yield the jobs that play scripts and random runs."""
         for fix in self.fixed.own:
-            for case in cases_of(fix.bug):
+            for case in cases_of(fix.bug, self.fixed.release):
                 item = Passed(f"the case {case} after a split", 1, "case")
                 yield self._job(item, partial(FixTrial.try_case_after_a_split, case=case))
         reported = self._reported_runs()
@@ -195,6 +213,8 @@ class Fixes(Subject):
         results = recorded().results
         # A correct file in place of one of our local fixes exposes the same open bugs.
         made = self.fixed.covered.union(fix.bug.name for fix in self.fixed.own)
+        closed = (bug for bug in BUGS.values() if not bug.is_in(self.fixed.release))
+        made = made.union(*map(advised_changes, closed))
         finished = (results[changes] for changes in results if changes <= made)
         return {run for result in finished for run in result.harms.values()}
 
@@ -254,7 +274,8 @@ class Fixes(Subject):
         words = [*scope.options, *(it for name in scope.without for it in ("--without", name))]
         # A bug's budget may bring an invariant that its name does not have.
         has_own = scope.machine and scope.machine.experiment and not scope.options
-        name = ["--protocol", "today"] if has_own else [scope.argument_for(scope.name)]
+        protocol = protocol_of_release(self.fixed.release)
+        name = ["--protocol", protocol.name] if has_own else [scope.argument_for(scope.name)]
         return [
             "",
             *story_of(scope, model, trace).step_lines(),
@@ -279,10 +300,9 @@ class Fixes(Subject):
             except KeyboardInterrupt:  # the long run is a counterexample too
                 REQUEST.has_cut_shrinking = True
         missing_fix = trial.missing_fix(found.run) if found.objection.reason == ADDED else None
-        story = [*compared_lines(found.run, TODAY, trial.after)] if found.run.steps else []
-        story.append(
-            self._replay_line(CASES[found.case] if found.case else name_of_run(found.run, ()))
-        )
+        story = [*compared_lines(found.run, trial.unfixed, trial.after)] if found.run.steps else []
+        scope = CASES[found.case] if found.case else name_of_run(found.run, ())
+        story.append(self._replay_line(on_release(scope, self.fixed.release)))
         if self.plan.out and (
             path := self.plan.out.write_text("fixed.txt", "\n".join([*story, ""]))
         ):
@@ -305,7 +325,7 @@ class Fixes(Subject):
                     yield Untested(name, "no run called it", is_optional=is_optional)
             if not self.is_whole:
                 continue
-            cases = tuple(cases_of(fix.bug))
+            cases = tuple(cases_of(fix.bug, self.fixed.release))
             if not (cases or (fix.file and bug_budgets.budgets_of(fix.bug.name))):
                 reason = "no run of our model shows this bug to a client"
                 yield Untested(fix.entry, reason, is_optional=not fix.file)
@@ -338,8 +358,9 @@ class Fixes(Subject):
     def checklist(self, results: Results, items: Sequence[Item], /) -> Checklist:
         """Return the checklist, with the limits of a comparison with today's protocol."""
         limits = limits_of_shrinking() if results.is_broken else self._limits(results)
+        protocol = protocol_of_release(self.fixed.release)
         return Checklist(
-            f"today's protocol; {self.fixed.title}",
+            f"{the_protocol(protocol.adjective)}; {self.fixed.title}",
             "nothing is broken apart from the remaining known bugs",
             items,
             " ".join(limits),

@@ -21,19 +21,21 @@ from malachi_model.checker.machine.scopes.machine_scopes import MACHINE
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.protocols.protocols import (
-    TODAY,
     all_protocols,
     chosen_protocol,
     protocol_of,
+    protocol_of_release,
 )
 from malachi_model.checker.registry import OPTIONS
 from malachi_model.checker.search.report import making_lasting_objects
 from malachi_model.checker.support import checkouts
 from malachi_model.checker.support.exits import CommandError
+from malachi_model.checker.support.output import complain
 from malachi_model.checker.support.verdicts import Untested
-from malachi_model.checker.support.wording import counted
+from malachi_model.checker.support.wording import counted, printable
 from malachi_model.checker.versions.recorded_rules import edited_files
 from malachi_model.checker.versions.watched_edits import WatchedEdits
+from malachi_model.reference.releases import NEWEST, RELEASES, Release
 
 if TYPE_CHECKING:
     from malachi_model.checker.check.questions import Questions
@@ -135,11 +137,17 @@ def _with_fixes(plan: Plan) -> tuple[Plan, DeclaredFixes | None]:
     request, fixed = plan.request, configured_fixes(plan.request.config)
     if fixed is None:
         return plan, None
+    if fixed and fixed.release != NEWEST and not (request.names or request.protocol_name):
+        configured = protocol_of_release(fixed.release)
+        plan = replace(plan, scopes=selected_scopes.with_protocol(configured, plan.scopes, ()))
+    fixed = fixed.on(_release_of(plan))
     unrun = (
         Untested(it.entry, "`conform run` tests it", is_optional=True) for it in fixed.own_ways
     )
     plan, fixed = replace(plan, untested=[*unrun, *plan.untested]), fixed.without_frontend
-    todays = TODAY.scopes_among(plan.scopes, are_named=False)
+    todays = protocol_of_release(fixed.release).scopes_among(plan.scopes, are_named=False)
+    for note in () if fixed and todays else fixed.notes():  # or else the trial begins with them
+        complain(printable(note))
     if fixed and not todays:
         left = Untested("`fixed`", "it needs today's protocol", is_optional=True)
         return replace(plan, untested=[left, *plan.untested]), None
@@ -153,6 +161,12 @@ def _with_fixes(plan: Plan) -> tuple[Plan, DeclaredFixes | None]:
     from malachi_model.checker.check import fixes
 
     return fixes.with_fixed_scopes(plan, fixed, todays), fixed
+
+
+def _release_of(plan: Plan) -> Release:
+    """Return the newest release that a plan has scopes of. The setting `fixed` applies to it."""
+    releases = {protocol_of(scope).release for scope in plan.scopes}
+    return next((release for release in reversed(RELEASES) if release in releases), NEWEST)
 
 
 def _with_users_code(plan: Plan, questions: Questions | None) -> Plan:

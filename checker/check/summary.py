@@ -149,11 +149,12 @@ def next_command_lines(searched: Searched, expected: ResultsByKind | None) -> It
     violations = known_violations(searched, expected)
     if not violations:
         return
-    from malachi_model.checker.model.malachi.bugs.bugs import BUGS  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.model.malachi.bugs.bugs import BUGS, OPEN_BUGS  # noqa: PLC0415 - slow to import
 
-    heading = f"The {len(BUGS)} known bugs of Malachi:"
-    outside = ", ".join(bug.name for bug in BUGS.values() if bug.no_run)
-    yield f"{heading:<32}malachi-model findings  # the model lacks {outside}"
+    heading = f"The {len(OPEN_BUGS)} known bugs of Malachi:"
+    outside = ", ".join(bug.name for bug in OPEN_BUGS.values() if bug.no_run)
+    lacking = f"  # the model lacks {outside}" if outside else ""
+    yield f"{heading:<32}malachi-model findings{lacking}"
     if flaws := [it.name for it in bugs_causing(known_violations(searched)) if it.name not in BUGS]:
         yield f"Flaws of its design alone:      malachi-model findings {' '.join(flaws)}"
     protocol_bugs = bugs_causing(losses(violations)) or bugs_causing(violations)

@@ -147,10 +147,10 @@ def _loss_result(
     # A sample meets too few of them for the count to mean anything.
     if protocol != TODAY or results.plan.left_out.scopes or results.plan.left_out.runs:
         return "loses records: known bugs, none new"
-    from malachi_model.checker.model.malachi.bugs.bugs import BUGS  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.model.malachi.bugs.bugs import OPEN_BUGS  # noqa: PLC0415 - slow to import
 
-    reproduced = BUGS.keys() & (bugs_in_runs | {bug for _, bug in violations})
-    modelled = sum(not bug.no_run for bug in BUGS.values())
+    reproduced = OPEN_BUGS.keys() & (bugs_in_runs | {bug for _, bug in violations})
+    modelled = sum(not bug.no_run for bug in OPEN_BUGS.values())
     return f"loses records: met {len(reproduced)} of {modelled} modelled bugs, none new"
 
 

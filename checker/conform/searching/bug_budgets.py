@@ -148,7 +148,7 @@ def try_file(
 def _listed_for(bug: str) -> Scope | None:
     for scope in listed_machine_scopes():
         shown = listed_entries()[scope.name].get("shows", {})
-        if shown.get("bug") == bug and scope.machine and scope.machine.callers == "today":
+        if shown.get("bug") == bug and scope.machine and scope.machine.release:
             return scope
     return None
 

@@ -161,7 +161,7 @@ def _advice(
 
 def _is_of_broker(bug: str) -> bool:
     """Whether all that we advise against a bug is one change of Malachi's `Broker`."""
-    return BUGS[bug].fix_in.startswith("Broker.") and advised_changes(BUGS[bug]) == (bug,)
+    return BUGS[bug].is_fixed_in_frontend and advised_changes(BUGS[bug]) == (bug,)
 
 
 def case_text(result: Result) -> str:

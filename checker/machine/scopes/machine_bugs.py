@@ -12,7 +12,7 @@ from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
     fixes_of,
     open_bugs,
 )
-from malachi_model.checker.model.malachi.bugs.today import ABSENT_BUGS
+from malachi_model.checker.model.malachi.bugs.today import absent_bugs
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.versions.own_rules import without_own_rules
@@ -95,7 +95,7 @@ def _fixes_in(settings: MachineSettings) -> Iterator[Fix]:
             unrepaired[bug.name] = tuple(bug.repairs)
     for name in dict.fromkeys((*BUGS, *unrepaired)):
         # Today's code has a part of some repairs, so its bugs may be open all the same.
-        if (name in ABSENT_BUGS) if is_today else (name not in unrepaired):
+        if (name in absent_bugs(rules.release)) if is_today else (name not in unrepaired):
             continue
         is_repaired = name not in unrepaired and settings.repairs >= fixes_of(name)
         if name in (CHANGES if is_today else LOCAL_FIXES) and not is_repaired:

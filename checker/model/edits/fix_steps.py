@@ -6,13 +6,13 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from malachi_model.checker.model.edits.fix_watcher import try_guided_runs
-from malachi_model.checker.model.malachi.bugs.bugs import FIRST
-from malachi_model.checker.model.malachi.bugs.plan import FIX_ORDER, FixStep, bugs_closed_by
-from malachi_model.checker.model.malachi.calls.todays_rules import todays_rules_with
+from malachi_model.checker.model.malachi.bugs.plan import FIX_ORDER, FixStep
+from malachi_model.checker.model.malachi.bugs.repair_order import LISTED
 from malachi_model.checker.model.malachi.fixes.fix_check import (
     CASES,
     Comparison,
     closed_cases,
+    planned_rules,
     script_named,
 )
 from malachi_model.checker.model.malachi.fixes.fix_results import (
@@ -38,13 +38,13 @@ SEEDS_OF_A_STEP = 10_000
 
 
 def guided_runs_for(step: FixStep) -> int:
-    """Return how many guided runs a step gets: none once the leading bugs are closed."""
-    return 0 if FIRST.keys() <= set(bugs_closed_by(step.before)) else GUIDED_RUNS
+    """Return how many guided runs a step gets: only the first steps get any."""
+    return GUIDED_RUNS if step.number <= LISTED["guided_steps"] else 0
 
 
 def comparison_of(step: FixStep) -> Comparison:
     """Return a new comparison of the rules before and after a step."""
-    return Comparison(todays_rules_with(step.before), todays_rules_with(step.after))
+    return Comparison(planned_rules(step.before), planned_rules(step.after))
 
 
 def compare_step(step: FixStep, stored_runs: Sequence[str]) -> FixResult:
@@ -107,7 +107,7 @@ def replay_step(step: FixStep, result: FixResult, stored_runs: Sequence[str]) ->
 def step_that_ends(step: FixStep, run: str) -> FixStep | None:
     """Return the first later step after which a run is no worse than it was before `step`."""
     for later in FIX_ORDER[step.number :]:
-        comparison = Comparison(todays_rules_with(step.before), todays_rules_with(later.after))
+        comparison = Comparison(planned_rules(step.before), planned_rules(later.after))
         comparison.try_script(script_named(run))
         if not comparison.worse:
             return later
@@ -116,9 +116,9 @@ def step_that_ends(step: FixStep, run: str) -> FixStep | None:
 
 def forbids_part(step: FixStep, part: ChangeSet, run: str) -> bool:
     """Return whether a part of a step does harm in a run that neither all nor none of it does."""
-    player = HarmPlayer(script_named(run), todays_rules_with(step.before | part)).play_script()
-    added = Comparison(todays_rules_with(step.before), player.rules).added_to(player)
-    return bool(added & Comparison(todays_rules_with(step.after), player.rules).added_to(player))
+    player = HarmPlayer(script_named(run), planned_rules(step.before | part)).play_script()
+    added = Comparison(planned_rules(step.before), player.rules).added_to(player)
+    return bool(added & Comparison(planned_rules(step.after), player.rules).added_to(player))
 
 
 def is_current(step: FixStep, result: FixResult) -> bool:
@@ -132,9 +132,9 @@ def rules_hash(step: FixStep) -> str:
 
     A function that cites only later repairs is left out, so editing it outdates no earlier step.
     """
-    in_force = todays_rules_with(step.after).repairs
+    in_force = planned_rules(step.after).repairs
     later = {repair.rule_id for repair in REPAIRS.values() if repair.name not in in_force}
-    unused_folders = TARGET, MACHINE.removeprefix("reference/")
+    unused_folders = TARGET, MACHINE.removeprefix("reference/"), "releases/"
     sources = [
         text.decode()
         for path, text in current_sources().items()

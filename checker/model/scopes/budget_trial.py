@@ -11,10 +11,9 @@ from malachi_model.checker.machine.scopes.past_known_bugs import Cause
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.machine.transitions import harm_by_name
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import bugs_left_in, fixes_of
-from malachi_model.checker.model.malachi.bugs.today import ABSENT_BUGS
+from malachi_model.checker.model.malachi.bugs.today import absent_bugs
 from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.fixes.declared_fixes import DeclaredFixes
-from malachi_model.checker.model.malachi.fixes.fix_check import TODAY
 from malachi_model.checker.model.malachi.fixes.fix_results import Harm
 from malachi_model.checker.model.scopes.fix_trial import ADDED, UNEXPLAINED, FixTrial
 from malachi_model.checker.search.model import Model
@@ -28,7 +27,7 @@ from malachi_model.reference.variants import CHANGES
 def with_fixes(scope: Scope, fixed: DeclaredFixes) -> Scope:
     """Return a budget of today's protocol that runs the declared fixes, on top of its own."""
     assert scope.machine is not None, "it is a budget"
-    rules = fixed.rules(scope.machine.repairs)
+    rules = fixed.on(scope.machine.release or fixed.release).rules(scope.machine.repairs)
     settings = replace(scope.machine, adapt=lambda _: rules)
     build = partial(model_of, scope.name, settings)
     return replace(scope, machine=settings, build=build, size=None, level=None, findings=())
@@ -63,11 +62,14 @@ class BudgetTrial:
         if is_of_limits and run.is_harmful_from(start_of(settings, trial.before)):
             return self._cost_of_expiry(run.end_from(start_of(settings)))
         # A fix may turn one harm into another, such as a loss into an error.
-        is_new = is_kept_by(TODAY) and all(is_kept_by(TODAY, it.name) for it in model.laws)
+        is_new = is_kept_by(trial.unfixed) and all(
+            is_kept_by(trial.unfixed, it.name) for it in model.laws
+        )
         # It may also allow a request, such as by showing a segment, that then meets an open bug.
-        if is_new and run.is_possible_from(start_of(settings, TODAY)):
+        if is_new and run.is_possible_from(start_of(settings, trial.unfixed)):
             return Cause(objection=ADDED)
-        known = ({*bugs_left_in(trial.after)} - ABSENT_BUGS).union(trial.fixed.bugs)
+        absent = absent_bugs(trial.after.release)
+        known = ({*bugs_left_in(trial.after)} - absent).union(trial.fixed.bugs)
         fixed = [bug for bug in sorted(known) if bug in trial.fixed.bugs]
         still_open = sorted(known.difference(fixed))
         fixes = [

@@ -1,4 +1,4 @@
-"""Judges runs of today's Malachi with the fixes that a maintainer has declared.
+"""Judges runs of a release of Malachi with the fixes that a maintainer has declared.
 
 Dropping the excuses of the fixed bugs is not enough, because another known bug is often triggered
 in the same run. So a harmful run is also played on other rules. It counts against the fixes if:
@@ -30,10 +30,10 @@ from malachi_model.checker.model.malachi.cluster.steps.stepping import Stepper
 from malachi_model.checker.model.malachi.fixes.declared_fixes import DeclaredFixes
 from malachi_model.checker.model.malachi.fixes.fix_check import (
     CASES,
-    TODAY,
     Comparison,
     closed_cases,
     script_named,
+    unfixed,
 )
 from malachi_model.checker.model.malachi.fixes.fix_results import UNSAFE, Harm
 from malachi_model.checker.model.malachi.fixes.paired_runs import Damage, HarmPlayer, harms_of
@@ -83,6 +83,8 @@ class FixTrial(Comparison):
 
     def __init__(self, fixed: DeclaredFixes) -> None:
         self.fixed = fixed
+        self.unfixed = unfixed(fixed.release)
+        """The release without any of the fixes."""
         super().__init__(fixed.ours.rules(), fixed.rules())
         self.counterexample: Counterexample | None = None
         self.skipped_runs = 0
@@ -149,7 +151,7 @@ class FixTrial(Comparison):
             run = script_of(player)
             broken = _broken_repairs(run, self.after)
             if broken:
-                broken -= _broken_repairs(run, TODAY) | _broken_repairs(run, self.before)
+                broken -= _broken_repairs(run, self.unfixed) | _broken_repairs(run, self.before)
             if broken:
                 return Objection(None, f"only with your fix, the run violates {min(broken)}")
         return None
@@ -160,8 +162,10 @@ class FixTrial(Comparison):
         if self.fixed.own:
             beyond_ours = self.added_to(player, frozenset(Harm))
 
-        added = Comparison(TODAY, self.after).added_to(player, frozenset(Harm))
-        serious = UNSAFE - {Harm.OUTAGE} if added and _reveals_a_loss(player) else UNSAFE
+        added = Comparison(self.unfixed, self.after).added_to(player, frozenset(Harm))
+        serious = (
+            UNSAFE - {Harm.OUTAGE} if added and _reveals_a_loss(player, self.unfixed) else UNSAFE
+        )
         if harms := [new.harm for new in added if new.harm in serious or new in beyond_ours]:
             return Objection(_worst(harms), ADDED)
         self.costs.update(damage.harm for damage in added)
@@ -170,7 +174,7 @@ class FixTrial(Comparison):
             return Objection(_worst(unexplained), UNEXPLAINED)
 
         if beyond_ours:
-            triggered = bugs_met_in(run, TODAY)
+            triggered = bugs_met_in(run, self.unfixed)
             for fix in self.fixed.own:
                 if fix.bug.name in triggered:
                     harm = _worst(damage.harm for damage in beyond_ours)
@@ -206,9 +210,9 @@ def bugs_met_in(run: Script, rules: Rules) -> frozenset[str]:
     return frozenset(Player(run, rules, {*INVARIANTS, *OF_REPAIRS}).play_script().history.holes)
 
 
-def _reveals_a_loss(player: HarmPlayer) -> bool:
+def _reveals_a_loss(player: HarmPlayer, before: Rules) -> bool:
     """Return whether each request that fails in a run misses a record today, or fails as well."""
-    today = HarmPlayer(script_of(player), TODAY).play_script()
+    today = HarmPlayer(script_of(player), before).play_script()
     wrong_today = Counter(
         step.line for step in today.log if harms_of(step.broken) & {Harm.LOSS, Harm.ERRORS}
     )
@@ -241,7 +245,7 @@ def _unexplained(run: Script, fixed: DeclaredFixes) -> frozenset[Harm]:
     if not doubtful:
         return frozenset()
     today = defaultdict[object, set[str | None]](set)
-    for violation, bug in _causes_in(run, DeclaredFixes()).items():
+    for violation, bug in _causes_in(run, DeclaredFixes(release=fixed.release)).items():
         today[_unsafe_harms(violation), violation.record].add(bug)
 
     unexplained = frozenset[Harm]()
@@ -260,7 +264,7 @@ def _causes_in(run: Script, fixed: DeclaredFixes) -> Causes:
     """Return the cause of each unsafe violation of a run, among the bugs that are still open."""
     rules = fixed.rules()
     open_bugs = set(bugs_left_in(rules)).difference(fixed.bugs)
-    tolerance = tolerance_for(open_bugs, rules, is_today=True)._replace(has_all=True)
+    tolerance = tolerance_for(open_bugs, rules)._replace(has_all=True)
     player = Player(run, rules, OF_REPAIRS, tolerance).play_script()
     suspects = {it: bugs for it, bugs in player.excused.items() if _unsafe_harms(it)}
     return causes_by_fixes(

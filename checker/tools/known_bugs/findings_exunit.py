@@ -25,8 +25,9 @@ from malachi_model.checker.support.output import say
 from malachi_model.checker.support.wording import counted, listed, printable
 from malachi_model.checker.tools.known_bugs.findings_searches import (
     require_pass,
-    search_with_todays_callers,
+    search_for_tests,
 )
+from malachi_model.reference.releases import NEWEST
 
 
 def write_exunit_tests(
@@ -43,7 +44,7 @@ def write_exunit_tests(
         raise CommandError(
             f"none of these counterexamples has a test: name some of {having}", Exit.NOTHING
         )
-    runs, items = search_with_todays_callers(tested)
+    runs, items = search_for_tests(tested)
     require_pass(items)
     files = {output.make_folder(folder) / name: text for name, text in exunit_files(runs).items()}
     if fixed is None or config is None:
@@ -103,7 +104,8 @@ def list_tests_of_fixes(
         if required.intersection(test.counterexample for test in tests_of(bug)):
             tested.add(bug.name)
     declared = [*fixed.bugs, *(fix.bug.name for fix in fixed.partial)]
-    if seen := [name for name in declared if name in tested]:
+    closed = [bug.name for bug in BUGS.values() if not bug.is_in(fixed.release)]
+    if seen := [name for name in (*declared, *closed) if name in tested]:
         say(f"The others have to pass, and test the fixes of {listed(seen)}.")
     if unseen := [name for name in declared if name not in tested]:
         say(f"Not tested: {listed(unseen)}. `conform run` says which fixes it cannot see either.")
@@ -125,10 +127,12 @@ def list_exunit_tests(
         if bug.protocol_bug not in protocol_bugs:
             where = "its test is in its report" if server_test(bug) else "no ExUnit test"
             say(f"{bug.name:<20}{where}: see `findings {bug.name} --issue`")
-    if unreached := [each for each in runs if not STATUSES[each].is_reachable]:
+    if unreached := [each for each in runs if not STATUSES[each].was_reachable]:
         say(f"{', '.join(unreached)}: the flaw is in Malachi's modules, but no caller reaches it")
+    if closed := [each for each in runs if STATUSES[each].fixed_in]:
+        say(f"{', '.join(closed)}: Malachi {NEWEST.version} has fixed the flaw")
     said = (
         f"wrote {counted(len(runs), 'test')} for {counted(len(protocol_bugs), 'design flaw')} to"
         f" {folder}"
     )
-    say(f"{said}; each test fails on the version of Malachi that we read, until its flaw is fixed")
+    say(f"{said}; each test fails until its flaw is fixed")

@@ -6,9 +6,19 @@ from pathlib import Path
 
 from malachi_model.checker.model.edits import fix_steps
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS, Bug
-from malachi_model.checker.model.malachi.bugs.plan import FIX_ORDER, OMISSIONS, FixStep, step_of
-from malachi_model.checker.model.malachi.calls.todays_rules import todays_rules_with
-from malachi_model.checker.model.malachi.fixes.fix_check import TODAY, Comparison, script_named
+from malachi_model.checker.model.malachi.bugs.plan import (
+    FIX_ORDER,
+    OMISSIONS,
+    PLAN_RELEASE,
+    PLANNED_BUGS,
+    FixStep,
+    step_of,
+)
+from malachi_model.checker.model.malachi.fixes.fix_check import (
+    Comparison,
+    planned_rules,
+    script_named,
+)
 from malachi_model.checker.model.malachi.fixes.fix_options import closed_and_open
 from malachi_model.checker.model.malachi.fixes.fix_results import (
     RECORD_FILE,
@@ -36,7 +46,7 @@ from malachi_model.checker.support.verdicts import Checklist, Failed, Item, Pass
 
 def check_fixes(named: Sequence[Bug], folder: Path | None, form: Format) -> Exit:
     """Compare the steps of the named bugs, or all steps, and replay the runs of their warnings."""
-    bugs = named or [*BUGS.values()]
+    bugs = named or [*PLANNED_BUGS.values()]
     record_path = output.make_folder(folder) / RECORD_FILE if folder else None
     steps = [step for step in FIX_ORDER if any(bug.name in step.closes for bug in bugs)]
     found, interrupted = _compare_steps(steps, keeps_current=bool(folder) and not named)
@@ -54,7 +64,7 @@ def check_fixes(named: Sequence[Bug], folder: Path | None, form: Format) -> Exit
             name = f"option A of {bug.name}"
             items.append(Untested(name, bug.not_checked, Exit.NOTHING, is_optional=not named))
     checked = Checklist(
-        "today's Malachi",
+        f"Malachi {PLAN_RELEASE.version}",
         "the reports say what each step closes, and which runs get worse",
         [*items, *interrupted_items(interrupted)],
     )
@@ -116,7 +126,7 @@ def _item_of_step(step: FixStep, result: FixResult) -> Item:
 def _item_of_warning(bug: Bug) -> Item:
     """Return whether a bug's option A makes the run of its warning worse."""
     name = f"the warning of {bug.name}"
-    comparison = Comparison(TODAY, todays_rules_with({bug.name}))
+    comparison = Comparison(planned_rules(()), planned_rules({bug.name}))
     comparison.try_script(script_named(bug.warning_run))
     if comparison.worse:
         return Passed(name, 1, "warning")
@@ -144,5 +154,5 @@ def _warning_lines(bug: Bug) -> Iterator[str]:
 
 
 def _run_lines(run: str, before: Collection[str], after: Collection[str]) -> Iterator[str]:
-    lines = compared_lines(script_named(run), todays_rules_with(before), todays_rules_with(after))
+    lines = compared_lines(script_named(run), planned_rules(before), planned_rules(after))
     return (f"   {line}" for line in lines)

@@ -9,31 +9,37 @@ from malachi_model.checker.model.malachi.bugs.bugs import (
     Bug,
     bug_shown_by,
 )
-from malachi_model.checker.model.malachi.bugs.plan import FIX_ORDER, PLAN, planned_repairs
+from malachi_model.checker.model.malachi.bugs.plan import (
+    FIX_ORDER,
+    PLAN,
+    PLANNED_BUGS,
+    planned_repairs,
+)
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
     ASSUMED,
     ProtocolBug,
 )
-from malachi_model.checker.model.malachi.bugs.today import STATUSES, VERSION, Status, status_of
+from malachi_model.checker.model.malachi.bugs.today import STATUSES, Status, status_of
 from malachi_model.checker.model.malachi.counterexamples.catalogue import (
     KnownCounterexample,
 )
 from malachi_model.checker.model.malachi.fixes.fix_results import recorded
 from malachi_model.checker.report.malachi.bugs.fix_reports import fixes_json
+from malachi_model.reference.releases import NEWEST
 
 
 def plan_json() -> dict[str, object]:
     """Return the local fixes, the repairs in their order, and the bugs that are left, as JSON."""
     fixes = [
         {"bug": it.name, "places": [*it.places], "change": it.fix, "scenarios": [*it.scenarios]}
-        for it in BUGS.values()
+        for it in PLANNED_BUGS.values()
         if it.fix
     ]
     return {
         "order": [list(step.changes) for step in FIX_ORDER],
         "fixes": fixes,
         "plan": [asdict(each) for each in PLAN.values()],
-        "unrepaired": [each.name for each in BUGS.values() if each.unrepaired],
+        "unrepaired": [each.name for each in PLANNED_BUGS.values() if each.unrepaired],
     }
 
 
@@ -44,7 +50,7 @@ def protocol_bugs_json(chosen: Sequence[KnownCounterexample]) -> dict[str, objec
     return {
         "causes": [asdict(bug) for bug in bugs],
         "today": {
-            "version": VERSION,
+            "version": NEWEST.version.removeprefix("v"),
             "holes": {each.name: status_json(status_of(each)) for each in bugs},
             "findings": {
                 name: status_json(each) for name, each in STATUSES.items() if name in names
@@ -75,6 +81,9 @@ def bug_json(bug: Bug) -> dict[str, object]:
     """Return a bug as a JSON object, without the fields that the released schema does not allow."""
     newer = {
         "lines",
+        "places_in",
+        "fixed_in",
+        "test_has_run",
         "fix_in",
         "warning_run",
         "leaves",

@@ -5,7 +5,9 @@ from pathlib import Path
 
 from malachi_model.checker.model.malachi.bugs.bugs import (
     BUGS,
+    OPEN_BUGS,
     Bug,
+    bugs_in,
 )
 from malachi_model.checker.model.malachi.bugs.plan import step_of
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
@@ -63,6 +65,8 @@ from malachi_model.checker.tools.known_bugs.findings_searches import (
     play_model_runs,
     recorded_checklist,
     require_pass,
+    search_closed_cases,
+    search_for_tests,
     search_with_todays_callers,
 )
 from malachi_model.checker.tools.known_bugs.findings_selection import (
@@ -107,7 +111,8 @@ def reproduce_and_show(
     searched = expectations.search_recorded([expectations.expectation_of(each) for each in due])
     runs, of_callers = search_with_todays_callers([] if searched.unsearched else statuses)
     played, of_runs = play_model_runs(subjects if names else [*BUGS.values()])
-    items = [*searched.checklist_items(), *of_callers, *of_runs]
+    of_closed = search_closed_cases(subjects if names else [*BUGS.values()])
+    items = [*searched.checklist_items(), *of_callers, *of_runs, *of_closed]
     expectations.save_counterexamples(searched.caught, folder)
     save_pictures(subjects, runs, folder)
     if form == "json":
@@ -143,9 +148,10 @@ def listing_lines(fixed: DeclaredFixes, *, is_whole: bool) -> Iterable[str]:
         return *overview_lines(), *all_descriptions()
     if not fixed:
         return brief_lines()
-    left = [bug for bug in BUGS.values() if bug.name not in fixed.bugs]
-    heading = f"{len(left)} of the {len(BUGS)} known bugs are left, the worst first:"
-    return heading, "", *table_lines(left, "trigger")
+    bugs = bugs_in(fixed.release)
+    left = [bug for bug in bugs.values() if bug.name not in fixed.bugs]
+    heading = f"{len(left)} of the {len(bugs)} known bugs of {fixed.release.version} are left"
+    return f"{heading}, the worst first:", "", *table_lines(left, "trigger")
 
 
 def save_pictures(
@@ -257,11 +263,11 @@ def show_plan(names: Sequence[str], form: Format = "text") -> Exit:
 def show_bug_report(names: Sequence[str]) -> Exit:
     """Print the report on the one named bug, unless a search contradicts its file."""
     if len(names) != 1:
-        raise CommandError(f"--issue needs one bug, as in: findings {next(iter(BUGS))} --issue")
+        raise CommandError(
+            f"--issue needs one bug, as in: findings {next(iter(OPEN_BUGS))} --issue"
+        )
     bug = bug_named(names[0])
-    runs, of_callers = search_with_todays_callers(
-        [status_of(bug.protocol_bug)] if bug.protocol_bug else []
-    )
+    runs, of_callers = search_for_tests([status_of(bug.protocol_bug)] if bug.protocol_bug else [])
     _, of_runs = play_model_runs([bug])
     require_pass([*of_callers, *of_runs])
     say(bug_report(bug, next(iter(runs.values()), None)))

@@ -1,7 +1,14 @@
 """Searches again for what is recorded about Malachi's bugs, and checks that it is still true."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
+from malachi_model.checker.machine.scopes.machine_bugs import known_bugs_in
+from malachi_model.checker.model.common.bug_files import (
+    bug_files,
+    fix_of,
+    on_release,
+)
 from malachi_model.checker.model.malachi.bugs.bugs import (
     Bug,
 )
@@ -9,11 +16,15 @@ from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
     ProtocolBug,
 )
 from malachi_model.checker.model.malachi.bugs.today import Status
+from malachi_model.checker.model.malachi.fixes.fix_check import harms_without_fixes
+from malachi_model.checker.model.malachi.fixes.fix_options import cases_of
 from malachi_model.checker.model.malachi.scopes.naming import model_named
+from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.report.common.endings import (
     DOCUMENTED,
 )
 from malachi_model.checker.report.malachi.exunit.todays_runs import HarmfulRun, find_harmful_run
+from malachi_model.checker.search.chosen_invariants import judged_by
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.exits import CommandError
@@ -24,6 +35,7 @@ from malachi_model.checker.support.verdicts import (
     Passed,
     conclude,
 )
+from malachi_model.reference.releases import NEWEST, OLDEST
 
 
 def search_with_todays_callers(
@@ -48,6 +60,47 @@ def search_with_todays_callers(
         if run:
             runs[status.counterexample] = run
     return runs, items
+
+
+def search_for_tests(statuses: Sequence[Status]) -> tuple[dict[str, HarmfulRun], list[Item]]:
+    """Do the same on the release whose servers the helper of the ExUnit tests imitates."""
+    oldest = [replace(it, scope=on_release(it.scope, OLDEST)) for it in statuses]
+    return search_with_todays_callers(oldest)
+
+
+def search_closed_cases(subjects: Sequence[Bug | ProtocolBug]) -> Iterator[Item]:
+    """Search the newest release for each script and budget that Malachi is said to have closed."""
+    for bug in (each for each in subjects if isinstance(each, Bug)):
+        for case, scope in cases_of(bug).items():
+            if fix_of(bug.name, case):
+                newest = on_release(scope, NEWEST)
+                yield _item_of_closed(
+                    bug, newest, is_shown=bool(harms_without_fixes(newest, NEWEST))
+                )
+        for name, budget in bug_files()[bug.name].get("budgets", {}).items():
+            if fix_of(bug.name, name) and "callers=today" in name:
+                yield _item_of_closed(
+                    bug, name, is_shown=_is_unexplained(name, budget["invariant"])
+                )
+
+
+def _is_unexplained(name: str, invariant: str) -> bool:
+    """Return whether a budget violates an invariant, and no open bug is the cause."""
+    scope = scope_named(name)
+    assert scope is not None, "a bug's budget is a scope"
+    assert scope.machine is not None, "it is a budget"
+    model = judged_by(scope.build(), {invariant})
+    report = search(model)
+    if report.stopped_by is not None:
+        raise KeyboardInterrupt
+    return report.trace is not None and not known_bugs_in(scope.machine, model, report.trace)
+
+
+def _item_of_closed(bug: Bug, scope: str, *, is_shown: bool) -> Item:
+    name = f"{bug.name} in {NEWEST.version}"
+    if is_shown:
+        return Failed(name, f"it is listed as fixed, but {scope} still does harm")
+    return Passed(name, 1, "scope")
 
 
 def play_model_runs(subjects: Sequence[Bug | ProtocolBug]) -> tuple[dict[str, Trace], list[Item]]:

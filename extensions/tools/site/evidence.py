@@ -9,7 +9,7 @@ from docutils import nodes
 from malachi_model.checker.conform.frontend.reports.event_stream import RunEvents
 from malachi_model.checker.model.cases.deviations import known_deviations
 from malachi_model.checker.model.common.scope_levels import Level
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS, FIRST
+from malachi_model.checker.model.malachi.bugs.bugs import FIRST, OPEN_BUGS
 from malachi_model.checker.model.malachi.bugs.plan import FIX_ORDER
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.defects.defects import DEFECTS
@@ -105,7 +105,7 @@ def known_bugs_page() -> nodes.section:
     which begins with their table.
     """
     known = {each.name: each for each in COUNTEREXAMPLES}
-    cells = map(bug_overview.bug_row, BUGS.values())
+    cells = map(bug_overview.bug_row, OPEN_BUGS.values())
     rows = (
         row([[link(name, f"findings.html#{name}")], *([it] for it in rest)])
         for name, *rest in cells

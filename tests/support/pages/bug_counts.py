@@ -7,7 +7,7 @@ import re
 from collections import Counter
 from pathlib import Path
 
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS
+from malachi_model.checker.model.malachi.bugs.bugs import OPEN_BUGS
 from malachi_model.checker.support.output import write_file
 from malachi_model.reference.repair_table import REPAIRS
 
@@ -33,12 +33,12 @@ PHRASES = {
 
 def with_counts(text, phrases):
     """Return a text in which each of these phrases has the present numbers."""
-    losing = Counter(bug.evidence for bug in BUGS.values() if bug.hides)
+    losing = Counter(bug.evidence for bug in OPEN_BUGS.values() if bug.hides)
     counts = {
-        "bugs": len(BUGS),
+        "bugs": len(OPEN_BUGS),
         "repairs": len(REPAIRS),
-        "flaws": sum(bug.protocol_bug is not None for bug in BUGS.values()),
-        "every": Counter(bug.evidence for bug in BUGS.values()),
+        "flaws": sum(bug.protocol_bug is not None for bug in OPEN_BUGS.values()),
+        "every": Counter(bug.evidence for bug in OPEN_BUGS.values()),
         "losing": losing,
         "losses": losing.total(),
     }

@@ -1,10 +1,16 @@
-"""The bugs that Malachi has today, with their places in its source: see `known/`."""
+"""The bugs that Malachi has or had, with their places in its source: see `known/`."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from malachi_model.checker.model.common.bug_files import bug_files
+from malachi_model.checker.model.common.bug_files import (
+    FixedIn,
+    bug_files,
+    fix_of,
+    is_in,
+    last_release_with,
+)
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
     OVERVIEW,
     PROTOCOL_BUGS,
@@ -13,6 +19,9 @@ from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
 )
 from malachi_model.checker.model.malachi.bugs.repair_order import in_plan_order
 from malachi_model.checker.model.malachi.bugs.today import STATUSES, Evidence, Status, status_of
+from malachi_model.reference.releases import NAMED, NEWEST, Release
+
+_FRONTEND = ("lib/malachi/broker.ex", "lib/malachi/broker/")
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +39,10 @@ class Bug:
     needs: str
     places: Mapping[str, str]
     lines: Mapping[str, int]
-    """The line of each place, in its file at the commit that `source_of` gives."""
+    """The line of each place, in the release `places_in`."""
+    places_in: str = OVERVIEW["places_in"]
+    fixed_in: FixedIn | None = None
+    test_has_run: bool = False
     evidence: Evidence = "run"
     repairs: Sequence[str] = ()
     """The repairs that close all of it, in the plan's order, without those that they need."""
@@ -67,21 +79,42 @@ class Bug:
         return _PROTOCOL_BUGS.get(self.name)
 
     @property
+    def commit(self) -> str:
+        """The commit of its places."""
+        return NAMED[self.places_in].commit
+
+    @property
+    def is_fixed_in_frontend(self) -> bool:
+        """Whether its smallest fix is in `Broker`, or in a module below it."""
+        return bool(self.fix_in) and file_of(self.fix_in).startswith(_FRONTEND)
+
+    @property
+    def last_release(self) -> Release:
+        """The newest release that has it."""
+        return last_release_with(self.name)
+
+    def is_in(self, release: Release) -> bool:
+        """Return whether a release has it."""
+        return is_in(release, self.name)
+
+    @property
     def open_cases(self) -> str:
         """The cases that its smaller fix `leaves`, in words."""
         return "; ".join(_PROTOCOL_BUGS[self.name].variants[case] for case in self.leaves)
 
 
 def reachable_counterexamples(bug: ProtocolBug) -> list[Status]:
-    """Return the statuses of a bug's counterexamples that can happen in today's Malachi."""
-    return [STATUSES[each] for each in bug.variants if STATUSES[each].is_reachable]
+    """Return the statuses of a bug's counterexamples that can happen in some release."""
+    return [STATUSES[each] for each in bug.variants if STATUSES[each].was_reachable]
 
 
 def _parse_bug(name: str, file: Mapping[str, Any]) -> Bug:
     """Build a `Bug` from its file, and from the protocol bug of the same name, if any."""
     read_elsewhere = {"rank", "first", "budgets", "design", "counterexamples"}
+    read_elsewhere |= {"since", "partly_fixed_in"}
     entry = {key: value for key, value in file.items() if key not in read_elsewhere}
     entry |= {
+        "fixed_in": fix_of(name),
         "places": {place: fault for place, (_, fault) in entry["places"].items()},
         "lines": {place: line for place, (line, _) in entry["places"].items()},
     }
@@ -120,10 +153,15 @@ def bug_name_of(cause: str) -> str | None:
     return bug.name if bug else None
 
 
-def source_of(place: str) -> tuple[str, str]:
-    """Return the file of a place such as `Broker.put_cache/3`, and the Malachi commit we read."""
-    file, commit = OVERVIEW["modules"][place.partition(".")[0]]
-    return file, commit
+def file_of(place: str) -> str:
+    """Return the file of a place such as `Broker.put_cache/3`."""
+    file: str = OVERVIEW["modules"][place.partition(".")[0]]
+    return file
+
+
+def bugs_in(release: Release) -> dict[str, Bug]:
+    """Return the bugs that a release has, the worst first."""
+    return {name: bug for name, bug in BUGS.items() if bug.is_in(release)}
 
 
 _PROTOCOL_BUGS = {each.name: each for each in PROTOCOL_BUGS}
@@ -131,20 +169,17 @@ REPOSITORY: str = OVERVIEW["repository"]
 BUGS: Mapping[str, Bug] = {
     name: _parse_bug(name, file) for name, file in bug_files().items() if "rank" in file
 }
-"""Malachi's bugs by name, the worst first."""
+"""The bugs of all releases by name, the worst first. No bug is ever deleted."""
+OPEN_BUGS: Mapping[str, Bug] = bugs_in(NEWEST)
+CLOSED_BUGS: Mapping[str, Bug] = {name: bug for name, bug in BUGS.items() if bug.fixed_in}
 FIRST: Mapping[str, str] = {
-    name: reason
-    for (_, reason), name in sorted(
-        (file["first"], name) for name, file in bug_files().items() if "first" in file
-    )
+    name: bug_files()[name]["first"] for name in OPEN_BUGS if "first" in bug_files()[name]
 }
-"""The names of the leading bugs, in that order, each with the reason for its rank."""
-NOT_FIRST: str = OVERVIEW["not_first"]
-"""Why a bug that does as much harm as those in `FIRST` is not among them."""
+"""The names of the leading open bugs, the worst first, each with the reason for its rank."""
 FIXED: Mapping[str, str] = OVERVIEW["fixed"]
 """For each known deviation that today's source no longer has, the reason."""
 RANKED_PROTOCOL_BUGS: tuple[ProtocolBug, ...] = (
     *(each.protocol_bug for each in BUGS.values() if each.protocol_bug),
     *(each for each in PROTOCOL_BUGS if each.name not in BUGS),
 )
-"""All protocol bugs: first those that Malachi has today, in the order of `BUGS`."""
+"""All protocol bugs: first those that Malachi has or had, in the order of `BUGS`."""

@@ -1,7 +1,7 @@
 """The order in which we advise fixing Malachi's bugs, and the repairs in it: see `plan.toml`.
 
 A *change* is a repair, or a local fix, which has the name of its bug. A *step* of the order is one
-or more changes that are released together.
+or more changes that are released together. The order was found and compared on `PLAN_RELEASE`.
 """
 
 import re
@@ -9,11 +9,20 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from importlib.resources import files
 
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS, Bug
+from malachi_model.checker.model.malachi.bugs.bugs import (
+    BUGS,
+    Bug,
+    bugs_in,
+)
 from malachi_model.checker.model.malachi.bugs.repair_order import LISTED, STEPS
 from malachi_model.checker.model.malachi.bugs.today import STATUSES
 from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
+from malachi_model.reference.releases import NAMED
 from malachi_model.reference.today_table import ADOPTED
+
+PLAN_RELEASE = NAMED[LISTED["release"]]
+PLANNED_BUGS: Mapping[str, Bug] = bugs_in(PLAN_RELEASE)
+"""The bugs of that release, some of which Malachi has closed since."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,9 +57,9 @@ def _planned_repairs() -> Iterator[PlannedRepair]:
     """Yield the repairs, each with its own cost or else that of `spec/repairs.md`."""
     chapter = files("malachi_model.spec").joinpath("repairs.md").read_text("utf-8")
     costs = dict(re.findall(r"(?m)^\| `([\w-]+)` \|[^|]*\|[^|]*\| ([^|]*) \|", chapter))
-    tested = [each for each in STATUSES.values() if each.promise and each.is_reachable]
+    tested = [each for each in STATUSES.values() if each.promise and each.was_reachable]
     for number, name in enumerate(LISTED["plan"], 1):
-        closes = [it.name for it in BUGS.values() if name in it.repairs[-1:]]
+        closes = [it.name for it in PLANNED_BUGS.values() if name in it.repairs[-1:]]
         tests = [it.counterexample for it in tested if name in it.repairs[-1:]]
         fields = {"cost": costs[name], **LISTED["plan"][name]}
         yield PlannedRepair(number, name, closes=closes, tests=tests, **fields)
@@ -90,7 +99,7 @@ def advised_changes(bug: Bug) -> tuple[str, ...]:
 
 def bugs_closed_by(changes: Collection[str]) -> tuple[str, ...]:
     """Return the bugs whose advised changes are all among these, the worst first."""
-    needs = {name: set(advised_changes(bug)) for name, bug in BUGS.items()}
+    needs = {name: set(advised_changes(bug)) for name, bug in PLANNED_BUGS.items()}
     return tuple(name for name, needed in needs.items() if needed and needed.issubset(changes))
 
 

@@ -4,7 +4,10 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Literal
 
-from malachi_model.checker.model.common.bug_files import bug_files
+from malachi_model.checker.model.common.bug_files import (
+    bug_files,
+    bugs_not_in,
+)
 from malachi_model.checker.model.malachi.bugs.repair_order import (
     STEPS,
     in_plan_order,
@@ -89,7 +92,8 @@ def open_bugs(repairs: Collection[str]) -> list[ProtocolBug]:
 
 def bugs_left_in(rules: Rules) -> tuple[str, ...]:
     """Return the names of the bugs that some rules have: of the protocol, and of Malachi's code."""
-    return (*(bug.name for bug in open_bugs(rules.repairs)), *sorted(rules.code_bugs))
+    unrepaired = (*(bug.name for bug in open_bugs(rules.repairs)), *sorted(rules.code_bugs))
+    return tuple(bug for bug in unrepaired if bug not in bugs_not_in(rules.release))
 
 
 def fixes_of(bug: str) -> frozenset[str]:

@@ -7,9 +7,14 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import Literal, get_args
 
-from malachi_model.checker.model.common.bug_files import bug_files
+from malachi_model.checker.model.common.bug_files import (
+    FixedIn,
+    bug_files,
+    bugs_not_in,
+    fix_of,
+    where_shown,
+)
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
-    OVERVIEW,
     PROTOCOL_BUGS,
     ProtocolBug,
     bugs_with_invariants,
@@ -45,13 +50,15 @@ class Status:
     scope: str = ""
     """The scope whose search confirms the verdict, or an empty string if there is none.
 
-    Its name has the setting `callers=today`, which models Malachi's real callers.
+    Its setting `callers` names the newest release, or the last one before `fixed_in`.
     """
     is_new: bool = False
     lacks_caller: bool = False
     repairs: tuple[str, ...] = ()
     promise: str = ""
     switch: str = ""
+    fixed_in: FixedIn | None = None
+    """Where Malachi has closed it, if a release that we model could still reach it."""
 
     @property
     def is_reachable(self) -> bool:
@@ -59,20 +66,29 @@ class Status:
         return self.verdict == "reachable"
 
     @property
-    def is_in_code(self) -> bool:
-        """Whether Malachi's code has the flaw, even if no client can trigger it today."""
-        return self.is_reachable or self.lacks_caller
+    def was_reachable(self) -> bool:
+        """Whether it can happen in any release that we model."""
+        return self.is_reachable or self.fixed_in is not None
 
     @property
-    def rank(self) -> tuple[bool, int]:
-        """The sort key: counterexamples that can happen today come first,
-        then stronger evidence.
-        """
-        return not self.is_reachable, get_args(Evidence).index(self.evidence)
+    def is_in_code(self) -> bool:
+        """Whether the code of some release has the flaw, even if no client can trigger it."""
+        return self.was_reachable or self.lacks_caller
+
+    @property
+    def rank(self) -> tuple[bool, bool, int]:
+        """The sort key: what can happen today, then what could, then the stronger evidence."""
+        return (
+            not self.is_reachable,
+            not self.was_reachable,
+            get_args(Evidence).index(self.evidence),
+        )
 
     @property
     def in_words(self) -> str:
         """A sentence on whether the counterexample can happen in Malachi, with the evidence."""
+        if self.fixed_in:
+            return f"fixed in Malachi {self.fixed_in}"
         said = f"{self.verdict} in Malachi ({EVIDENCE[self.evidence]})"
         return f"{said}: {self.note}" if self.note else said
 
@@ -81,12 +97,13 @@ def _parse_status(bug: ProtocolBug, counterexample: str) -> Status:
     entry = {**bug_files()[bug.name]["counterexamples"][counterexample]}
     del entry["variant"]
     scope = f"{entry['scope']}:callers=today" if "scope" in entry else ""
+    scope = where_shown(scope, bug.name, counterexample)
+    if (fix := fix_of(bug.name, counterexample)) and entry["verdict"] == "reachable":
+        entry |= {"verdict": "fixed", "fixed_in": fix}
     repairs = in_plan_order(entry.get("repairs", bug.repairs))
     return Status(counterexample, **{**entry, "scope": scope, "repairs": repairs})
 
 
-VERSION: str = OVERVIEW["version"]
-"""The newest version of Malachi at which a file was read; other files were read at older ones."""
 STATUSES: Mapping[str, Status] = {
     counterexample: _parse_status(bug, counterexample)
     for bug in PROTOCOL_BUGS
@@ -98,26 +115,36 @@ STATUSES: Mapping[str, Status] = {
 def status_of(bug: ProtocolBug) -> Status:
     """Return a bug's status in today's Malachi, which is the status of one of its counterexamples.
 
-    If some counterexamples can happen today, the one with the strongest evidence is chosen.
+    If some can happen, or could in an older release, the one with the strongest evidence is chosen.
     Otherwise the one with the weakest evidence is chosen, because ruling out the bug depends on it.
     """
     variants = [STATUSES[each] for each in bug.variants]
-    choose = min if any(each.is_reachable for each in variants) else max
+    choose = min if any(each.was_reachable for each in variants) else max
     return choose(variants, key=lambda each: each.rank)
 
 
-ABSENT_BUGS = frozenset(each.name for each in PROTOCOL_BUGS if not status_of(each).is_in_code)
-"""The bugs of the documented protocol that today's Malachi does not have."""
+_NEVER_IN_CODE = frozenset(each.name for each in PROTOCOL_BUGS if not status_of(each).is_in_code)
 BROKEN_BY_CODE_BUG: Mapping[str, list[str]] = {bug: bug_files()[bug]["breaks"] for bug in CODE_BUGS}
 """The invariants that each bug of `CODE_BUGS` breaks."""
 
 
-def bugs_open_today(bugs: Collection[str]) -> tuple[tuple[str, tuple[str, ...]], ...]:
-    """Return each named bug that Malachi's code has, with the invariants that it breaks."""
+def absent_bugs(version: str) -> frozenset[str]:
+    """Return the known bugs that a release does not have. They excuse nothing there."""
+    return _NEVER_IN_CODE | bugs_not_in(version)
+
+
+def bugs_open_in(version: str, bugs: Collection[str]) -> tuple[tuple[str, tuple[str, ...]], ...]:
+    """Return each named bug that a release has, with the invariants that it breaks.
+
+    The version "" stands for the documented protocol.
+    """
+    if not version:
+        return bugs_with_invariants(bugs)
+    bugs = set(bugs) - absent_bugs(version)
     of_code = ((bug, tuple(breaks)) for bug, breaks in BROKEN_BY_CODE_BUG.items() if bug in bugs)
     of_protocol = (
         (bug, (*breaks, *bug_files()[bug]["design"].get("also_breaks", ())))
-        for bug, breaks in bugs_with_invariants(set(bugs) - ABSENT_BUGS)
+        for bug, breaks in bugs_with_invariants(bugs)
     )
     # The first bug that fits gets the blame, and those of the code have the narrower triggers.
     return (*of_code, *of_protocol)

@@ -14,6 +14,9 @@ from collections.abc import Callable, Hashable, Iterable, Iterator
 from functools import cache
 from typing import Any, NamedTuple, Protocol, TypeVar, get_type_hints
 
+from malachi_model.checker.model.common.bug_files import (
+    bugs_not_in,
+)
 from malachi_model.checker.model.malachi.calls.rules import Copies, Rules
 from malachi_model.checker.model.malachi.cluster.state import Callers, Disks, Setup, Surroundings
 from malachi_model.checker.model.malachi.guarantees.internal_events import (
@@ -131,14 +134,14 @@ def detects(bug: str, repair: str | None = None) -> Callable[[Notices], Notices]
 
 @cache
 def _active_detectors(
-    repairs: frozenset[str], code_bugs: frozenset[str], bugs: frozenset[str] | None
+    repairs: frozenset[str], code_bugs: frozenset[str], release: str, bugs: frozenset[str] | None
 ) -> dict[type, list[Opening]]:
     """Return by event class the detectors of `bugs` (None for all) that are still open."""
     found: dict[type, list[Opening]] = {}
     for kind, opening in OPENINGS:
         bug = opening.protocol_bug
         is_open = opening.repair not in repairs if opening.repair else bug in code_bugs
-        if is_open and (bugs is None or bug in bugs):
+        if is_open and bug not in bugs_not_in(release) and (bugs is None or bug in bugs):
             found.setdefault(kind, []).append(opening)
     return found
 
@@ -146,7 +149,7 @@ def _active_detectors(
 def triggered_bugs(cluster: Cluster, happening: object) -> Iterator[tuple[str, TopicName]]:
     """Yield each known bug that an internal event triggers, with the topic that it touches."""
     rules = cluster.rules
-    detectors = _active_detectors(rules.repairs, rules.code_bugs, cluster.setup.bugs)
+    detectors = _active_detectors(rules.repairs, rules.code_bugs, rules.release, cluster.setup.bugs)
     for opening in detectors.get(type(happening), ()):
         if found := opening.notices(happening, cluster):
             topics = _topics_of(happening) if found is True else found

@@ -4,19 +4,25 @@
 
 These are a fix of their own in their frontend, the fix that we advise, one option of a bug's
 report, and their own rules. That file looks like `local_fixes.py`, but each function has the name
-of the rule that it replaces.
+of the rule that it replaces. An entry for a bug that the release no longer has only gets a note.
 """
 
 import json
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, field, fields
+from dataclasses import dataclass, field, fields, replace
 from functools import partial
 from pathlib import Path
 
 from malachi_model.checker.machine.user_files import UserFiles
 from malachi_model.checker.machine.user_sources import UserSource
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS, Bug
+from malachi_model.checker.model.common.bug_files import (
+    bugs_not_in,
+)
+from malachi_model.checker.model.malachi.bugs.bugs import (
+    BUGS,
+    Bug,
+)
 from malachi_model.checker.model.malachi.bugs.plan import (
     FIX_ORDER,
     advised_changes,
@@ -34,6 +40,7 @@ from malachi_model.checker.support.signatures import signature
 from malachi_model.checker.support.wording import DataFileError, listed, unknown
 from malachi_model.checker.versions.evidence import note
 from malachi_model.reference.local_fixes import LOCAL_FIXES
+from malachi_model.reference.releases import NEWEST, Release
 from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.today_table import CODE_BUGS, REPLACED_BY
 
@@ -79,6 +86,20 @@ class DeclaredFixes:
     entries: tuple[DeclaredFix, ...] = ()
     outside: frozenset[str] = frozenset()
     """The bugs whose fixes also change code outside the frontend: the setting `outside`."""
+    release: Release = NEWEST
+    """The release that the fixes are made in."""
+    closed: tuple[DeclaredFix, ...] = ()
+    """The entries whose bugs that release does not have. They are not among `entries`."""
+
+    def on(self, release: Release) -> DeclaredFixes:
+        """Return the same setting for a release."""
+        declared = (*self.entries, *self.closed)
+        entries = tuple(fix for fix in declared if fix.bug.is_in(release))
+        closed = tuple(fix for fix in declared if fix not in entries)
+        return replace(self, entries=entries, release=release, closed=closed)
+
+    def _with_only(self, entries: Iterable[DeclaredFix]) -> DeclaredFixes:
+        return DeclaredFixes(tuple(entries)).on(self.release)
 
     def __bool__(self) -> bool:
         """Return whether any bug is declared fixed."""
@@ -97,7 +118,7 @@ class DeclaredFixes:
     @property
     def ours(self) -> DeclaredFixes:
         """The same entries, with our smallest fix in the place of each of the maintainer's."""
-        return DeclaredFixes(tuple(fix.as_ours() for fix in self.entries))
+        return self._with_only(fix.as_ours() for fix in self.entries)
 
     @property
     def without_frontend(self) -> DeclaredFixes:
@@ -112,15 +133,13 @@ class DeclaredFixes:
             for fix in self.entries
             if not fix.is_own_way or fix.as_ours().changes & needed
         )
-        return DeclaredFixes(tuple(entries), self.outside)
+        return replace(self, entries=tuple(entries))
 
     @property
     def around(self) -> DeclaredFixes:
         """The entries that our callers, stores and control plane get, around a user's frontend."""
-        return DeclaredFixes(
-            tuple(
-                it for it in self.entries if it.file or (it.changes and it.bug.name in self.outside)
-            )
+        return self._with_only(
+            it for it in self.entries if it.file or (it.changes and it.bug.name in self.outside)
         )
 
     @property
@@ -144,7 +163,8 @@ class DeclaredFixes:
     def bugs(self) -> tuple[str, ...]:
         """The named bugs that are fixed in full, and then the others that the changes close."""
         named = (fix.bug.name for fix in self.entries if not fix.leaves)
-        return tuple(dict.fromkeys((*named, *bugs_closed_by(self.covered))))
+        others = (bug for bug in bugs_closed_by(self.covered) if BUGS[bug].is_in(self.release))
+        return tuple(dict.fromkeys((*named, *others)))
 
     @property
     def partial(self) -> list[DeclaredFix]:
@@ -154,9 +174,10 @@ class DeclaredFixes:
     @property
     def cases(self) -> dict[str, str]:
         """The cases whose harm has to end, each with its bug."""
-        cases = {case: bug for bug in self.bugs for case in cases_of(BUGS[bug])}
+        cases = {case: bug for bug in self.bugs for case in cases_of(BUGS[bug], self.release)}
         for fix in self.partial:
-            cases |= {case: fix.bug.name for case in cases_of(fix.bug) if case not in fix.leaves}
+            shown = cases_of(fix.bug, self.release)
+            cases |= {case: fix.bug.name for case in shown if case not in fix.leaves}
         return cases
 
     @property
@@ -170,19 +191,20 @@ class DeclaredFixes:
         return f"fixed: {', '.join(fix.entry for fix in self.entries) or 'nothing'}"
 
     def rules(self, further: frozenset[str] = frozenset()) -> Rules:
-        """Return today's rules with these fixes and `further` ones. A file is applied only once."""
+        """Return the release's rules with these fixes and `further` ones, and each file once."""
         own = {str(fix.file): fix.functions for fix in self.own}
-        return todays_rules_with(self.changes | further, own)
+        return todays_rules_with(self.changes | further, own, self.release)
 
     def with_advised_fix(self, bug: Bug) -> DeclaredFixes:
         """Return these fixes with the entry for one more bug."""
         added = DeclaredFix(bug.name, bug, frozenset(advised_changes(bug)))
-        return DeclaredFixes((*self.entries, added))
+        return self._with_only((*self.entries, added))
 
     def with_entries(self, entries: Iterable[str]) -> DeclaredFixes:
         """Return these fixes with more of ours. Each replaces any older entry of its bug."""
-        added = read_fixes([*entries], Path()).entries
-        return DeclaredFixes(tuple({fix.bug.name: fix for fix in self.entries + added}.values()))
+        added = read_fixes([*entries], Path(), self.release)
+        declared = (*self.entries, *added.entries, *added.closed)
+        return self._with_only({fix.bug.name: fix for fix in declared}.values())
 
     def without_own_ways(self, entries: Iterable[str]) -> list[str]:
         """Return those of some advised entries whose bugs are not fixed in the user's own way."""
@@ -201,11 +223,9 @@ class DeclaredFixes:
 
     def without_file(self, file: Path | None) -> DeclaredFixes:
         """Return the same claims, but with no rules in one of the files."""
-        return DeclaredFixes(
-            tuple(
-                DeclaredFix(fix.entry, fix.bug, file=file) if fix.file == file else fix
-                for fix in self.entries
-            )
+        return self._with_only(
+            DeclaredFix(fix.entry, fix.bug, file=file) if fix.file == file else fix
+            for fix in self.entries
         )
 
     @contextmanager
@@ -252,13 +272,24 @@ class DeclaredFixes:
         named = {fix.bug.name for fix in self.entries}
         if others := [bug for bug in self.bugs if bug not in named]:
             lines.append(f"These changes also fix {listed(others)}.")
-        return lines + self.incomplete_steps()
+        return lines + self.notes() + self.incomplete_steps()
+
+    def notes(self) -> list[str]:
+        """Return a line on each entry whose bug the release does not have."""
+        return [
+            f'Note: Malachi fixed {fix.bug.name} in {fix.bug.fixed_in}, so "{fix.entry}" in `fixed`'
+            " has no effect."
+            if fix.bug.fixed_in
+            else f"Note: Malachi {self.release.version} does not have {fix.bug.name} yet."
+            for fix in self.closed
+        ]
 
     def advice(self) -> str:
         """Return a sentence on the next step of the advised order."""
-        if (step := next_step(self.bugs)) is None:
+        gone = bugs_not_in(self.release.version).union(self.bugs)
+        if (step := next_step(gone)) is None:
             return "Every step of our order of fixes is done."
-        bugs = listed([name for name in step.closes if name not in self.bugs])
+        bugs = listed([name for name in step.closes if name not in gone])
         return (
             f"Step {step.number} of our order fixes {bugs}."
             " `malachi-model findings --plan` has its changes, and its line of `fixed`."
@@ -268,7 +299,7 @@ class DeclaredFixes:
 NO_FIXES = DeclaredFixes()
 
 
-def read_fixes(entries: Sequence[str], folder: Path) -> DeclaredFixes:
+def read_fixes(entries: Sequence[str], folder: Path, release: Release = NEWEST) -> DeclaredFixes:
     """Parse the setting, and load its files from `folder`. Raises CommandError."""
     fixes: dict[str, DeclaredFix] = {}
     files = UserFiles()
@@ -286,11 +317,11 @@ def read_fixes(entries: Sequence[str], folder: Path) -> DeclaredFixes:
         if choice.endswith(".py"):
             file = folder / choice
             fixes[name] = DeclaredFix(entry, bug, file=file, functions=_rules_in(file, bug, files))
-        elif choice == OWN_WAY:
+        elif choice == OWN_WAY or (bug.fixed_in and not (colon or advised_changes(bug))):
             fixes[name] = DeclaredFix(entry, bug)
         else:
             fixes[name] = DeclaredFix(entry, bug, _our_changes(bug, choice if colon else None))
-    return DeclaredFixes(tuple(fixes.values()))
+    return DeclaredFixes(tuple(fixes.values())).on(release)
 
 
 def _our_changes(bug: Bug, letter: str | None) -> frozenset[str]:

@@ -4,12 +4,13 @@ A *case* is a script that shows a known bug. `paired_search` lists the runs that
 random ones, and `paired_runs` says what counts as harm.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
 from functools import cache, partial
 from typing import NamedTuple
 
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS
+from malachi_model.checker.model.malachi.bugs.plan import PLAN_RELEASE
 from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.calls.todays_rules import todays_rules_with
 from malachi_model.checker.model.malachi.cluster.search.model import ScriptSpace
@@ -32,6 +33,7 @@ from malachi_model.checker.model.malachi.fixes.paired_search import harmful_shor
 from malachi_model.checker.model.malachi.random.player import Player
 from malachi_model.checker.model.malachi.random.shrinking import PathShrinker, script_of
 from malachi_model.checker.model.malachi.scopes.naming import settings_named
+from malachi_model.reference.releases import NAMED, Release
 
 
 class Start(NamedTuple):
@@ -54,7 +56,12 @@ STARTS = (
 CASES: Mapping[str, str] = {
     case: scope for bug in BUGS.values() for case, scope in cases_of(bug).items()
 }
-TODAY = todays_rules_with(())
+
+
+@cache
+def unfixed(release: Release) -> Rules:
+    """Return the rules of a release without any of our fixes."""
+    return todays_rules_with((), release=release)
 
 
 class WorseRun(NamedTuple):
@@ -145,18 +152,18 @@ def closed_cases(rules: Rules, cases: Iterable[str] = CASES) -> tuple[str, ...]:
     """Return those of the cases whose harm has ended in every interleaving."""
 
     def is_closed(scope: str) -> bool:
-        today = harms_today(scope)
+        before = harms_without_fixes(scope, NAMED[rules.release])
         # A fix may turn a loss into an error. It then closes the case, at a cost.
-        forbidden = UNSAFE if today & UNSAFE else UNSAFE | today
-        return bool(today) and forbidden.isdisjoint(harms_in(scope, rules))
+        forbidden = UNSAFE if before & UNSAFE else UNSAFE | before
+        return bool(before) and forbidden.isdisjoint(harms_in(scope, rules))
 
     return tuple(case for case in cases if is_closed(CASES[case]))
 
 
 @cache
-def harms_today(scope: str) -> Harms:
-    """Return the kinds of harm in a scope without any fix."""
-    return harms_in(scope, TODAY)
+def harms_without_fixes(scope: str, release: Release) -> Harms:
+    """Return the kinds of harm that a scope does in a release."""
+    return harms_in(scope, unfixed(release))
 
 
 def harms_in(scope: str, rules: Rules) -> Harms:
@@ -180,3 +187,8 @@ def script_named(scope: str) -> Script:
     settings = settings_named(scope)
     assert settings is not None, f"{scope} names a script"
     return settings.script
+
+
+def planned_rules(changes: Collection[str]) -> Rules:
+    """Return the rules of the plan's release with some changes."""
+    return todays_rules_with(changes, release=PLAN_RELEASE)

@@ -3,15 +3,22 @@
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+from malachi_model.checker.model.common.bug_files import (
+    is_in,
+    last_release_with,
+    on_release,
+)
 from malachi_model.checker.model.malachi.bugs.bugs import Bug, reachable_counterexamples
 from malachi_model.checker.model.malachi.bugs.plan import (
     FIX_ORDER,
+    PLAN_RELEASE,
     advised_changes,
     earlier_fixes,
     planned_repairs,
     step_of,
 )
 from malachi_model.checker.model.malachi.fixes.fix_results import ChangeSet, FixResult
+from malachi_model.reference.releases import Release
 
 Results = Mapping[ChangeSet, FixResult]
 
@@ -67,19 +74,23 @@ def options_of(bug: Bug) -> list[FixOption]:
     return options
 
 
-def cases_of(bug: Bug) -> dict[str, str]:
-    """Return the scopes that show a bug on today's rules,
-    by counterexample or else by their own name.
+def cases_of(bug: Bug, release: Release | None = None) -> dict[str, str]:
+    """Return the scopes that show a bug in a release, by counterexample or else by their own name.
+
+    Without a release, return all, each for the last release that it shows the bug in.
     """
     if bug.protocol_bug:
-        return {
-            it.counterexample: it.scope
-            for it in reachable_counterexamples(bug.protocol_bug)
-            if it.scope
-        }
-    if run := bug.model_run or bug.deviating_run:
-        return {bug.name: run.replace("run:", "run:callers=today,")}
-    return {script: f"{script}:callers=today" for script in bug.scripts}
+        reachable = reachable_counterexamples(bug.protocol_bug)
+        scopes = {it.counterexample: it.scope for it in reachable if it.scope}
+    elif run := bug.model_run or bug.deviating_run:
+        scopes = {bug.name: run.replace("run:", "run:callers=today,")}
+    else:
+        scopes = {script: f"{script}:callers=today" for script in bug.scripts}
+    return {
+        case: on_release(scope, release or last_release_with(bug.name, case))
+        for case, scope in scopes.items()
+        if release is None or is_in(release, bug.name, case)
+    }
 
 
 def scripts_of(bug: Bug) -> dict[str, str]:
@@ -93,8 +104,9 @@ def scripts_of(bug: Bug) -> dict[str, str]:
 
 def closed_and_open(bug: Bug, result: FixResult) -> tuple[list[str], list[str]]:
     """Return the cases of a bug that some changes close, and those that they leave open."""
-    closed = [case for case in cases_of(bug) if case in result.closes]
-    return closed, [case for case in cases_of(bug) if case not in closed]
+    cases = cases_of(bug, PLAN_RELEASE)
+    closed = [case for case in cases if case in result.closes]
+    return closed, [case for case in cases if case not in closed]
 
 
 def untried_counterexamples(bug: Bug) -> list[str]:

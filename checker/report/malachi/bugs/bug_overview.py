@@ -7,20 +7,25 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from textwrap import fill
 
+from malachi_model.checker.model.common.bug_files import (
+    where_shown,
+)
 from malachi_model.checker.model.malachi.bugs.bugs import (
     BUGS,
     FIRST,
     FIXED,
-    NOT_FIRST,
+    OPEN_BUGS,
     RANKED_PROTOCOL_BUGS,
     Bug,
-    source_of,
+    file_of,
 )
 from malachi_model.checker.model.malachi.bugs.plan import (
     AFTERWARDS,
     FIX_ORDER,
     OMISSIONS,
     PLAN,
+    PLAN_RELEASE,
+    PLANNED_BUGS,
     PlannedRepair,
     earlier_fixes,
     planned_repairs,
@@ -46,6 +51,7 @@ from malachi_model.checker.report.malachi.bugs.fix_reports import (
     trials_in_words,
     what_was_tried,
 )
+from malachi_model.reference.releases import NEWEST
 from malachi_model.reference.repair_table import REPAIRS
 
 DESPITE_HARM = (
@@ -59,14 +65,10 @@ FIX_FIRST = (
     "These five matter most. We ranked them by harm, by how easily they are triggered, and by the"
     " size of the fix."
 )
-FIRST_WERE_TRIED = (
-    "Each of the five has a test that failed without its fix A and passed with it. The tests"
-    " ran on a shortened copy of Malachi's functions, and not in a checkout."
-)
 LEGEND = (
     'The evidence is "run" if we reproduced the bug on Malachi\'s modules with imitated servers,'
     ' "read" if we found it in the source, and "modelled" if only our model shows it. A language'
-    " model read the source, at several commits, and ranked the bugs. On running nodes of v0.7.8 we"
+    " model read the source, and ranked the bugs. On running nodes of v0.7.8 we"
     " also saw split-ids, and with caveats expired-range and blank-primary. For short-set, those"
     " nodes showed a segment with two of its three replicas, but no loss."
 )
@@ -91,15 +93,28 @@ def assumed_counterexamples() -> dict[str, Assumption]:
 
 
 def bug_count_sentence() -> str:
-    """Return a sentence that counts Malachi's bugs."""
-    outside = ", ".join(each.name for each in BUGS.values() if each.no_run)
-    hiding = sum(each.hides for each in BUGS.values())
-    unrepaired = sum(bool(each.unrepaired) for each in BUGS.values())
-    return (
-        f"The Malachi source that we read has {len(BUGS)} known bugs, of which {hiding} can lose"
-        f" or hide records. {unrepaired} of the {len(BUGS)} have no repair."
-        f" Our model has all but {outside}."
+    """Return the sentences that count the open bugs."""
+    outside = ", ".join(bug.name for bug in OPEN_BUGS.values() if bug.no_run)
+    hiding = sum(bug.hides for bug in OPEN_BUGS.values())
+    unrepaired = sum(bool(bug.unrepaired) for bug in OPEN_BUGS.values())
+    said = (
+        f"Malachi {NEWEST.version} has {len(OPEN_BUGS)} known bugs, of which {hiding} can lose"
+        f" or hide records. We know no complete fix for {unrepaired}."
     )
+    return f"{said} Our model has all but {outside}." if outside else said
+
+
+def closed_sentence() -> str:
+    """Return a sentence that names the closed bugs, each with the release of its fix."""
+    names = (f"{bug.name} ({bug.fixed_in.release})" for bug in BUGS.values() if bug.fixed_in)
+    return f"Malachi has fixed {', '.join(names)}."
+
+
+def status_in_words(bug: Bug) -> str:
+    """Return that Malachi has closed a bug, or nothing if it is open."""
+    if bug.fixed_in is None:
+        return ""
+    return f"Malachi fixed it in {bug.fixed_in}. This describes {bug.last_release.version}."
 
 
 def bug_row(bug: Bug) -> tuple[str, ...]:
@@ -117,9 +132,9 @@ def table_lines(bugs: Iterable[Bug], last_column: str) -> Iterator[str]:
 
 def evidence_sentences() -> str:
     """Return how many of the bugs have each kind of evidence."""
-    counts = Counter(bug.evidence for bug in BUGS.values())
+    counts = Counter(bug.evidence for bug in OPEN_BUGS.values())
     return (
-        f"A language model ranked them. Of all the bugs, {counts['run']} were reproduced on a"
+        f"A language model ranked them. Of the open bugs, {counts['run']} were reproduced on a"
         f" shortened copy of Malachi's modules, {counts['read']} were read in its source, and"
         f" {counts['modelled']} show only in our model."
     )
@@ -130,11 +145,12 @@ def brief_lines() -> Iterator[str]:
     yield fill(f"{bug_count_sentence()} These five matter most:", WIDTH)
     yield from ("", *table_lines([BUGS[name] for name in FIRST], "trigger"), "")
     yield fill(evidence_sentences(), WIDTH)
-    others = [name for name in BUGS if name not in FIRST]
+    others = [name for name in OPEN_BUGS if name not in FIRST]
     names = f"The other {len(others)}, the worst first: {', '.join(others)}."
     yield fill(names, WIDTH, break_on_hyphens=False)
-    local = ", ".join(name for name, bug in BUGS.items() if bug.fix_in.startswith("Broker."))
-    tested = f"Fixable in `Broker`, for `conform run`: {local}."
+    yield fill(closed_sentence(), WIDTH, break_on_hyphens=False)
+    local = ", ".join(bug.name for bug in OPEN_BUGS.values() if bug.is_fixed_in_frontend)
+    tested = f"Fixable in the frontend, for `conform run`: {local}."
     yield from (fill(tested, WIDTH, break_on_hyphens=False), "")
     yield f"One bug, with its line and its fix: malachi-model findings {next(iter(FIRST))}"
     yield "The order of fixes we advise:       malachi-model findings --plan"
@@ -155,12 +171,12 @@ def overview_lines() -> Iterator[str]:
             "Why this rank": reason,
         }
         yield from ("", f"{rank}. {name}: {bug.title}", *fact_lines(facts))
-    yield from ("", fill(f"{FIRST_WERE_TRIED} {NOT_FIRST}", WIDTH, break_on_hyphens=False))
 
-    others = [each for each in BUGS.values() if each.name not in FIRST]
+    others = [each for each in OPEN_BUGS.values() if each.name not in FIRST]
     yield from ("", f"The other {len(others)} bugs, the worst first:")
     # The last column, the step of the plan, means nothing to a reader who has not seen the plan.
     yield from table_lines(others, "evidence")
+    yield from ("", fill(closed_sentence(), WIDTH, break_on_hyphens=False))
     yield from ("", fill(LEGEND, WIDTH, break_on_hyphens=False), "")
     yield f"A report to file, with its test: malachi-model findings {next(iter(FIRST))} --issue"
     yield "The order of fixes we advise:    malachi-model findings --plan"
@@ -168,21 +184,19 @@ def overview_lines() -> Iterator[str]:
 
 def line_in_words(bug: Bug, place: str) -> str:
     """Format one of a bug's places with its file, its line and the commit that was read."""
-    file, commit = source_of(place)
-    return f"`{place}` ({file}:{bug.lines[place]} at {commit[:8]})"
+    return f"`{place}` ({file_of(place)}:{bug.lines[place]} at {bug.commit[:8]})"
 
 
 def place_in_words(place: str) -> str:
-    """Format the name of a Malachi function with its file and the commit that was read."""
-    file, commit = source_of(place)
-    return f"`{place}` ({file} at {commit[:8]})"
+    """Format a function that the plan changes with its file and the plan's commit."""
+    return f"`{place}` ({file_of(place)} at {PLAN_RELEASE.commit[:8]})"
 
 
 def model_commands(bug: Bug) -> list[str]:
     """Return the commands that show the model's runs of a bug that is no protocol bug,
     if it has any.
     """
-    commands = [f"check {each}:callers=today" for each in bug.scripts]
+    commands = [f"check {where_shown(f'{it}:callers=today', bug.name, it)}" for it in bug.scripts]
     if bug.finding or bug.model_run:
         commands.append(f"findings {bug.finding}" if bug.finding else f"findings {bug.name} --all")
     return commands
@@ -231,6 +245,7 @@ def _facts_of_bug(bug: Bug) -> dict[str, str]:
     where = f"In `{bug.fix_in}`: " if bug.fix_in else ""
     commands = ", ".join(model_commands(bug))
     facts = {
+        "Status": status_in_words(bug),
         "What happens": protocol_bug.way if protocol_bug else "",
         "A user sees": bug.seen_as,
         "Trigger": bug.needs,
@@ -259,7 +274,8 @@ def _facts_of_bug(bug: Bug) -> dict[str, str]:
 def summary_lines(bug: Bug) -> Iterator[str]:
     """Yield what fits two screens: a bug's harm, trigger and main place, and our advice."""
     whole = _facts_of_bug(bug)
-    facts = {
+    facts = {"Status": whole["Status"]} if bug.fixed_in else {}
+    facts |= {
         "A user sees": bug.seen_as,
         "Trigger": bug.needs,
         "For example": " ".join(bug.steps),
@@ -305,9 +321,11 @@ def counterexample_statuses(subject: Bug | ProtocolBug) -> dict[str, str]:
         mark = (
             f"[{status.verdict}, {status.evidence}] {protocol_bug.variants[status.counterexample]}"
         )
-        lines[status.counterexample] = (
-            mark if status.is_reachable else f"{mark}. Today {status.note}"
-        )
+        if status.fixed_in:
+            mark += f". Fixed in {status.fixed_in}"
+        elif not status.is_reachable:
+            mark += f". Today {status.note}"
+        lines[status.counterexample] = mark
     return lines
 
 
@@ -350,7 +368,9 @@ def all_descriptions() -> Iterator[str]:
 def plan_lines() -> Iterator[str]:
     """Yield the advised order: each change under the number of its step."""
     yield fill(
-        "We advise fixing Malachi's bugs in this order. Release the changes that have the same"
+        f"We advise fixing the bugs of Malachi {PLAN_RELEASE.version} in this order, which we have"
+        f" not compared on a later release. {closed_sentence()}"
+        " Release the changes that have the same"
         " number together. Most bugs also have a smaller fix, which `findings NAME --all` describes"
         " without a recommendation. We compared the steps on the model, but they have never run in"
         " Malachi. The model takes shortcuts, so first read the limits in `malachi-model spec"
@@ -372,7 +392,7 @@ def plan_lines() -> Iterator[str]:
             if result.harms:
                 yield from fact_lines({"Our advice": DESPITE_HARM})
         yield from fact_lines({"Then declare": f"fixed = {json.dumps(step.fixed)}"})
-    left = ", ".join(each.name for each in BUGS.values() if each.unrepaired)
+    left = ", ".join(each.name for each in PLANNED_BUGS.values() if each.unrepaired)
     yield from (
         "",
         fill(AFTERWARDS, WIDTH, break_on_hyphens=False),
@@ -385,7 +405,7 @@ def _facts_of_fix(bug: Bug) -> dict[str, str]:
     tests = "no test"
     if server_test(bug):
         tests = f"mix test test/holes/server_{server_test_name(bug)}, once the fix is declared"
-    elif bug.scenarios or bug.fix_in.startswith("Broker."):
+    elif bug.scenarios or bug.is_fixed_in_frontend:
         # Half a fix can pass the scenarios that show the bug, so the advice names none.
         tests = "conform run, once the fix is declared"
     places = ", ".join(line_in_words(bug, place) for place in bug.places)
@@ -399,7 +419,7 @@ def _facts_of_fix(bug: Bug) -> dict[str, str]:
 
 def facts_of_step(step: PlannedRepair) -> dict[str, str]:
     """Return the paragraphs that describe a step of the plan, by heading."""
-    later = [it.name for it in BUGS.values() if step in planned_repairs(it)]
+    later = [it.name for it in PLANNED_BUGS.values() if step in planned_repairs(it)]
     has_switch = any(STATUSES[each].switch == step.name for each in step.tests)
     tests = " ".join(f"--only finding:{each}" for each in step.tests)
     return {

@@ -9,8 +9,16 @@ from dataclasses import replace
 from shlex import quote
 from textwrap import dedent, fill
 
-from malachi_model.checker.model.malachi.bugs.bugs import FIRST, REPOSITORY, Bug, source_of
-from malachi_model.checker.model.malachi.bugs.plan import PLAN, planned_repairs, step_of
+from malachi_model.checker.model.malachi.bugs.bugs import (
+    REPOSITORY,
+    Bug,
+    file_of,
+)
+from malachi_model.checker.model.malachi.bugs.plan import (
+    PLAN,
+    planned_repairs,
+    step_of,
+)
 from malachi_model.checker.model.malachi.bugs.today import Status, status_of
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.malachi.fixes.fix_options import (
@@ -26,6 +34,7 @@ from malachi_model.checker.report.malachi.bugs.bug_overview import (
     model_commands,
     purge_in_words,
     smallest_fix,
+    status_in_words,
 )
 from malachi_model.checker.report.malachi.bugs.bug_tests import (
     reach_of_test,
@@ -98,7 +107,7 @@ def _bullets(sentences: Iterator[str]) -> str:
 
 def _source_link(bug: Bug, place: str) -> str:
     """Return Markdown that names a place of a bug, and links its line at the commit we read."""
-    file, commit = source_of(place)
+    file, commit = file_of(place), bug.commit
     line = bug.lines[place]
     address = f"{REPOSITORY}/blob/{commit}/{file}#L{line}"
     return f"`{place}`, [{file}:{line} at {commit[:8]}]({address})"
@@ -107,6 +116,7 @@ def _source_link(bug: Bug, place: str) -> str:
 def _context_paragraphs(bug: Bug) -> Iterator[str]:
     """Yield the paragraphs on what users see of a bug, where its code is, and what triggers it."""
     yield f"**{bug.seen_as}**"
+    yield from filter(None, [status_in_words(bug)])
     if bug.upstream:
         yield f"This is known as {REPOSITORY}/issues/{bug.upstream}, so add the report there."
     yield "### Location"
@@ -117,18 +127,14 @@ def _context_paragraphs(bug: Bug) -> Iterator[str]:
 
 def _evidence_sentences(bug: Bug) -> Iterator[str]:
     """Yield what was run, what was read and what was not tried for a bug."""
-    yield (
-        "A language model read these functions and their callers at the linked commits, and counted"
-        " the line numbers."
-    )
-    if bug.name in FIRST:
-        yield "We ran the test below, without and with fix A, on a shortened copy of that code."
-    # The trial of a bug in `FIRST` did run the code that triggers it.
-    if bug.name not in FIRST or bug.evidence == "run":
+    yield ("A language model read these functions and their callers.")
+    if bug.test_has_run:
+        yield "We ran the test below, without and with fix A, on a shortened copy of older code."
+    # That test did run the code that triggers it.
+    if not bug.test_has_run or bug.evidence == "run":
         yield WHAT_RAN[bug.evidence]
     if bug.on_nodes:
         yield f"We tried it on running nodes of v0.7.8, with a few lines changed. {bug.on_nodes}"
-    yield f"We have not tried a running cluster{' of a later version' if bug.on_nodes else ''}."
 
 
 def _fix_options(bug: Bug) -> Iterator[str]:
@@ -154,9 +160,7 @@ def _fix_options(bug: Bug) -> Iterator[str]:
 def _risk_sentences(bug: Bug) -> Iterator[str]:
     """Yield what is assumed in a bug's report, and what its fixes could break."""
     yield from filter(None, (bug.doubt, purge_in_words(bug)))
-    if len({source_of(place)[1] for place in bug.places}) > 1:
-        yield "We read these files at different commits, and not as one tree."
-    if bug.name in FIRST:
+    if bug.test_has_run:
         yield "Fix A has not run against today's test suite, and we did not measure its cost."
     else:
         yield "We derived option A from the source, and have not tried it on Malachi's code."

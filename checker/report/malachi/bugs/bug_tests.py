@@ -10,14 +10,16 @@ A test can see a fix only if it runs the module that the fix changes. There are 
 import re
 from importlib.resources import files
 
-from malachi_model.checker.model.malachi.bugs.bugs import FIRST, Bug
+from malachi_model.checker.model.malachi.bugs.bugs import (
+    Bug,
+)
 from malachi_model.checker.model.malachi.bugs.today import status_of
 from malachi_model.checker.report.malachi import exunit
 from malachi_model.checker.report.malachi.exunit.version_guard import version_guard
 from malachi_model.checker.support.inputs import shipped_toml
 
-RUN_BY_GENERATED_TESTS = {"Broker", "Metadata", "ReplicatedMetadata"}
-RUN_BY_SCENARIOS = {"Broker"}
+RUN_BY_SCENARIOS = {"Broker", "ConsumePage", "SegmentRead"}
+RUN_BY_GENERATED_TESTS = {*RUN_BY_SCENARIOS, "Metadata", "ReplicatedMetadata"}
 TRIED = (
     "It failed at its last assertion without that fix, and passed with it. We ran it on a shortened"
     " copy of the functions on its path, with stand-ins for Raft and the stores, so its setup may"
@@ -47,7 +49,7 @@ def reach_of_test(bug: Bug) -> str:
     """Return a paragraph on whether a bug's test can see its smallest fix, and what we tried."""
     module = bug.fix_in.partition(".")[0]
     if server_test(bug):
-        tried = TRIED if bug.name in FIRST else "We wrote it from the source, and never ran it."
+        tried = TRIED if bug.test_has_run else "We wrote it from the source, and never ran it."
         return f"The test runs Malachi's own `{module}`, so it can see the smallest fix. {tried}"
     # A test is generated for a bug that has a `promise`: the sentence that names that test.
     if bug.protocol_bug and status_of(bug.protocol_bug).promise:

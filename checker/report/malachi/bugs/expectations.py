@@ -365,7 +365,8 @@ def broken_budgets() -> Iterator[ExpectedSearch]:
                 scope.sentence,
                 scope=scope.name,
                 build=build,
-                protocol=settings.callers,
+                # A closed bug is searched on its last release whenever the newest is checked.
+                protocol="today" if settings.release else settings.callers,
                 **shown,
             )
 

@@ -3,8 +3,15 @@
 import json
 from collections.abc import Iterable, Iterator
 
-from malachi_model.checker.model.malachi.bugs.bugs import Bug
-from malachi_model.checker.model.malachi.bugs.plan import FIX_ORDER, FixStep, step_of
+from malachi_model.checker.model.malachi.bugs.bugs import (
+    Bug,
+)
+from malachi_model.checker.model.malachi.bugs.plan import (
+    FIX_ORDER,
+    PLAN_RELEASE,
+    FixStep,
+    step_of,
+)
 from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.model.malachi.cluster.settings import Script
 from malachi_model.checker.model.malachi.fixes.fix_options import (
@@ -36,6 +43,7 @@ def advice(bug: Bug, results: Results) -> str:
     if option is None or step is None:
         return "None. No step of our order of fixes closes this bug."
     said = f"Option {option.letter}, as step {step.number} of the {len(FIX_ORDER)} in our order"
+    said += f" for {PLAN_RELEASE.version}"
     said += ", and only after the earlier steps." if step.before else "."
     if len(step.changes) > 1:
         said += f" Release {', '.join(f'`{name}`' for name in step.changes)} together."
@@ -46,7 +54,7 @@ def outcome_of_option_a(bug: Bug, *, is_brief: bool = False) -> str:
     """Return when `check` fails for a smaller fix, and what that fix leaves of its bug."""
     sentences = []
     if bug.warning:
-        sentences.append("Alone, this option fails `check`.")
+        sentences.append(f"Alone, this option fails `check` on {PLAN_RELEASE.version}.")
     if bug.passes_after:
         others = f", with {listed(bug.passes_with)}" if bug.passes_with else ""
         sentences.append(f"It passes after step {bug.passes_after}{others}.")
@@ -69,8 +77,9 @@ def trials_in_words(result: FixResult) -> str:
     """Return how a step was compared with the one before it, and what came of that."""
     guided = f" and {result.guided_runs} guided" if result.guided_runs else ""
     said = (
-        f"We compared our model before and after this step in {result.prefixes} prefixes of stored"
-        f" scripts, in short searches, and in {result.random_runs} random{guided} runs."
+        f"We compared our model of {PLAN_RELEASE.version} before and after this step in"
+        f" {result.prefixes} prefixes of stored scripts, in short searches, and in"
+        f" {result.random_runs} random{guided} runs."
     )
     if result.harms:
         harms = ", or ".join(HARMS[harm] for harm in result.harms)

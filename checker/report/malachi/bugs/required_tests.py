@@ -13,7 +13,6 @@ from textwrap import fill, indent
 
 from malachi_model.checker.model.malachi.bugs.bugs import (
     BUGS,
-    FIRST,
     Bug,
     reachable_counterexamples,
 )
@@ -21,7 +20,7 @@ from malachi_model.checker.model.malachi.bugs.plan import bugs_closed_by
 from malachi_model.checker.model.malachi.bugs.today import STATUSES, Status
 from malachi_model.checker.model.malachi.fixes.declared_fixes import DeclaredFixes
 from malachi_model.checker.report.malachi import exunit
-from malachi_model.checker.report.malachi.bugs.bug_tests import RUN_BY_GENERATED_TESTS, server_test
+from malachi_model.checker.report.malachi.bugs.bug_tests import RUN_BY_GENERATED_TESTS
 from malachi_model.checker.report.malachi.exunit.elixir_files import FIXED_HELPER, IMITATED
 from malachi_model.checker.report.malachi.exunit.elixir_steps import elixir_term
 
@@ -52,11 +51,16 @@ def tests_of(bug: Bug) -> list[Status]:
 def required_tests(fixed: DeclaredFixes) -> set[str]:
     """Return the counterexamples whose tests the declared fixes have to turn green.
 
-    A fix in code that the tests only imitate turns none green.
+    So have Malachi's own fixes. A fix in code that the tests only imitate turns none green.
     """
     visible = fixed.changes.difference(IMITATED)
     tests = [test for bug in BUGS.values() for test in tests_of(bug)]
     required = [test for test in tests if visible.issuperset(test.repairs)]
+    required += (
+        test
+        for test in tests
+        if test.fixed_in and fixed.release.has(test.fixed_in.release) and not test.switch
+    )
     for fix in fixed.entries:
         is_advised = fix.bug.name in bugs_closed_by(fix.changes)
         # We assume that a maintainer's own fix is in the same module as our smallest one.
@@ -68,10 +72,11 @@ def required_tests(fixed: DeclaredFixes) -> set[str]:
 
 
 def required_server_tests(fixed: DeclaredFixes, checkout: Path) -> list[Bug]:
-    """Return the bugs whose test of the real servers we have run with the fix that is declared."""
+    """Return the bugs that the checkout has fixed, and whose test of the servers we have run."""
     if not (checkout / SERVER).is_file():
         return []
-    return [BUGS[name] for name in FIRST if name in fixed.changes and server_test(BUGS[name])]
+    tried = (bug for bug in BUGS.values() if bug.test_has_run)
+    return [bug for bug in tried if bug.name in fixed.changes or not bug.is_in(fixed.release)]
 
 
 def tested_changes(fixed: DeclaredFixes, checkout: Path) -> set[str]:

@@ -47,8 +47,8 @@ def exunit_files(runs: Mapping[str, HarmfulRun]) -> dict[str, str]:
 def _test_file_text(bug: ProtocolBug, tested: Sequence[tuple[Status, HarmfulRun]]) -> str:
     module = bug.name.title().replace("-", "")
     origin = (
-        "Written by `malachi-model findings --exunit`. Each test fails on the code we read, and"
-        " passes once the bug is fixed."
+        "Written by `malachi-model findings --exunit`. Each test fails while Malachi has its bug,"
+        " and passes once the bug is fixed."
     )
     lines = [
         *_comment_lines(0, f"{bug.title}.", origin),

@@ -194,7 +194,10 @@ defmodule Malachi.Holes do
   end
 
   def delete_topic(cluster, node) do
-    :ok = call(cluster, node, :delete_topic, [topic(cluster)])
+    # Since v0.30.0, a deletion also names the topic's first range.
+    {_topic, root} = Enum.min(Map.keys(Broker.metadata(get(cluster, node)).ranges))
+    more = if function_exported?(Broker, :delete_topic, 3), do: [root], else: []
+    :ok = call(cluster, node, :delete_topic, [topic(cluster) | more])
     put(cluster, :confirmed, nil)
     for {_, segment} <- Map.keys(get(cluster, :copies)), do: delete_copies(cluster, segment)
   end
@@ -241,7 +244,7 @@ defmodule Malachi.Holes do
         replication_factor: get(cluster, :replicas),
         dsrsm: read_control_plane(cluster, []),
         command_fun: &command(cluster, &1, &2, &3),
-        policy_fun: fn _name -> nil end
+        policy_fun: fn _ -> if function_exported?(Broker, :delete_topic, 3), do: {:ok, nil} end
       )
 
     put(cluster, node, Broker.journal(broker))

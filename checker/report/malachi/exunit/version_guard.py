@@ -8,8 +8,11 @@ from collections.abc import Sequence
 from string import Template
 from textwrap import fill
 
-from malachi_model.checker.model.malachi.bugs.bugs import REPOSITORY, source_of
+from malachi_model.checker.model.malachi.bugs.bugs import (
+    REPOSITORY,
+)
 from malachi_model.checker.support.inputs import shipped_toml
+from malachi_model.reference.releases import OLDEST
 
 GUARD = Template('''\
 # Without these functions, a test would fail in its setup, which says nothing about a bug.
@@ -47,12 +50,11 @@ def called_functions(file_name: str) -> Sequence[str]:
 
 def version_guard(file_name: str, tested_module: str) -> str:
     """Return the code that goes at the top of an Elixir file which tests a module of Malachi."""
-    _, commit = source_of(tested_module)
     names = " ".join(called_functions(file_name))
     return GUARD.substitute(
         functions=fill(names, 98, initial_indent="  ", subsequent_indent="  "),
         module=tested_module,
-        commit=commit[:8],
+        commit=OLDEST.commit[:8],
         repository=REPOSITORY,
         file=file_name,
     )

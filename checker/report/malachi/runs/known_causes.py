@@ -10,6 +10,9 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from malachi_model.checker.machine.scopes.scope_types import Scope
+from malachi_model.checker.model.common.bug_files import (
+    is_in,
+)
 from malachi_model.checker.model.malachi.invariants import UNLISTED
 from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 from malachi_model.checker.search.model import Law, Model, Parts, StepLaw
@@ -74,13 +77,12 @@ def counterexamples_shown_by(scope: Scope) -> list[str]:
 
 def triggered_causes(scope: Scope, trace: Trace) -> list[str]:
     """Return the known bugs that a script's run triggers, and that can cause its violation."""
-    from malachi_model.checker.model.malachi.bugs.protocol_bugs import bugs_with_invariants
-    from malachi_model.checker.model.malachi.bugs.today import bugs_open_today
+    from malachi_model.checker.model.malachi.bugs.today import bugs_open_in
     from malachi_model.checker.report.malachi.runs.messages import replay_steps
 
     triggered = {bug for step in replay_steps(scope.build(), trace) for bug in step.triggered}
-    is_today = scope.script is not None and scope.script.release is not None
-    harms = bugs_open_today(triggered) if is_today else bugs_with_invariants(triggered)
+    release = scope.script.release if scope.script else None
+    harms = bugs_open_in(release.version if release else "", triggered)
     return [bug for bug, invariants in harms if trace.law.name in invariants]
 
 
@@ -94,7 +96,12 @@ def explaining_bug(scope: Scope, trace: Trace) -> ProtocolBug | None:
     if not may_be_known(scope):
         return None
     still_open = open_bugs(parse_name(scope.name).repairs)
-    for bug in map(protocol_bug_of, counterexamples_shown_by(scope)):
+    shown = counterexamples_shown_by(scope)
+    if scope.script and (release := scope.script.release):
+        shown = [
+            it for it in shown if (bug := protocol_bug_of(it)) and is_in(release, bug.name, it)
+        ]
+    for bug in map(protocol_bug_of, shown):
         if bug and bug in still_open and trace.law.name in bug.breaks:
             return bug if first_changed_step(scope, trace, edited_definitions()) is None else None
     return None
