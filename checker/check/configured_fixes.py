@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 def configured_fixes(config: Path | None) -> DeclaredFixes | None:
     """Return the setting of the named or the default file, if it has one. Raises CommandError.
 
-    It is for the release that `protocol` names. With such a protocol, a missing list is an empty one.
+    It is for the release that `protocol` names. With that key, a missing list is an empty one.
     """
     path = config or applied_configuration()
     if path is None:

@@ -24,9 +24,6 @@ from malachi_model.checker.machine.model import limit_of_liveness
 from malachi_model.checker.machine.scopes.machine_scopes import MACHINE
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.machine.transitions import harm_at_end
-from malachi_model.checker.model.common.bug_files import (
-    on_release,
-)
 from malachi_model.checker.model.common.own_design import has_own_invariants
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.edits.fix_watcher import try_guided_runs
@@ -78,6 +75,9 @@ from malachi_model.checker.support.verdicts import (
     the_protocol,
 )
 from malachi_model.checker.support.wording import counted, listed, printable
+from malachi_model.checker.versions.bug_files import (
+    on_release,
+)
 from malachi_model.checker.versions.evidence import gathering
 from malachi_model.checker.versions.recorded_rules import edited_files
 from malachi_model.reference.releases import NEWEST, Release
