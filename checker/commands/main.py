@@ -14,6 +14,7 @@ from malachi_model.checker.registry import COMMANDS as ADDED
 from malachi_model.checker.support.checkouts import INSTALLED, ignored_edited_file
 from malachi_model.checker.support.exits import PROGRAM, CommandError, Exit, error_line, worst
 from malachi_model.checker.support.output import complain, flush_streams
+from malachi_model.checker.support.overwrites import FILES
 from malachi_model.checker.support.processes import REQUEST
 from malachi_model.checker.support.report_files import ReportFiles, mention_ignored_fixes
 
@@ -191,7 +192,8 @@ def run(arguments: Sequence[str]) -> int:
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, TextIOWrapper):
             stream.reconfigure(errors="backslashreplace")
-    codes = [run_command(arguments)]
+    with FILES.watching():
+        codes = [run_command(arguments)]
     trouble = flush_streams()
     if isinstance(trouble, BrokenPipeError):
         # Whoever read the output has gone: the report did not arrive, so this is no success.

@@ -24,6 +24,8 @@ from typing import Any, NamedTuple, NoReturn
 
 import orjson
 
+from malachi_model.checker.support.overwrites import FILES
+
 try:
     import tomli as tomllib
 except ModuleNotFoundError:  # in a browser
@@ -96,6 +98,7 @@ def read_text(path: Path, longest: int = FILE_BYTES) -> str:
 
 
 def _read_bytes(path: Path, longest: int) -> bytes:
+    FILES.add_input(path)
     try:
         with path.open("rb") as file:
             found = file.read(longest + 1)
@@ -158,6 +161,8 @@ def read_batches(
 
     A line from a pipe is yielded without waiting for the next line, unless it ends in a lone CR.
     """
+    if isinstance(path, Path):
+        FILES.add_input(path)
     number, begun = 1, bytearray()
     try:
         raw = path.open("rb", buffering=0) if isinstance(path, Path) else path

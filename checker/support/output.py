@@ -16,6 +16,7 @@ from typing import Literal, TypeVar
 from malachi_model.checker.support.atomic_files import locked, replace_atomically
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.job_logs import without_commands
+from malachi_model.checker.support.overwrites import FILES
 from malachi_model.checker.support.processes import REQUEST, cores, map_in_workers
 from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.wording import counted, printable, without_controls
@@ -115,6 +116,7 @@ def write_file(path: Path, text: str | bytes) -> None:
 
     Characters that UTF-8 cannot encode are escaped, since the text may come from other programs.
     """
+    FILES.require_no_input(path)
     content = text.encode(errors="backslashreplace") if isinstance(text, str) else text
     with _reporting_write_errors(path):
         replace_atomically(path, content)

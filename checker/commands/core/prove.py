@@ -5,7 +5,7 @@ from pathlib import Path
 import click
 
 from malachi_model.checker.commands import options
-from malachi_model.checker.commands.options import FILE, FOLDER, seconds
+from malachi_model.checker.commands.options import FOLDER, OUTPUT, seconds
 from malachi_model.checker.model.malachi.scopes.name_parts import MODES
 from malachi_model.checker.prove.contracts.claims import CLAIMS
 from malachi_model.checker.prove.proof_run import ProofSetup
@@ -150,9 +150,9 @@ MOST_REPLICAS = 5
     type=FOLDER,
     help="Write every solver query into this folder, as SMT-LIB.",
 )
-@click.option("--junit", type=FILE, metavar="FILE", help="Write the verdict as a JUnit file.")
+@click.option("--junit", type=OUTPUT, metavar="FILE", help="Write the verdict as a JUnit file.")
 @click.option(
-    "--markdown", type=FILE, metavar="FILE", help="Write a page for the summary of a CI job."
+    "--markdown", type=OUTPUT, metavar="FILE", help="Write a page for the summary of a CI job."
 )
 @options.format_option
 @METER.running("proving")

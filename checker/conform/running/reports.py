@@ -1,6 +1,5 @@
 """Prints the report of `conform run`, and writes the report files that were asked for."""
 
-import os
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, fields, replace
 from datetime import UTC, date, datetime
@@ -18,9 +17,6 @@ from malachi_model.checker.conform.frontend.reports import (
 from malachi_model.checker.conform.frontend.reports.checklists import conclusion_of
 from malachi_model.checker.conform.frontend.reports.summary import Summary
 from malachi_model.checker.conform.frontend.runner import known_failures
-from malachi_model.checker.conform.frontend.runner.configuration import (
-    is_file,
-)
 from malachi_model.checker.conform.frontend.scenarios.scenarios import (
     UnwritableError,
     case_of,
@@ -38,6 +34,7 @@ from malachi_model.checker.support.output import (
     say,
     write_file,
 )
+from malachi_model.checker.support.overwrites import FILES
 from malachi_model.checker.support.verdicts import (
     Untested,
 )
@@ -62,32 +59,15 @@ class ReportPaths:
         """Whether a requested report needs the messages exchanged with the adapter."""
         return self.html_path is not None or self.transcript_path is not None
 
-    def refuse_same_file(self, known_path: Path | None, cases: tuple[Path, ...]) -> None:
-        """Raise CommandError if a report would overwrite another, a case, or the `--known` file.
-
-        Only `--write-known` may replace that file. A terminal or a pipe may be shared.
-        """
-        named = (
-            (each.name.removesuffix("_path"), getattr(self, each.name)) for each in fields(self)
-        )
-        paths = {"--known": known_path}
-        for name, given in named:
-            paths["--out" if name == "save" else f"--{name.replace('_', '-')}"] = given
-        taken = {file_identity(each): "--scenarios" for each in cases if is_file(each)}
-        for option, path in paths.items():
-            if path is not None and (place := file_identity(path)) is not None:
-                other = taken.setdefault(place, option)
-                if other != option and (other, option) != ("--known", "--write-known"):
-                    said = f"{other} and {option} name one file, {path}: give each its own"
-                    raise CommandError(said)
-
-
-def file_identity(path: Path) -> object:
-    """Return a key that is equal for all paths of one file; None for a special file."""
-    if path.is_file():
-        status = path.stat()
-        return status.st_dev, status.st_ino
-    return None if path.exists() and not path.is_dir() else os.path.realpath(path)
+    def declare(self) -> None:
+        """Note the reports, which a configuration may name. Raises CommandError for an input."""
+        for field in fields(self):
+            if (path := getattr(self, field.name)) is None:
+                continue
+            if field.name.endswith("_path"):
+                FILES.add_output(path, f"--{field.name.removesuffix('_path')}")
+            else:  # a folder, or a list that is read before it is replaced
+                FILES.add_input(path, "--out" if field.name == "save" else "--write-known")
 
 
 EarlierKnown = Sequence[known_failures.KnownFailure]

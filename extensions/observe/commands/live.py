@@ -8,6 +8,7 @@ import click
 
 from malachi_model.checker.commands.options import (
     FILE,
+    OUTPUT,
     format_option,
     int_option,
     output_option,
@@ -166,8 +167,8 @@ def age(text: str) -> float:
     help="The folder for the history and the HTML report. The default is $MALACHI_LIVE_OUT, or"
     " malachi-live if that is not set.",
 )
-@click.option("--junit", type=FILE, help="Write a JUnit file.")
-@click.option("--markdown", type=FILE, help="Write a summary for CI.")
+@click.option("--junit", type=OUTPUT, help="Write a JUnit file.")
+@click.option("--markdown", type=OUTPUT, help="Write a summary for CI.")
 @format_option
 def live(*, repairs: str | None, is_repaired: bool, **given: Any) -> Exit:  # noqa: ANN401 - the fields of Asked
     """Test a running cluster for lost, duplicated and reordered records.

@@ -11,6 +11,7 @@ import click
 
 from malachi_model.checker.commands.options import (
     FILE,
+    OutputFile,
     int_option,
     output_option,
     seconds,
@@ -110,7 +111,7 @@ def read_cookie(path: Path | None) -> bytes:
 @output_option(
     "--out",
     required=True,
-    type=click.Path(dir_okay=False, allow_dash=True, path_type=Path),
+    type=OutputFile(dir_okay=False, allow_dash=True, path_type=Path),
     help="Write the log to this file, or to standard output if FILE is `-`.",
 )
 @click.option(

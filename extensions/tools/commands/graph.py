@@ -8,7 +8,7 @@ import click
 
 from malachi_model.checker.check.selected_scopes import scopes_named
 from malachi_model.checker.commands import options
-from malachi_model.checker.commands.options import FILE, int_option
+from malachi_model.checker.commands.options import OUTPUT, int_option
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.report.malachi.runs import counterexamples
 from malachi_model.checker.report.malachi.runs.state_texts import whole_machine_text
@@ -78,7 +78,7 @@ GraphFormat = Literal["dot", "graphml", "json"]
     "-o",
     "--out",
     "output",
-    type=FILE,
+    type=OUTPUT,
     help="Write to this file instead of standard output.",
 )
 def graph_command(

@@ -38,6 +38,7 @@ from malachi_model.checker.model.malachi.fixes.declared_fixes import (
 )
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.inputs import UnreadableError, read_toml
+from malachi_model.checker.support.overwrites import FILES
 from malachi_model.checker.support.wording import unknown
 from malachi_model.reference.today_table import CODE_BUGS
 
@@ -86,6 +87,8 @@ class AdapterSpec:
             return lambda: InProcess(adapter, limits.effects)
         if self.address is not None:
             return partial(connect, *parse_address(self.address), limits)
+        for word in self.argv:
+            FILES.add_input((self.folder or Path()) / word)
         start = start_over_tcp if self.tcp else start_over_pipes
         return partial(start, self.argv, limits, self.folder)
 
