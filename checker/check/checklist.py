@@ -24,7 +24,14 @@ from malachi_model.checker.report.searches.search_verdicts import (
 )
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.exits import Exit
-from malachi_model.checker.support.verdicts import Failed, Item, Passed, Untested, the_protocol
+from malachi_model.checker.support.verdicts import (
+    CUT_SHORT,
+    Failed,
+    Item,
+    Passed,
+    Untested,
+    the_protocol,
+)
 from malachi_model.checker.support.wording import counted
 from malachi_model.checker.versions.watched_edits import NOT_EXERCISED
 from malachi_model.reference.repair_table import REPAIRS
@@ -210,7 +217,7 @@ def _search_item(results: Results, scope: Scope, report: Report) -> Item:
 def _why_left(results: Results) -> str:
     if results.is_broken:
         return "the check stopped at a violation"
-    return "the check ended before there was a result"
+    return CUT_SHORT
 
 
 def _random_run_items(results: Results) -> Iterator[Item]:

@@ -30,6 +30,7 @@ from malachi_model.checker.support.verdicts import (
     Untested,
     conclude,
     protocol_title,
+    without_early_doubts,
 )
 from malachi_model.checker.support.wording import listed
 from malachi_model.checker.versions.watched_edits import NOT_EXERCISED
@@ -37,7 +38,7 @@ from malachi_model.checker.versions.watched_edits import NOT_EXERCISED
 
 def judge(results: Results) -> Conclusion:
     """Return the verdict on all that a check has found so far."""
-    items, subject = list(items_of(results)), results.plan.subject
+    items, subject = without_early_doubts([*items_of(results)]), results.plan.subject
     checklist = subject.checklist(results, items) if subject else _checklist(results, items)
     conclusion = conclude(checklist)
     if conclusion.verdict != "PASS" or not _is_routine(results):

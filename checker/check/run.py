@@ -31,7 +31,7 @@ from malachi_model.checker.support.output import complain
 from malachi_model.checker.support.processes import REQUEST, map_in_workers
 from malachi_model.checker.support.progress import METER
 from malachi_model.checker.support.values import grouped
-from malachi_model.checker.support.verdicts import Conclusion, Untested
+from malachi_model.checker.support.verdicts import CUT_SHORT, Conclusion, Untested
 from malachi_model.checker.support.wording import DataFileError
 from malachi_model.checker.versions.recorded_rules import are_rules_edited
 
@@ -101,9 +101,12 @@ def _check_our_rules(results: Results, progress: Progress) -> None:
 def _confirm(results: Results, searched: Sequence[tuple[Scope, Report | None]]) -> None:
     """Repeat one search of the user's code without short cuts, unless the check has failed."""
     plan = results.plan
-    if plan.confirm and not (results.is_broken or results.error or REQUEST.is_made):
-        with plan.blaming():
-            results.untested += plan.confirm(searched)
+    if plan.confirm and not (results.is_broken or results.error):
+        try:
+            with REQUEST.interrupting(), plan.blaming():
+                results.untested += plan.confirm(searched)
+        except KeyboardInterrupt:
+            results.untested.append(search_verdicts.unfinished("the confirmation", CUT_SHORT))
 
 
 def _cache_for(plan: Plan) -> Searches:

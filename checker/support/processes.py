@@ -20,8 +20,9 @@ from types import FrameType
 from typing import IO, Any, NoReturn, Self, TypeVar
 
 from malachi_model.checker.support.cgroups import cpu_quotas
-from malachi_model.checker.support.errors import EndlessRuleError, ModelError
+from malachi_model.checker.support.errors import ModelError
 from malachi_model.checker.support.rule_errors import as_rule_error
+from malachi_model.checker.support.stop_guard import GUARD
 from malachi_model.checker.support.watchdog import WATCHDOG
 
 STARTED = time.time() - time.process_time()
@@ -37,18 +38,20 @@ def handle_signal(_number: int, _frame: FrameType | None) -> None:
 
     A second signal is ignored, because the command is then busy writing what it found.
     """
+    GUARD.confirm_signal()
     if REQUEST.is_made:
         return
     REQUEST.is_made = True
     if not REQUEST.listeners:
-        raise EndlessRuleError if WATCHDOG.is_rule_stuck() else KeyboardInterrupt
+        raise WATCHDOG.interruption()
 
 
 def install_handlers() -> None:
     """Install `handle_signal` as the handler of each termination signal that is not ignored."""
-    for number in SIGNALS:
-        if signal.getsignal(number) is not signal.SIG_IGN:
-            signal.signal(number, handle_signal)
+    heeded = [number for number in SIGNALS if signal.getsignal(number) is not signal.SIG_IGN]
+    for number in heeded:
+        signal.signal(number, handle_signal)
+    GUARD.start(heeded)
 
 
 Task = TypeVar("Task")

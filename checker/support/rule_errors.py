@@ -45,15 +45,20 @@ def rule_frames(stack: Iterable[FrameType]) -> list[FrameType]:
         module = _module_of(frame)
         if module.startswith(RULES):
             found.append(frame)
-        elif not found and _is_checker(module):
+        elif not found and is_checker(module):
             break
     return found
 
 
-def _is_checker(module: str) -> bool:
+def is_checker(module: str) -> bool:
     """Return whether a module is the checker's, apart from those that supervise the rules."""
     supervisors = ("checker.support.", "checker.versions.")
     return module.partition(".")[0] in PROGRAM_FOLDERS and not module.startswith(supervisors)
+
+
+def interruption_in(function: str, file: str, line: int) -> str:
+    """Say where a signal has found a rule. It may only be slow, so this puts no blame on it."""
+    return f"interrupted during a long call of {function} ({path_in_model(file) or file}:{line})"
 
 
 def _places(error: BaseException) -> list[Place]:

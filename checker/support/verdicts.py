@@ -33,6 +33,7 @@ from malachi_model.checker.support.wording import counted, cut_middle, listed, p
 
 Verdict = Literal["PASS", "FAIL", "UNDECIDED"]
 
+CUT_SHORT = "the check ended before there was a result"
 MOST_NAMED = 3
 """How many names, or reasons, a line gives before it only counts the others."""
 
@@ -145,7 +146,7 @@ def the_protocol(name: str) -> str:
 
 def conclude(checklist: Checklist) -> Conclusion:
     """Derive the verdict, the exit code and the last lines of a report from a checklist."""
-    items = _with_evidence_checked(checklist.items)
+    items = _with_evidence_checked(without_early_doubts(checklist.items))
     exit_code = worst(map(_exit_code_of, items))
 
     verdict: Verdict
@@ -169,6 +170,21 @@ def conclude(checklist: Checklist) -> Conclusion:
     # Names and reasons may be a user's text, which must not be able to begin a line with PASS.
     block = tuple(cut_middle(printable(line)) for line in lines)
     return Conclusion(verdict, exit_code, checklist.protocol, tuple(items), block)
+
+
+def without_early_doubts(items: Sequence[Item]) -> list[Item]:
+    """Return the items, but do not call any code unexercised if the work was cut short.
+
+    The rest of the work might have reached that code, so its author is not to blame.
+    """
+    if Exit.UNFINISHED not in map(_exit_code_of, items):
+        return list(items)
+    return [
+        Untested(item.name, CUT_SHORT, Exit.UNFINISHED, "unfinished", item.is_optional)
+        if isinstance(item, Untested) and item.kind == "not exercised"
+        else item
+        for item in sorted(items, key=lambda it: getattr(it, "kind", "") == "not exercised")
+    ]
 
 
 def _with_evidence_checked(given: Sequence[Item]) -> list[Item]:

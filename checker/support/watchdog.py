@@ -16,7 +16,7 @@ from time import process_time
 from types import FrameType
 
 from malachi_model.checker.support.errors import EndlessRuleError
-from malachi_model.checker.support.rule_errors import rule_frames
+from malachi_model.checker.support.rule_errors import interruption_in, rule_frames
 
 INTERVAL = 0.1
 """The seconds between two samples."""
@@ -25,7 +25,7 @@ PATIENCE = 10.0
 LONGEST_WAIT = 300.0
 """The same in seconds of the clock."""
 LEAST_PATIENCE = 1.0
-"""The same after a request to stop, and the lower bound for a time limit's effect."""
+"""How long a call may delay a request to stop, and the lower bound for a time limit's effect."""
 
 
 def _stack(frame: FrameType | None) -> Iterator[FrameType]:
@@ -41,6 +41,8 @@ class _Call:
 
     frame: FrameType
     """The outermost frame of the rule."""
+    innermost: FrameType
+    """Its innermost frame at the last sample."""
     samples: int = 0
     cpu_seconds: float = 0
 
@@ -48,6 +50,12 @@ class _Call:
     def clock_seconds(self) -> float:
         """How long it has lasted, without any time for which the computer was suspended."""
         return self.samples * INTERVAL
+
+    def interruption(self) -> KeyboardInterrupt:
+        """Return the exception that ends it after a request to stop."""
+        code = self.innermost.f_code
+        line = self.innermost.f_lineno or code.co_firstlineno
+        return KeyboardInterrupt(interruption_in(code.co_name, code.co_filename, line))
 
 
 @dataclass(slots=True)
@@ -87,10 +95,11 @@ class Watchdog:
             self.patience = max(LEAST_PATIENCE, min(self.patience, seconds))
             self.longest_wait = max(LEAST_PATIENCE, min(self.longest_wait, seconds))
 
-    def is_rule_stuck(self) -> bool:
-        """Return whether the main thread has been in one call of a rule for suspiciously long."""
+    def interruption(self) -> KeyboardInterrupt:
+        """Return the exception that stops the main thread. It names a rule that is taking long."""
         call = self._calls.get(threading.main_thread().ident or 0)
-        return call is not None and call.clock_seconds >= LEAST_PATIENCE
+        is_long = call is not None and call.clock_seconds >= LEAST_PATIENCE
+        return call.interruption() if call and is_long else KeyboardInterrupt()
 
     def sample(self, _number: int, interrupted: FrameType | None) -> None:
         """Count the running call of each thread, and end one that has lasted too long."""
@@ -99,20 +108,24 @@ class Watchdog:
         main = threading.get_ident()
         tops = {**sys._current_frames(), main: interrupted}  # noqa: SLF001 - documented
         is_stopping = self.is_stopping is not None and self.is_stopping()
-        longest_wait = LEAST_PATIENCE if is_stopping else self.longest_wait
         before, self._cpu_at_sample = self._cpu_at_sample, process_time()
         cpu_seconds = max(0, self._cpu_at_sample - before)  # a fork's CPU time begins at 0 again
         for thread, top in tops.items():
             call = self._count(thread, list(_stack(top)), cpu_seconds)
             if call is None:
                 continue
-            if call.cpu_seconds < self.patience and call.clock_seconds < longest_wait:
+            error: BaseException
+            if is_stopping and call.clock_seconds >= LEAST_PATIENCE:
+                error = call.interruption()
+            elif call.cpu_seconds >= self.patience or call.clock_seconds >= self.longest_wait:
+                # The call may be repeated to find the run that leads to it.
+                self.limit(LEAST_PATIENCE)
+                error = EndlessRuleError()
+            else:
                 continue
-            # The call may be repeated to find the run that leads to it.
-            self.limit(LEAST_PATIENCE)
             if thread == main:
-                raise EndlessRuleError
-            _raise_in_thread(thread)
+                raise error
+            _raise_in_thread(thread, type(error))
 
     def _count(self, thread: int, stack: list[FrameType], cpu_seconds: float) -> _Call | None:
         """Add a sample to a thread's running call, and return that; None if no rule is running.
@@ -128,19 +141,20 @@ class Watchdog:
             return None
         if call is not None and call.frame in running:
             call.cpu_seconds += cpu_seconds
+            call.innermost = running[0]
         else:
             # An import includes the imports in it, so only the innermost one is timed.
             imports = (each for each in running if each.f_code.co_name == "<module>")
-            call = self._calls[thread] = _Call(next(imports, running[-1]))
+            call = self._calls[thread] = _Call(next(imports, running[-1]), running[0])
         call.samples += 1
         return call
 
 
-def _raise_in_thread(thread: int) -> None:
-    """Make another thread raise EndlessRuleError."""
+def _raise_in_thread(thread: int, kind: type[BaseException]) -> None:
+    """Make another thread raise an exception."""
     import ctypes  # noqa: PLC0415 - rarely needed
 
-    error = ctypes.py_object(EndlessRuleError)
+    error = ctypes.py_object(kind)
     ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(thread), error)
 
 

@@ -154,13 +154,20 @@ def watching(monkeypatch):
 ENDLESS = "def rule():\n    while True:\n        try: pass\n        except Exception: pass\n"
 
 
-@pytest.mark.parametrize("is_stopping", [False, True], ids=["limit", "request to stop"])
-def test_an_endless_rule_is_ended(load, watching, is_stopping):
+def test_an_endless_rule_is_ended(load, watching):
     rule = load(ENDLESS).rule
-    watching.limit(None if is_stopping else 0.01)
-    watching.start(lambda: is_stopping)
+    watching.limit(0.01)
+    watching.start(lambda: False)
 
     assert "rule does not return" in blamed(rule)
+
+
+def test_a_request_to_stop_interrupts_a_long_call_and_says_where(load, watching):
+    rule = load(ENDLESS).rule
+    watching.start(lambda: True)
+
+    with pytest.raises(KeyboardInterrupt, match="during a long call of rule"):
+        rule()
 
 
 def test_an_endless_rule_in_another_thread_is_ended(load, watching):
@@ -176,7 +183,7 @@ def test_an_endless_rule_in_another_thread_is_ended(load, watching):
 
 def suppressing(rule):
     """Run a rule until the watchdog ends it."""
-    with suppress(EndlessRuleError):
+    with suppress(KeyboardInterrupt):
         rule()
 
 
@@ -206,4 +213,4 @@ def test_many_calls_of_a_rule_are_not_one_endless_call(load):
     for _ in range(50):
         rule(sample)
 
-    assert not dog.is_rule_stuck()
+    assert str(dog.interruption()) == ""

@@ -269,7 +269,8 @@ def test_an_interrupt_ends_all_processes_and_is_told_in_one_line(golden) -> None
         command, stdout=PIPE, stderr=PIPE, text=True, start_new_session=True
     ) as process:
         tasks = Path(f"/proc/{process.pid}/task")
-        while not any(each.read_text("utf-8") for each in tasks.glob("*/children")):
+        # The first child is the guard of `support/stop_guard.py`.
+        while sum(len(it.read_text("utf-8").split()) for it in tasks.glob("*/children")) < 2:
             time.sleep(0.1)
         # As a terminal does it, to the whole group, while the processes are being started.
         os.killpg(process.pid, signal.SIGINT)
