@@ -20,6 +20,10 @@ class Release:
     """The commit whose source was read and run."""
     changes: tuple[Changes, ...] = field(default=(), compare=False, repr=False)
     """Its changes of the rules of the release before it. A later one wraps the earlier ones."""
+    of_frontend: Changes = field(default_factory=dict, compare=False, repr=False)
+    """Its changes inside the frontend's calls. Every bug, fix and repair wraps these."""
+    own_repairs: frozenset[str] = field(default=frozenset(), compare=False, repr=False)
+    """The repairs that it makes in its own way, so that naming one adds no code."""
     removed_bugs: frozenset[str] = field(default=frozenset(), compare=False, repr=False)
     """The entries of `CODE_BUGS` whose code it has removed."""
 
@@ -38,7 +42,9 @@ RELEASES = (
     Release(
         "v0.30.0",
         "c491c17cfd9547e31f17f836ea9731df6126fbda",
-        (frontend.CHANGES, coordinator.CHANGES),
+        (coordinator.CHANGES,),
+        of_frontend=frontend.CHANGES,
+        own_repairs=frozenset({"new-range-ids"}),
     ),
 )
 OLDEST, NEWEST = RELEASES[0], RELEASES[-1]

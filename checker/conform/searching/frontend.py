@@ -35,9 +35,10 @@ from malachi_model.checker.model.malachi.calls.wire_values import LoggedView
 from malachi_model.checker.support.values import grouped
 from malachi_model.checker.support.verdicts import Failed, Untested
 from malachi_model.reference import vnodes
-from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.frontend import Frontend, Options
 from malachi_model.reference.machine.state import NOW
+from malachi_model.reference.releases.v0_30_0.opening import with_floor_of
+from malachi_model.reference.repairs import RememberingMetadata
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command
 from malachi_model.spec.maps import Map
@@ -115,13 +116,13 @@ class ForeignFrontend:
     _rivals: list[tuple[Foreign, Call]] = field(default_factory=list)
     _trees: dict[Hashable, Node] = field(default_factory=dict)
     _parts: dict[tuple[str, bytes], Any] = field(default_factory=dict)
-    _logs: dict[Metadata, tuple[tuple[Command, Millis | None], ...]] = field(default_factory=dict)
+    _logs: dict[Hashable, tuple[tuple[Command, Millis | None], ...]] = field(default_factory=dict)
     _encoded: dict[object, Term] = field(default_factory=dict)
 
     def note_command(self, before: View, command: Command, after: View) -> None:
         """Remember how the control plane came to a state, for an adapter that takes logs."""
-        if merged(after) not in self._logs:
-            self._logs[merged(after)] = (*self._log_of(before).commands, (command, NOW))
+        if _contents(after) not in self._logs:
+            self._logs[_contents(after)] = (*self._log_of(before).commands, (command, NOW))
 
     def call(self, front: Frontend, op: str, args: Arguments, perform: Perform) -> Done:
         """Return the frontend after a call, and the reply. Raises FrontendError."""
@@ -183,7 +184,10 @@ class ForeignFrontend:
             reason = "a rule has assigned to a field of your frontend: let it call a function"
             raise FrontendError(Untested(op, reason))
         answered = self.process.call(before, op, self._arguments(op, args), known, serve)
-        call, done = answered.call, self._outcome(front, answered, _options_after(front, args))
+        options, today = _options_after(front, args), self.process.bench.today
+        if today and today.release.has("v0.30.0") and op in {"open", "set_brokers"}:
+            options = with_floor_of(front.options, options)
+        call, done = answered.call, self._outcome(front, answered, options)
         self.has_digest &= call.digest is not None or done.after is front
         self.made.append(Made(front, call, done))
         if call.is_query:
@@ -280,8 +284,8 @@ class ForeignFrontend:
         return self._encoded[key]
 
     def _log_of(self, view: View) -> LoggedView:
-        if merged(view) in self._logs:
-            return LoggedView(view.ring, self._logs[merged(view)])
+        if _contents(view) in self._logs:
+            return LoggedView(view.ring, self._logs[_contents(view)])
         if (guessed := command_log(view)) is not None:
             return guessed
         if self.process.welcome.capabilities.view != "log":
@@ -331,6 +335,12 @@ class ForeignFrontend:
             for state, way in self._rivals
             for op, made in last_made_in[state].items()
         }.values()
+
+
+def _contents(view: View) -> Hashable:
+    """Return what a view has whatever its ring: the metadata, and what deletions have left."""
+    deletions = (it for it in view.vnodes.values() if isinstance(it, RememberingMetadata))
+    return merged(view), frozenset(it.next_range_seq for it in deletions)
 
 
 def _options_after(front: Frontend, args: Arguments) -> Options:

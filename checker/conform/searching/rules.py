@@ -20,6 +20,7 @@ from malachi_model.reference import calling, local_fixes, producing, ranges, tod
 from malachi_model.reference.calling import Ends, PendingRead
 from malachi_model.reference.controlplane import active_segment
 from malachi_model.reference.frontend import CommandFun, Frontend
+from malachi_model.reference.releases.v0_30_0.opening import ResizedOptions
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command
 from malachi_model.spec.replies import CommandReply, InvalidArgument, Refusal
@@ -50,6 +51,8 @@ def with_frontend(
             front = _ask(
                 frontend, front, "open", **plain_options(front.options), view=front.view
             ).after
+        if call.name == "open" and isinstance(front.options, ResizedOptions):
+            return _reopen_with_floor(frontend, front, args, front.options.full_set)
         op = "seed_counter" if seeds_counter and call.name == "seed_range_state" else call.name
         if op == "apply_heal_reply" and op not in ops:  # no caller in the machine reads the reply
             op = "apply_heal"
@@ -119,6 +122,16 @@ def _ask(
 ) -> Done:
     effects = events.Callbacks({"command": tell} if tell else {})
     return frontend.call(front, op, args, _Requests(front.view, effects))
+
+
+def _reopen_with_floor(
+    frontend: CalledFrontend, front: Frontend, args: Arguments, full_set: int
+) -> Done:
+    """[TDY-28] Restart as a server does: with the configured brokers, and then the live ones."""
+    live = args["brokers"]
+    absent = (Broker(f"absent{number}") for number in range(len(live), full_set))
+    opened = _ask(frontend, front, "open", None, **{**args, "brokers": (*live, *absent)}).after
+    return _ask(frontend, opened, "set_brokers", brokers=live)
 
 
 def _rebound(change: Function, rules: Rules) -> Function:

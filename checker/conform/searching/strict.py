@@ -122,7 +122,8 @@ def first_mismatch(
     bench = process.bench
     bench.today, bench.fixes = adapter.today, local_fixes_of(adapter.fixed)
     bench.declared, bench.own_ways = frozenset(), ()
-    scenarios = Scenarios(process, frozenset(adapter.repairs))
+    of_release = adapter.today.of_plane if adapter.today else frozenset[str]()
+    scenarios = Scenarios(process, of_release.union(adapter.repairs))
     demanded = (OF_FRONTENDS | OF_PLANE).intersection(adapter.repairs)
     level = max(process.welcome.level, "L2")  # every adapter shows its requests
     found = {}

@@ -5,18 +5,18 @@ makes every call, and compares every field. These wrappers fill that gap. Like a
 the function that it wraps before the call's arguments, of which the callbacks come last.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Any
 
 from malachi_model.checker.model.malachi.calls.freedoms import entry_of
 from malachi_model.checker.model.malachi.calls.rules import Function
 from malachi_model.checker.model.malachi.invariants.projection import sources_of
-from malachi_model.reference import rolling, today
+from malachi_model.reference import producing, rolling, today
 from malachi_model.reference.controlplane import segments_of
 from malachi_model.reference.frontend import CommandFun, Frontend
 from malachi_model.reference.vnodes import View, metadata_of
 from malachi_model.spec.commands import Command, SetSegmentReplicas
-from malachi_model.spec.replies import CommandReply, Eof, Ok, ReadFun, Records, Sealed
+from malachi_model.spec.replies import CommandReply, Eof, Ok, ReadFun, Records, Refusal, Sealed
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     Broker,
@@ -27,11 +27,30 @@ from malachi_model.spec.vocabulary import (
     Origin,
     Page,
     RangeId,
+    Record,
     Segment,
     SegmentId,
     Skip,
     Source,
+    TopicName,
 )
+
+
+class RecordsInOrder(tuple[Record, ...]):  # noqa: SLOT001 - a tuple can have no slots
+    """The records of a produce, with the ranges that the frontend was seen to take first."""
+
+    first: Sequence[RangeId] = ()
+
+
+def route_in_order(
+    front: Frontend, topic: TopicName, records: Sequence[Record]
+) -> producing.Groups | Refusal:
+    """[PRD-7] Group records by range, in the order that they ask for, or else ascending."""
+    groups = producing.route(front, topic, records)
+    if isinstance(groups, Refusal) or not isinstance(records, RecordsInOrder):
+        return groups
+    order = [*records.first, *dict(groups)]
+    return sorted(groups, key=lambda group: order.index(group[0]))
 
 
 def move_heads_if_accepted(

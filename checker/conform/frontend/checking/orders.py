@@ -8,6 +8,10 @@ and r2 first, and the other ranges after them.
 from collections.abc import Iterator, Sequence
 
 from malachi_model.checker.conform.frontend.checking.behaviours import CallInput, run_on_reference
+from malachi_model.checker.conform.frontend.checking.forms_of_today import (
+    RecordsInOrder,
+    route_in_order,
+)
 from malachi_model.checker.model.malachi.calls import operations
 from malachi_model.checker.model.malachi.calls.calls import Answered, Arguments, Effects
 from malachi_model.checker.model.malachi.calls.environment import (
@@ -21,7 +25,7 @@ from malachi_model.reference.frontend import Frontend
 from malachi_model.spec.commands import Command, RegisterSegment
 from malachi_model.spec.replies import Planned, Refusal
 from malachi_model.spec.values import replace
-from malachi_model.spec.vocabulary import RangeId
+from malachi_model.spec.vocabulary import RangeId, Record
 
 
 def reordered_calls(
@@ -87,14 +91,20 @@ def _produce_in_order(
 ) -> CallInput:
     """Return a produce that takes these ranges first, and then the others."""
 
+    def in_order(records: Sequence[Record]) -> RecordsInOrder:
+        ordered = RecordsInOrder(records)
+        ordered.first = first
+        return ordered
+
     def run_in_order(frontend: Frontend, args: Arguments, effects: Effects) -> Answered:
-        groups = operations.group_by_range(frontend, args)
+        groups = route_in_order(frontend, args["topic"], in_order(args["records"]))
         if isinstance(groups, Refusal):
             return frontend, groups
-        order = [*first, *dict(groups)]
-        return run(frontend, sorted(groups, key=lambda group: order.index(group[0])), effects)
+        return run(frontend, groups, effects)
 
-    return call._replace(operation=replace(call.operation, run=run_in_order))
+    # The records tell the order to a wrapper that goes range by range itself.
+    ordered = call.with_args(records=in_order(call.args["records"]))
+    return ordered._replace(operation=replace(call.operation, run=run_in_order))
 
 
 def _heal_in_order(call: CallInput, frontend: Frontend, sent: Sequence[Command]) -> CallInput:

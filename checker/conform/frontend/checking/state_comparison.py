@@ -17,6 +17,8 @@ from malachi_model.checker.model.common.wire_codecs import Memoized
 from malachi_model.checker.model.malachi.calls.operations import Operation
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.releases.v0_30_0.opening import LearnSegment
+from malachi_model.spec.commands import Command
 from malachi_model.spec.maps import Map
 
 
@@ -66,14 +68,16 @@ class StateComparison:
     def mask_operation(self, operation: Operation) -> Operation:
         """Return the operation, changed so that its reply omits what the adapter cannot report.
 
-        This affects only the reply of the call `metadata`.
+        This affects only the replies of the calls `metadata` and `take_journal`.
         """
-        if operation.name != "metadata" or not self._opaque:
+        if operation.name not in {"metadata", "take_journal"} or not self._opaque:
             return operation
         return self._masked_operations(operation)
 
     def _mask_reply(self, reply: object) -> object:
-        """Clear the unreportable fields of a metadata reply; leave other replies as they are."""
+        """Clear the unreportable fields of metadata or a journal; leave any other reply."""
+        if isinstance(reply, tuple):
+            return self._mask_journal(reply)
         return self._mask_view(reply) if isinstance(reply, Metadata) else reply
 
     def decode_state(self, term: Term) -> State:
@@ -86,9 +90,22 @@ class StateComparison:
         if not self._opaque:
             return state
         masked = replace(state, **self._hidden)  # type: ignore[arg-type] # None will do, since this state is only compared
+        if masked.journal:
+            masked = replace(masked, journal=self._mask_journal(masked.journal))
         if "view" in self._opaque:
             return masked
         return replace(masked, view=self._mask_view(masked.view))
+
+    def _mask_journal(self, journal: tuple[Command, ...]) -> tuple[Command, ...]:
+        """Return a journal without the opening times of the segments that it has learned."""
+        if "opened_at" not in self._opaque:
+            return journal
+        return tuple(
+            replace(entry, segment=replace(entry.segment, opened_at=None))
+            if isinstance(entry, LearnSegment)
+            else entry
+            for entry in journal
+        )
 
     def _mask_view(self, view: Metadata) -> Metadata:
         """Return metadata without the fields that the adapter cannot report."""

@@ -20,6 +20,9 @@ from malachi_model.checker.model.malachi.calls.serving_calls import (
     awaiting_mark,
 )
 from malachi_model.reference import local_fixes, repairs, today
+from malachi_model.reference.releases import OLDEST, Release
+from malachi_model.reference.releases.v0_30_0 import opening
+from malachi_model.reference.releases.v0_30_0.frontend import request_rolls_unchecked
 from malachi_model.reference.repair_table import READS, Changes
 from malachi_model.reference.variants import with_todays_behaviour
 
@@ -38,12 +41,14 @@ WRAPPERS_OF_RULE: Mapping[str, tuple[Function, ...]] = {
 MALACHIS_FORM: Mapping[Function, Function] = {
     repairs.read_from_any_replica: read_believing_empty_answers,
     repairs.heal_to_the_listed_replicas: forms.move_heads_if_accepted,
+    opening.produce_with_retries: partial(opening.produce_with_retries, route=forms.route_in_order),
+    opening.plan_with_retries: partial(opening.plan_with_retries, route=forms.route_in_order),
 }
 OF_CALLERS = frozenset({repairs.heal_naming_the_old_set})
 """The parts of repairs that our plan puts into the frontend's callers."""
 FREE_READINGS = frozenset(
     {
-        freedoms.request_rolls_unchecked,
+        request_rolls_unchecked,
         freedoms.roll_head_even_if_sealed,
         freedoms.keep_roll_if_head_lacks_replicas,
         freedoms.read_whole_pages,
@@ -72,6 +77,13 @@ class Today:
     """The bugs of `CODE_BUGS` that the frontend must not have."""
     lacking: frozenset[str] = frozenset()
     """The rules of `WRAPPERS_OF_RULE` that are left out."""
+    release: Release = OLDEST
+
+    @property
+    def of_plane(self) -> frozenset[str]:
+        """The versions of the releases that change how the control plane applies commands."""
+        history = self.release.history
+        return frozenset(each.version for each in history if "command" in each.of_frontend)
 
     def without(self, rule_id: str) -> Today:
         """Return this protocol without one of its rules."""
@@ -83,20 +95,22 @@ class Today:
 
     def open_bugs(self, names: Collection[str]) -> frozenset[str]:
         """Return the bugs of `CODE_BUGS` that the named repairs leave."""
-        return with_todays_behaviour(_Collected(), {*names, *self.fixed_bugs}).code_bugs
+        changes = {*names, *self.fixed_bugs}
+        return with_todays_behaviour(_Collected(), changes, (), self.release).code_bugs
 
     def rules(self, names: Collection[str], fixes: Iterable[Changes]) -> Rules:
         """Return the model's rules for this protocol, with the named repairs and some fixes."""
-        return with_todays_behaviour(RAFT, {*names, *self.fixed_bugs}, fixes)
+        return with_todays_behaviour(RAFT, {*names, *self.fixed_bugs}, fixes, self.release)
 
     def forms_of(
         self, rule: str, names: Collection[str], fixes: Iterable[Changes]
     ) -> Iterator[tuple[Function, ...]]:
         """Yield the wrappers of each allowed form of a call or of `bring`, innermost first."""
-        built = with_todays_behaviour(_Collected(), {*names, *self.fixed_bugs}, fixes)
+        built = with_todays_behaviour(_Collected(), {*names, *self.fixed_bugs}, fixes, self.release)
         left_out = {wrapper for name in self.lacking for wrapper in WRAPPERS_OF_RULE[name]}
-        # `_read_forms` extends the first to all reads, and the second is a free reading.
+        # `_read_forms` extends the first to all reads, and the others are free readings.
         left_out |= {today.stop_at_gap_before_empty, local_fixes.wait_for_ancestors}
+        left_out.add(request_rolls_unchecked)
         outer = [MALACHIS_FORM.get(change, change) for name, change in built.around if name == rule]
         if rule == "seed_range_state":
             outer.append(forms.recover_end_and_mark)

@@ -173,8 +173,9 @@ class Repairs:
 
     @property
     def of_plane(self) -> frozenset[str]:
-        """The repairs that change how the control plane applies commands."""
-        return self.all_names & OF_PLANE
+        """The repairs and releases that change how the control plane applies commands."""
+        repairs = self.all_names & OF_PLANE
+        return repairs | self.today.of_plane if self.today else repairs
 
     def with_optional(self, names: Collection[str]) -> Repairs:
         """Return a copy in which the named repairs are optional instead of required."""

@@ -292,7 +292,7 @@ def todays_adapter(
     (brings,) = protocol.forms_of("bring", repairs)
     return replace(
         reference_adapter(operations, f"{IMPLEMENTATION} of today's Malachi"),
-        repairs=repairs,
+        repairs=today.of_plane.union(repairs),
         brings=brings,
         refreshes={} if "no-replay" in repairs else None,
     )

@@ -13,6 +13,7 @@ from typing import Any
 from malachi_model.reference import rolling, vnodes
 from malachi_model.reference.controlplane import active_segment, segments_of
 from malachi_model.reference.frontend import CommandFun, Frontend
+from malachi_model.reference.releases.v0_30_0.frontend import request_rolls_unchecked
 from malachi_model.reference.today import (
     call_keeping_heads,
     keep_unlisted_heads,
@@ -74,12 +75,6 @@ def heal_caching_only_successes(
         front = healed if took else replace(front, view=healed.view, journal=healed.journal)
         answer = reply if isinstance(answer, Ok) else answer
     return front, answer
-
-
-def request_rolls_unchecked(original: Moving, front: Frontend, *given: object) -> Frontend:
-    """[ROL-15] Start a roll of every requested segment, without checking it against the view."""
-    # `vnodes.single()` is an empty view, in which `original` finds no reason to skip a segment.
-    return replace(original(replace(front, view=vnodes.single()), *given), view=front.view)
 
 
 def roll_head_even_if_sealed(

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from types import MappingProxyType
+from types import FunctionType, MappingProxyType
 from typing import TYPE_CHECKING, Any
 
 from malachi_model.checker.model.common.json_schemas import Schema
@@ -277,6 +277,10 @@ def wrap_operation(operation: Operation, changes: tuple[Function, ...]) -> Opera
         return operation
     call = CALLS[ALIKE.get(operation.name, operation.name)]
     names, kinds = tuple(call.arguments), [kind for _, kind in call.callbacks]
+    # A wrapper may look up policies although the documented call does not.
+    asking_for_policies = [
+        change for change in changes if "policy" not in kinds and _takes_policy_fun(change)
+    ]
 
     def run(front: Frontend, args: Arguments, effects: Effects) -> Answered:
         """Run the call through all its wrappers. A call that has no reply answers `Ok`."""
@@ -291,12 +295,18 @@ def wrap_operation(operation: Operation, changes: tuple[Function, ...]) -> Opera
         function: Function = run_original
         for change in changes:
             function = partial(change, function)
+            if change in asking_for_policies:
+                function = partial(function, policy_fun=effects.policy)
         given = [as_view(args[name]) if name == "view" else args[name] for name in names]
         found = function(front, *given, *(getattr(effects, kind) for kind in kinds))
         after, reply = call.split_result(front, found)
         return after, Ok() if operation.name in ALIKE else as_transmitted(reply)
 
     return replace(operation, run=run)
+
+
+def _takes_policy_fun(change: Function) -> bool:
+    return isinstance(change, FunctionType) and "policy_fun" in change.__annotations__
 
 
 def with_rules(operation: Operation, *rules: Function) -> Operation:

@@ -52,6 +52,7 @@ from malachi_model.reference import vnodes
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.coordinating import FenceAnswer, RetentionPolicy
 from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.releases.v0_30_0.frontend import JOURNAL_ENTRIES
 from malachi_model.reference.store import Latch, Log
 from malachi_model.reference.vnodes import View
 from malachi_model.spec import commands, vocabulary
@@ -355,7 +356,7 @@ def _segment_pair_codec() -> Codec[tuple[SegmentId, Segment]]:
 
 
 COMMANDS: Mapping[str, type] = {
-    each.tag: each for each in get_args(Command) if each is not OtherCommand
+    each.tag: each for each in (*get_args(Command), *JOURNAL_ENTRIES) if each is not OtherCommand
 } | {"replace_segment_replicas": commands.ReplaceSegmentReplicas}
 """The command classes of the protocol, by tag."""
 MOVES = (commands.ExtractTopic, commands.InsertTopic)

@@ -40,6 +40,7 @@ from malachi_model.checker.model.common.wire_codecs import (
 from malachi_model.checker.support.values import field_names
 from malachi_model.reference import vnodes
 from malachi_model.reference.controlplane import Metadata
+from malachi_model.reference.releases.v0_30_0.frontend import JOURNAL_ENTRIES
 from malachi_model.reference.repairs import MovedSegment, RememberingMetadata
 from malachi_model.reference.vnodes import View
 from malachi_model.spec import commands, replies
@@ -232,6 +233,7 @@ def _command_codec() -> Codec[Command]:
     sent = [each for each in get_args(Command) if each not in NOT_SENT]
     tags = {each: each.tag for each in sent}
     tags[commands.ReplaceSegmentReplicas] = "replace_segment_replicas"
+    tags |= {entry: entry.tag for entry in JOURNAL_ENTRIES}
     return union_of(*(record_case(tag, each, **codecs_of(each)) for each, tag in tags.items()))
 
 
