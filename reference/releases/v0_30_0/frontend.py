@@ -1,4 +1,4 @@
-"""What a frontend of Malachi v0.30.0 decides differently from one of v0.28.3: see spec/v0.30.0.md.
+"""What a frontend of Malachi v0.30.0 decides differently from one of v0.28.3: see spec/today.md.
 
 `opening.py` has the rules for new segments, and `topics.py` those for deleted topics. Like those of
 `today.py`, each function takes the rule that it amends as its first argument.

@@ -222,43 +222,47 @@ def _with_retries(
 ) -> _Called:
     """[TDY-27] Send one range's batch. After a lost race, adopt the head or register again."""
     lessons: list[tuple[View, Listing]] = []
-
-    def register(held: View, request: Command) -> tuple[View, CommandReply]:
-        assert isinstance(request, RegisterSegment), "a produce sends no other command"
-        if len(request.replica_set) < replica_floor(front.options):
-            return held, TOO_FEW_REPLICAS
-        view, reply = tell(held, request)
-        if not isinstance(reply, LOST_RACE):
-            return view, reply
-        if isinstance(view, OutdatedView):
-            view, ahead = held, view.ahead
-        else:  # the reply has brought the control plane's own state
-            ahead = segments_ahead(view, request)
-        if ahead:
-            lessons.append((view, ahead))
-        return held, reply
-
-    wiser = front
-    after, reply = _led_by_a_server(one_try, wiser, range_id, register, policy_fun)
-    if not lessons:
-        return after, reply
-    for tries in range(1, TRIES + 1):
+    register = partial(_register, front.options, tell, lessons.append)
+    after, reply = _led_by_a_server(one_try, front, range_id, register, policy_fun)
+    wiser, lost = front, 0
+    while lessons:
         view, ahead = lessons.pop()
-        wiser = _learn(wiser, view, ahead)
+        wiser, lost = _learn(wiser, view, ahead), lost + 1
         if not _can_adopt(wiser, range_id):
-            if tries == TRIES:
+            if lost == TRIES:
                 break
             wiser = _count_past(wiser, range_id, ahead)
         after, reply = _led_by_a_server(one_try, wiser, range_id, register, policy_fun)
-        if not lessons:
-            break
-    if not isinstance(reply, Refusal):
+    if not lost or not isinstance(reply, Refusal):
         return after, reply
     # A failure forgets what was learned. But a fenced primary still settles a pending roll.
     roll = front.rolling.get(range_id)
     if isinstance(reply, Sealed) and roll is not None and range_id not in after.rolling:
         return rolling.forget_sealed(front, range_id, roll.segment_id, reply.end_offset), reply
     return front, reply
+
+
+def _register(
+    options: Options,
+    tell: CommandFun,
+    note: Callable[[tuple[View, Listing]], None],
+    held: View,
+    request: Command,
+) -> tuple[View, CommandReply]:
+    """[TDY-25, TDY-28] Send a registration with enough replicas, and note what a refusal names."""
+    assert isinstance(request, RegisterSegment), "a produce sends no other command"
+    if len(request.replica_set) < replica_floor(options):
+        return held, TOO_FEW_REPLICAS
+    view, reply = tell(held, request)
+    if not isinstance(reply, LOST_RACE):
+        return view, reply
+    if isinstance(view, OutdatedView):
+        view, ahead = held, view.ahead
+    else:  # the reply has brought the control plane's own state
+        ahead = segments_ahead(view, request)
+    if ahead:
+        note((view, ahead))
+    return held, reply
 
 
 def _can_adopt(front: Frontend, range_id: RangeId) -> bool:

@@ -40,6 +40,7 @@ from malachi_model.checker.conform.frontend.scenarios.probes import (
     register_step,
     seal_command,
 )
+from malachi_model.checker.conform.frontend.scenarios.release_scenarios import of_v0_30_0
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS
 from malachi_model.checker.model.malachi.calls.calls import Mode
@@ -448,5 +449,6 @@ def todays_scenarios() -> Mapping[str, Scenario]:
         *_of_ends(),
         *_of_new_segments(),
         *_of_consumers(),
+        *of_v0_30_0(),
     )
     return {scenario.id: scenario for scenario in every}
