@@ -30,7 +30,7 @@ def test_a_frontend_opens_with_brokers_alone() -> None:
     assert options.brokers == (B1,)
     assert (options.replication_factor, options.segment_max_bytes) == (1, 64 * 1024 * 1024)
     assert (options.spread_by, options.min_domains) == (None, None)
-    assert (options.placement_policy, options.broker_attributes) == ("hard", Map())
+    assert (options.placement_policy, options.broker_attributes) == ("soft", Map())
     assert front.view == vnodes.single()
     assert front.view.ring == ((0, "vnode_0"),)
     assert front == frontends.Frontend(options, front.view)
