@@ -20,6 +20,9 @@ from malachi_model.checker.conform.frontend.runner.fixed_bugs import changes_out
 from malachi_model.checker.conform.searching import bug_budgets
 from malachi_model.checker.library.confirmation import Confirmation
 from malachi_model.checker.library.experimenting import TriedChange
+from malachi_model.checker.machine.bug_files import (
+    on_release,
+)
 from malachi_model.checker.machine.model import limit_of_liveness
 from malachi_model.checker.machine.scopes.machine_scopes import MACHINE
 from malachi_model.checker.machine.scopes.scope_types import Scope
@@ -75,9 +78,6 @@ from malachi_model.checker.support.verdicts import (
     the_protocol,
 )
 from malachi_model.checker.support.wording import counted, listed, printable
-from malachi_model.checker.versions.bug_files import (
-    on_release,
-)
 from malachi_model.checker.versions.evidence import gathering
 from malachi_model.checker.versions.recorded_rules import edited_files
 from malachi_model.reference.releases import NEWEST, Release

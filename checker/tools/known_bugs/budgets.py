@@ -1,7 +1,7 @@
 """Finds the budget of the machine that shows a known bug."""
 
+from malachi_model.checker.machine.bug_files import last_release_with
 from malachi_model.checker.model.common.scopes_file import listed_entries
-from malachi_model.checker.versions.bug_files import last_release_with
 from malachi_model.reference.releases import NEWEST
 
 

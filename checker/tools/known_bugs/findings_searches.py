@@ -3,6 +3,11 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
+from malachi_model.checker.machine.bug_files import (
+    bug_files,
+    fix_of,
+    on_release,
+)
 from malachi_model.checker.machine.scopes.machine_bugs import known_bugs_in
 from malachi_model.checker.model.malachi.bugs.bugs import (
     Bug,
@@ -29,11 +34,6 @@ from malachi_model.checker.support.verdicts import (
     Item,
     Passed,
     conclude,
-)
-from malachi_model.checker.versions.bug_files import (
-    bug_files,
-    fix_of,
-    on_release,
 )
 from malachi_model.reference.releases import NEWEST, OLDEST
 

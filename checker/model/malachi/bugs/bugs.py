@@ -4,6 +4,13 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from malachi_model.checker.machine.bug_files import (
+    FixedIn,
+    bug_files,
+    fix_of,
+    is_in,
+    last_release_with,
+)
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
     OVERVIEW,
     PROTOCOL_BUGS,
@@ -12,13 +19,6 @@ from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
 )
 from malachi_model.checker.model.malachi.bugs.repair_order import in_plan_order
 from malachi_model.checker.model.malachi.bugs.today import STATUSES, Evidence, Status, status_of
-from malachi_model.checker.versions.bug_files import (
-    FixedIn,
-    bug_files,
-    fix_of,
-    is_in,
-    last_release_with,
-)
 from malachi_model.reference.releases import NAMED, NEWEST, Release
 
 _FRONTEND = ("lib/malachi/broker.ex", "lib/malachi/broker/")

@@ -4,6 +4,10 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Literal
 
+from malachi_model.checker.machine.bug_files import (
+    bug_files,
+    bugs_not_in,
+)
 from malachi_model.checker.model.malachi.bugs.repair_order import (
     STEPS,
     in_plan_order,
@@ -12,10 +16,6 @@ from malachi_model.checker.model.malachi.bugs.repair_order import (
 from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
 from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.support.inputs import shipped_toml
-from malachi_model.checker.versions.bug_files import (
-    bug_files,
-    bugs_not_in,
-)
 from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.variants import CHANGES
 from malachi_model.spec.clauses import sentence_of

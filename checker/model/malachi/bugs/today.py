@@ -7,19 +7,19 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import Literal, get_args
 
-from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
-    PROTOCOL_BUGS,
-    ProtocolBug,
-    bugs_with_invariants,
-)
-from malachi_model.checker.model.malachi.bugs.repair_order import in_plan_order
-from malachi_model.checker.versions.bug_files import (
+from malachi_model.checker.machine.bug_files import (
     FixedIn,
     bug_files,
     bugs_not_in,
     fix_of,
     where_shown,
 )
+from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
+    PROTOCOL_BUGS,
+    ProtocolBug,
+    bugs_with_invariants,
+)
+from malachi_model.checker.model.malachi.bugs.repair_order import in_plan_order
 from malachi_model.reference.today_table import CODE_BUGS
 
 Verdict = Literal["reachable", "fixed", "impossible"]

@@ -14,6 +14,9 @@ from collections.abc import Callable, Hashable, Iterable, Iterator
 from functools import cache
 from typing import Any, NamedTuple, Protocol, TypeVar, get_type_hints
 
+from malachi_model.checker.machine.bug_files import (
+    bugs_not_in,
+)
 from malachi_model.checker.model.malachi.calls.rules import Copies, Rules
 from malachi_model.checker.model.malachi.cluster.state import Callers, Disks, Setup, Surroundings
 from malachi_model.checker.model.malachi.guarantees.internal_events import (
@@ -34,9 +37,6 @@ from malachi_model.checker.model.malachi.guarantees.internal_events import (
     Turned,
     Unanswered,
     Wiped,
-)
-from malachi_model.checker.versions.bug_files import (
-    bugs_not_in,
 )
 from malachi_model.reference import vnodes
 from malachi_model.reference.controlplane import (

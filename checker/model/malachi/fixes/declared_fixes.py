@@ -14,6 +14,9 @@ from dataclasses import dataclass, field, fields, replace
 from functools import partial
 from pathlib import Path
 
+from malachi_model.checker.machine.bug_files import (
+    bugs_not_in,
+)
 from malachi_model.checker.machine.user_files import UserFiles
 from malachi_model.checker.machine.user_sources import UserSource
 from malachi_model.checker.model.malachi.bugs.bugs import (
@@ -35,9 +38,6 @@ from malachi_model.checker.support.exits import CommandError, unknown_name
 from malachi_model.checker.support.rule_errors import as_rule_error
 from malachi_model.checker.support.signatures import signature
 from malachi_model.checker.support.wording import DataFileError, listed, unknown
-from malachi_model.checker.versions.bug_files import (
-    bugs_not_in,
-)
 from malachi_model.checker.versions.evidence import note
 from malachi_model.reference.local_fixes import LOCAL_FIXES
 from malachi_model.reference.releases import NEWEST, Release

@@ -3,6 +3,11 @@
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+from malachi_model.checker.machine.bug_files import (
+    is_in,
+    last_release_with,
+    on_release,
+)
 from malachi_model.checker.model.malachi.bugs.bugs import Bug, reachable_counterexamples
 from malachi_model.checker.model.malachi.bugs.plan import (
     FIX_ORDER,
@@ -13,11 +18,6 @@ from malachi_model.checker.model.malachi.bugs.plan import (
     step_of,
 )
 from malachi_model.checker.model.malachi.fixes.fix_results import ChangeSet, FixResult
-from malachi_model.checker.versions.bug_files import (
-    is_in,
-    last_release_with,
-    on_release,
-)
 from malachi_model.reference.releases import Release
 
 Results = Mapping[ChangeSet, FixResult]

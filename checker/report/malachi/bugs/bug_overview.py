@@ -7,6 +7,9 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from textwrap import fill
 
+from malachi_model.checker.machine.bug_files import (
+    where_shown,
+)
 from malachi_model.checker.model.malachi.bugs.bugs import (
     BUGS,
     FIRST,
@@ -47,9 +50,6 @@ from malachi_model.checker.report.malachi.bugs.fix_reports import (
     outcome_of_option_a,
     trials_in_words,
     what_was_tried,
-)
-from malachi_model.checker.versions.bug_files import (
-    where_shown,
 )
 from malachi_model.reference.releases import NEWEST
 from malachi_model.reference.repair_table import REPAIRS

@@ -9,15 +9,15 @@ from collections.abc import Collection, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from malachi_model.checker.machine.bug_files import (
+    is_in,
+)
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.malachi.invariants import UNLISTED
 from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
 from malachi_model.checker.search.model import Law, Model, Parts, StepLaw
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.search.traces import holds_at_the_end, is_move_possible
-from malachi_model.checker.versions.bug_files import (
-    is_in,
-)
 from malachi_model.checker.versions.edits import Edit, edited_definitions, old_functions
 from malachi_model.checker.versions.patching import clear_caches
 from malachi_model.checker.versions.tracing import tracing_calls
