@@ -21,7 +21,7 @@ from malachi_model.spec.truth import Listing
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Count, Group, Sequence, TopicName
 
-JOURNAL_ENTRIES = (opening.LearnSegment, topics.CreatedAt)
+JOURNAL_ENTRIES = (opening.LearnSegment, topics.CreatedAt, topics.DeletedAt)
 """What a journal may have besides commands."""
 
 
@@ -37,7 +37,16 @@ def bring_what_the_log_took(
         return held
     if isinstance(request, CreateTopic | DeleteTopic):
         return topics.follow_topic(held, request, reply)
-    return opening.name_missed_segments(bring, newest, held, request, reply)
+    view = opening.name_missed_segments(bring, newest, held, request, reply)
+    return topics.drop_dead_positions(view, request)
+
+
+def send_commands(
+    heal: Callable[..., Commanded], front: Frontend, commands: Iterable[Command], tell: CommandFun
+) -> Commanded:
+    """[TDY-25, TDY-34] Send the commands of a coordinator or an operator."""
+    after, reply = opening.heal_without_learning(heal, front, commands, tell)
+    return topics.journal_deleted_roots(front, after), reply
 
 
 def journal_each_commit(
@@ -63,7 +72,7 @@ def replay_entries(
     entries: Iterable[Command],
 ) -> Frontend:
     """[TDY-26, TDY-31, TDY-34] Replay a journal, which also has entries that are no commands."""
-    for entry in entries:
+    for entry in topics.without_deleted(tuple(entries)):
         match entry:
             case opening.LearnSegment():
                 view = opening.learn_segment(front.view, entry)
@@ -72,12 +81,12 @@ def replay_entries(
             case CreateTopic():
                 view = topics.follow_create(front.view, entry, Sequence(0))
             case DeleteTopic():
-                view, _ = topics.retire_topics(vnodes.submit, front.view, entry)
+                view = topics.follow_delete(front.view, entry)
             case CommitOffset() if _raises_nothing(front, entry):
                 continue
             case _:
                 front = replay(front, (entry,))
-                continue
+                view = topics.drop_dead_positions(front.view, entry)
         front = replace(front, view=view)
     return front
 
@@ -126,7 +135,8 @@ CHANGES: Changes = {
     "produce": opening.produce_with_retries,
     "produce_plan": opening.plan_with_retries,
     "set_brokers": opening.keep_the_floor,
-    **dict.fromkeys(("apply_heal", "apply_heal_reply"), opening.heal_without_learning),
+    "apply_heal": opening.heal_without_learning,
+    "apply_heal_reply": send_commands,
     "create_topic": topics.journal_the_root,
     "commit_offset": journal_each_commit,
     "replay_journal": replay_entries,

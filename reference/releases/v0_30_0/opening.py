@@ -11,7 +11,7 @@ registration.
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, fields
 from functools import partial
-from typing import Any, ClassVar
+from typing import Any, ClassVar, TypeVar
 
 from malachi_model.reference import placing, producing, rolling, vnodes
 from malachi_model.reference.controlplane import active_segment, register_segment, segments_of
@@ -44,6 +44,7 @@ TOO_FEW_REPLICAS = Failed("insufficient_replicas")
 SERVING, JOINING = "serving", "false"
 """The attribute that says whether a broker takes clients, and its value while it does not."""
 
+_Result = TypeVar("_Result")
 _Called = tuple[Frontend, Any]
 _Try = Callable[[Frontend, CommandFun, PolicyFun], _Called]
 """Produces or plans the batch of one range."""
@@ -106,8 +107,8 @@ def name_missed_segments(
 
 
 def heal_without_learning(
-    heal: Callable[..., object], front: Frontend, commands: Iterable[Command], tell: CommandFun
-) -> object:
+    heal: Callable[..., _Result], front: Frontend, commands: Iterable[Command], tell: CommandFun
+) -> _Result:
     """[TDY-25] Send a coordinator's commands. Only a produce learns from a refusal."""
 
     def send(held: View, request: Command) -> tuple[View, CommandReply]:

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import ClassVar
 
 from malachi_model.reference import vnodes
-from malachi_model.reference.controlplane import Metadata
+from malachi_model.reference.controlplane import Metadata, ranges_of
 from malachi_model.reference.frontend import CommandFun, Frontend
 from malachi_model.reference.repairs import Deciding, RememberingMetadata
 from malachi_model.reference.vnodes import View, metadata_of
@@ -30,6 +30,15 @@ class CreatedAt(CreateTopic):
     root: Sequence
 
 
+@dataclass(frozen=True, slots=True)
+class DeletedAt(DeleteTopic):
+    """A journal entry for a deletion, with the first range of its topic. It is never sent."""
+
+    tag: ClassVar[str] = "deleted_at"
+
+    root: Sequence
+
+
 def retire_topics(decide: Deciding, view: View, request: Command) -> tuple[View, CommandReply]:
     """[TDY-33] Apply a command. A deletion raises the floor, at which a new topic begins."""
     after, reply = decide(view, request)
@@ -41,15 +50,21 @@ def retire_topics(decide: Deciding, view: View, request: Command) -> tuple[View,
             return _without_commits(_with_floor(after, topic, unused), topic), reply
         case CreateTopic(topic) if root := range_floor(view, topic):
             return _with_root(after, topic, root), Created((RangeId(topic, root),))
-        case CommitOffset(group, topic) if topic not in metadata_of(after, topic).topics:
-            # No range below the floor can come to exist.
-            metadata, floor = metadata_of(after, topic), range_floor(after, topic)
-            positions = metadata.committed[group, topic].items()
-            kept = Map(pair for pair in positions if pair[0].seq >= floor)
-            committed = metadata.committed.set((group, topic), kept)
-            return _with_metadata(after, topic, replace(metadata, committed=committed)), reply
         case _:
-            return after, reply
+            return drop_dead_positions(after, request), reply
+
+
+def drop_dead_positions(view: View, request: Command) -> View:
+    """[TDY-33] After a commit for an unknown topic, drop the ranges that can never exist."""
+    if not isinstance(request, CommitOffset):
+        return view
+    metadata, key = metadata_of(view, request.topic), (request.group, request.topic)
+    floor = range_floor(view, request.topic)
+    if not floor or request.topic in metadata.topics or key not in metadata.committed:
+        return view
+    kept = Map(pair for pair in metadata.committed[key].items() if pair[0].seq >= floor)
+    committed = metadata.committed.set(key, kept)
+    return _with_metadata(view, request.topic, replace(metadata, committed=committed))
 
 
 def range_floor(view: View, topic: TopicName) -> Sequence:
@@ -73,6 +88,27 @@ def follow_create(view: View, request: CreateTopic, root: Sequence) -> View:
     return retire_topics(vnodes.submit, view, request)[0]
 
 
+def follow_delete(view: View, entry: DeleteTopic) -> View:
+    """[TDY-34] Take a deleted topic out of a view, but not a later one of that name."""
+    if isinstance(entry, DeletedAt) and _root_of(view, entry.topic) > entry.root:
+        return view
+    return retire_topics(vnodes.submit, view, entry)[0]
+
+
+def without_deleted(entries: tuple[Command, ...]) -> list[Command]:
+    """[TDY-34] Return a journal without what was done to each topic before its deletion."""
+    kept: list[Command] = []
+    for entry in entries:
+        if isinstance(entry, DeletedAt):
+            kept = [
+                earlier
+                for earlier in kept
+                if isinstance(earlier, DeletedAt) or vnodes.topic_of(earlier) != entry.topic
+            ]
+        kept.append(entry)
+    return kept
+
+
 def follow_topic(held: View, request: CreateTopic | DeleteTopic, reply: CommandReply) -> View:
     """[TDY-34] Return the view after a reply. A new topic gets the range id of that reply."""
     if isinstance(request, CreateTopic) and isinstance(reply, Created):
@@ -94,6 +130,24 @@ def journal_the_root(
     if root := reply.range_ids[0].seq:
         after = replace(after, journal=(*(front.journal or ()), CreatedAt(topic, bits, root)))
     return after, reply
+
+
+def journal_deleted_roots(before: Frontend, after: Frontend) -> Frontend:
+    """[TDY-34] Note in each new journal entry of a deletion which topic it has deleted."""
+    if before.journal is None or after.journal is None:
+        return after
+    added = tuple(
+        DeletedAt(entry.topic, _root_of(before.view, entry.topic))
+        if isinstance(entry, DeleteTopic)
+        else entry
+        for entry in after.journal[len(before.journal) :]
+    )
+    return replace(after, journal=(*before.journal, *added))
+
+
+def _root_of(view: View, topic: TopicName) -> Sequence:
+    listed = ranges_of(metadata_of(view, topic), topic)
+    return listed[0][0].seq if listed else Sequence(0)
 
 
 def _floors(metadata: Metadata) -> Map[TopicName, Sequence]:

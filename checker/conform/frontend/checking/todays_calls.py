@@ -22,7 +22,7 @@ from malachi_model.checker.model.malachi.calls.serving_calls import (
 from malachi_model.reference import local_fixes, repairs, today
 from malachi_model.reference.releases import OLDEST, Release
 from malachi_model.reference.releases.v0_30_0 import opening
-from malachi_model.reference.releases.v0_30_0.frontend import request_rolls_unchecked
+from malachi_model.reference.releases.v0_30_0.frontend import request_rolls_unchecked, send_commands
 from malachi_model.reference.repair_table import READS, Changes
 from malachi_model.reference.variants import with_todays_behaviour
 
@@ -41,6 +41,8 @@ WRAPPERS_OF_RULE: Mapping[str, tuple[Function, ...]] = {
 MALACHIS_FORM: Mapping[Function, Function] = {
     repairs.read_from_any_replica: read_believing_empty_answers,
     repairs.heal_to_the_listed_replicas: forms.move_heads_if_accepted,
+    # Malachi notes a deleted root in `delete_topic`, which no adapter calls, and not in a heal.
+    send_commands: opening.heal_without_learning,
     opening.produce_with_retries: partial(opening.produce_with_retries, route=forms.route_in_order),
     opening.plan_with_retries: partial(opening.plan_with_retries, route=forms.route_in_order),
 }
