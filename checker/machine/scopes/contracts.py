@@ -32,8 +32,8 @@ def _not_in_force(repairs: frozenset[str]) -> frozenset[Judgement]:
 
 
 @cache
-def _exemptions(repairs: frozenset[str], *, is_today: bool) -> dict[str, Test]:
-    return exemptions(repairs, is_today=is_today)
+def _exemptions(repairs: frozenset[str], release: str) -> dict[str, Test]:
+    return exemptions(repairs, release=release)
 
 
 def broken_contracts(
@@ -62,7 +62,7 @@ def _broken(
     repairs: frozenset[str] = before.rules.repairs  # type: ignore[attr-defined] # all our rules have it
     checker = RunChecker("raft", judges_harm=False)
     checker.broken.update(_not_in_force(repairs), left_out)
-    checker.exempt = _exemptions(repairs, is_today=before.is_today)
+    checker.exempt = _exemptions(repairs, before.rules.release)  # type: ignore[attr-defined] # likewise
     history = checker.history
     history.position_fun = position_of
     history.gone = {*before.disks} - {*before.metadata.segments}
