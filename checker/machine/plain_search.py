@@ -163,7 +163,7 @@ class PlainSearch:
         self._transitions = self._failures_at_rest = 0
         self._broken: set[str] = set()
         self._culprit: tuple[Node, bool] | None = None
-        """The first state with a violation, and whether that shows only once it has settled."""
+        """The first violating state, and whether it has to settle. One that need not is better."""
         self._calls = Counter[int]()
         """For each choice, in how many states it was enabled."""
         self._sample: list[tuple[Node, int, list[Hashable]]] = []
@@ -311,7 +311,8 @@ class PlainSearch:
     def _note_violations(self, node: Node, names: Sequence[str], *, is_settled: bool) -> None:
         if names:
             self._broken.update(names)
-            self._culprit = self._culprit or (node, is_settled)
+            if self._culprit is None or (self._culprit[1] and not is_settled):
+                self._culprit = node, is_settled
 
     def _path_to(self, node: Node) -> list[Parts]:
         path: list[Parts] = []

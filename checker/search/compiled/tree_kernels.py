@@ -791,8 +791,10 @@ def visit(context: int, waiting: int) -> None:
         store(row_of(visits, number), 1, load(context, NEXT) << 32 | idle)
         store(row_of(visits, number), BUDGET, budget)
         count_states(context, states, budget)
-        if is_kept == 0 and load(context, CULPRIT) == 0:
+        # Of two equally short runs, one that needs no test of recovery is easier to read.
+        if is_kept == 0 and (load(context, CULPRIT) == 0 or load(context, FAILS_AT_REST) != 0):
             store(context, CULPRIT, number)
+            store(context, FAILS_AT_REST, 0)
 
 
 def count_states(context: int, states: int, budget: int) -> None:
