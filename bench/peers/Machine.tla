@@ -215,7 +215,7 @@ Notice(s, by) ==
 
 -----------------------------------------------------------------------------
 (* The coordinator: fail_over -> fence_next -> seal_highest, seal_orphans, *)
-(* heal -> relist, and expire.                                             *)
+(* heal -> relist, trim, and expire.                                       *)
 
 Command(s, by, c) ==
     LET told == Tell(s, by, c)
@@ -299,6 +299,19 @@ OnRelist(s, by, m) ==
         rest == Only(m.seen.replicas, s.live \ Members(m.holders))
     IN  IF Repaired /\ ~(m.id \in Ids(view) /\ view.segments[m.id] = m.seen) THEN s  \* REP-15
         ELSE Command(s, by, Move(view, m.id, m.holders \o rest))
+
+\* The coordinator cuts the copies that are longer than its own view says, without a refresh.
+Trim(s, by) ==
+    LET view == Front(s, by).view
+        Long(id) == LET segment == view.segments[id]
+                    IN  IF IsActive(segment) \/ ~(Members(segment.replicas) \subseteq s.live) THEN {}
+                        ELSE {b \in Members(segment.replicas) :
+                                  HasCopy(s, id, b) /\ End(s.disks[id][b]) > Edge(segment)}
+        ids == {id \in Ids(view) : Long(id) # {}}
+        CutAll(t, id) ==
+            Fold(LAMBDA u, b : Store(u, id, b, Cut(u.disks[id][b], Edge(view.segments[id]))),
+                 t, Ascending(Long(id)))
+    IN  IF ids = {} THEN None ELSE Fold(CutAll, s, Ascending(ids))
 
 ExpireSegment(s, by, id) ==
     LET values == {r.value : r \in UNION {Listed(s, id, b) : b \in Brokers}}
@@ -438,6 +451,7 @@ Next ==
           \/ \E suspects \in {{1}, {}} : Spend("fail_over", FailOver(state, by, suspects))
           \/ Spend("seal_orphans", SealOrphans(state, by))
           \/ Spend("heal", Heal(state, by))
+          \/ Spend("trim", Trim(state, by))
           \/ Spend("expire", Expire(state, by))
           \/ Spend("restart", Restart(state, by))
           \/ Spend("fail_fence", FailFence(state, by))
@@ -509,9 +523,21 @@ OwedRollBlocksNothing(s) ==
     \A f \in Frontends : (\E r \in Ranges : s.fronts[f].at[r].roll # None) =>
         ActiveIds(Run(RunBoth(s, ProduceOne), f, Roll).control) = {}
 
+SealedRecordsAreHeld(s) ==
+    \A id \in Ids(s.control) \ ActiveIds(s.control) :
+        LET segment == s.control.segments[id]
+        IN  \E b \in Members(segment.replicas) : End(Copy(s, id, b, segment.start)) >= Edge(segment)
+
+\* A produce that is not acknowledged leaves no trace here. ProduceSucceeds reports it.
+Written(s, f) ==
+    LET after == Run(s, f, ProduceOne) IN IF after.acknowledged = s.acknowledged THEN s ELSE after
+
+NewRecordIsRead(s) == ConsumerCatchesUp(RunBoth(Written(Written(s, First), Second), Refresh))
+
 AtRest ==
     state.network = {} =>
         \E s \in {Settled(state)} :
             /\ IsSafe(s) /\ ConsumerCatchesUp(s) /\ NewConsumerCatchesUp(s)
             /\ ProduceSucceeds(s) /\ SplitSucceeds(s) /\ OwedRollBlocksNothing(s)
+            /\ SealedRecordsAreHeld(s) /\ NewRecordIsRead(s)
 =============================================================================

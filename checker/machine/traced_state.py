@@ -26,7 +26,7 @@ from malachi_model.reference.machine.state import Action, State, Step
 from malachi_model.spec.maps import Map
 
 HELPERS = {
-    actions: ("catch_up", "_recover", "_consume_range"),
+    actions: ("refresh_at_once", "_recover", "_consume_range"),
     variants: ("replica_ends", "confirm_end", "write_back"),
 }
 """Functions of a state that get trees of their own. Their callers then branch on their results, and

@@ -10,7 +10,7 @@ from typing import Protocol
 
 from malachi_model.reference.calling import Candidates, Commanded, Ends, Healing, PendingRead
 from malachi_model.reference.controlplane import Metadata
-from malachi_model.reference.coordinating import Copy, RetentionPolicy
+from malachi_model.reference.coordinating import Copy, Overrun, RetentionPolicy
 from malachi_model.reference.frontend import CommandFun, Frontend
 from malachi_model.reference.repairs import Versions
 from malachi_model.reference.store import Log
@@ -117,6 +117,7 @@ class Rules(Protocol):
     failover_candidates: Callable[[Metadata, Brokers, Collection[Copy]], Candidates]
     failover_plan: Callable[..., tuple[Command, ...]]
     orphaned_fence_plan: Callable[..., tuple[Command, ...]]
+    sealed_overrun: Callable[..., tuple[Overrun, ...]]
     retention_expired: Callable[[Metadata, RetentionPolicy, Millis], tuple[SegmentId, ...]]
 
     # calling.py
@@ -133,6 +134,7 @@ class Rules(Protocol):
     restart: Callable[[Frontend, View], Frontend]
     may_fence: Callable[[Brokers, Brokers], bool]
     whole_copies: Callable[[Healing, Mapping[Broker, Log]], Brokers]
+    edges: Callable[[Frontend, View], Metadata]
     may_name: Callable[[Healing], bool]
     healed_set: Callable[[Healing], Brokers]
     may_clear_old_copy: Callable[[CommandReply], bool]
@@ -140,6 +142,8 @@ class Rules(Protocol):
     may_remove_copies: Callable[[bool], bool]
 
     # today.py
+    code_bugs: frozenset[str]
+    """The names of those bugs of Malachi's code that the protocol has."""
     open_stream: Callable[..., tuple[Frontend, Broker | Refusal]]
     takes_append: Callable[[Broker, Broker], bool]
     serving_node: Callable[[Frontend, Broker, RangeId], Broker]

@@ -69,7 +69,7 @@ def test_a_counterexample_with_other_constants_names_its_bug_and_plays_again(tmp
     ("budget", "invariant"),
     [
         ("produce=1,stop=1,replicas=1", "produce_succeeds"),
-        ("produce=2,roll=1,stop=1,lose=1,replicas=2", "consumer_catches_up"),
+        ("produce=2,roll=1,stop=1,lose=1,replicas=2", "new_record_is_read"),
         ("produce=1,stop=1,notice=1,brokers=2,replicas=2", "produce_succeeds"),
     ],
 )

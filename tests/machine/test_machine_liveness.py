@@ -137,7 +137,7 @@ def test_only_timers_and_reading_can_be_any():
 
     assert {word for word in words if not has_to_end(word)} == {
         *("roll", "send_fences", "refresh", "notice", "fail_over", "seal_orphans", "heal"),
-        *("expire", "tick", "resume", "consume", "audit", "look_up", "retain"),
+        *("trim", "expire", "tick", "resume", "consume", "audit", "look_up", "retain"),
     }
     assert "has to end" in no_such_scope("machine:produce=1,lose=any")
 

@@ -72,7 +72,11 @@ def test_random_runs_of_the_machine_replay_with_equal_states(protocol, runs):
     taken = replayed_actions(initial(rules, is_today=protocol == "today"), rules, range(runs))
 
     only_of_repairs = set() if protocol == "repaired" else {"copy_tail"}
-    assert {action.__name__ for action in actions.ACTIONS} - taken == {"retry", *only_of_repairs}
+    assert {action.__name__ for action in actions.ACTIONS} - taken == {
+        "retry",
+        "trim",  # the cluster model refreshes first
+        *only_of_repairs,
+    }
 
 
 @pytest.mark.slow

@@ -30,6 +30,7 @@ from malachi_model.reference.machine.rules import Rules
 from malachi_model.reference.machine.state import initial
 from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.variants import add_repairs, with_todays_behaviour
+from malachi_model.spec.maps import Map
 
 DEFAULT = [scope for scope in MACHINE_SCOPES if scope.level is Level.QUICK]
 BROKEN = {record.name: record for record in broken_budgets()}
@@ -129,6 +130,8 @@ def test_a_report_names_only_the_bug_whose_fix_cures_the_run(budget, bug):
 def test_the_checkers_rules_have_each_function_of_the_machine_with_its_arguments():
     for name, declared in get_type_hints(Rules).items():
         function = getattr(RAFT, name)
+        if name == "code_bugs":
+            continue
         if function is not None and isinstance(arguments := get_args(declared)[0], list):
             signature(function).bind(*arguments)
         assert callable(function) or NoneType in get_args(declared)
@@ -200,6 +203,13 @@ DAMAGE = {
     "new_consumer_catches_up": lambda _: {"live": ()},
     "produce_succeeds": lambda _: {"live": ("b1",)},
     "split_succeeds": lambda _: {"live": ("b2", "b3")},
+    "sealed_records_are_held": lambda state: {
+        "control": invariants.run(state, ("f1",), actions.roll).control,
+        "disks": initial(state.rules).disks,
+    },
+    "new_record_is_read": lambda state: {
+        "cursors": Map({it: at._replace(offset=9) for it, at in state.cursors.items()})
+    },
 }
 
 

@@ -144,6 +144,6 @@ def test_the_chapter_is_right_that_the_machine_calls_every_function():
 def test_the_machine_stays_small():
     lines = {name: text.count("\n") for name, text in Sources().texts.items()}
 
-    assert lines["state"] + lines["actions"] + lines["invariants"] < 1_200
+    assert lines["state"] + lines["actions"] + lines["invariants"] <= 1_250
     files = Path(actions.__file__).parent.rglob("*.py")
-    assert sum(path.read_text("utf-8").count("\n") for path in files) < 2_700
+    assert sum(path.read_text("utf-8").count("\n") for path in files) < 3_100

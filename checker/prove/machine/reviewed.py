@@ -50,7 +50,7 @@ REVIEWED = {
     "machine.invariants.keys_keep_their_order": "1913288f",
     "machine.invariants.own_writes_are_served": "32b35d46",
     "machine.invariants.consumer_catches_up": "d7b8905b",
-    "machine.invariants._unwritable_place": "d1e25fa6",
+    "machine.invariants._written": "1d65c9ea",
     # It sorts messages by their text, and any order will do.
     "machine.invariants._after_next_message": "733e2c1a",
     # They run within a read, and deliver the same records wherever a page ends.
@@ -59,8 +59,8 @@ REVIEWED = {
     "machine.state.State.copies": "545e1d20",
     "machine.state.State.front": "c4cfe8ba",
     "machine.state.position_of": "63d87b76",
-    "machine.variants._node": "6b9201ff",
-    "machine.variants.serves": "e3ca885a",
+    "machine.variants.node_of": "cf513eb1",
+    "machine.variants.serves": "0333d77f",
     "producing.raise_counter": "0b5c0937",
     "reading._add_records": "3bed1654",
     "reading._after": "69ee8a80",

@@ -44,6 +44,9 @@ def move(state: State, place: int, spare: int) -> None:
     """The scrubber copies a segment, to replace its primary. Its frontend has not refreshed."""
     segment_id = _sealed(state.metadata, place)
     segment = state.metadata.segments[segment_id]
+    if state.is_today:  # Malachi's scrubber moves no segment that its node's view calls active
+        seen = state.rules.metadata(state.front).segments.get(segment_id)
+        require(seen is None or seen.length is not None)
     primary = segment.replica_set[0]
     in_turn = sorted(state.live, key=lambda broker: broker < primary)
     spares = [broker for broker in in_turn if broker not in segment.replica_set]

@@ -21,8 +21,16 @@ from malachi_model.checker.model.malachi.cluster.state import (
 )
 from malachi_model.checker.model.malachi.guarantees import facts
 from malachi_model.reference.frontend import without
-from malachi_model.reference.machine import actions
-from malachi_model.reference.machine.state import NOW, PAGE, TOPIC, State, Step
+from malachi_model.reference.machine import actions, variants
+from malachi_model.reference.machine.state import (
+    KEYSPACE_BITS,
+    NOW,
+    PAGE,
+    TOPIC,
+    State,
+    Step,
+    position_of,
+)
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Appended, Sealed
 from malachi_model.spec.vocabulary import Record
@@ -109,6 +117,8 @@ class Replay:
             self._begin(step, LINES[name], after)
         elif name == "fence":
             self._deliver_fence(step, after)
+        elif name in {"produce", "retry"} and _is_redirected(after):
+            self._open_stream(step)
         elif name in TASKS:
             self._deliver(step, after)
         elif name == "produce":
@@ -123,9 +133,16 @@ class Replay:
                 self._cluster.set_callers(cursors=Map())
             self._cluster.switch_to(step.frontend)
             consuming.consume_here(self._cluster, PAGE)
-        if name in {"produce", "retry"}:
+        if name in {"produce", "retry"} and not _is_redirected(after):
             self._perform(Task("send_fences", step.frontend, ()))
         self._compare(after)
+
+    def _open_stream(self, step: Step) -> None:
+        """Take only the first hop of a produce. The cluster's client would follow the redirect."""
+        cluster, rules = self._cluster, self._cluster.rules
+        cluster.switch_to(step.frontend)
+        given = TOPIC, (Record(_key_of(step), b""),), cluster.tell
+        cluster.front, _ = rules.open_stream(rules.produce_plan, cluster.front, *given)
 
     def _begin(self, step: Step, line: str, after: State) -> None:
         if step.action is actions.refresh:  # an older read has timed out
@@ -201,6 +218,22 @@ class Replay:
         for name, is_equal in are_equal.items():
             if not is_equal:
                 raise DriftError(f"after {state.step.action.__name__}, the models differ in {name}")
+
+
+def _key_of(step: Step) -> bytes | None:
+    return step.arguments[0].key if step.action is actions.retry else step.arguments[0]
+
+
+def _is_redirected(after: State) -> bool:
+    """Whether a produce has ended at a node that caches a segment which another node leads."""
+    ranges = after.rules.metadata(after.front).ranges
+    position = position_of(_key_of(after.step), 1 << KEYSPACE_BITS)
+    return after.is_today and any(
+        head.replica_set[0] != variants.node_of(after)
+        for range_id, head in after.front.heads.items()
+        if range_id in after.rules.active_range_ids(after.front, TOPIC)
+        and ranges[range_id].key_start <= position < ranges[range_id].key_end
+    )
 
 
 def _is_same_message(task: Task, step: Step) -> bool:

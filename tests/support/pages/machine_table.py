@@ -20,7 +20,10 @@ PAGE = "docs/reference/verdicts.md"
 TABLE = re.compile(r"(?m)^\| invariant .*\n(?:\|.*\n)+")
 COVERAGE = re.compile(r"(?m)^In those budgets, .*$")
 NUMBERS = ("no", "one", "two", "three", "four", "five")
-REPLACED = ("consumer_catches_up", "produce_succeeds", "owed_roll_blocks_nothing")
+REPLACED = (
+    *("consumer_catches_up", "produce_succeeds", "owed_roll_blocks_nothing"),
+    *("sealed_records_are_held", "new_record_is_read"),
+)
 """The invariants at rest that only the page has. In the README, liveness takes their place."""
 ROWS = [name for name in INVARIANTS if name not in REPLACED]
 
