@@ -11,6 +11,7 @@ from malachi_model.reference import producing, ranges, repairs, vnodes
 from malachi_model.reference.calling import Ends, PendingRead
 from malachi_model.reference.controlplane import Metadata, active_segment, sealed_edge, segments_of
 from malachi_model.reference.frontend import CommandFun, Frontend
+from malachi_model.reference.releases.v0_30_0.coordinator import compare_the_old_set
 from malachi_model.reference.repair_table import PRODUCES, REPAIRS, Changes
 from malachi_model.reference.today import ancestors_of
 from malachi_model.reference.today_table import CODE_BUGS
@@ -45,7 +46,6 @@ from malachi_model.spec.vocabulary import (
 )
 
 _Bringing = Callable[[View, View, Command, CommandReply], View]
-_Answering = Callable[[View, Command], tuple[View, CommandReply]]
 _Moving = Callable[..., Frontend]
 _Called = tuple[Frontend, Any]
 _Reply = TypeVar("_Reply")
@@ -237,17 +237,6 @@ def name_the_old_set(
         return ReplaceSegmentReplicas(command.segment_id, command.replica_set, old, moves=0)
 
     return heal(front, tuple(map(named, commands)), tell)
-
-
-def compare_the_old_set(
-    decide: _Answering, view: View, request: Command
-) -> tuple[View, CommandReply]:
-    """Refuse a move whose old set is no longer listed. Unlike REP-15, it counts no moves."""
-    if isinstance(request, ReplaceSegmentReplicas):
-        segment = vnodes.merged(view).segments.get(request.segment_id)
-        if segment is not None and segment.replica_set != request.expected:
-            return view, repairs.SET_CHANGED
-    return decide(view, request)
 
 
 LOCAL_FIXES: Mapping[str, Changes] = {

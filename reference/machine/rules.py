@@ -154,6 +154,7 @@ class Rules(Protocol):
     durable_mark: Callable[[Segment, Mapping[Broker, Offset]], Offset | None]
     send_failover: Callable[..., Frontend]
     recover_mark: Callable[..., Frontend]
+    closed_heads: Callable[..., Candidates] | None
 
     # repairs.py and local_fixes.py
     is_shut: Callable[[Brokers, Copies], bool]

@@ -281,14 +281,17 @@ def a_failover_goes_on_exactly_with_enough_fences(
     damaged: frozenset[Broker],
     reached: frozenset[Broker],
     goes_on: bool,
+    seals_the_fenced: bool = False,
 ) -> bool:
     """[REP-17] A failover proceeds exactly if it is needed and reaches enough sound replicas.
 
-    With n replicas and a majority of q, it needs n - q + 1, both to begin and to seal.
+    With n replicas and a majority of q, it needs n - q + 1, both to begin and to seal. Since
+    Malachi v0.30.0, its own fences are reason enough for the seal (TDY-35).
     """
     majority = len(replicas) // 2 + 1
     alive = live.intersection(replicas)
     is_needed = replicas[0] not in live or len(alive) < majority or not damaged.isdisjoint(replicas)
+    is_needed = is_needed or seals_the_fenced
     fenceable = alive & (reached - damaged)
     # With this many fences, the other replicas are too few to acknowledge another batch.
     return goes_on == (is_needed and len(fenceable) >= len(replicas) - majority + 1)

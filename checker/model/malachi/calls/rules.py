@@ -451,6 +451,8 @@ class Rules(Calls):
     reshapes_at_once: Callable[[], bool] = today.reshapes_at_once
     send_failover: Callable[..., Frontend] = today.send_failover
     sweeps_own_view: Callable[[int], bool] = today.sweeps_own_view
+    closed_heads: Callable[..., calling.Candidates] | None = None
+    """Which heads with a live primary need a failover (TDY-35). Before v0.30.0, none do."""
 
     # Steps that only a local fix adds: see `reference/local_fixes.py`
     refreshes_after_refusal: bool = False

@@ -413,6 +413,8 @@ def _probed_head_cases(it: Probed, cluster: Cluster) -> Cases:
     """Yield each head with a live primary: its replicas, its fenced ends and its planned edge."""
     seals = {each.segment_id: each for each in it.plan if isinstance(each, commands.SealSegment)}
     for segment_id, head in it.metadata.segments.items():
+        if segment_id in it.left_to_failover:
+            continue
         if head.length is None and head.replica_set and cluster.is_up(head.replica_set[0]):
             copies, seal = cluster.copies(segment_id).items(), seals.get(segment_id)
             fenced = {
@@ -422,14 +424,16 @@ def _probed_head_cases(it: Probed, cluster: Cluster) -> Cases:
 
 
 @monitor_for(invariants.a_failover_goes_on_exactly_with_enough_fences)
-def _failover_cases(it: FailingOver, _: Cluster) -> Cases:
+def _failover_cases(it: FailingOver, cluster: Cluster) -> Cases:
     """Yield each head's listed, live, damaged and reached brokers, and whether it fails over."""
+    seals_the_fenced = it.heard is not None and cluster.rules.closed_heads is not None
     for segment_id, head in it.metadata.segments.items():
         if head.length is None and head.replica_set:
             damaged = frozenset(broker for each, broker in it.damaged if each == segment_id)
             heard = (one.broker for each, one in it.heard or () if each == segment_id)
             reached = frozenset(it.live if it.heard is None else heard)
-            yield head.replica_set, frozenset(it.live), damaged, reached, segment_id in it.chosen
+            brokers = head.replica_set, frozenset(it.live), damaged, reached
+            yield *brokers, segment_id in it.chosen, seals_the_fenced
 
 
 @monitor_for(invariants.a_deleted_copy_stays_fenced_at_its_end)

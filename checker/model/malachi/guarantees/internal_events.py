@@ -163,6 +163,8 @@ class Probed(NamedTuple):
 
     metadata: Metadata
     plan: Sequence[Command]
+    left_to_failover: Collection[SegmentId] = ()
+    """The heads that a failover seals instead (TDY-35)."""
 
 
 class Removed(NamedTuple):

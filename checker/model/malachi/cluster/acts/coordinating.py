@@ -265,8 +265,20 @@ def seal_orphans(cluster: Cluster) -> None:
 
     plan_seals = cluster.rules.orphaned_fence_plan
     plan = calling.seal_fenced_heads(plan_seals, metadata, cluster.live, cluster.now, probe)
-    cluster.emit(Probed(metadata, plan))
+    closed = _closed_heads(cluster, metadata)
+    plan = calling.without_segments(plan, dict(closed))
+    cluster.emit(Probed(metadata, plan, [segment_id for segment_id, _ in closed]))
     write_back(cluster, tails, orphans_are_held, plan, tuple(tails), tuple(shut))
+    if asked := calling.copies_to_fence(cluster.rules.may_fence, metadata, closed):
+        for _ in {segment_id for segment_id, _, _ in asked}:
+            cluster.report(facts.FailoverBegan(is_failing=True))
+        cluster.send(next_copy, cluster.live, asked, ())
+
+
+def _closed_heads(cluster: Cluster, metadata: Metadata) -> calling.Candidates:
+    """[TDY-35] Return the heads that are sealed by a failover, although their primary is live."""
+    find, damaged = cluster.rules.closed_heads, cluster.surroundings.damaged
+    return () if find is None else find(metadata, cluster.live, cluster.copies, damaged)
 
 
 @message
