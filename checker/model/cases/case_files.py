@@ -18,19 +18,24 @@ from malachi_model.checker.model.cases import case_types
 from malachi_model.checker.model.cases import recordings as trace
 from malachi_model.checker.model.cases.case_types import Case, MessageStep, ReplicaStep, ScopeCase
 from malachi_model.checker.model.cases.machine import CALLS
-from malachi_model.checker.model.cases.migration import with_inferred_fields
+from malachi_model.checker.model.cases.migration import (
+    callers_of,
+    on_its_release,
+    with_inferred_fields,
+)
 from malachi_model.checker.model.common import terms
 from malachi_model.checker.model.common.terms import count, field, fields, items, text, whole
 from malachi_model.checker.model.malachi.scopes.name_parts import has_all_repairs
 from malachi_model.checker.support.inputs import UnreadableError, parse_toml, read_text
 from malachi_model.checker.support.toml_text import NONE, toml_lines
+from malachi_model.reference.releases import NAMED
 from malachi_model.spec.clauses import clauses
 
 STEPS = re.compile(r"^[ \t]*\[\[[ \t]*steps[ \t]*\]\]", re.MULTILINE)
 
 CASE = ("format", "name", "about", "clauses", "world", "plane", "target", "breaks", "steps")
 NAMES = ("scope", "defect", "finding", "remedy")
-SETUP_KEYS = (*NAMES, "all_repairs", "with", "adapter", "excuses_open_bugs", "violated")
+SETUP_KEYS = (*NAMES, "all_repairs", "release", "with", "adapter", "excuses_open_bugs", "violated")
 PLANE = ("mode", "vnodes", "policies")
 BREAKS = ("law", "step", "loop")
 SCOPE_STEP_KEYS = ("step", "outcome", "state")
@@ -169,7 +174,8 @@ def case_of(term: dict[str, terms.Term]) -> Case:
         violated = text(table["violated"], "world.violated") if "violated" in table else None
         taken = tuple(parse_scope_step(number, step) for number, step in enumerate(steps, 1))
         case = ScopeCase(heading, setup, taken, breaks, violated)
-        return with_inferred_fields(case)
+        release = text(table["release"], "world.release") if "release" in table else None
+        return on_its_release(with_inferred_fields(case), release)
     said = fields(term["plane"], "plane")
     reject_unknown_keys(said, PLANE, "plane")
     plane = trace.parse_plane(
@@ -392,6 +398,8 @@ def _table_of_scope(case: ScopeCase) -> dict[str, terms.Term]:
     table = _given(**{key: getattr(setup, key) for key in NAMES})
     if has_all_repairs(setup.scope) and setup.all_repairs is not None:
         table["all_repairs"] = list(setup.all_repairs)
+    if release := NAMED.get(callers_of(setup.scope)):
+        table["release"] = release.version
     if setup.files:
         table["with"] = list(setup.files)
     return table | _given(

@@ -8,8 +8,16 @@ from dataclasses import replace
 
 from malachi_model.checker.machine.moves import FAILED, SETTLING
 from malachi_model.checker.model.cases.case_types import ScopeCase
-from malachi_model.checker.model.malachi.scopes.name_parts import has_all_repairs
+from malachi_model.checker.model.common.scopes_file import listed_entries
+from malachi_model.checker.model.common.terms import MalformedError, require_known
+from malachi_model.checker.model.malachi.scopes.name_parts import (
+    CALLERS,
+    has_all_repairs,
+    on_release,
+    parse_name,
+)
 from malachi_model.checker.support.wording import listed
+from malachi_model.reference.releases import NAMED, NEWEST, OLDEST, RELEASES
 from malachi_model.reference.repair_table import REPAIRS
 
 OLD_ADAPTER_RUN = "A run of your frontend. Give it to `check` or `explore`, with --adapter"
@@ -27,6 +35,35 @@ def with_inferred_fields(case: ScopeCase) -> ScopeCase:
         case = replace(case, violated=str(case.steps[-1].state.get(f"{FAILED}[0]", "")))
         notes.append("it ends in a violation and has no [breaks], so it is a regression test")
     return replace(case, migrations=tuple(notes))
+
+
+def callers_of(name: str) -> str:
+    """Return the `callers` that a scope has in its name, or else in its listed script."""
+    if named := CALLERS.search(name):
+        return named[0]
+    entry = listed_entries().get(parse_name(name).base, {})
+    callers: str = entry.get("world", {}).get("script", {}).get("callers", "documented")
+    return callers
+
+
+def on_its_release(case: ScopeCase, version: str | None) -> ScopeCase:
+    """Return a case whose `callers=today` is the release that it was saved with.
+
+    Cases have recorded that since v0.30.0 became `today`. Raises MalformedError.
+    """
+    name = case.setup.scope
+    if version is not None:
+        require_known("release of Malachi", version, [it.version for it in RELEASES])
+    if callers_of(name) != "today":
+        if version is not None and callers_of(name) != version:
+            raise MalformedError(f"world.release is {version}, but its scope is not: remove it")
+        return case
+    release = OLDEST if version is None else NAMED[version]
+    if release == NEWEST:
+        return case
+    note = f"`today` meant Malachi {release.version} when it was saved, so it is played as that"
+    setup = replace(case.setup, scope=on_release(name, release))
+    return replace(case, setup=setup, migrations=(*case.migrations, note))
 
 
 def without_later_repairs(case: ScopeCase, known: tuple[str, ...]) -> ScopeCase:

@@ -4,7 +4,7 @@ import re
 from functools import cache
 from typing import NamedTuple
 
-from malachi_model.reference.releases import NAMED
+from malachi_model.reference.releases import NAMED, NEWEST, Release
 from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.today_table import CODE_BUGS
 
@@ -15,6 +15,7 @@ MODES = ("raft", "authoritative")
 NAME = re.compile(
     rf"(.*?)(?:-(remembered|latched))?(?:-({'|'.join(MODES)}))?(-repaired)?(:.*)?", re.DOTALL
 )
+CALLERS = re.compile(r"(?<=[:, ]callers=)[^,\s]+")
 OF_REPAIRS = re.compile(r"(repairs|without|fixes)=([a-z+-]+)")
 """Matches the settings in a scope's name that choose repairs.
 
@@ -58,6 +59,21 @@ def has_all_repairs(name: str) -> bool:
     return name.partition(":")[0].endswith("-repaired")
 
 
+def release_in(name: str) -> Release | None:
+    """Return the release that a scope's name has as its `callers`, if any."""
+    found = CALLERS.search(name)
+    return NAMED.get(found[0]) if found else None
+
+
+def on_release(name: str, release: Release) -> str:
+    """Return the name of a scope with a release as its `callers`."""
+    callers = "today" if release == NEWEST else release.version
+    if CALLERS.search(name):
+        return CALLERS.sub(callers, name, count=1)
+    base, _, settings = name.partition(":")
+    return f"{base}:callers={callers}{settings and ','}{settings}"
+
+
 @cache
 def parse_name(name: str) -> ScopeName:
     """Parse a scope's name, filling in the default mode if the name has none."""
@@ -66,7 +82,7 @@ def parse_name(name: str) -> ScopeName:
     base, stores, mode, is_repaired, settings = found.groups("")
     repairs, others = set(REPAIRS if is_repaired else ()), []
     given = settings[1:].split(",") if settings else []
-    code_bugs = CODE_BUGS if any(f"callers={it}" in given for it in NAMED) else {}
+    code_bugs = CODE_BUGS if release_in(name) else {}
     for setting in given:
         said = OF_REPAIRS.fullmatch(setting)
         names = {*said[2].split("+")} if said else set()
