@@ -14,6 +14,7 @@ from malachi_model.checker.machine.scopes.machine_scopes import MACHINE
 from malachi_model.checker.model.common.own_design import with_overruled
 from malachi_model.checker.model.scopes.counts import count_problem
 from malachi_model.checker.protocols.protocols import (
+    TODAY,
     Protocol,
     all_protocols,
     protocol_of,
@@ -29,11 +30,11 @@ from malachi_model.checker.support.verdicts import (
     Passed,
     Untested,
     conclude,
-    protocol_title,
     without_early_doubts,
 )
 from malachi_model.checker.support.wording import listed
 from malachi_model.checker.versions.watched_edits import NOT_EXERCISED
+from malachi_model.reference.releases import NEWEST
 
 
 def judge(results: Results) -> Conclusion:
@@ -128,12 +129,13 @@ def _protocols_of(results: Results) -> list[Protocol]:
 
 
 def _title(protocols: Sequence[Protocol], left_out: Sequence[Protocol]) -> str:
+    today = f", with Malachi {NEWEST.version} as today's" if TODAY in protocols else ""
     if set(protocols) >= set(all_protocols()):
-        return f"all {len(protocols)} protocols"
+        return f"all {len(protocols)} protocols{today}"
     if {*protocols, *left_out} >= set(all_protocols()):
-        return f"{len(protocols)} protocols"
+        return f"{len(protocols)} protocols{today}"
     names = list(dict.fromkeys(protocol.adjective for protocol in protocols))
-    return protocol_title(names[0]) if len(names) == 1 else f"{listed(names)} protocols"
+    return protocols[0].title if len(names) == 1 else f"{listed(names)} protocols{today}"
 
 
 def _limits_of_a_pass(results: Results, protocols: Sequence[Protocol]) -> Iterator[str]:

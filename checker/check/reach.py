@@ -13,7 +13,7 @@ from malachi_model.checker.model.scopes.added_invariants import Condition
 from malachi_model.checker.model.scopes.missing_repairs import missing_repairs
 from malachi_model.checker.protocols.protocols import protocol_of
 from malachi_model.checker.support.output import complain
-from malachi_model.checker.support.verdicts import Checklist, Item, protocol_title
+from malachi_model.checker.support.verdicts import Checklist, Item
 from malachi_model.checker.support.wording import listed
 
 if TYPE_CHECKING:
@@ -32,7 +32,7 @@ def plan_for_conditions(
     doubts: Doubts = tuple,
 ) -> Plan:
     """Return a plan that searches each of the plan's budgets for each condition."""
-    titles = sorted({protocol_title(protocol_of(scope).adjective) for scope in plan.scopes})
+    titles = sorted({protocol_of(scope).title for scope in plan.scopes})
     subject = Conditions([*conditions], ", ".join(titles) + (f"; {fixed.title}" if fixed else ""))
     jobs = [
         Job(

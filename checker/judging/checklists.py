@@ -140,7 +140,7 @@ def protocol_of_case(case: Case) -> str:
         case ScopeCase():
             scope = scope_named(case.setup.scope, case.setup.experiment)
             if scope is not None:
-                return protocol_title(protocol_of(scope).adjective)
+                return protocol_of(scope).title
             return protocol_title(protocol_adjective(parse_name(case.setup.scope).repairs))
 
 

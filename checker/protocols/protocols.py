@@ -21,10 +21,11 @@ from malachi_model.checker.report.common.played_defects import (
     PlayedDefect,
     Titled,
 )
+from malachi_model.checker.report.malachi.runs.protocol_titles import release_title
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.checkouts import MACHINE
 from malachi_model.checker.support.exits import CommandError
-from malachi_model.checker.support.verdicts import the_protocol
+from malachi_model.checker.support.verdicts import protocol_title, the_protocol
 from malachi_model.checker.versions.invariant_files import MALACHI_INVARIANTS, InvariantFiles
 from malachi_model.reference.releases import NAMED, NEWEST, OLDEST, Release
 from malachi_model.reference.repair_table import REPAIRS
@@ -100,6 +101,11 @@ class Protocol(ABC):
     def release(self) -> Release | None:
         """The release of Malachi that it is, if it is one without further changes."""
         return None if self.repairs else NAMED.get(self.callers)
+
+    @property
+    def title(self) -> str:
+        """How a verdict names it."""
+        return release_title(self.release) if self.release else protocol_title(self.adjective)
 
     def can_search(self, scope: Scope) -> bool:
         """Return whether a scope can be searched with this protocol."""

@@ -44,6 +44,7 @@ from malachi_model.checker.support.verdicts import (
     the_protocol,
 )
 from malachi_model.checker.support.wording import cut_middle
+from malachi_model.reference.releases import NAMED
 
 if TYPE_CHECKING:
     from malachi_model.checker.protocols.protocols import Protocol
@@ -169,12 +170,14 @@ def judge(
 
 
 def refuse_other_protocol(options: Mapping[str, Any], groups: Sequence[FileGroup]) -> None:
-    """Raise CommandError if today's or the target protocol is chosen, and a file is of another."""
-    if (chosen := options["protocol_name"]) not in {"today", "target"}:
+    """Raise CommandError if a release or the target is chosen, and a file is of another."""
+    if (chosen := options["protocol_name"]) not in {*NAMED, "target"}:
         return
+    from malachi_model.checker.protocols import protocols  # noqa: PLC0415 - logs need none
+
     for file in (one for group in groups for one in group.inputs):
         own = protocol_of_case(file.content_path) if file.kind == "case" else None
-        if own is not None and own.name != chosen:
+        if own is not None and own != protocols.chosen_protocol(chosen):
             said = f"{file.name} is a case of {the_protocol(own.adjective)}"
             raise CommandError(f"{said}: leave out --protocol {chosen}")
         if file.kind not in {None, "case"}:

@@ -27,6 +27,7 @@ from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.checker.support.output import Format
 from malachi_model.checker.support.processes import cores
 from malachi_model.checker.support.progress import METER
+from malachi_model.reference.releases import NAMED, NEWEST
 from malachi_model.reference.repair_table import REPAIRS
 
 MOST_SEGMENTS = 8
@@ -219,6 +220,10 @@ def prove(  # noqa: C901, PLR0912, PLR0915 - one case for each proof
         return write_ci_files(junit, markdown, conclusion)
     source = click.get_current_context().get_parameter_source("segments")
     is_sized = source is not click.core.ParameterSource.DEFAULT
+    if protocol_name in NAMED:
+        if NAMED[protocol_name] != NEWEST:
+            raise CommandError("only the newest release has contracts: write --protocol today")
+        protocol_name = "today"
     if wants_contracts or protocol_name == "today":
         if mode == "authoritative" or is_listed or is_sized or replicas:
             raise CommandError(

@@ -36,7 +36,6 @@ from malachi_model.checker.support.verdicts import (
     Item,
     Passed,
     Untested,
-    protocol_title,
     the_protocol,
 )
 from malachi_model.checker.support.wording import counted
@@ -180,7 +179,7 @@ class Simulating:
                 reason = "no run got a reply to it, other than `unavailable`"
                 items.append(Untested(f"the {request}", reason, kind="not exercised"))
                 next_step = "give more --runs, and check that the frontend handles the request."
-        protocol = protocol_title(self.protocol.adjective)
+        protocol = self.protocol.title
         claim = pass_claim(has_known_bugs=bool(tally.bugs), causes=tally.bugs)
         checklist = Checklist(protocol, claim, items, " ".join(limits), next_step)
         return with_overruled(checklist, tally.evidence)

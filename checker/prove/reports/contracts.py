@@ -20,7 +20,7 @@ from malachi_model.checker.prove.reports.durability import print_wrapped
 from malachi_model.checker.prove.reports.inductive import print_invariant_table, print_open_points
 from malachi_model.checker.prove.reports.outcome import ProofOutcome
 from malachi_model.checker.report.lookup.spec_lookup import properties
-from malachi_model.checker.report.malachi.runs.protocol_titles import protocol_with
+from malachi_model.checker.report.malachi.runs.protocol_titles import protocol_with, release_title
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.output import Format, complain, say
 from malachi_model.checker.support.progress import METER
@@ -31,11 +31,11 @@ from malachi_model.checker.support.verdicts import (
     Passed,
     Untested,
     conclude,
-    protocol_title,
 )
 from malachi_model.checker.support.wording import counted, listed
 from malachi_model.checker.versions.snapshots import Snapshot
 from malachi_model.checker.versions.watched_edits import edits_of_other_protocols
+from malachi_model.reference.releases import NEWEST
 from malachi_model.spec.premises import in_words
 
 THEOREM = (
@@ -274,7 +274,7 @@ def _checklist(
 ) -> Checklist:
     claims = proof.claims
     is_today = claims.protocol == "today"
-    title = protocol_title("today's") if is_today else protocol_with(proof.asked.repairs or ())
+    title = release_title(NEWEST) if is_today else protocol_with(proof.asked.repairs or ())
     count = sum(name != READING for name in claims.properties)
     subject = f"{count} properties"
     if chosen.names:

@@ -1,9 +1,16 @@
-"""How a verdict names Malachi's protocol when it has some of our repairs."""
+"""How a verdict names Malachi's protocol: a release, or the design with some of our repairs."""
 
 from collections.abc import Collection
 
 from malachi_model.checker.support.verdicts import protocol_title
+from malachi_model.reference.releases import NEWEST, Release
 from malachi_model.reference.repair_table import REPAIRS
+
+
+def release_title(release: Release) -> str:
+    """Return a title such as `today's protocol, Malachi v0.30.0`, or `Malachi v0.28.3`."""
+    name = f"Malachi {release.version}"
+    return f"{protocol_title("today's")}, {name}" if release == NEWEST else name
 
 
 def protocol_with(repairs: Collection[str]) -> str:
