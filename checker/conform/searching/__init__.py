@@ -5,6 +5,7 @@ calls of it. So each is made once, through the adapter. In the order in which th
 
     process.py     makes a call in any state that the adapter has had, and checks that it repeats
     names.py       chooses names of brokers and keys that suit the frontend's own hash
+    growth.py      notices a frontend that has no end of states
     frontend.py    turns that into a function of immutable values, with a cache
     missing_calls.py  says how a budget does without a call that the adapter lacks
     rules.py       gives the machine that function in the place of our frontend's

@@ -14,6 +14,7 @@ from malachi_model.checker.conform.frontend.runner.bench import Bench
 from malachi_model.checker.conform.frontend.runner.configuration import AdapterSpec
 from malachi_model.checker.conform.searching import strict
 from malachi_model.checker.conform.searching.frontend import Done, ForeignFrontend, Perform
+from malachi_model.checker.conform.searching.missing_calls import OPTIONAL_READS
 from malachi_model.checker.conform.searching.process import FrontendError, Process
 from malachi_model.checker.conform.transport.channel import InProcess
 from malachi_model.checker.model.malachi.calls.calls import Arguments
@@ -51,6 +52,8 @@ def first_difference(
     reference = adapter.reference_with(adapter.repairs, local_fixes_of(adapter.fixed))
     options = theirs.names.with_own_hash(reference.blank.options)
     reference.blank = replace(reference.blank, options=options)
+    lacking = OPTIONAL_READS - theirs.process.welcome.ops
+    reference.operations = {op: it for op, it in reference.operations.items() if op not in lacking}
     limits = theirs.process.bench.limits
     with closing(Bench(lambda: InProcess(reference, limits.effects), limits)) as bench:
         ours = LoggedFrontend(Process(bench), theirs.names)

@@ -13,6 +13,7 @@ from typing import Any, NamedTuple, Protocol
 import orjson
 
 from malachi_model.checker.conform.frontend.checking.logged_views import command_log
+from malachi_model.checker.conform.searching import growth
 from malachi_model.checker.conform.searching.missing_calls import REPLY_WITHOUT
 from malachi_model.checker.conform.searching.names import Names
 from malachi_model.checker.conform.searching.process import (
@@ -111,6 +112,8 @@ class ForeignFrontend:
     error: FrontendError | None = None
     """The last one that it has raised. The search wraps errors in its own."""
     has_digest: bool = True
+    most_rounds: int | None = None
+    """After so many equal rounds of calls that each lead to a new state, a search ends."""
     _homes: dict[Frontend, Call] = field(default_factory=dict)
     """The first way to each state."""
     _rivals: list[tuple[Foreign, Call]] = field(default_factory=list)
@@ -197,7 +200,16 @@ class ForeignFrontend:
         elif self._homes.setdefault(done.after, call) is not call:
             self._rivals.append((done.after, call))
             self.process.release(call)
+        elif self.most_rounds:
+            self._refuse_growth(call, done.after, self.most_rounds)
         return self.made[-1]
+
+    def _refuse_growth(self, call: Call, after: Foreign, rounds: int) -> None:
+        """Raise FrontendError if the way to a new state shows that there is no end of them."""
+        if one_round := growth.repeated_round(call, rounds):
+            before = next(state for state, way in self._homes.items() if way is one_round[0].before)
+            changed = [name for name in PARTS if getattr(before, name) != getattr(after, name)]
+            raise FrontendError(growth.item_of_growth(one_round, rounds, changed))
 
     def _outcome(self, front: Frontend, answered: Answered, options: Options) -> Done:
         call, operation = answered.call, WIRE_OPERATIONS[answered.call.op]

@@ -1,19 +1,22 @@
 """Lets a budget run on an adapter that lacks some calls, as an older release of Malachi does.
 
 A caller can do without a call that only tells the frontend something, or that asks for work which
-the frontend never has. For example, a frontend without `due_rolls` has no due roll. The budget is
-undecided if it needs any other call.
+the frontend never has. For example, a frontend without `due_rolls` has no due roll. The strict
+reader leaves out the kinds of read that a frontend lacks. The budget is undecided if it needs any
+other call.
 """
 
 from collections.abc import Collection, Mapping
 from dataclasses import replace
 
+from malachi_model.checker.conform.frontend.runner.lacking_queries import OPTIONAL_QUERIES
 from malachi_model.checker.machine.budgets import MachineSettings
 from malachi_model.checker.machine.experiments import Experiment
 from malachi_model.checker.machine.layers import Version
 from malachi_model.reference.machine import actions, invariants
-from malachi_model.reference.machine.optional import requests
+from malachi_model.reference.machine.optional import audit, requests
 from malachi_model.reference.machine.state import DisabledError, State
+from malachi_model.reference.repair_table import READS
 from malachi_model.spec.replies import Ok
 from malachi_model.spec.vocabulary import RangeId
 
@@ -21,10 +24,12 @@ TELLING = (
     *("journal", "replay_journal", "drop_stale_active_segments"),
     *("seed_range_state", "seed_unrecovered_range", "forget_fence"),
 )
+OPTIONAL_READS = OPTIONAL_QUERIES.intersection(READS)
 REPLY_WITHOUT: Mapping[str, object] = {
     **dict.fromkeys(TELLING, Ok()),
     **dict.fromkeys(("take_journal", "due_rolls", "fences_to_send"), ()),
     "unrecovered": False,
+    **dict.fromkeys(OPTIONAL_READS, audit.NO_SUCH_READ),
 }
 """What a caller goes on with if it cannot make a call."""
 

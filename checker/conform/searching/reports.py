@@ -5,6 +5,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from malachi_model.checker.conform.searching.bug_budgets import CUT_OFF, limit_of_variations
+from malachi_model.checker.conform.searching.growth import GROWING
 from malachi_model.checker.conform.searching.search import AdapterSearch, Result
 from malachi_model.checker.conform.searching.selection import Selection
 from malachi_model.checker.conform.searching.shares import Audit
@@ -34,6 +35,17 @@ ADD_A_DIGEST = (
     " writes a function `digest` for your language. Its comment says what it misses, such as what"
     " a frontend keeps in a closure, a channel, an atomic or a named table."
 )
+ADVICE_FOR_KIND = {
+    GROWING: (
+        "If it is a counter that changes no reply or request, leave it out of the adapter's digest."
+        " If only its first values matter, put it there with an upper bound."
+    ),
+    "hidden state": (
+        "Let the digest cover all that a frontend holds, and let a fork share nothing. A function"
+        " must not depend on chance, the clock or the order of a hash map. Leave out of the digest"
+        " any cache that a query fills."
+    ),
+}
 
 
 def without_invariants(scope: Scope, names: Collection[str]) -> Scope:
@@ -150,13 +162,8 @@ def _advice(
         )
     if not audit.has_digest:
         return ADD_A_DIGEST
-    if any(isinstance(it, Untested) and it.kind == "hidden state" for it in items):
-        return (
-            "Let the digest cover all that a frontend holds, and let a fork share nothing. A"
-            " function must not depend on chance, the clock or the order of a hash map. Leave out"
-            " of the digest any cache that a query fills."
-        )
-    return ""
+    kinds = {it.kind for it in items if isinstance(it, Untested)}
+    return next((advice for kind, advice in ADVICE_FOR_KIND.items() if kind in kinds), "")
 
 
 def _is_of_broker(bug: str) -> bool:

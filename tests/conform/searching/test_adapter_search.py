@@ -180,6 +180,34 @@ def test_what_keeps_a_frontend_from_passing_is_named(checked, quirks, expected, 
     assert (code, words in said) == (expected, True), said
 
 
+def test_a_kind_of_read_that_a_frontend_lacks_costs_no_budget(checked):
+    configure("no-stream_history", "no-read_history")
+
+    code, said = checked("machine:write=1,audit=1,frontends=1")
+
+    assert code == Exit.OK, said
+    assert "Not checked: read_history and stream_history" in said
+
+
+def test_the_other_reads_of_such_a_frontend_are_still_judged(checked):
+    configure("no-stream_history", "no-read_history", "blind")
+
+    code, said = checked("machine:write=1,audit=1,frontends=1")
+
+    assert code == Exit.BROKEN
+    assert "differs from the reference is read_consume" in said
+
+
+def test_a_frontend_that_counts_without_end_is_undecided_and_told_what_grows(checked):
+    configure("counting")
+
+    code, said = checked("machine:produce=1,roll=1,lose=1,send_fences=any,frontends=1")
+
+    assert code == Exit.UNDETERMINED, said
+    assert "fences_to_send each changed a part of its digest" in said
+    assert checked(SMALL)[0] == Exit.OK, "a budget that bounds the counter is searched"
+
+
 FORGETFUL = ("forgetful", "adopt_offsets", "fences_to_send")
 
 

@@ -66,7 +66,7 @@ class Quirky:
 
     def __init__(self, quirks):
         self.quirks, self.fences = quirks, 0
-        self.progress = {}
+        self.progress, self.sends = {}, {}
         operations = dict(OPERATIONS)
         if "harmful" in quirks:
             operations["record_fence"] = operation_with("record_fence", seal_too_short)
@@ -74,6 +74,7 @@ class Quirky:
             operations["read_consume"] = operation_with("read_consume", read_nothing)
         if "missing" in quirks:
             del operations["record_fence"]
+        operations = {op: it for op, it in operations.items() if f"no-{op}" not in quirks}
         if "old" in quirks:  # the calls of Malachi's first releases
             operations = {op: it for op, it in operations.items() if not op.startswith(NEWER)}
         self.adapter = reference_adapter(operations)
@@ -109,10 +110,24 @@ class Quirky:
         answer = self.adapter.handle(message, effect)
         if message["type"] == "hello":
             self._declare(answer)
+        if "counting" in self.quirks:
+            self._count_sends(message, answer)
         if op == "fences_to_send" and "hidden" in self.quirks and answer["value"]:
             self.fences += 1  # which no frontend holds
             answer["value"] = answer["value"] if self.fences == 1 else []
         return answer
+
+    def _count_sends(self, message, answer):
+        """Put into the digest how often a frontend has sent a fence, as a counter of its own."""
+        op, name = message.get("op"), message.get("broker")
+        if message["type"] == "fork":
+            self.sends[name] = self.sends[message["from"]]
+        elif op == "open":
+            self.sends[name] = 0
+        elif op == "fences_to_send":
+            self.sends[name] += len(answer["value"])
+        if answer and "digest" in answer:
+            answer["digest"] += f"+{self.sends[name]}"
 
     def _go_wrong_after(self, ops, message):
         """Seal segments as empty after some calls, which a field outside the digest counts."""

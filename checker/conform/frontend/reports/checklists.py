@@ -102,6 +102,9 @@ def _beyond_the_adapter(summary: Summary) -> Iterator[Untested]:
     if summary.left_out:
         name = f"{counted(len(summary.left_out), 'scenario')} of routing"
         yield Untested(name, "the adapter does not use Malachi's hash", is_optional=True)
+    if skipped := [op for each in summary.weighed for op in each.result.skipped]:
+        name = f"{counted(len(skipped), 'step')} with {listed(sorted({*skipped}))}"
+        yield Untested(name, "the adapter lacks such queries", is_optional=True)
     if unrun := summary.never_ran:
         name = f"{len(unrun)} of the frontend's {len(summary.exports)} public functions"
         failures = (failure for each in summary.weighed for failure in each.result.failures)

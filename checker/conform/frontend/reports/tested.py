@@ -1,7 +1,7 @@
 """Says what a run has shown about the user's code: which functions and rules, and which not.
 
-A function counts as tested if a passing scenario runs it, and a rule if a passing scenario was
-written for it. Random scenarios name no rules.
+A function counts as tested if a passing scenario runs it, and a rule if a scenario that was written
+for it passes with all its steps. Random scenarios name no rules.
 """
 
 from collections.abc import Collection, Iterator, Sequence
@@ -31,7 +31,8 @@ def lines_on_tested_code(summary: Summary, *, is_verbose: bool = True) -> Iterat
     if summary.exports:
         every, called = sorted(summary.exports), {name for result in passed for name in result.ran}
     yield _tested_line("functions", every, called, is_verbose=is_verbose)
-    cited = {rule_id for result in passed for rule_id in result.scenario.rule_ids}
+    whole = (result.scenario for result in passed if not result.skipped)
+    cited = {rule_id for scenario in whole for rule_id in scenario.rule_ids}
     rules = [
         rule.id for rule in clauses() if rule.id in cited or rule.chapter not in {TODAY, TARGET}
     ]

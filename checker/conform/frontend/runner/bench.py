@@ -30,6 +30,10 @@ from malachi_model.checker.conform.frontend.runner.detection import (
     undeclared_repairs,
     with_protocol,
 )
+from malachi_model.checker.conform.frontend.runner.lacking_queries import (
+    OPTIONAL_QUERIES,
+    without_lacking_queries,
+)
 from malachi_model.checker.conform.frontend.scenarios.defensive import realistic_scenario
 from malachi_model.checker.conform.frontend.scenarios.probes import (
     ProbeResults,
@@ -194,7 +198,7 @@ class Bench:
 
     def _symptom_in(self, scenario_id: str, bug: str, level: Level) -> CauseKey | None:
         """Play a shipped scenario; return the cause of its failure if the bug would explain it."""
-        scenario = shipped_scenario(scenario_id)
+        scenario, _ = without_lacking_queries(self.welcome(), shipped_scenario(scenario_id))
         if missing_features(self.welcome(), scenario):
             return None
         mismatch = self.play(scenario, scenario.steps, level).mismatch
@@ -341,8 +345,8 @@ def missing_features(welcome: Welcome, scenario: Scenario) -> str:
 
 
 def needs_optional_call(welcome: Welcome, scenario: Scenario) -> bool:
-    """Return whether a scenario makes a call that an adapter may leave out, as this one does."""
-    return not (scenario.ops - welcome.ops).isdisjoint(SERVING_CALLS)
+    """Return whether a scenario cannot do without an optional call that the adapter lacks."""
+    return not (scenario.ops - welcome.ops - OPTIONAL_QUERIES).isdisjoint(SERVING_CALLS)
 
 
 def needs_missing_hash(welcome: Welcome, scenario: Scenario) -> bool:

@@ -16,6 +16,7 @@ from malachi_model.checker.conform.frontend.checking.variants import (
     local_fixes_of,
 )
 from malachi_model.checker.conform.frontend.runner.configuration import AdapterSpec
+from malachi_model.checker.conform.frontend.runner.lacking_queries import OPTIONAL_QUERIES
 from malachi_model.checker.conform.frontend.runner.suite_run import ScenarioResult
 from malachi_model.checker.conform.frontend.scenarios.probes import probes
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
@@ -42,7 +43,8 @@ def unseen_rules(adapter: AdapterSpec, welcome: Welcome) -> Iterator[Untested]:
         return
     yield Untested(OF_CALLERS, "no server runs", is_optional=True)
     yield Untested(UNMODELLED, "our model lacks them", is_optional=True)
-    if lacking := ", ".join(op for op in SERVING_CALLS if op not in welcome.ops):
+    needed = (op for op in SERVING_CALLS if op not in OPTIONAL_QUERIES)
+    if lacking := ", ".join(op for op in needed if op not in welcome.ops):
         yield Untested(f"the scenarios with {lacking}", "not in this adapter", is_optional=True)
     if FETCH in welcome.capabilities.unseen:
         yield Untested("TDY-14 on refused commands", IMITATED, is_optional=True)
@@ -55,7 +57,8 @@ def unseen_fixes(
     if level == "L0":  # it compares no behaviour
         results = ()
     fixed = adapter.fixed
-    played = [result.scenario for result in results]
+    # The query that a scenario went without may be the one that shows a fix.
+    played = [result.scenario for result in results if not result.skipped]
     failed = _failed_changes(results)
     names = {scenario.id for scenario in played}
     unseen = welcome.capabilities.unseen

@@ -203,7 +203,7 @@ def compare_with_known(result: ScenarioResult, known: KnownFailures, today: date
         return compare_causes(result, known, today)
     seen = "" if result.mismatch is None else result.mismatch.signature
     if result.outcome == "pass":
-        if result.scenario.is_tamed:
+        if result.scenario.is_tamed or result.skipped:
             return CheckedResult(result)
         return CheckedResult(result, entry, PASSES)
     if today > entry.until:
@@ -242,7 +242,7 @@ def compare_causes(result: ScenarioResult, known: KnownFailures, today: date) ->
         if entry is not None and today > entry.until:
             return CheckedResult(result, entry, expiry_message(entry), (failure,))
     for entry in known.values():
-        if entry.must_occur_in(result.scenario) and entry not in matched:
+        if entry.must_occur_in(result.scenario) and entry not in matched and not result.skipped:
             text = f"no longer shows {entry.signature}, a known failure"
             return CheckedResult(result, entry, PASSES if result.outcome == "pass" else text)
     return CheckedResult(result, first)

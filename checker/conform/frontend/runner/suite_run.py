@@ -34,6 +34,7 @@ from malachi_model.checker.conform.frontend.runner.bench import (
     repairs_of,
 )
 from malachi_model.checker.conform.frontend.runner.first_wrong_call import first_wrong_call
+from malachi_model.checker.conform.frontend.runner.lacking_queries import without_lacking_queries
 from malachi_model.checker.conform.frontend.runner.misapplied_commands import (
     with_misapplied_command,
 )
@@ -108,6 +109,8 @@ class ScenarioResult:
     """The open bugs whose wrong answers were accepted in a scenario that passed."""
     ran: frozenset[str] = frozenset()
     """Those of the adapter's `exports` that ran, as far as the adapter lived to say so."""
+    skipped: tuple[str, ...] = ()
+    """The query of each step that was left out, because the adapter lacks it."""
 
     @property
     def failures(self) -> tuple[ShrunkFailure, ...]:
@@ -126,15 +129,17 @@ def run_scenario(
 ) -> ScenarioResult:
     """Play a scenario and return its result, after rerunning and optionally shrinking a failure.
 
-    Unrealistic inputs may be left out for an adapter that does not declare `defensive`. Raises
-    StartError if no adapter can be started.
+    Unrealistic inputs may be left out for an adapter that does not declare `defensive`, and so are
+    the queries that it lacks. Raises StartError if no adapter can be started.
     """
     began = time.monotonic()
+    skipped: tuple[str, ...] = ()
     with suppress(ChannelError):  # the trial reports it
         if scenario.may_be_tamed and not bench.welcome().capabilities.defensive:
             scenario = realistic_scenario(scenario)
+        scenario, skipped = without_lacking_queries(bench.welcome(), scenario)
     trial = Trial(bench, scenario, level, shrink)
-    result = trial.run()
+    result = replace(trial.run(), skipped=skipped)
     return replace(result, ran=frozenset(trial.ran), seconds=time.monotonic() - began)
 
 
@@ -244,10 +249,12 @@ class Trial:
 
     def _fails_a_scenario_of(self, rule_id: str, repairs: Repairs) -> bool:
         """Return whether the frontend fails one of the scenarios for a rule of today's protocol."""
+        welcome = self.bench.welcome()
+        own = (one for one in todays_scenarios().values() if rule_id in one.rule_ids)
         return any(
             self.bench.play(scenario, scenario.steps, self.level, repairs).mismatch
-            for scenario in todays_scenarios().values()
-            if rule_id in scenario.rule_ids and not missing_features(self.bench.welcome(), scenario)
+            for scenario, _ in (without_lacking_queries(welcome, one) for one in own)
+            if not missing_features(welcome, scenario)
         )
 
     def _alias_of(self, mismatch: CallMismatch, steps: tuple[Step, ...]) -> CauseKey | None:
