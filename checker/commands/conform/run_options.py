@@ -16,6 +16,7 @@ from malachi_model.checker.conform.running.options import RunOptions, repeated_o
 from malachi_model.checker.conform.running.reports import ReportPaths
 from malachi_model.checker.model.malachi.fixes.declared_fixes import NO_FIXES
 from malachi_model.checker.support.report_files import applied_configuration
+from malachi_model.reference.releases import NAMED
 from malachi_model.reference.repair_table import REPAIRS
 
 
@@ -39,13 +40,17 @@ def with_configured_options(given: dict[str, Any]) -> dict[str, Any]:
     """
     path = given["config"] or applied_configuration()
     merged = {**given, "config": path, "folder": None, "fixed": NO_FIXES, "configured": frozenset()}
-    merged["protocol"] = "today" if merged.pop("protocol_name") == "today" else "documented"
+    name = merged.pop("protocol_name")
+    chosen = configuration.protocol_settings(name if name in NAMED else "documented")
+    merged |= {"release": None, **chosen}
     if path is None:
         return merged
     names_adapter = any(given[name] for name in NAMES_ADAPTER)
     left_out = {*NAMES_ADAPTER, "folder"} if names_adapter else set()
     if given["repairs"]:  # These options choose a protocol too.
         left_out.add("protocol")
+    if merged["release"]:
+        left_out.add("release")
     configured = {
         name: value
         for name, value in configuration.read_configuration(path).items()
@@ -66,7 +71,8 @@ def rerun_arguments(given: dict[str, Any], adapter: AdapterSpec) -> Rerun:
     if repairs := given["repairs"]:
         options += repair_arguments(repairs)
     elif is_on_command_line("protocol"):
-        options += ["--protocol", adapter.protocol]
+        release = adapter.release if adapter.today else None
+        options += ["--protocol", release.version if release else adapter.protocol]
     if any(map(is_on_command_line, ("argv", "address", "reference"))):
         return Rerun(tuple(options), adapter.arguments)
     return Rerun(tuple(options), ("--tcp",) if is_on_command_line("tcp") else ())

@@ -34,10 +34,12 @@ from malachi_model.checker.conform.frontend.scenarios.todays_scenarios import (
 from malachi_model.checker.conform.frontend.scenarios.walks import WalkKind, walk, walks
 from malachi_model.checker.conform.transport.messages import Level, Limits, Welcome
 from malachi_model.checker.model.common.terms import MalformedError
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS
 from malachi_model.checker.model.malachi.calls.calls import PROFILES
 from malachi_model.checker.model.malachi.calls.rules import Profile
 from malachi_model.checker.model.malachi.fixes.declared_fixes import NO_FIXES, DeclaredFixes
 from malachi_model.checker.support.exits import CommandError, unknown_name
+from malachi_model.reference.releases import Release
 
 WALK = re.compile(r"walk-([a-z]+)-([0-9]{1,9})")
 FOUNDATION: frozenset[Profile] = frozenset({"core", "plan"})
@@ -71,6 +73,11 @@ class ConformSettings:
         return replace(Limits(), start_ms=self.start_ms, turn_ms=self.turn_ms, effects=self.effects)
 
     @property
+    def release(self) -> Release | None:
+        """The release that the frontend has to follow; None for the documented protocol."""
+        return self.adapter.today.release if self.adapter.today else None
+
+    @property
     def required_repairs(self) -> frozenset[str]:
         """The repairs that the user required and that change a frontend."""
         visible = DEMANDED_TODAY if self.adapter.today else OF_FRONTENDS
@@ -80,6 +87,12 @@ class ConformSettings:
         """Return the repairs that only `fixed` asks for, and that this adapter cannot show."""
         declared = self.required_repairs.difference(self.repairs)
         return declared.intersection(welcome.capabilities.unseen)
+
+    def known_failures(self) -> tuple[KnownFailure, ...]:
+        """Read the known failures, and mark those that the release has closed. May raise."""
+        known = load_known_failures(self.known_path, self.adapter.fixed)
+        release = self.release
+        return tuple(with_closed_bug(entry, release) for entry in known) if release else known
 
     def available_scenarios(self) -> list[Scenario]:
         """Return the scenarios to select from: the user's files, or else the built-in ones."""
@@ -157,6 +170,16 @@ def load_known_failures(
     return tuple(
         entry for entry in known if must_pass.isdisjoint({entry.id, *(entry.scenarios or ())})
     )
+
+
+def with_closed_bug(entry: KnownFailure, release: Release) -> KnownFailure:
+    """Mark a known failure that names a closed bug, in its reason or through its scenario."""
+    words = re.findall(r"[\w-]+", entry.reason)
+    for bug in BUGS.values():
+        is_named = bug.name in words or entry.id in {*bug.scenarios, *SHOWN_BY.get(bug.name, ())}
+        if is_named and bug.fixed_in and not bug.is_in(release):
+            return replace(entry, closed=f"Malachi has fixed {bug.name} in {bug.fixed_in.release}")
+    return entry
 
 
 def profiles_named(names: Sequence[str]) -> tuple[Profile, ...]:

@@ -12,6 +12,7 @@ import os
 import shlex
 from collections.abc import Iterator
 from contextlib import suppress
+from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
@@ -37,6 +38,7 @@ from malachi_model.checker.conform.frontend.runner.bench import (
 from malachi_model.checker.conform.frontend.runner.configuration import (
     AdapterSpec,
     read_configuration,
+    release_line,
 )
 from malachi_model.checker.conform.frontend.runner.suite_run import run_scenario
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
@@ -49,10 +51,13 @@ from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.job_logs import without_commands
 from malachi_model.checker.support.report_files import applied_configuration
 from malachi_model.checker.support.wording import counted, printable
+from malachi_model.reference.releases import OLDEST
 
 
 def selected_scenarios(settings: ConformSettings) -> list[Scenario]:
     """Return the selected scenarios. Raises CommandError if a setting selects none."""
+    if settings.adapter.needs_version:  # the oldest release needs the probes of all declared fixes
+        settings = replace(settings, adapter=replace(settings.adapter, release=OLDEST))
     available = settings.available_scenarios()
     found = settings.select(available)
     if not found:
@@ -67,7 +72,7 @@ def selected_scenarios(settings: ConformSettings) -> list[Scenario]:
 
 def read_known_failures(settings: ConformSettings) -> known_failures.KnownFailures:
     """Read the known failures that the settings name, as a dict. Raises CommandError."""
-    known = selection.load_known_failures(settings.known_path, settings.adapter.fixed)
+    known = settings.known_failures()
     selection.check_known_names(known, settings.available_scenarios() if settings.files else ())
     return known_failures.index_entries(known)
 
@@ -125,7 +130,7 @@ def read_settings(path: Path | None, adapter: tuple[str, ...]) -> ConformSetting
 NODE = "conform"
 """The prefix of a scenario's node id when no configuration file is collected."""
 ID, JUDGED = "conform_id", "conform_judged"
-LEVEL, PROFILES = "conform_level", "conform_profiles"
+LEVEL, PROFILES, NOTES = "conform_level", "conform_profiles", "conform_notes"
 """Names of user properties on a test report, which other processes and JUnit files read."""
 
 PATHS = pytest.StashKey[list[Path]]()
@@ -150,12 +155,14 @@ class ScenarioPlayer:
         self._known: known_failures.KnownFailures = read_known_failures(settings)
         self._bench = settings.adapter.new_bench(settings.limits)
         self._start_error: BaseException | None = None
+        self.notes: list[str] = []
+        """The lines on the release, once the adapter has started."""
 
     def welcome(self) -> Welcome:
         """Return the adapter's `Welcome`; start the adapter once, and re-raise if that failed."""
         if self._start_error is None:
             try:
-                return self._bench.welcome()
+                return self._follow_release(self._bench.welcome())
             except StartError as error:
                 text = with_stderr_tail(str(error), error.complaints)
                 self._start_error = pytest.fail.Exception(text, pytrace=False)
@@ -167,6 +174,18 @@ class ScenarioPlayer:
             self._bench.close()
         raise self._start_error.with_traceback(None)
 
+    def _follow_release(self, welcome: Welcome) -> Welcome:
+        """At the first welcome, settle the release of today's protocol."""
+        adapter = self.settings.adapter
+        if adapter.today and not self.notes:
+            self.settings = replace(self.settings, adapter=adapter.after(welcome))
+            self.settings.adapter.set_protocol_of(self._bench)
+            self._known = read_known_failures(self.settings)
+            self.notes = [release_line(adapter, welcome)]
+            self.notes += self.settings.adapter.fixed.closed_notes()
+            self.notes += known_failures.closed_bug_notes(self._known.values())
+        return welcome
+
     def play_scenario(self, scenario: Scenario) -> tuple[known_failures.CheckedResult, str]:
         """Play or skip a scenario. Return its result, and a label with the adapter and level."""
         welcome = self.welcome()
@@ -176,6 +195,8 @@ class ScenarioPlayer:
             pytest.skip("the adapter lacks a call of today's serving path")
         if scenario.demanded & self.settings.imitated_repairs(welcome):
             pytest.skip("the adapter imitates the code that this repair changes")
+        if scenario.demanded - self.settings.required_repairs:
+            pytest.skip("this release has closed the bug for which the repair was declared")
         level = self.settings.level or welcome.level
         result = run_scenario(self._bench, scenario, level)
         checked = known_failures.compare_with_known(result, self._known, datetime.now(UTC).date())
@@ -219,6 +240,10 @@ class ScenarioItem(pytest.Item):
             (PROFILES, "+".join(self.scenario.reported_profiles)),
             (JUDGED, judged),
         ]
+        notes = [*self.player.notes]
+        notes += (f"not tested: {op}, a query that the adapter lacks" for op in checked.result.skipped)
+        if notes:
+            self.user_properties.append((NOTES, "\n".join(dict.fromkeys(notes))))
         if not checked.is_expected:
             raise ScenarioFailure(
                 "\n".join(failure_with_rerun(checked, self.player.settings.rerun))
@@ -378,6 +403,8 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
         covered_ids = skipped_ids.union(result[ID] for result in of_adapter)
         reached = claim_in_words(claim_of_run(levels_and_profiles, covered_ids))
         terminalreporter.write_line(f"{label}; level reached: {reached}")
+    for note in sorted({line for result in played for line in result.get(NOTES, "").splitlines()}):
+        terminalreporter.write_line(f"conform: {printable(note)}")
     if played:
         terminalreporter.write_line(
             "conform: not tested: the search of the machine for harm, which needs `conform run`"

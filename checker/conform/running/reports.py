@@ -182,5 +182,7 @@ def save_failures(folder: Path, summary: Summary) -> None:
                 about = (
                     f"The broker failed in {found.op} ({found.rule_id or found.outcome}): {said}"
                 )
+                if summary.release:
+                    about += f", under the rules of Malachi {summary.release.version}"
                 case = replace(case, heading=replace(case.heading, about=printable(about)))
             save_case_file(folder, result.scenario.id, case_to_toml(case))

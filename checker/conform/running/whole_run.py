@@ -1,6 +1,7 @@
 """Does one `conform run`, from its options to its exit code."""
 
 import fnmatch
+from contextlib import closing
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
@@ -8,11 +9,14 @@ from typing import TYPE_CHECKING
 from malachi_model.checker.conform.frontend import selection
 from malachi_model.checker.conform.frontend.reports.summary import SearchResults
 from malachi_model.checker.conform.frontend.runner import known_failures
+from malachi_model.checker.conform.frontend.runner.bench import Bench
+from malachi_model.checker.conform.frontend.runner.configuration import release_line
 from malachi_model.checker.conform.frontend.scenarios.scenarios import (
     Scenario,
 )
 from malachi_model.checker.conform.running.adapter_start import (
     WelcomeError,
+    read_welcome,
     start_error,
 )
 from malachi_model.checker.conform.running.options import (
@@ -52,36 +56,60 @@ def run_test(asked: RunOptions, search: Search) -> Exit:
     """Test a frontend, and write the reports. Raises CommandError."""
     if asked.config is not None:
         say(f"configuration: {printable(str(asked.config))}")
-        for line in asked.adapter.fixed.lines():
-            say(printable(line))
         flush_stdout()
     if asked.jobs < 1 or (asked.jobs > 1 and asked.adapter.address is not None):
         raise CommandError("-j must be 1 or more, and exactly 1 with --connect")
     refuse_unknown_scopes(asked.scopes)
-    known = selection.load_known_failures(asked.known_path, asked.adapter.fixed)
+    with closing(asked.adapter.new_bench(asked.limits)) as bench:
+        bench.keep_lines = asked.reports.need_messages
+        try:
+            asked = _with_release(asked, bench)
+            known, before, every = _inputs_of(asked)
+            for line in (*asked.adapter.fixed.lines(), *known_failures.closed_bug_notes(known)):
+                say(printable(line))
+            flush_stdout()
+            make = partial(asked.adapter.new_bench, asked.limits, keep_lines=bench.keep_lines)
+            with infrequent_gc():
+                entries = known_failures.index_entries(known)
+                found = play_selected(asked, bench, make, every, entries)
+        except (StartError, WelcomeError) as error:
+            return _report_no_start(asked, error)
+    return report_results(asked, _with_search(asked, found, search), before, every)
+
+
+def _with_release(asked: RunOptions, bench: Bench) -> RunOptions:
+    """Settle the release of today's protocol, and say which it is."""
+    if not asked.adapter.today:
+        return asked
+    welcome = read_welcome(asked.adapter, bench)
+    say(release_line(asked.adapter, welcome))
+    adapter = asked.adapter.after(welcome)
+    adapter.set_protocol_of(bench)
+    return replace(asked, adapter=adapter)
+
+
+def _inputs_of(asked: RunOptions) -> tuple[EarlierKnown, EarlierKnown, list[Scenario]]:
+    """Return the known failures, those that `--write-known` has to add, and the scenarios."""
+    known = asked.known_failures()
     in_output = read_earlier_known(asked.reports.write_known)
     before = [entry for entry in known if entry not in in_output]
     with infrequent_gc():
         every = asked.available_scenarios()
     selection.check_known_names(known, every)
-    make = partial(asked.adapter.new_bench, asked.limits, keep_lines=asked.reports.need_messages)
-    bench = make()
-    try:
-        with infrequent_gc():
-            found = play_selected(asked, bench, make, every, known_failures.index_entries(known))
-    except StartError as error:
-        nothing = empty_results(asked, error, len(asked.select(every)))
-        write_report_files(asked.reports, *nothing, before)
-        raise start_error(error) from None
-    except WelcomeError as error:
-        summary, stream = empty_results(asked, error, len(asked.select(every)))
-        summary = replace(summary, errors=(error.item,))
+    return known, before, every
+
+
+def _report_no_start(asked: RunOptions, error: StartError | WelcomeError) -> Exit:
+    """Write the reports for an adapter that gave no valid welcome. Raises CommandError."""
+    _, before, every = _inputs_of(asked)
+    summary, stream = empty_results(asked, error, len(asked.select(every)))
+    if isinstance(error, StartError):
         write_report_files(asked.reports, summary, stream, before)
-        complain(str(error), error.details)
-        return show_verdict(summary)
-    finally:
-        bench.close()
-    return report_results(asked, _with_search(asked, found, search), before, every)
+        raise start_error(error) from None
+    summary = replace(summary, errors=(error.item,))
+    write_report_files(asked.reports, summary, stream, before)
+    complain(str(error), error.details)
+    return show_verdict(summary)
 
 
 def _with_search(asked: RunOptions, found: RunResults, search: Search) -> RunResults:

@@ -3,10 +3,15 @@
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
 from malachi_model.checker.conform.frontend.checking.variants import DEMANDED_TODAY
+from malachi_model.checker.conform.frontend.runner.configuration import (
+    AdapterSpec,
+    protocol_settings,
+)
 from malachi_model.checker.conform.searching.bug_budgets import NO_BUDGET, budgets_of
 from malachi_model.checker.conform.searching.search import Budget, Excused, Setup
 from malachi_model.checker.conform.searching.shares import shares_of
@@ -22,6 +27,7 @@ from malachi_model.checker.machine.scopes.machine_scopes import (
     MACHINE,
     is_of_machine,
     machine_scope,
+    model_of,
     parse_machine,
     why_left_out,
 )
@@ -36,6 +42,7 @@ from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.inputs import UnreadableError, read_toml
 from malachi_model.checker.support.verdicts import Untested, protocol_title
 from malachi_model.checker.support.wording import listed
+from malachi_model.reference.releases import NEWEST
 from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.today_table import OF_TODAY
 
@@ -68,8 +75,11 @@ def select(
         raise CommandError("the machine runs no roles of the target protocol: leave that out")
     if len(repairs) == len(REPAIRS):
         protocol, repairs = "repaired", ()
-    protocol = protocol or ("documented" if repairs else setup.adapter.protocol)
-    setup = setup._replace(adapter=replace(setup.adapter, protocol=protocol))
+    chosen_protocol = protocol or ("documented" if repairs else setup.adapter.protocol)
+    setup = setup._replace(adapter=replace(setup.adapter, **protocol_settings(chosen_protocol)))
+    protocol = setup.adapter.protocol
+    if protocol == "today":
+        setup = setup.with_release()
     fixed = setup.adapter.fixed if protocol == "today" else NO_FIXES
     budgets: list[Budget] = []
     untested: list[Untested] = []
@@ -97,6 +107,9 @@ def select(
                 (chosen,) = _budgets(argument, experiment)
                 is_judged = fixed and _protocol_of(chosen) == "today"
                 budgets.append(Budget(chosen, "open bugs" if is_judged else "nothing"))
+    if any(_is_of_today(it.scope) for it in budgets):
+        setup = setup.with_release()
+        budgets = [it._replace(scope=_in_release(it.scope, setup.adapter)) for it in budgets]
     title = listed([*dict.fromkeys(_title_of(it.scope) for it in budgets)])
     return Selection(setup, budgets, untested, f"{title}; {fixed.title}" if fixed else title)
 
@@ -138,9 +151,27 @@ def _budgets(name: str, experiment: Experiment = NO_EXPERIMENT) -> Sequence[Scop
 
 def _protocol_of(scope: Scope) -> str:
     assert scope.machine is not None, "it is a budget"
-    if scope.machine.callers == "today":
+    if scope.machine.release:
         return "today"
     return protocol_adjective(scope.machine.repairs)
+
+
+def _is_of_today(scope: Scope) -> bool:
+    return scope.machine is not None and scope.machine.callers == "today"
+
+
+def _in_release(scope: Scope, adapter: AdapterSpec) -> Scope:
+    """Return a budget in which `today` has become the adapter's release."""
+    if not _is_of_today(scope) or adapter.release is None or adapter.release == NEWEST:
+        return scope
+    assert scope.machine is not None, "it is a budget"
+    version = adapter.release.version
+    name, full_name = (
+        it.replace("callers=today", f"callers={version}") for it in (scope.name, scope.full_name)
+    )
+    settings = replace(scope.machine, callers=version)
+    build = partial(model_of, name, settings)
+    return replace(scope, name=name, full_name=full_name, machine=settings, build=build)
 
 
 def _title_of(scope: Scope) -> str:

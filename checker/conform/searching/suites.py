@@ -34,8 +34,9 @@ def suite_of(
 ) -> Exhaustive:
     """Search `machine` or one budget with an adapter, past every violation. Raises CommandError."""
     selection = select(Setup(adapter, limits), [name], None, repairs)
-    protocols = {it.scope.machine.callers for it in selection.budgets if it.scope.machine}
-    if protocols != {selection.setup.adapter.protocol} or (
+    releases = {it.scope.machine.release for it in selection.budgets if it.scope.machine}
+    today = selection.setup.adapter.today
+    if releases != {today.release if today else None} or (
         name.partition(":")[0].endswith("-repaired") and not repairs
     ):
         raise CommandError(f"{name} has its own protocol: choose it with --protocol instead")

@@ -112,6 +112,9 @@ class Writer:
 def footer_event(summary: Summary) -> dict[str, object]:
     """Return the footer event, which says how the run ended."""
     conclusion = conclusion_of(summary)
+    of_release: dict[str, object] = {}
+    if summary.release:
+        of_release = {"release": summary.release.version, "bugs_met": dict(summary.bugs_met)}
     return {
         "event": "footer",
         "whole": summary.is_whole,
@@ -119,7 +122,7 @@ def footer_event(summary: Summary) -> dict[str, object]:
         "unplayed": summary.unplayed,
         "counts": dict(summary.counts),
         "known": summary.known_count,
-        **({"bugs_met": dict(summary.bugs_met)} if summary.is_today else {}),
+        **of_release,
         "claim": summary.claim,
         "exhausted": list(summary.scope_lines),
         "exit": int(conclusion.exit_code),

@@ -59,6 +59,7 @@ from malachi_model.checker.support.verdicts import (
     Untested,
 )
 from malachi_model.checker.support.wording import counted
+from malachi_model.reference.releases import Release
 from malachi_model.spec.clauses import sentence_of
 
 
@@ -470,13 +471,18 @@ class Summary:
     """The repairs and fixes that the frontend showed, and so had to follow in every scenario."""
     undeclared: tuple[str, ...] = ()
     """The bugs whose option A would explain some failures, but is not in `fixed`."""
-    is_today: bool = False
-    """Whether the frontend had to follow today's protocol, and not the documented one."""
+    release: Release | None = None
+    """The release whose protocol the frontend had to follow; None for the documented one."""
     stopped_by: str = ""
     """The option that has ended the run, if it is not whole."""
     exports: frozenset[str] = frozenset()
     """The frontend's public functions, if its adapter names them."""
     search: SearchResults = NO_SEARCH
+
+    @property
+    def is_today(self) -> bool:
+        """Whether the frontend had to follow a release, and not the documented protocol."""
+        return self.release is not None
 
     @property
     def never_ran(self) -> list[str]:

@@ -24,7 +24,7 @@ from malachi_model.checker.conform.frontend.stand_ins.serving import (
     todays_adapter,
 )
 from malachi_model.checker.conform.transport.channel import InProcess
-from malachi_model.checker.conform.transport.messages import LEVELS, Limits
+from malachi_model.checker.conform.transport.messages import LEVELS, Limits, Welcome
 from malachi_model.checker.conform.transport.pipes_and_sockets import (
     connect,
     start_over_pipes,
@@ -40,10 +40,12 @@ from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.inputs import UnreadableError, read_toml
 from malachi_model.checker.support.overwrites import FILES
 from malachi_model.checker.support.wording import unknown
+from malachi_model.reference.releases import NEWEST, OLDEST, RELEASES, Release, release_for
 from malachi_model.reference.today_table import CODE_BUGS
 
 PORT = re.compile("[0-9]{1,5}")
-PROTOCOLS = ("documented", "today")
+VERSIONS = {release.version: release for release in RELEASES}
+PROTOCOLS = ("documented", "today", *VERSIONS)
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +64,24 @@ class AdapterSpec:
     fixed: DeclaredFixes = NO_FIXES
     """The fixes that the frontend is said to have."""
     protocol: str = "documented"
-    """The protocol to which the repairs and fixes are added: one of `PROTOCOLS`."""
+    """The protocol to which the repairs and fixes are added: `documented` or `today`."""
+    release: Release | None = None
+    """The release that `today` means. Unless the user names it, the adapter's version decides."""
+
+    def __post_init__(self) -> None:
+        """Read the declared fixes for the release."""
+        if self.release is not None:
+            object.__setattr__(self, "fixed", self.fixed.on(self.release))
+
+    @property
+    def needs_version(self) -> bool:
+        """Whether its protocol is known only after its welcome."""
+        return self.protocol == "today" and self.release is None
+
+    def after(self, welcome: Welcome) -> AdapterSpec:
+        """Return this adapter with its release. Ports from before there were two have the oldest."""
+        release = release_for(welcome.version) if welcome.version else OLDEST
+        return replace(self, release=self.release or release)
 
     @property
     def today(self) -> Today | None:
@@ -70,7 +89,7 @@ class AdapterSpec:
         if self.protocol != "today":
             return None
         named = self.fixed.changes.union(it.bug.name for it in self.fixed.entries if not it.changes)
-        return Today(named.intersection(CODE_BUGS))
+        return Today(named.intersection(CODE_BUGS), release=self.release or NEWEST)
 
     def connector(self, limits: Limits) -> Connect:
         """Return a function that starts the adapter or connects to it. Raises CommandError.
@@ -100,16 +119,15 @@ class AdapterSpec:
 
     def new_bench(self, limits: Limits, *, keep_lines: bool = False) -> Bench:
         """Return a `Bench`, which starts this adapter on first use and plays scenarios on it."""
-        fixes = local_fixes_of(self.fixed)
-        return Bench(
-            self.connector(limits),
-            limits,
-            keep_lines=keep_lines,
-            fixes=fixes,
-            today=self.today,
-            declared=(OF_FRONTENDS | OF_PLANE).intersection(self.fixed.repairs),
-            own_ways=self.fixed.own_ways,
-        )
+        bench = Bench(self.connector(limits), limits, keep_lines=keep_lines)
+        self.set_protocol_of(bench)
+        return bench
+
+    def set_protocol_of(self, bench: Bench) -> None:
+        """Let a bench that has played nothing yet demand this adapter's protocol and fixes."""
+        bench.today, bench.fixes = self.today, local_fixes_of(self.fixed)
+        bench.declared = (OF_FRONTENDS | OF_PLANE).intersection(self.fixed.repairs)
+        bench.own_ways = self.fixed.own_ways
 
     @property
     def arguments(self) -> tuple[str, ...]:
@@ -128,6 +146,26 @@ class AdapterSpec:
         name = self.argv[0]
         program = name if os.sep not in name else str((self.folder or Path()) / name)
         return which(program) is not None
+
+
+def protocol_settings(name: str) -> dict[str, Any]:
+    """Return the fields of `AdapterSpec` that a name of `PROTOCOLS` sets."""
+    if name in VERSIONS:
+        return {"protocol": "today", "release": VERSIONS[name]}
+    return {"protocol": name}
+
+
+def release_line(adapter: AdapterSpec, welcome: Welcome) -> str:
+    """Return a line that says which release an adapter has to follow, and why."""
+    release = adapter.after(welcome).release
+    assert release is not None, "the welcome has settled it"
+    if adapter.release is not None:
+        reason = "as asked" + f"; the checkout has version {welcome.version}" * bool(welcome.version)
+    elif not welcome.version:
+        reason = "since the adapter gives no version (--protocol names another)"
+    else:
+        reason = f"for the checkout's version {welcome.version}"
+    return f"release of Malachi: {release.version}, {reason}"
 
 
 def working_directory(argv: Sequence[str], folder: Path) -> Path | None:
@@ -168,6 +206,7 @@ KEYS: dict[str, tuple[str, Any]] = {
     "seed": ("seed", int),
     "exhaustive": ("scopes", list),
     "protocol": ("protocol", str),
+    "release": ("release", str),
     "fixed": ("fixed", list),
     "outside": ("outside", list),
     "level": ("level", str),
@@ -202,6 +241,7 @@ EXAMPLES = {
     "outside": '["empty-before-last"]',
 }
 """An example value for each setting that is a list, for error messages."""
+CHOICES = {"protocol": PROTOCOLS, "release": tuple(VERSIONS), "level": LEVELS}
 BOUNDS = {
     "walks": (0, 1_000_000),
     "start_ms": (1, 86_400_000),
@@ -254,7 +294,20 @@ def read_configuration(path: Path) -> dict[str, Any]:
         except CommandError as error:
             raise CommandError(f"{path}: fixed: {error}") from None
     _move_outside_to_fixes(options, path)
+    _read_release(options, path)
     return options
+
+
+def _read_release(options: dict[str, Any], path: Path) -> None:
+    version, protocol = options.get("release"), options.get("protocol")
+    if version and protocol in VERSIONS and protocol != version:
+        raise CommandError(f"{path}: protocol is {protocol}, but release is {version}: keep one")
+    if version:
+        options["release"] = VERSIONS[version]
+    if protocol:
+        options |= protocol_settings(protocol)
+    if "release" in options and "fixed" in options:
+        options["fixed"] = options["fixed"].on(options["release"])
 
 
 def _move_outside_to_fixes(options: dict[str, Any], path: Path) -> None:
@@ -280,10 +333,8 @@ def unmet_requirement(option: str, kind: type, value: object) -> str:
     is_text = not isinstance(value, list) or all(isinstance(each, str) for each in value)
     if type(value) is not kind or not is_text:
         return FORMS[kind]
-    if option == "protocol" and value not in PROTOCOLS:
-        return " or ".join(PROTOCOLS)
-    if option == "level" and value not in LEVELS:
-        return f"one of {', '.join(LEVELS)}"
+    if option in CHOICES and value not in CHOICES[option]:
+        return f"one of {', '.join(CHOICES[option])}"
     if isinstance(value, int) and option in BOUNDS:
         least, most = BOUNDS[option]
         return "" if least <= value <= most else f"from {least} to {most}"

@@ -13,7 +13,7 @@ covers one scenario, and is keyed by that scenario's id.
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from collections.abc import Set as AbstractSet
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import date, timedelta
 from pathlib import Path
 
@@ -65,6 +65,8 @@ class KnownFailure:
     """
     scenarios: frozenset[str] | None = None
     """The non-random scenarios in which this failure is expected; None tolerates it in all."""
+    closed: str = field(default="", compare=False)
+    """If the tested release has closed this failure's bug, a sentence that says so."""
 
     def is_tolerated_in(self, scenario: str) -> bool:
         """Return whether this failure is tolerated in a scenario; in a random one it always is."""
@@ -72,6 +74,8 @@ class KnownFailure:
 
     def must_occur_in(self, scenario: Scenario) -> bool:
         """Return whether this known failure must occur in a scenario."""
+        if self.closed:
+            return False
         if self.scenarios is None:
             # A tamed scenario runs without its unrealistic inputs, which the failure may need.
             return bool(self.rule) and self.id == scenario.id and not scenario.is_tamed
@@ -174,6 +178,13 @@ def unscoped_warning(entries: Iterable[KnownFailure]) -> Iterator[str]:
         )
 
 
+def closed_bug_notes(entries: Iterable[KnownFailure]) -> Iterator[str]:
+    """Yield a note for each known failure whose bug Malachi has closed."""
+    for entry in entries:
+        if entry.closed:
+            yield f"You can take {entry.id} off the known failures: {entry.closed}."
+
+
 def matching_entry(mismatch: CallMismatch, known: KnownFailures) -> KnownFailure | None:
     """Return the known failure that covers a mismatch, or None.
 
@@ -203,7 +214,7 @@ def compare_with_known(result: ScenarioResult, known: KnownFailures, today: date
         return compare_causes(result, known, today)
     seen = "" if result.mismatch is None else result.mismatch.signature
     if result.outcome == "pass":
-        if result.scenario.is_tamed or result.skipped:
+        if result.scenario.is_tamed or result.skipped or entry.closed:
             return CheckedResult(result)
         return CheckedResult(result, entry, PASSES)
     if today > entry.until:

@@ -160,6 +160,8 @@ class ReferenceAdapter:
     """Each frontend's refresh, if the frontends and not their callers keep newer topics (REP-2)."""
     digests: dict[tuple[Frontend, Refresh | None], str] = field(default_factory=dict)
     """The digests so far. Each new state gets the next number."""
+    version: str = ""
+    """The version of the release that it follows, if it follows one."""
 
     def handle(self, message: Message, effect: AnswerFun) -> Message | None:
         """Handle one message and return the reply, or None for `bye`."""
@@ -235,6 +237,7 @@ class ReferenceAdapter:
                 "brokers": BROKERS,
             },
             "token": self.token,
+            **({"version": self.version} if self.version else {}),
         }
 
 
@@ -295,6 +298,7 @@ def todays_adapter(
         repairs=today.of_plane.union(repairs),
         brings=brings,
         refreshes={} if "no-replay" in repairs else None,
+        version=today.release.version.removeprefix("v"),
     )
 
 
