@@ -7,18 +7,26 @@ from importlib.resources import files
 from pathlib import Path
 from types import MappingProxyType
 
+from malachi_model.reference.releases import NEWEST
+
 BROKER = "# ---- broker "
 """The marker in the sample adapter between the protocol code and the frontend."""
 CONFIG = "malachi-conform.toml"
 ELIXIR = ("elixir", "--erl", "-noinput", "adapter.exs")
 """The command that starts the Elixir adapter in a checkout compiled by its build tool."""
-FIRST = 'profiles = ["core"]\nlevel = "L1"\nwalks = 0\n'
+FIRST = f"""profiles = ["core"]
+level = "L1"
+walks = 0
+# The release of Malachi whose rules apply once you add: protocol = "today"
+release = "{NEWEST.version}"
+"""
 """The initial settings for a new adapter that implements only the first few calls."""
 FULL = "# The adapter loads what `mix compile` has built for MIX_ENV.\nwalks = 3\n"
 """The settings for a frontend that is already complete."""
 SLOW = "start_ms = 120_000\n"
 """A longer start timeout for adapters that are compiled at startup, which can be slow."""
-TODAY = """protocol = "today"
+TODAY = """# The version in mix.exs chooses the release.
+protocol = "today"
 # After each step of `malachi-model findings --plan`, put its line of `fixed` here.
 """
 """The settings for a checkout of today's Malachi."""

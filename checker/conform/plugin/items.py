@@ -182,7 +182,7 @@ class ScenarioPlayer:
             self.settings.adapter.set_protocol_of(self._bench)
             self._known = read_known_failures(self.settings)
             self.notes = [release_line(adapter, welcome)]
-            self.notes += self.settings.adapter.fixed.closed_notes()
+            self.notes += self.settings.adapter.fixed.notes()
             self.notes += known_failures.closed_bug_notes(self._known.values())
         return welcome
 
@@ -240,9 +240,8 @@ class ScenarioItem(pytest.Item):
             (PROFILES, "+".join(self.scenario.reported_profiles)),
             (JUDGED, judged),
         ]
-        notes = [*self.player.notes]
-        notes += (f"not tested: {op}, a query that the adapter lacks" for op in checked.result.skipped)
-        if notes:
+        lacking = (f"not tested: {op}, which the adapter lacks" for op in checked.result.skipped)
+        if notes := [*self.player.notes, *lacking]:
             self.user_properties.append((NOTES, "\n".join(dict.fromkeys(notes))))
         if not checked.is_expected:
             raise ScenarioFailure(

@@ -9,7 +9,6 @@ from typing import NamedTuple
 
 from malachi_model.checker.conform.frontend.checking.variants import DEMANDED_TODAY
 from malachi_model.checker.conform.frontend.runner.configuration import (
-    AdapterSpec,
     protocol_settings,
 )
 from malachi_model.checker.conform.searching.bug_budgets import NO_BUDGET, budgets_of
@@ -42,7 +41,7 @@ from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.inputs import UnreadableError, read_toml
 from malachi_model.checker.support.verdicts import Untested, protocol_title
 from malachi_model.checker.support.wording import listed
-from malachi_model.reference.releases import NEWEST
+from malachi_model.reference.releases import NEWEST, Release
 from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.today_table import OF_TODAY
 
@@ -107,9 +106,9 @@ def select(
                 (chosen,) = _budgets(argument, experiment)
                 is_judged = fixed and _protocol_of(chosen) == "today"
                 budgets.append(Budget(chosen, "open bugs" if is_judged else "nothing"))
-    if any(_is_of_today(it.scope) for it in budgets):
+    if any(map(_means_today, budgets)):
         setup = setup.with_release()
-        budgets = [it._replace(scope=_in_release(it.scope, setup.adapter)) for it in budgets]
+        budgets = [_in_release(it, setup.adapter.release) for it in budgets]
     title = listed([*dict.fromkeys(_title_of(it.scope) for it in budgets)])
     return Selection(setup, budgets, untested, f"{title}; {fixed.title}" if fixed else title)
 
@@ -156,22 +155,25 @@ def _protocol_of(scope: Scope) -> str:
     return protocol_adjective(scope.machine.repairs)
 
 
-def _is_of_today(scope: Scope) -> bool:
-    return scope.machine is not None and scope.machine.callers == "today"
+def _means_today(budget: Budget) -> bool:
+    """Whether the adapter decides a budget's release. A saved run has recorded its own."""
+    settings = budget.scope.machine
+    return settings is not None and settings.callers == "today" and budget.saved is None
 
 
-def _in_release(scope: Scope, adapter: AdapterSpec) -> Scope:
+def _in_release(budget: Budget, release: Release | None) -> Budget:
     """Return a budget in which `today` has become the adapter's release."""
-    if not _is_of_today(scope) or adapter.release is None or adapter.release == NEWEST:
-        return scope
+    if not _means_today(budget) or release is None or release == NEWEST:
+        return budget
+    scope, version = budget.scope, release.version
     assert scope.machine is not None, "it is a budget"
-    version = adapter.release.version
     name, full_name = (
         it.replace("callers=today", f"callers={version}") for it in (scope.name, scope.full_name)
     )
     settings = replace(scope.machine, callers=version)
     build = partial(model_of, name, settings)
-    return replace(scope, name=name, full_name=full_name, machine=settings, build=build)
+    moved = replace(scope, name=name, full_name=full_name, machine=settings, build=build)
+    return budget._replace(scope=moved)
 
 
 def _title_of(scope: Scope) -> str:
@@ -194,7 +196,7 @@ def _defaults(
 ) -> Iterator[Budget | Untested]:
     """Yield those of `check machine`, and then the small ones that an open bug breaks."""
     quick = (it for it in listed_machine_scopes() if it.level is Level.QUICK)
-    scopes = [it for it in quick if _protocol_of(it) == protocol]
+    scopes = [it for it in quick if _protocol_of(it) == protocol and _is_current(it)]
     scopes.sort(key=lambda it: it.size.states if it.size else 0)
     excused: Excused = "nothing" if protocol == "repaired" else "the reference's harms"
     for listed_scope in (*scopes, *broken_by_known_bugs([protocol], experiment)):
@@ -205,6 +207,11 @@ def _defaults(
         else:  # an excuse is narrower than to leave out an invariant
             checked = replace(scope, machine=replace(scope.machine, unchecked=()))
             yield Budget(checked, excused, is_default=True)
+
+
+def _is_current(scope: Scope) -> bool:
+    """Whether a listed budget is not just for an earlier release."""
+    return scope.machine is not None and scope.machine.release in {None, NEWEST}
 
 
 def _of_fixed_bugs(fixed: DeclaredFixes) -> Iterator[Budget | Untested]:

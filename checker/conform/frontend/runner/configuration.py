@@ -79,7 +79,7 @@ class AdapterSpec:
         return self.protocol == "today" and self.release is None
 
     def after(self, welcome: Welcome) -> AdapterSpec:
-        """Return this adapter with its release. Ports from before there were two have the oldest."""
+        """Return this adapter with its release. A port that names none follows the oldest."""
         release = release_for(welcome.version) if welcome.version else OLDEST
         return replace(self, release=self.release or release)
 
@@ -160,7 +160,7 @@ def release_line(adapter: AdapterSpec, welcome: Welcome) -> str:
     release = adapter.after(welcome).release
     assert release is not None, "the welcome has settled it"
     if adapter.release is not None:
-        reason = "as asked" + f"; the checkout has version {welcome.version}" * bool(welcome.version)
+        reason = "as asked" + f" (the checkout is {welcome.version})" * bool(welcome.version)
     elif not welcome.version:
         reason = "since the adapter gives no version (--protocol names another)"
     else:
@@ -312,7 +312,7 @@ def _read_release(options: dict[str, Any], path: Path) -> None:
 
 def _move_outside_to_fixes(options: dict[str, Any], path: Path) -> None:
     fixed, outside = options.get("fixed", NO_FIXES), options.pop("outside", ())
-    bugs = {fix.bug.name for fix in fixed.entries}
+    bugs = {fix.bug.name for fix in (*fixed.entries, *fixed.closed)}
     for name in outside:
         if name not in {*bugs, "all"}:
             raise CommandError(f'{path}: outside: {name} is no bug of `fixed`: name one, or "all"')
