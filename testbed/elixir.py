@@ -1,15 +1,17 @@
 """The forms of the broker in `tests/elixir`, which stands in for Malachi.
 
-`malachi` has the documented broker. `today` adds what Malachi has gained since, and `production`
-the bugs of its code.
+`malachi` has the documented broker. `today` adds what Malachi has gained up to v0.28.3, and
+`production` the bugs of its code. Each later release has a folder with its changes.
 """
 
 import shutil
 import subprocess
+import sys
 from pathlib import Path
 
 import malachi_model.checker.conform.adapters
 from malachi_model.checker.commands.main import run
+from malachi_model.reference.releases import NEWEST, OLDEST, Release
 
 ELIXIR = Path(__file__).parents[1] / "tests" / "elixir"
 ADAPTER = Path(malachi_model.checker.conform.adapters.__file__).parent / "malachi.exs"
@@ -19,16 +21,22 @@ STARTING = ("checkout = Conform.Checkout.look()", "Conform.Serve.run(checkout)")
 """The lines of the adapter that define no module."""
 PROJECT = """defmodule Checkout.MixProject do
   use Mix.Project
-  def project, do: [app: :malachi, version: "0.0.0"]
+  def project, do: [app: :malachi, version: "{version}"]
 end
 """
 
 
-def write_checkout(folder: Path) -> None:
-    """Make a folder a Mix project with the stand-in of today's Malachi."""
-    for source in ("malachi", "today", "production"):
+def folders_of(release: Release) -> list[str]:
+    """Return the folders that together behave as a release of Malachi."""
+    later = (each.version.replace(".", "_") for each in release.history[1:])
+    return ["malachi", "today", "production", *later]
+
+
+def write_checkout(folder: Path, release: Release = OLDEST) -> None:
+    """Make a folder a Mix project with the stand-in of a release of Malachi."""
+    for source in folders_of(release):
         shutil.copytree(ELIXIR / source, folder / "lib/malachi", dirs_exist_ok=True)
-    (folder / "mix.exs").write_text(PROJECT, "utf-8")
+    (folder / "mix.exs").write_text(PROJECT.format(version=release.version[1:]), "utf-8")
     (folder / "test").mkdir()
     (folder / "test/test_helper.exs").write_text("ExUnit.start()\n", "utf-8")
 
@@ -71,3 +79,7 @@ def judged(modules: Path, *options: str, is_script: bool = False) -> int:
     """Run scenarios against the adapter on these modules."""
     program = program_of(modules) if is_script else compiled_program_of(modules)
     return run(["conform", "run", "--no-search", *PATIENT, *options, "--", *program])
+
+
+if __name__ == "__main__":
+    write_checkout(Path(sys.argv[1]), NEWEST)

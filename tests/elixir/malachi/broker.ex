@@ -8,14 +8,15 @@ defmodule Malachi.Broker do
 
   alias Malachi.Broker.{Choices, Control, Healing, Producing, Reading, Refreshing, Rolling}
   alias Malachi.Broker.{Signatures, Streams}
-  alias Malachi.Cluster.{DSRSM, Placement}
-  alias Malachi.Metadata
+  alias Malachi.Cluster.DSRSM
+  alias Malachi.{Metadata, Release}
 
   defstruct dsrsm: nil,
             command_fun: nil,
             policy_fun: nil,
             brokers: [],
             replication_factor: 1,
+            full_set: nil,
             segment_max_bytes: 67_108_864,
             spread_by: nil,
             broker_attributes: %{},
@@ -50,7 +51,7 @@ defmodule Malachi.Broker do
       do: raise(ArgumentError, "placement_policy is neither hard nor soft")
 
     Signatures.opened()
-    {:ok, broker}
+    {:ok, Release.opened(broker)}
   end
 
   @doc "[PLC-15] Replace the brokers that new segments are placed on."
@@ -59,21 +60,40 @@ defmodule Malachi.Broker do
   @doc "[PLC-15] Replace what is known of where brokers stand."
   def set_broker_attributes(broker, attributes), do: %{broker | broker_attributes: attributes}
 
-  @doc "[PLC-18, PLC-19] Segments of each topic that span too few domains."
-  def domain_violations(broker), do: domain_violations(broker, metadata(broker))
+  if Release.v0_30_0?() do
+    alias Malachi.Broker.Opening
 
-  @doc "[PLC-20] The same over a view that was merged already."
-  def domain_violations(%{spread_by: nil}, _metadata), do: %{}
-  def domain_violations(%{min_domains: nil}, _metadata), do: %{}
+    def delete_topic(broker, topic, root),
+      do: Control.tell(broker, topic, {:retire_topic, topic, root})
 
-  def domain_violations(broker, metadata) do
-    thin =
-      for {{{topic, _}, _}, segment} <- metadata.segments,
-          Placement.domains(segment.replica_set, broker.spread_by, broker.broker_attributes) <
-            broker.min_domains,
-          do: topic
+    def domain_violations(broker),
+      do: domain_violations_of(metadata(broker), failure_domains(broker))
 
-    Enum.frequencies(thin)
+    defdelegate domain_violations_of(metadata, domains), to: Opening, as: :violations
+    defdelegate failure_domains(broker), to: Opening
+  else
+    alias Malachi.Cluster.Placement
+
+    @doc "[PLC-18, PLC-19] Segments of each topic that span too few domains."
+    def domain_violations(broker), do: domain_violations(broker, metadata(broker))
+
+    @doc "[PLC-20] The same over a view that was merged already."
+    def domain_violations(%{spread_by: nil}, _metadata), do: %{}
+    def domain_violations(%{min_domains: nil}, _metadata), do: %{}
+
+    def domain_violations(broker, metadata) do
+      thin =
+        for {{{topic, _}, _}, segment} <- metadata.segments,
+            Placement.domains(segment.replica_set, broker.spread_by, broker.broker_attributes) <
+              broker.min_domains,
+            do: topic
+
+      Enum.frequencies(thin)
+    end
+
+    defdelegate delete_topic(broker, topic), to: Control
+    defdelegate stream_history(broker, range, cursor, max, read), to: Reading
+    defdelegate read_history(broker, range, read), to: Reading
   end
 
   @doc "[RNG-37] The view as one."
@@ -94,7 +114,6 @@ defmodule Malachi.Broker do
   end
 
   defdelegate create_topic(broker, topic, bits), to: Control
-  defdelegate delete_topic(broker, topic), to: Control
   defdelegate split_range(broker, range), to: Control
   defdelegate merge_ranges(broker, first, second), to: Control
   defdelegate delete_segment(broker, segment), to: Control
@@ -127,8 +146,6 @@ defmodule Malachi.Broker do
   defdelegate apply_heal_reply(broker, commands), to: Healing
   defdelegate read(broker, range, offset, max, read), to: Reading
   defdelegate read_consume(broker, range, cursor, max, read), to: Reading
-  defdelegate stream_history(broker, range, cursor, max, read), to: Reading
-  defdelegate read_history(broker, range, read), to: Reading
   defdelegate stream_segment(broker, range), to: Streams
   defdelegate produce_primaries(broker, topic, records), to: Streams
   defdelegate stream_target(broker, range), to: Streams

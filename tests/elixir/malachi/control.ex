@@ -2,13 +2,14 @@ defmodule Malachi.Broker.Control do
   @moduledoc "Commands to the control plane, and what the view says of topics."
 
   alias Malachi.Cluster.DSRSM
-  alias Malachi.{Metadata, Repairs}
+  alias Malachi.{Metadata, Release, Repairs}
 
   @doc "[RNG-39, RFR-6] Send a command; the broker with the view that came back, and the reply."
   def tell(broker, topic, command) do
     {dsrsm, reply} = broker.command_fun.(broker.dsrsm, topic, command)
     journaled? = broker.journal != nil and dsrsm != broker.dsrsm
-    journal = if journaled?, do: [command | broker.journal], else: broker.journal
+    entry = Release.journaled(command, reply)
+    journal = if journaled?, do: [entry | broker.journal], else: broker.journal
     {%{broker | dsrsm: dsrsm, journal: journal}, reply}
   end
 

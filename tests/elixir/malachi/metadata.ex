@@ -4,12 +4,13 @@ defmodule Malachi.Metadata do
   import Kernel, except: [apply: 2]
 
   alias Malachi.Broker.Signatures
-  alias Malachi.Repairs
+  alias Malachi.{Release, Repairs}
 
   defstruct topics: %{},
             ranges: %{},
             segments: %{},
             committed_offsets: %{},
+            group_fences: %{},
             migrating: MapSet.new(),
             indexes: %{},
             next_range_seq: %{}
@@ -21,7 +22,9 @@ defmodule Malachi.Metadata do
   def new, do: %__MODULE__{}
 
   @doc "[RNG-3] Apply a command. One that is refused changes nothing."
-  def apply(metadata, command) when elem(command, 0) == :commit_offset do
+  def apply(metadata, command), do: Release.decided(metadata, command, &decided/2)
+
+  defp decided(metadata, command) when elem(command, 0) == :commit_offset do
     case {tuple_size(command) in Signatures.commit_arities(), command} do
       {true, {_, _, _, _}} -> applied(metadata, command)
       {true, {word, group, topic, at, 0}} -> applied(metadata, {word, group, topic, at})
@@ -29,7 +32,7 @@ defmodule Malachi.Metadata do
     end
   end
 
-  def apply(metadata, command), do: applied(metadata, command)
+  defp decided(metadata, command), do: applied(metadata, command)
 
   defp applied(metadata, command) do
     if moving?(metadata, command) do

@@ -4,7 +4,7 @@ defmodule Malachi.Broker.Producing do
   alias Malachi.Broker.{Choices, Control, Rolling, Signatures}
   alias Malachi.Cluster.Placement
   alias Malachi.Log.Record
-  alias Malachi.{Fixes, Metadata, Repairs}
+  alias Malachi.{Fixes, Metadata, Release, Repairs}
 
   @raced [:segment_exists, :segment_overlap, :active_segment_exists]
 
@@ -148,14 +148,16 @@ defmodule Malachi.Broker.Producing do
   defp opened(broker, range) do
     adopted = adopted(broker, range)
 
-    if adopted == nil or Repairs.closed?(broker, adopted.segments[range].id),
-      do:
-        broker |> Fixes.at_sealed_end(range) |> Repairs.before_opening(range) |> register(range),
-      else: {:ok, adopted}
+    if adopted == nil or Repairs.closed?(broker, adopted.segments[range].id) do
+      ready = broker |> Fixes.at_sealed_end(range) |> Repairs.before_opening(range)
+      Release.register(ready, range, &register/2)
+    else
+      {:ok, adopted}
+    end
   end
 
-  # PRD-9
-  defp adopted(broker, range) do
+  @doc "[PRD-9] Returns the broker with the head that its view lists, or nil."
+  def adopted(broker, range) do
     case Control.listed_head(broker, range) do
       %{replica_set: [_ | _]} = listed ->
         opened = head(broker, range, listed.id, listed.start_offset, listed.replica_set)
@@ -209,7 +211,8 @@ defmodule Malachi.Broker.Producing do
     )
   end
 
-  defp head(broker, range, {_, number} = id, start, replicas) do
+  @doc "Returns the broker with a new cached head."
+  def head(broker, range, {_, number} = id, start, replicas) do
     head = %{id: id, start_offset: start, bytes: 0, replica_set: replicas}
     sequences = raise_to(broker.segment_seq, range, number + 1)
     %{broker | segments: Map.put(broker.segments, range, head), segment_seq: sequences}

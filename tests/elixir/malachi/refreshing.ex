@@ -3,7 +3,7 @@ defmodule Malachi.Broker.Refreshing do
 
   alias Malachi.Broker.{Choices, Control, Producing, Replicas, Rolling}
   alias Malachi.Cluster.DSRSM
-  alias Malachi.{Fixes, Metadata, Repairs}
+  alias Malachi.{Fixes, Metadata, Release, Repairs}
 
   @doc "[RFR-1, RFR-2] Install a view that was read."
   def put_cache(broker, dsrsm, unreachable) do
@@ -59,8 +59,10 @@ defmodule Malachi.Broker.Refreshing do
   def replay_journal(broker, commands) do
     if Repairs.on?("no-replay"),
       do: broker,
-      else: Enum.reduce(commands, broker, &replayed(&2, &1))
+      else: Enum.reduce(commands, broker, &replay_entry/2)
   end
+
+  defp replay_entry(entry, broker), do: Release.replayed(broker, entry, &replayed/2)
 
   defp replayed(broker, command) when elem(command, 0) == :commit_offset do
     [_, group, topic, positions | _generation] = Tuple.to_list(command)
@@ -94,6 +96,7 @@ defmodule Malachi.Broker.Refreshing do
   @doc "[RNG-48] The topic that a command is routed by; none for those that move one."
   def topic_of(command) when elem(command, 0) == :commit_offset, do: elem(command, 2)
   def topic_of({:register_segment, {topic, _}, _, _, _}), do: topic
+  def topic_of({:register_segment, {topic, _}, _, _, _, _, _}), do: topic
   def topic_of({:merge_ranges, {topic, _}, _}), do: topic
   def topic_of({:split_range, {topic, _}}), do: topic
   def topic_of({word, _}) when word in [:begin_migration, :end_migration], do: nil

@@ -2,7 +2,7 @@ defmodule Malachi.Broker.Rolling do
   @moduledoc "A segment ends with a fence, and what the fence answered becomes its length."
 
   alias Malachi.Broker.{Choices, Control, Producing}
-  alias Malachi.{Fixes, Repairs}
+  alias Malachi.{Fixes, Release, Repairs}
 
   @doc "[ROL-11, ROL-13] Owe the roll of a segment, unless the range owes one."
   def owe(broker, range, segment) do
@@ -47,7 +47,7 @@ defmodule Malachi.Broker.Rolling do
     sent =
       for %{fence_sent_at: before} = roll <- due_rolls(broker),
           before == nil or now - before >= retry_after,
-          do: %{roll | fence_sent_at: now}
+          do: Release.sent(%{roll | fence_sent_at: now})
 
     marked =
       Enum.reduce(sent, broker, fn %{range_id: range, segment_id: segment} = roll, broker ->

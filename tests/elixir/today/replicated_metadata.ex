@@ -3,7 +3,7 @@ defmodule Malachi.Cluster.ReplicatedMetadata do
 
   alias Malachi.Broker.Refreshing
   alias Malachi.Cluster.MetadataServer
-  alias Malachi.{Metadata, Repairs}
+  alias Malachi.{Metadata, Release, Repairs}
 
   @doc "[RNG-43] Returns the caller's view after a command, and the reply of the log."
   def apply_command(server, metadata, command) do
@@ -30,7 +30,7 @@ defmodule Malachi.Cluster.ReplicatedMetadata do
         metadata
 
       true ->
-        applied
+        Release.followed(metadata, command, reply, fn -> applied end)
     end
   end
 
