@@ -74,11 +74,8 @@ def select(
         raise CommandError("the machine runs no roles of the target protocol: leave that out")
     if len(repairs) == len(REPAIRS):
         protocol, repairs = "repaired", ()
-    chosen_protocol = protocol or ("documented" if repairs else setup.adapter.protocol)
-    setup = setup._replace(adapter=replace(setup.adapter, **protocol_settings(chosen_protocol)))
+    setup = _with_protocol(setup, protocol or ("documented" if repairs else setup.adapter.protocol))
     protocol = setup.adapter.protocol
-    if protocol == "today":
-        setup = setup.with_release()
     fixed = setup.adapter.fixed if protocol == "today" else NO_FIXES
     budgets: list[Budget] = []
     untested: list[Untested] = []
@@ -111,6 +108,11 @@ def select(
         budgets = [_in_release(it, setup.adapter.release) for it in budgets]
     title = listed([*dict.fromkeys(_title_of(it.scope) for it in budgets)])
     return Selection(setup, budgets, untested, f"{title}; {fixed.title}" if fixed else title)
+
+
+def _with_protocol(setup: Setup, name: str) -> Setup:
+    setup = setup._replace(adapter=replace(setup.adapter, **protocol_settings(name)))
+    return setup.with_release() if setup.adapter.needs_version else setup
 
 
 def saved_run(name: str) -> ScopeCase | None:
