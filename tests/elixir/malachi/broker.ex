@@ -61,19 +61,15 @@ defmodule Malachi.Broker do
   def set_broker_attributes(broker, attributes), do: %{broker | broker_attributes: attributes}
 
   if Release.v0_30_0?() do
-    alias Malachi.Broker.Opening
-
     def delete_topic(broker, topic, root),
       do: Control.tell(broker, topic, {:retire_topic, topic, root})
 
     def domain_violations(broker),
       do: domain_violations_of(metadata(broker), failure_domains(broker))
 
-    defdelegate domain_violations_of(metadata, domains), to: Opening, as: :violations
-    defdelegate failure_domains(broker), to: Opening
+    defdelegate domain_violations_of(metadata, domains), to: __MODULE__.Opening, as: :violations
+    defdelegate failure_domains(broker), to: __MODULE__.Opening
   else
-    alias Malachi.Cluster.Placement
-
     @doc "[PLC-18, PLC-19] Segments of each topic that span too few domains."
     def domain_violations(broker), do: domain_violations(broker, metadata(broker))
 
@@ -82,10 +78,11 @@ defmodule Malachi.Broker do
     def domain_violations(%{min_domains: nil}, _metadata), do: %{}
 
     def domain_violations(broker, metadata) do
+      %{spread_by: key, broker_attributes: attributes, min_domains: fewest} = broker
+
       thin =
         for {{{topic, _}, _}, segment} <- metadata.segments,
-            Placement.domains(segment.replica_set, broker.spread_by, broker.broker_attributes) <
-              broker.min_domains,
+            Malachi.Cluster.Placement.domains(segment.replica_set, key, attributes) < fewest,
             do: topic
 
       Enum.frequencies(thin)
