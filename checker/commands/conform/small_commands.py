@@ -57,7 +57,8 @@ FEW = 6
 """`conform list --caught` counts the defects that a run of at most this many calls shows."""
 CHOSE_TODAY = (
     'Chose protocol = "today", because this checkout has the functions of the read horizon.'
-    " For the guide, run `malachi-model spec check-malachi-in-ci.md`."
+    " Its version will choose the release. For the guide, run"
+    " `malachi-model spec check-malachi-in-ci.md`."
 )
 WORKFLOW = ("mix compile", "malachi-model conform run")
 """The commands that Malachi's maintainers run after each change."""

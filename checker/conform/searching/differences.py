@@ -12,9 +12,9 @@ from dataclasses import dataclass, field, replace
 from malachi_model.checker.conform.frontend.checking.variants import local_fixes_of
 from malachi_model.checker.conform.frontend.runner.bench import Bench
 from malachi_model.checker.conform.frontend.runner.configuration import AdapterSpec
+from malachi_model.checker.conform.frontend.runner.lacking_queries import OPTIONAL_READS
 from malachi_model.checker.conform.searching import strict
 from malachi_model.checker.conform.searching.frontend import Done, ForeignFrontend, Perform
-from malachi_model.checker.conform.searching.missing_calls import OPTIONAL_READS
 from malachi_model.checker.conform.searching.process import FrontendError, Process
 from malachi_model.checker.conform.transport.channel import InProcess
 from malachi_model.checker.model.malachi.calls.calls import Arguments

@@ -39,7 +39,5 @@ def item_of_growth(one_round: Sequence[Call], rounds: int, changed: Sequence[str
     """Return why a search has ended. `changed` has the snapshot's parts that a round changes."""
     what = f"its {listed(changed)}" if changed else "a part of its digest that no snapshot shows"
     calls = listed([*dict.fromkeys(call.op for call in one_round)])
-    reason = (
-        f"{rounds} equal rounds of {calls} each changed {what}, which seems to have no bound"
-    )
+    reason = f"{rounds} equal rounds of {calls} each changed {what}, which seems to have no bound"
     return Untested("the frontend's state", reason, kind=GROWING)

@@ -9,14 +9,13 @@ other call.
 from collections.abc import Collection, Mapping
 from dataclasses import replace
 
-from malachi_model.checker.conform.frontend.runner.lacking_queries import OPTIONAL_QUERIES
+from malachi_model.checker.conform.frontend.runner.lacking_queries import OPTIONAL_READS
 from malachi_model.checker.machine.budgets import MachineSettings
 from malachi_model.checker.machine.experiments import Experiment
 from malachi_model.checker.machine.layers import Version
 from malachi_model.reference.machine import actions, invariants
 from malachi_model.reference.machine.optional import audit, requests
 from malachi_model.reference.machine.state import DisabledError, State
-from malachi_model.reference.repair_table import READS
 from malachi_model.spec.replies import Ok
 from malachi_model.spec.vocabulary import RangeId
 
@@ -24,7 +23,6 @@ TELLING = (
     *("journal", "replay_journal", "drop_stale_active_segments"),
     *("seed_range_state", "seed_unrecovered_range", "forget_fence"),
 )
-OPTIONAL_READS = OPTIONAL_QUERIES.intersection(READS)
 REPLY_WITHOUT: Mapping[str, object] = {
     **dict.fromkeys(TELLING, Ok()),
     **dict.fromkeys(("take_journal", "due_rolls", "fences_to_send"), ()),

@@ -57,7 +57,9 @@ def without_invariants(scope: Scope, names: Collection[str]) -> Scope:
 
 def heading(engine: AdapterSearch) -> str:
     """Return the first line of a report."""
-    return f"frontend: {engine.process.welcome.implementation}"
+    welcome = engine.process.welcome
+    version = f" (version {welcome.version})" if welcome.version else ""
+    return f"frontend: {welcome.implementation}{version}"
 
 
 def result_lines(result: Result) -> Iterator[str]:
@@ -118,8 +120,10 @@ def coverage_lines(audit: Audit) -> Iterator[str]:
 
 def as_json(engine: AdapterSearch, audit: Audit, results: Sequence[Searched]) -> dict[str, object]:
     """Return the field `adapter` of a JSON report, without its lines."""
+    today = engine.setup.adapter.today
     return {
         "implementation": engine.process.welcome.implementation,
+        **({"release": today.release.version} if today else {}),
         "calls": len(audit.calls),
         "never_ran": sorted(audit.never_ran),
         "budgets": [

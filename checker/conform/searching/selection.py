@@ -37,6 +37,7 @@ from malachi_model.checker.model.cases.migration import without_later_repairs
 from malachi_model.checker.model.common.scope_levels import Level
 from malachi_model.checker.model.malachi.calls.repairs import protocol_adjective
 from malachi_model.checker.model.malachi.fixes.declared_fixes import NO_FIXES, DeclaredFixes
+from malachi_model.checker.report.malachi.runs.protocol_titles import release_title
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.inputs import UnreadableError, read_toml
 from malachi_model.checker.support.verdicts import Untested, protocol_title
@@ -179,7 +180,8 @@ def _in_release(budget: Budget, release: Release | None) -> Budget:
 
 
 def _title_of(scope: Scope) -> str:
-    return protocol_title(_protocol_of(scope).replace("today", "today's"))
+    release = scope.machine.release if scope.machine else None
+    return release_title(release) if release else protocol_title(_protocol_of(scope))
 
 
 def _in_protocol(scope: Scope, protocol: str, repairs: Collection[str]) -> str:

@@ -22,6 +22,7 @@ from malachi_model.checker.model.malachi.fixes.declared_fixes import read_fixes
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.verdicts import Failed, Passed
+from malachi_model.reference.releases import NEWEST
 from tests.support.adapters import searched_frontends
 
 pytestmark = pytest.mark.slow
@@ -90,7 +91,9 @@ def test_only_a_frontend_that_makes_our_calls_is_spared_the_large_budgets(
     monkeypatch, differs, fixed, is_whole
 ):
     monkeypatch.undo()
-    adapter = AdapterSpec(("adapter",), protocol="today", fixed=read_fixes(fixed, Path()))
+    adapter = AdapterSpec(
+        ("adapter",), protocol="today", release=NEWEST, fixed=read_fixes(fixed, Path())
+    )
     asked = SimpleNamespace(adapter=adapter, limits=Limits(), repairs=())
 
     chosen = second_half.selection_for(asked, SimpleNamespace(causes=differs, known_count=0))

@@ -23,6 +23,7 @@ from malachi_model.checker.model.malachi.calls.operations import (
     wrap_operation,
 )
 from malachi_model.checker.model.malachi.fixes.declared_fixes import read_fixes
+from malachi_model.reference.releases import NAMED, OLDEST
 from malachi_model.spec.replies import Eof, NoSuchSegment
 
 NEWER = ("produce_plan", "active_roll", "due_rolls", "fences_to", "seed_", "take_", "drop_stale")
@@ -79,8 +80,10 @@ class Quirky:
             operations = {op: it for op, it in operations.items() if not op.startswith(NEWER)}
         self.adapter = reference_adapter(operations)
         if "today" in quirks:  # the other quirks are the bugs that it has fixed
-            fixed = read_fixes([it for it in quirks if it in BUGS], Path())
-            self.adapter = todays_adapter(Today(), fixed.repairs, local_fixes_of(fixed))
+            release = next((NAMED[it] for it in quirks if it != "today" and it in NAMED), OLDEST)
+            fixed = read_fixes([it for it in quirks if it in BUGS], Path(), release)
+            today = Today(release=release)
+            self.adapter = todays_adapter(today, fixed.repairs, local_fixes_of(fixed))
             wrappers = [clear_roll] * ("own-fence" in quirks) + [seal_too_short] * (
                 "harmful" in quirks
             )
@@ -146,6 +149,9 @@ class Quirky:
             welcome["capabilities"] |= CAPABILITIES.get(quirk, {})
         if "own-hash" in self.quirks:
             welcome["ops"] += ["rank", "position"]
+        for quirk in self.quirks:
+            if quirk.startswith("version="):
+                welcome["version"] = quirk.removeprefix("version=")
         if "L1" in self.quirks:
             welcome["level"] = "L1"
             welcome["capabilities"] |= {"show": False, "load": False}

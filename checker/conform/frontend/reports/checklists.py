@@ -13,7 +13,7 @@ from malachi_model.checker.conform.frontend.checking.variants import OF_FRONTEND
 from malachi_model.checker.conform.frontend.reports.summary import Summary
 from malachi_model.checker.conform.frontend.reports.terminal import CHECKED, missing_calls_phrase
 from malachi_model.checker.conform.frontend.scenarios.probes import probes
-from malachi_model.checker.report.malachi.runs.protocol_titles import protocol_with
+from malachi_model.checker.report.malachi.runs.protocol_titles import protocol_with, release_title
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.verdicts import (
     Checklist,
@@ -23,7 +23,6 @@ from malachi_model.checker.support.verdicts import (
     Passed,
     Untested,
     conclude,
-    protocol_title,
 )
 from malachi_model.checker.support.wording import counted, listed
 
@@ -50,7 +49,7 @@ def conclusion_of(summary: Summary) -> Conclusion:
         claim += f", apart from {counted(summary.known_count, 'known failure')}"
     if any(isinstance(item, Passed) for item in summary.search.items):
         claim += ", and the search finds no new harm"
-    protocol = protocol_title("today's") if summary.is_today else protocol_with(summary.repairs)
+    protocol = release_title(summary.release) if summary.release else protocol_with(summary.repairs)
     if summary.fixed:
         protocol += f"; {summary.fixed.title}"
     checklist = Checklist(protocol, claim, items, summary.search.limits, _next_step(summary))

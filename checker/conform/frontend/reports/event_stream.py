@@ -15,6 +15,7 @@ from malachi_model.checker.conform.frontend.reports.checklists import conclusion
 from malachi_model.checker.conform.frontend.reports.summary import UNDETERMINED, Summary
 from malachi_model.checker.conform.frontend.runner.known_failures import CheckedResult
 from malachi_model.checker.conform.frontend.scenarios.exhaustive import LeftOut
+from malachi_model.checker.report.malachi.runs.protocol_titles import release_title
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.inputs import UnreadableError, read_json_lines
 from malachi_model.checker.support.verdicts import (
@@ -26,6 +27,7 @@ from malachi_model.checker.support.verdicts import (
     protocol_title,
 )
 from malachi_model.checker.support.wording import counted, listed
+from malachi_model.reference.releases import OLDEST
 
 SCHEMA = "malachi-model/conform-events/1"
 RESULT = ("id", "outcome", "signature")
@@ -44,8 +46,10 @@ class RunEvents:
     def protocol(self) -> str:
         """The protocol that the run names. A stream without a conclusion names no repairs."""
         match self.footer:
-            case {"conclusion": {"protocol": str(title)}}:
+            case {"conclusion": {"protocol": str(title)}, "release": _}:
                 return title
+            case {"conclusion": {"protocol": str(title)}}:  # from before there were releases
+                return title.replace(protocol_title("present-day"), release_title(OLDEST))
             case _:
                 return protocol_title("Malachi's")
 

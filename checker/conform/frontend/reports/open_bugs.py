@@ -17,13 +17,14 @@ from malachi_model.checker.conform.frontend.scenarios.probes import (
     fix_name,
     probes,
 )
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS, RANKED_PROTOCOL_BUGS
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS, RANKED_PROTOCOL_BUGS, bugs_in
 from malachi_model.checker.model.malachi.bugs.plan import advised_changes
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import ProtocolBug
 from malachi_model.checker.model.malachi.bugs.repair_order import in_plan_order
 from malachi_model.checker.model.malachi.bugs.today import STATUSES, status_of
 from malachi_model.checker.model.malachi.calls.repairs import OF_PLANE, with_dependencies
 from malachi_model.checker.model.malachi.fixes.fix_options import options_of
+from malachi_model.reference.releases import Release
 from malachi_model.reference.repair_table import REPAIRS
 
 Status = Literal["open", "closed", "not visible", "declared fixed"]
@@ -144,11 +145,11 @@ def entries_to_declare(detected: Collection[str], declared: Collection[str]) -> 
 
 
 def todays_bug_lines(
-    results: ProbeResults, fixed: Collection[str], *, is_verbose: bool
+    results: ProbeResults, fixed: Collection[str], release: Release, *, is_verbose: bool
 ) -> Iterator[str]:
-    """Yield which of Malachi's bugs today's protocol still tolerates."""
+    """Yield which bugs of a release its protocol still tolerates."""
     gone = {*fixed, *results.absent_bugs, *bugs_to_declare(results.undeclared, results.repairs)}
-    left = [name for name in BUGS if name not in gone]
+    left = [name for name in bugs_in(release) if name not in gone]
     names = ", ".join(left) if is_verbose else f"{len(left)} (-v lists them)"
     yield f"open bugs of Malachi, whose own wrong answers are expected: {names}"
     if absent := ", ".join(bug for bug in results.absent_bugs if bug not in fixed):

@@ -113,9 +113,7 @@ def overview_lines(summary: Summary, *, is_verbose: bool) -> Iterator[str]:
     if summary.interruption:
         yield summary.interruption
     yield from lines_on_tested_code(summary, is_verbose=is_verbose)
-    if summary.probed is not None:
-        describe = todays_bug_lines if summary.is_today else bug_lines
-        yield from describe(summary.probed, summary.fixed.bugs, is_verbose=is_verbose)
+    yield from _open_bug_lines(summary, is_verbose=is_verbose)
     if undeclared := [name for name in summary.detected if name not in summary.repairs]:
         yield f"detected, and so required in every scenario: {', '.join(undeclared)}"
     found = entries_to_declare(summary.detected, summary.fixed.repairs) if summary.is_today else []
@@ -125,6 +123,14 @@ def overview_lines(summary: Summary, *, is_verbose: bool) -> Iterator[str]:
     yield from required_repair_lines(summary.repairs)
     yield from low_level_lines(summary)
     yield f"level reached: {summary.level_reached}"
+
+
+def _open_bug_lines(summary: Summary, *, is_verbose: bool) -> Iterator[str]:
+    probed, fixed = summary.probed, summary.fixed.bugs
+    if probed is not None and summary.release is not None:
+        yield from todays_bug_lines(probed, fixed, summary.release, is_verbose=is_verbose)
+    elif probed is not None:
+        yield from bug_lines(probed, fixed, is_verbose=is_verbose)
 
 
 def low_level_lines(summary: Summary) -> Iterator[str]:

@@ -32,6 +32,7 @@ from malachi_model.checker.conform.frontend.runner.detection import (
 )
 from malachi_model.checker.conform.frontend.runner.lacking_queries import (
     OPTIONAL_QUERIES,
+    OPTIONAL_READS,
     without_lacking_queries,
 )
 from malachi_model.checker.conform.frontend.scenarios.defensive import realistic_scenario
@@ -149,7 +150,9 @@ class Bench:
             return None if play(probe.scenario, Repairs(trials=())) else "documented"
 
         def passes(scenario: Scenario, repairs: Repairs) -> bool:
-            return not missing_features(welcome, scenario) and play(scenario, repairs) is None
+            scenario, skipped = without_lacking_queries(welcome, scenario)
+            is_fit = OPTIONAL_READS.issuperset(skipped) and not missing_features(welcome, scenario)
+            return is_fit and play(scenario, repairs) is None
 
         if self.found is not None:
             return self.found

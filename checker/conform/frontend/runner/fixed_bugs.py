@@ -16,7 +16,10 @@ from malachi_model.checker.conform.frontend.checking.variants import (
     local_fixes_of,
 )
 from malachi_model.checker.conform.frontend.runner.configuration import AdapterSpec
-from malachi_model.checker.conform.frontend.runner.lacking_queries import OPTIONAL_QUERIES
+from malachi_model.checker.conform.frontend.runner.lacking_queries import (
+    OPTIONAL_QUERIES,
+    OPTIONAL_READS,
+)
 from malachi_model.checker.conform.frontend.runner.suite_run import ScenarioResult
 from malachi_model.checker.conform.frontend.scenarios.probes import probes
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
@@ -57,8 +60,7 @@ def unseen_fixes(
     if level == "L0":  # it compares no behaviour
         results = ()
     fixed = adapter.fixed
-    # The query that a scenario went without may be the one that shows a fix.
-    played = [result.scenario for result in results if not result.skipped]
+    played = [result.scenario for result in results if OPTIONAL_READS.issuperset(result.skipped)]
     failed = _failed_changes(results)
     names = {scenario.id for scenario in played}
     unseen = welcome.capabilities.unseen

@@ -10,10 +10,16 @@ from malachi_model.checker.conform.frontend.checking.steps import BrokerCall
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
 from malachi_model.checker.conform.transport.messages import Welcome
 from malachi_model.checker.model.malachi.calls.serving_calls import WIRE_OPERATIONS
+from malachi_model.reference.repair_table import READS
 
 OF_CLIENTS = frozenset({"active_range_ids", "metadata", "read", "read_consume"})
 """Clients find and read their records through these, so a pass without one would show nothing."""
 OPTIONAL_QUERIES = frozenset(op for op, it in WIRE_OPERATIONS.items() if it.is_query) - OF_CLIENTS
+OPTIONAL_READS = OPTIONAL_QUERIES.intersection(READS)
+"""A scenario shows a fix without these too, since clients' reads return the same records.
+
+Any other query may be the only step that shows one.
+"""
 
 
 def without_lacking_queries(
