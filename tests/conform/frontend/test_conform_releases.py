@@ -1,7 +1,6 @@
 """Which release of Malachi a frontend has to follow, and what its earlier settings then mean."""
 
 import json
-import sys
 import tomllib
 from pathlib import Path
 
@@ -34,7 +33,7 @@ def configure(tmp_path, monkeypatch):
 
     def write(adapter, **settings):
         monkeypatch.setattr(AdapterSpec, "connector", lambda *_: lambda: InProcess(adapter))
-        settings = {"program": [sys.executable], "protocol": "today", **settings}
+        settings = {"program": ["no-such-program"], "protocol": "today", **settings}
         CONFIG.write_text("".join(f"{key} = {json.dumps(it)}\n" for key, it in settings.items()))
 
     return write

@@ -83,7 +83,7 @@ def test_open_bugs_fail_only_the_documented_protocol(conform):
     assert "stale-head in 1 scenario" in report
     assert re.search(r'"stale-head"[^<]*<skipped', Path("junit.xml").read_text())
     assert run(["conform", "diff", "events", "events"]) == Exit.OK
-    assert re.search(r"PASS.*today's protocol.*Not tested: routing.*generations", report)
+    assert re.search(r"PASS.*Malachi v0.28.3.*Not tested: routing.*generations", report)
     assert conform(malachi(), "--protocol=documented", only=OF_BUGS)[0] == Exit.BROKEN
 
 
