@@ -1,7 +1,7 @@
 """Reads the files of the known bugs, and says which release has which. This loads no model.
 
 A *case* of a bug is one way to show it: a counterexample, a script or a budget. Malachi may close a
-whole bug, or only some of its cases.
+whole bug, or only some of its cases. What the fix of a closed bug leaves belongs to an open one.
 
 `checker/model/malachi/bugs/known/README.md` explains their fields.
 """
@@ -31,6 +31,16 @@ class FixedIn(NamedTuple):
         return f"{self.release} ({self.commit[:8]})"
 
 
+class Remainder(NamedTuple):
+    """What Malachi's fix of a bug has left."""
+
+    bug: str
+    owner: str
+    """The open bug that it now belongs to."""
+    cases: tuple[str, ...]
+    repairs: tuple[str, ...]
+
+
 @cache
 def bug_files() -> Mapping[str, Mapping[str, Any]]:
     """Return the content of each file by its bug's name. Malachi's worst bug comes first."""
@@ -46,6 +56,8 @@ def bug_files() -> Mapping[str, Mapping[str, Any]]:
 def fix_of(bug: str, case: str = "") -> FixedIn | None:
     """Return where Malachi has closed a bug, or one of its cases; None if it is open."""
     file = bug_files()[bug]
+    if any(case in left["cases"] for left in file.get("remains", ())):
+        return None
     partial = (fix for fix in file.get("partly_fixed_in", ()) if case in fix["cases"])
     fix = next(partial, file.get("fixed_in"))
     return FixedIn(fix["release"], fix["commit"]) if fix else None
@@ -69,6 +81,16 @@ def last_release_with(bug: str, case: str = "") -> Release:
 def bugs_not_in(version: str) -> frozenset[str]:
     """Return the bugs that a release has closed, or has yet to get. "" is no release."""
     return frozenset(bug for bug in bug_files() if version and not is_in(NAMED[version], bug))
+
+
+@cache
+def remainders_in(version: str) -> tuple[Remainder, ...]:
+    """Return what is left in a release of the bugs that it has closed."""
+    return tuple(
+        Remainder(bug, left["owner"], tuple(left["cases"]), tuple(left["repairs"]))
+        for bug in sorted(bugs_not_in(version))
+        for left in bug_files()[bug].get("remains", ())
+    )
 
 
 def on_release(scope: str, release: Release) -> str:

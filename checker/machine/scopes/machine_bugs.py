@@ -5,6 +5,7 @@ from dataclasses import replace
 from functools import cache, partial
 
 from malachi_model.checker.machine.budgets import MachineSettings
+from malachi_model.checker.machine.bug_files import remainders_in
 from malachi_model.checker.machine.causes import Fix, HarmfulRun
 from malachi_model.checker.machine.scopes.machine_scopes import rules_of, start_of
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS
@@ -93,15 +94,18 @@ def _fixes_in(settings: MachineSettings) -> Iterator[Fix]:
         # The documented protocol has this bug too, although it is meant to behave that way.
         if bug.model_run and not rules.repairs.issuperset(bug.repairs):
             unrepaired[bug.name] = tuple(bug.repairs)
+    for left in remainders_in(rules.release):
+        if not rules.repairs.issuperset(left.repairs):
+            unrepaired.setdefault(left.owner, left.repairs)
     for name in dict.fromkeys((*BUGS, *unrepaired)):
         # Today's code has a part of some repairs, so its bugs may be open all the same.
         if (name in absent_bugs(rules.release)) if is_today else (name not in unrepaired):
             continue
-        is_repaired = name not in unrepaired and settings.repairs >= fixes_of(name)
+        is_repaired = name not in unrepaired and settings.repairs >= fixes_of(name, rules.release)
         if name in (CHANGES if is_today else LOCAL_FIXES) and not is_repaired:
             yield Fix(name, size_of_local_fix(name), partial(_with_local_fix, settings, name))
         if name in unrepaired:
-            repairs = fixes_of(name)
+            repairs = fixes_of(name, rules.release)
             basis = partial(_with_repairs, settings, repairs.difference(unrepaired[name]))
             yield Fix(name, len(repairs), partial(_with_repairs, settings, repairs), basis)
 

@@ -72,10 +72,8 @@ class BudgetTrial:
         known = ({*bugs_left_in(trial.after)} - absent).union(trial.fixed.bugs)
         fixed = [bug for bug in sorted(known) if bug in trial.fixed.bugs]
         still_open = sorted(known.difference(fixed))
-        fixes = [
-            Fix(bug, len(fixes_of(bug)), partial(start_with, fixes_of(bug)))
-            for bug in (*fixed, *still_open)
-        ]
+        changes = {bug: fixes_of(bug, trial.after.release) for bug in (*fixed, *still_open)}
+        fixes = [Fix(bug, len(it), partial(start_with, it)) for bug, it in changes.items()]
         fixes += (
             Fix(bug, size_of_local_fix(bug), partial(start_with, frozenset({bug})))
             for bug in still_open

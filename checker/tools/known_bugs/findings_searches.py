@@ -6,6 +6,7 @@ from dataclasses import replace
 from malachi_model.checker.machine.bug_files import (
     bug_files,
     fix_of,
+    last_release_with,
     on_release,
 )
 from malachi_model.checker.machine.scopes.machine_bugs import known_bugs_in
@@ -16,7 +17,7 @@ from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
     ProtocolBug,
 )
 from malachi_model.checker.model.malachi.bugs.today import Status
-from malachi_model.checker.model.malachi.fixes.fix_check import harms_without_fixes
+from malachi_model.checker.model.malachi.fixes.fix_check import harms_without_fixes, has_ended
 from malachi_model.checker.model.malachi.fixes.fix_options import cases_of
 from malachi_model.checker.model.malachi.scopes.naming import model_named
 from malachi_model.checker.model.scopes.scopes import scope_named
@@ -73,10 +74,9 @@ def search_closed_cases(subjects: Sequence[Bug | ProtocolBug]) -> Iterator[Item]
     for bug in (each for each in subjects if isinstance(each, Bug)):
         for case, scope in cases_of(bug).items():
             if fix_of(bug.name, case):
-                newest = on_release(scope, NEWEST)
-                yield _item_of_closed(
-                    bug, newest, is_shown=bool(harms_without_fixes(newest, NEWEST))
-                )
+                before = harms_without_fixes(scope, last_release_with(bug.name, case))
+                is_shown = not has_ended(before, harms_without_fixes(scope, NEWEST))
+                yield _item_of_closed(bug, on_release(scope, NEWEST), is_shown=is_shown)
         for name, budget in bug_files()[bug.name].get("budgets", {}).items():
             if fix_of(bug.name, name) and "callers=today" in name:
                 yield _item_of_closed(

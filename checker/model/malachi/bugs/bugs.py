@@ -111,7 +111,7 @@ def reachable_counterexamples(bug: ProtocolBug) -> list[Status]:
 def _parse_bug(name: str, file: Mapping[str, Any]) -> Bug:
     """Build a `Bug` from its file, and from the protocol bug of the same name, if any."""
     read_elsewhere = {"rank", "first", "budgets", "design", "counterexamples"}
-    read_elsewhere |= {"since", "partly_fixed_in"}
+    read_elsewhere |= {"since", "partly_fixed_in", "remains"}
     entry = {key: value for key, value in file.items() if key not in read_elsewhere}
     entry |= {
         "fixed_in": fix_of(name),

@@ -7,6 +7,7 @@ from typing import Literal
 from malachi_model.checker.machine.bug_files import (
     bug_files,
     bugs_not_in,
+    remainders_in,
 )
 from malachi_model.checker.model.malachi.bugs.repair_order import (
     STEPS,
@@ -17,6 +18,7 @@ from malachi_model.checker.model.malachi.calls.repairs import with_dependencies
 from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.support.inputs import shipped_toml
 from malachi_model.reference.repair_table import REPAIRS
+from malachi_model.reference.today_table import OF_TODAY
 from malachi_model.reference.variants import CHANGES
 from malachi_model.spec.clauses import sentence_of
 
@@ -92,13 +94,21 @@ def open_bugs(repairs: Collection[str]) -> list[ProtocolBug]:
 
 def bugs_left_in(rules: Rules) -> tuple[str, ...]:
     """Return the names of the bugs that some rules have: of the protocol, and of Malachi's code."""
-    unrepaired = (*(bug.name for bug in open_bugs(rules.repairs)), *sorted(rules.code_bugs))
+    owners = (it.owner for it in remainders_in(rules.release) if not {*it.repairs} <= rules.repairs)
+    of_design = (bug.name for bug in open_bugs(rules.repairs))
+    unrepaired = dict.fromkeys((*of_design, *owners, *sorted(rules.code_bugs)))
     return tuple(bug for bug in unrepaired if bug not in bugs_not_in(rules.release))
 
 
-def fixes_of(bug: str) -> frozenset[str]:
-    """Return the changes of the rules that close a bug: its repairs, or else its local fix."""
+def fixes_of(bug: str, release: str = "") -> frozenset[str]:
+    """Return the changes of the rules that close a bug: its repairs, or else its local fix.
+
+    In a release, they also close what the bug has taken over from a closed one.
+    """
+    owned = [it for left in remainders_in(release) if left.owner == bug for it in left.repairs]
     repairs = [repair for known in PROTOCOL_BUGS if known.name == bug for repair in known.repairs]
     if "model_run" in (entry := bug_files().get(bug, {})):
         repairs += entry.get("repairs", [])
+    if owned:
+        repairs = [*(it for it in repairs if it not in OF_TODAY), *owned]
     return frozenset(with_dependencies(repairs) or CHANGES & {bug})

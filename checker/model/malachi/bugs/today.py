@@ -12,6 +12,7 @@ from malachi_model.checker.machine.bug_files import (
     bug_files,
     bugs_not_in,
     fix_of,
+    remainders_in,
     where_shown,
 )
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
@@ -20,6 +21,7 @@ from malachi_model.checker.model.malachi.bugs.protocol_bugs import (
     bugs_with_invariants,
 )
 from malachi_model.checker.model.malachi.bugs.repair_order import in_plan_order
+from malachi_model.reference.releases import NEWEST
 from malachi_model.reference.today_table import CODE_BUGS
 
 Verdict = Literal["reachable", "fixed", "impossible"]
@@ -100,6 +102,9 @@ def _parse_status(bug: ProtocolBug, counterexample: str) -> Status:
     scope = where_shown(scope, bug.name, counterexample)
     if (fix := fix_of(bug.name, counterexample)) and entry["verdict"] == "reachable":
         entry |= {"verdict": "fixed", "fixed_in": fix}
+    for left in remainders_in(NEWEST.version):
+        if counterexample in left.cases:
+            entry["note"] += f". Since {bug.name} is fixed, it belongs to {left.owner}"
     repairs = in_plan_order(entry.get("repairs", bug.repairs))
     return Status(counterexample, **{**entry, "scope": scope, "repairs": repairs})
 
@@ -118,7 +123,8 @@ def status_of(bug: ProtocolBug) -> Status:
     If some can happen, or could in an older release, the one with the strongest evidence is chosen.
     Otherwise the one with the weakest evidence is chosen, because ruling out the bug depends on it.
     """
-    variants = [STATUSES[each] for each in bug.variants]
+    left = {case for it in remainders_in(NEWEST.version) for case in it.cases}
+    variants = [STATUSES[each] for each in bug.variants if each not in left]
     choose = min if any(each.was_reachable for each in variants) else max
     return choose(variants, key=lambda each: each.rank)
 
@@ -142,9 +148,16 @@ def bugs_open_in(version: str, bugs: Collection[str]) -> tuple[tuple[str, tuple[
         return bugs_with_invariants(bugs)
     bugs = set(bugs) - absent_bugs(version)
     of_code = ((bug, tuple(breaks)) for bug, breaks in BROKEN_BY_CODE_BUG.items() if bug in bugs)
-    of_protocol = (
-        (bug, (*breaks, *bug_files()[bug]["design"].get("also_breaks", ())))
-        for bug, breaks in bugs_with_invariants(bugs)
-    )
+    of_protocol = {bug: _broken_by(bug) for bug, _ in bugs_with_invariants(bugs)}
+    for left in remainders_in(version):
+        if left.owner in bugs:
+            own = of_protocol.get(left.owner, ())
+            of_protocol[left.owner] = tuple(dict.fromkeys((*own, *_broken_by(left.bug))))
     # The first bug that fits gets the blame, and those of the code have the narrower triggers.
-    return (*of_code, *of_protocol)
+    return (*of_code, *of_protocol.items())
+
+
+def _broken_by(flaw: str) -> tuple[str, ...]:
+    """Return the invariants that a flaw of the protocol breaks with Malachi's callers."""
+    design = bug_files()[flaw]["design"]
+    return (*design["breaks"], *design.get("also_breaks", ()))

@@ -112,21 +112,26 @@ class Opening(NamedTuple):
     repair: str | None
     """The repair that prevents this trigger or makes it harmless; None for a bug of the code."""
     notices: Callable[[Any, Cluster], bool | Topics]
+    left_by: str = ""
+    """A bug that covers this trigger until Malachi closes it."""
 
 
 OPENINGS: list[tuple[type, Opening]] = []
 """All detectors of known bugs, each with the class of internal event that it inspects."""
 
 
-def detects(bug: str, repair: str | None = None) -> Callable[[Notices], Notices]:
+def detects(
+    bug: str, repair: str | None = None, *, left_by: str = ""
+) -> Callable[[Notices], Notices]:
     """Return a decorator that registers a detector of `bug`, which runs unless `repair` is on.
 
     Without a repair, `bug` is one of `CODE_BUGS`, and its detector runs while the rules have it.
+    With `left_by`, it runs only in the releases that have closed that other bug.
     """
 
     def register(function: Notices) -> Notices:
         kind = get_type_hints(function)["it"]
-        OPENINGS.append((kind, Opening(bug, repair, function)))
+        OPENINGS.append((kind, Opening(bug, repair, function, left_by)))
         return function
 
     return register
@@ -138,10 +143,12 @@ def _active_detectors(
 ) -> dict[type, list[Opening]]:
     """Return by event class the detectors of `bugs` (None for all) that are still open."""
     found: dict[type, list[Opening]] = {}
+    closed = bugs_not_in(release)
     for kind, opening in OPENINGS:
         bug = opening.protocol_bug
         is_open = opening.repair not in repairs if opening.repair else bug in code_bugs
-        if is_open and bug not in bugs_not_in(release) and (bugs is None or bug in bugs):
+        is_in_release = bug not in closed and opening.left_by in {"", *closed}
+        if is_open and is_in_release and (bugs is None or bug in bugs):
             found.setdefault(kind, []).append(opening)
     return found
 
@@ -268,6 +275,18 @@ def refused_command_is_applied(it: Replied, cluster: Cluster) -> bool:
     """Return whether a frontend has applied a refused command to its view, making it wrong."""
     is_applied = isinstance(it.reply, Refusal) and it.came != it.held
     return is_applied and not _agree_on_topic(it.came, cluster.control, vnodes.topic_of(it.command))
+
+
+@detects("uncommitted-read", "fetch-topic", left_by="refused-command")
+def refused_seal_is_applied(it: Replied, cluster: Cluster) -> bool:
+    """Return whether a frontend has applied a refused seal to its view, making it wrong."""
+    return isinstance(it.command, commands.SealSegment) and refused_command_is_applied(it, cluster)
+
+
+@detects("split-ids", "fetch-topic", left_by="refused-command")
+def refused_reshape_is_applied(it: Replied, cluster: Cluster) -> bool:
+    """Return whether a frontend has applied a refused split or merge, making its view wrong."""
+    return isinstance(it.command, RESHAPES) and refused_command_is_applied(it, cluster)
 
 
 @detects("split-ids", "fetch-topic")

@@ -153,11 +153,14 @@ def closed_cases(rules: Rules, cases: Iterable[str] = CASES) -> tuple[str, ...]:
 
     def is_closed(scope: str) -> bool:
         before = harms_without_fixes(scope, NAMED[rules.release])
-        # A fix may turn a loss into an error. It then closes the case, at a cost.
-        forbidden = UNSAFE if before & UNSAFE else UNSAFE | before
-        return bool(before) and forbidden.isdisjoint(harms_in(scope, rules))
+        return bool(before) and has_ended(before, harms_in(scope, rules))
 
     return tuple(case for case in cases if is_closed(CASES[case]))
+
+
+def has_ended(before: Harms, after: Harms) -> bool:
+    """Return whether a case's harm is over. A fix may turn a loss into an error, at a cost."""
+    return after.isdisjoint(UNSAFE if before & UNSAFE else UNSAFE | before)
 
 
 @cache

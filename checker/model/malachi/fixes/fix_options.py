@@ -5,8 +5,9 @@ from dataclasses import dataclass
 
 from malachi_model.checker.machine.bug_files import (
     is_in,
-    last_release_with,
     on_release,
+    remainders_in,
+    where_shown,
 )
 from malachi_model.checker.model.malachi.bugs.bugs import Bug, reachable_counterexamples
 from malachi_model.checker.model.malachi.bugs.plan import (
@@ -17,6 +18,7 @@ from malachi_model.checker.model.malachi.bugs.plan import (
     planned_repairs,
     step_of,
 )
+from malachi_model.checker.model.malachi.bugs.today import STATUSES
 from malachi_model.checker.model.malachi.fixes.fix_results import ChangeSet, FixResult
 from malachi_model.reference.releases import Release
 
@@ -86,11 +88,13 @@ def cases_of(bug: Bug, release: Release | None = None) -> dict[str, str]:
         scopes = {bug.name: run.replace("run:", "run:callers=today,")}
     else:
         scopes = {script: f"{script}:callers=today" for script in bug.scripts}
-    return {
-        case: on_release(scope, release or last_release_with(bug.name, case))
-        for case, scope in scopes.items()
-        if release is None or is_in(release, bug.name, case)
-    }
+    if release is None:
+        return {case: where_shown(scope, bug.name, case) for case, scope in scopes.items()}
+    scopes = {case: scope for case, scope in scopes.items() if is_in(release, bug.name, case)}
+    for left in remainders_in(release.version):
+        if left.owner == bug.name:
+            scopes |= {case: STATUSES[case].scope for case in left.cases if STATUSES[case].scope}
+    return {case: on_release(scope, release) for case, scope in scopes.items()}
 
 
 def scripts_of(bug: Bug) -> dict[str, str]:
