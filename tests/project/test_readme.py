@@ -12,7 +12,7 @@ import pytest
 
 from malachi_model.checker.check.summary import LOSSES, bugs_causing
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS, RANKED_PROTOCOL_BUGS
+from malachi_model.checker.model.malachi.bugs.bugs import OPEN_BUGS, RANKED_PROTOCOL_BUGS
 from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
 from malachi_model.checker.model.scopes import counts
 from malachi_model.checker.support.exits import Exit
@@ -97,7 +97,7 @@ def test_a_page_counts_the_bugs_as_they_are_listed(name: str) -> None:
 def test_a_stale_count_is_corrected_and_a_reworded_one_is_noticed() -> None:
     phrases = ["the {bugs} bugs"]
 
-    assert with_counts("2 of the 3 bugs", phrases) == f"2 of the {len(BUGS)} bugs"
+    assert with_counts("2 of the 3 bugs", phrases) == f"2 of the {len(OPEN_BUGS)} bugs"
     with pytest.raises(AssertionError, match="no longer says"):
         with_counts("all 3 bugs", phrases)
 
@@ -105,7 +105,7 @@ def test_a_stale_count_is_corrected_and_a_reworded_one_is_noticed() -> None:
 def test_the_table_of_reproduced_bugs_has_only_such_bugs() -> None:
     names = re.findall(r"(?m)^\| `([\w-]+)` \|", README)
 
-    assert [BUGS[name].evidence for name in names] == ["run"] * 3
+    assert [OPEN_BUGS[name].evidence for name in names] == ["run"] * 3
 
 
 def test_the_readme_repeats_the_blind_trials_as_their_page_has_them() -> None:

@@ -77,9 +77,9 @@ def test_the_picture_of_a_counterexample_is_not_stale() -> None:
     assert committed("D02.svg") == story.svg
 
 
-def test_the_readme_shows_the_current_picture_of_the_second_worst_bug() -> None:
+def test_the_readme_shows_the_current_picture_of_the_worst_open_flaw() -> None:
     """Run `malachi-model draw`, and commit what it writes of this counterexample."""
-    name = status_of(RANKED_PROTOCOL_BUGS[1]).counterexample
+    name = status_of(RANKED_PROTOCOL_BUGS[0]).counterexample
 
     assert f"(diagrams/{name}.svg)" in (FOLDER.parent / "README.md").read_text("utf-8")
     assert committed(f"{name}.svg") == story_named(name).svg

@@ -26,6 +26,7 @@ from malachi_model.checker.tools.known_bugs.findings_reports import (
     reproduce_and_show,
     show_bug_report,
     show_fixes,
+    show_notes,
     show_plan,
 )
 from malachi_model.checker.tools.known_bugs.findings_selection import (
@@ -120,6 +121,8 @@ def findings(
     if fixed and tests is None:
         ignoring = (is_issue, checks_fixes, are_closed, is_account, is_plan and form != "text")
         show_fixes(fixed, config, form, is_ignored=any(ignoring))
+    else:
+        show_notes(fixed)
     if checks_fixes:
         if any((*modes.values(), is_account, are_closed, is_whole)):
             raise CommandError("--fixes goes only with --out and --format: leave out the others")

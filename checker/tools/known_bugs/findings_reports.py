@@ -87,6 +87,12 @@ def show_fixes(
         say("\n".join(map(printable, (*fixed.lines(), f"Next: {fixed.advice()}", ""))))
 
 
+def show_notes(fixed: DeclaredFixes) -> None:
+    """Mention each entry whose bug the release does not have."""
+    for note in fixed.notes():
+        output.complain(printable(note))
+
+
 def reproduce_and_show(
     names: Sequence[str],
     chosen: Sequence[KnownCounterexample],

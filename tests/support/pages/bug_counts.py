@@ -16,6 +16,7 @@ PHRASES = {
     "README.md": (
         "[{bugs} bugs]",
         "We reproduced {every[run]} bugs",
+        "found {every[read]} by reading its source, and {every[modelled]} show",
     ),
     "docs/reference/holes.md": (
         "the {bugs} bugs",

@@ -170,8 +170,8 @@ BUGS: Mapping[str, Bug] = {
     name: _parse_bug(name, file) for name, file in bug_files().items() if "rank" in file
 }
 """The bugs of all releases by name, the worst first. No bug is ever deleted."""
-OPEN_BUGS: Mapping[str, Bug] = bugs_in(NEWEST)
-CLOSED_BUGS: Mapping[str, Bug] = {name: bug for name, bug in BUGS.items() if bug.fixed_in}
+OPEN_BUGS = bugs_in(NEWEST)
+CLOSED_BUGS = {name: bug for name, bug in BUGS.items() if bug.fixed_in}
 FIRST: Mapping[str, str] = {
     name: bug_files()[name]["first"] for name in OPEN_BUGS if "first" in bug_files()[name]
 }
@@ -179,7 +179,7 @@ FIRST: Mapping[str, str] = {
 FIXED: Mapping[str, str] = OVERVIEW["fixed"]
 """For each known deviation that today's source no longer has, the reason."""
 RANKED_PROTOCOL_BUGS: tuple[ProtocolBug, ...] = (
-    *(each.protocol_bug for each in BUGS.values() if each.protocol_bug),
+    *(each.protocol_bug for each in (OPEN_BUGS | CLOSED_BUGS).values() if each.protocol_bug),
     *(each for each in PROTOCOL_BUGS if each.name not in BUGS),
 )
-"""All protocol bugs: first those that Malachi has or had, in the order of `BUGS`."""
+"""All protocol bugs: first those that Malachi has, the worst first, then those that it had."""

@@ -12,6 +12,7 @@ from malachi_model.checker.machine.bug_files import (
 )
 from malachi_model.checker.model.malachi.bugs.bugs import (
     BUGS,
+    CLOSED_BUGS,
     FIRST,
     FIXED,
     OPEN_BUGS,
@@ -347,7 +348,7 @@ def all_descriptions() -> Iterator[str]:
     """Yield the full text on each bug, each other protocol bug,
     and each counterexample that is no protocol bug.
     """
-    for bug in BUGS.values():
+    for bug in (OPEN_BUGS | CLOSED_BUGS).values():
         yield from ("", *description_lines(bug))
     yield from ("", "These design flaws are fixed in Malachi, or no caller triggers them:")
     for protocol_bug in (each for each in RANKED_PROTOCOL_BUGS if each.name not in BUGS):

@@ -23,13 +23,19 @@ from malachi_model.checker.model.malachi.bugs.bugs import (
     BUGS,
     FIRST,
     FIXED,
-    reachable_counterexamples,
-    source_of,
+    OPEN_BUGS,
+    file_of,
 )
-from malachi_model.checker.model.malachi.bugs.plan import PLAN, planned_repairs, repairs_after
+from malachi_model.checker.model.malachi.bugs.plan import (
+    PLAN,
+    PLAN_RELEASE,
+    planned_repairs,
+    repairs_after,
+)
 from malachi_model.checker.model.malachi.bugs.protocol_bugs import PROTOCOL_BUGS
-from malachi_model.checker.model.malachi.bugs.today import STATUSES, VERSION, status_of
-from malachi_model.checker.model.malachi.calls.todays_rules import todays_rules_with
+from malachi_model.checker.model.malachi.bugs.today import STATUSES, status_of
+from malachi_model.checker.model.malachi.fixes.fix_check import planned_rules
+from malachi_model.checker.model.malachi.fixes.fix_options import cases_of
 from malachi_model.checker.model.malachi.scopes.naming import model_named
 from malachi_model.checker.report.malachi.bugs import expectations
 from malachi_model.checker.report.malachi.bugs.bug_overview import (
@@ -66,8 +72,8 @@ BUGS_OF_THE_DESIGN = [each for each in BUGS.values() if each.protocol_bug]
 
 
 def scripts_of(bug):
-    """The scopes of the bug's counterexamples that are reachable in today's Malachi."""
-    return [each.scope for each in reachable_counterexamples(bug.protocol_bug) if each.scope]
+    """The scopes of the bug's counterexamples in the release of the plan."""
+    return [*cases_of(bug, PLAN_RELEASE).values()]
 
 
 def test_the_bugs_are_the_reachable_protocol_bugs_and_the_deviations_that_are_not_fixed():
@@ -80,7 +86,7 @@ def test_the_bugs_are_the_reachable_protocol_bugs_and_the_deviations_that_are_no
     scenarios = {name for each in BUGS.values() for name in each.scenarios}
 
     assert {it.name for it in BUGS_OF_THE_DESIGN} == {
-        it.name for it in PROTOCOL_BUGS if status_of(it).is_reachable
+        it.name for it in PROTOCOL_BUGS if status_of(it).was_reachable
     }
     assert sorted(deviations) == sorted(each.name for each in known_deviations().kinds)
     assert scenarios <= {each.id for each in shipped_scenarios()}
@@ -90,10 +96,10 @@ def test_the_bugs_are_the_reachable_protocol_bugs_and_the_deviations_that_are_no
     assert all(sum(map(bool, (it.repairs, it.fix, it.unrepaired))) == 1 for it in BUGS.values())
 
 
-def test_every_place_is_a_function_in_a_file_at_a_commit():
+def test_every_place_is_a_function_in_a_file():
     for place in (it for each in (*BUGS.values(), *PLAN.values()) for it in each.places):
         assert re.fullmatch(r"\w+\.\w+\??/\d", place)
-        assert re.fullmatch(r"lib/[\w/]+\.ex [0-9a-f]{40}", " ".join(source_of(place)))
+        assert re.fullmatch(r"lib/[\w/]+\.ex", file_of(place))
 
 
 @pytest.mark.slow_except(every=9)
@@ -113,7 +119,7 @@ def test_the_overview_leads_with_five_bugs_and_has_one_line_for_each_other():
 
     assert re.findall(r"(?m)^\d\. ([\w-]+):", first) == list(FIRST)
     assert first.count("Why this rank") == len(FIRST) == 5
-    assert re.findall(r"(?m)^([\w-]+-\w+)  ", others) == [it for it in BUGS if it not in FIRST]
+    assert re.findall(r"(?m)^([\w-]+-\w+)  ", others) == [it for it in OPEN_BUGS if it not in FIRST]
     assert max(map(len, text.splitlines())) <= 100
     assert not re.search(r"\bF\d", text)
 
@@ -127,13 +133,14 @@ def test_the_list_needs_no_search_and_all_prints_it_before_the_searches(capsys, 
 
     monkeypatch.setattr(expectations, "search_recorded", search_recorded)
     monkeypatch.setattr(command, "search_with_todays_callers", lambda _: ({}, []))
+    monkeypatch.setattr(command, "search_closed_cases", lambda _: [])
     monkeypatch.setattr(command, "play_model_runs", lambda _: ({}, []))
 
     assert run(["findings"]) == 0
     assert set(BUGS) <= set(re.findall(r"[a-z-]+", capsys.readouterr().out))
     assert not printed
     assert run(["findings", "--all"]) == 0
-    assert "1. expired-range" in printed[0]
+    assert "1. gap-before-empty" in printed[0]
 
 
 def test_a_bare_findings_fits_one_screen(golden):
@@ -181,7 +188,7 @@ def test_a_report_has_none_of_the_notation_of_the_model_and_no_target_protocol(b
         ("low-horizon", "own `BrokerServer`, so it can see the smallest fix. It failed"),
         ("returning-primary", "can see the smallest fix. We wrote it from the source, and never"),
         ("split-ids", "can see the smallest fix. We have not run it with that fix"),
-        ("gap-before-empty", "The conformance test runs Malachi's own `Broker`"),
+        ("gap-before-empty", "The conformance test runs Malachi's own `SegmentRead`"),
         ("thin-tail", "cannot see the smallest fix, because it only imitates `SelfHealing`"),
         ("stale-end", "cannot see the smallest fix, because it only imitates `BrokerServer`"),
         ("late-move", "We have no test"),
@@ -192,8 +199,8 @@ def test_a_report_says_whether_its_test_can_see_the_smallest_fix(name, said):
     assert said in bug_report(BUGS[name], None)
 
 
-@pytest.mark.parametrize("name", FIRST)
-def test_a_bug_to_fix_first_has_a_whole_test_file_in_its_report(name):
+@pytest.mark.parametrize("name", [it.name for it in BUGS.values() if it.test_has_run])
+def test_a_test_that_we_have_run_is_whole_in_its_report(name):
     test = server_test(BUGS[name])
 
     assert "BrokerServer.start_link" in test
@@ -290,7 +297,7 @@ def test_each_step_of_the_plan_needs_only_earlier_ones_and_each_bug_is_closed_on
     to exactly one step.
     """
     closed = [name for each in PLAN.values() for name in each.closes]
-    tested = [it.counterexample for it in STATUSES.values() if it.promise and it.is_reachable]
+    tested = [it.counterexample for it in STATUSES.values() if it.promise and it.was_reachable]
 
     assert all({*REPAIRS[it.name].needs} <= {*repairs_after(it.number)} for it in PLAN.values())
     assert all({*each.repairs} <= PLAN.keys() for each in BUGS.values())
@@ -333,17 +340,19 @@ def test_an_empty_segment_does_harm_only_through_todays_choice_of_the_last(scrip
 
     The documented one does not.
     """
-    assert shortest_run(f"{script}:callers=today")
+    scope = f"{script}:callers=v0.28.3"
+
+    assert shortest_run(scope)
     assert not shortest_run(script)
-    assert shortest_run(f"{script}:callers=today,repairs=keep-topics")  # an unrelated repair
-    fixed = todays_rules_with({"empty-before-last"})
-    assert not search(model_named(f"{script}:callers=today", fixed)).trace
+    assert shortest_run(f"{scope},repairs=keep-topics")  # an unrelated repair
+    fixed = planned_rules({"empty-before-last"})
+    assert not search(model_named(scope, fixed)).trace
 
 
 @pytest.mark.slow
 def test_the_plan_for_stale_end_also_covers_a_split_during_a_refresh():
     """Two of the bug's repairs leave this script harmful. All that the plan names for it do not."""
-    scope = "client-split-during-refresh:callers=today,repairs="
+    scope = "client-split-during-refresh:callers=v0.28.3,repairs="
 
     assert shortest_run(scope + "fetch-topic+known-ends")
     assert not shortest_run(scope + "+".join(it.name for it in planned_repairs(BUGS["stale-end"])))
@@ -380,6 +389,7 @@ def test_json_has_every_bug_and_step_without_all(capsys, monkeypatch):
     """
     monkeypatch.setattr(expectations, "search_recorded", lambda _: RecordResults((), ()))
     monkeypatch.setattr(command, "search_with_todays_callers", lambda _: ({}, []))
+    monkeypatch.setattr(command, "search_closed_cases", lambda _: [])
 
     assert run(["findings", "--format", "json"]) == 0
     report = json.loads(capsys.readouterr().out)
@@ -396,7 +406,7 @@ def test_a_named_bug_shows_its_place_and_its_runs_only_with_all(capsys):
     short = capsys.readouterr().out
     assert run(["findings", "closed-head", "--all"]) == 0
 
-    assert "lib/malachi/broker.ex:2148 at 6b689d04" in " ".join(short.split())
+    assert "lib/malachi/broker.ex:2520 at c491c17c" in " ".join(short.split())
     assert "findings F50" not in short
     assert "findings F50" in capsys.readouterr().out
 
@@ -437,7 +447,6 @@ def test_a_report_has_the_sections_of_the_template_and_its_commands_show_what_it
     assert re.findall(r"(?m)^## (.*)", report) == SECTIONS
     assert ("machine version" in report) >= ("`fetch-topic`" in report)
     assert ("```elixir" in report or "conform run" in report) != ("We have no test" in report)
-    assert VERSION not in report
     assert ("/issues/269" in report) == (bug.name == "returning-primary")
     codes = [0] if bug.protocol_bug else [int(it.startswith("check")) for it in model_commands(bug)]
     assert [run(shlex.split(each)) for each in commands] == codes
@@ -473,5 +482,5 @@ def test_the_page_of_the_site_begins_with_the_table():
     _title, _summary, table, *_ = page.children
     names = [each.astext() for each in table.findall(nodes.reference)]
 
-    assert names == list(BUGS)
+    assert names == list(OPEN_BUGS)
     assert {*names} <= {each.get("anchor") for each in page.children}

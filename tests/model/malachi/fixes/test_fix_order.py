@@ -24,7 +24,7 @@ def test_the_order_has_each_complete_fix_once_and_each_step_closes_a_bug():
     assert sorted(changes) == sorted({it for bug in BUGS.values() for it in advised_changes(bug)})
     assert [name for name in changes if name in PLAN] == list(PLAN)
     assert all(step.closes for step in FIX_ORDER)
-    assert all(step_of(BUGS[name]) for name in FIRST)
+    assert all(step_of(BUGS[name]) for name in FIRST if not BUGS[name].unrepaired)
 
 
 def test_a_repair_comes_after_the_fixes_of_the_bugs_that_it_makes_more_likely():

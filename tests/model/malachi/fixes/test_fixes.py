@@ -2,6 +2,7 @@
 
 `RESULTS` has the recorded result of each step, by all changes up to it. `CASES` maps each way to
 trigger a bug to its scope. A bug's name stands for its option A, which is often in no step.
+All of this is about the release on which the plan was found.
 """
 
 import json
@@ -16,18 +17,21 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.model.edits import fix_steps
 from malachi_model.checker.model.edits.fix_watcher import FixWatcher, try_guided_runs
 from malachi_model.checker.model.edits.near_edit import Trial
-from malachi_model.checker.model.malachi.bugs.bugs import BUGS, FIRST
-from malachi_model.checker.model.malachi.bugs.plan import FIX_ORDER, OMISSIONS, step_of
-from malachi_model.checker.model.malachi.calls.todays_rules import todays_rules_with
+from malachi_model.checker.model.malachi.bugs.bugs import BUGS
+from malachi_model.checker.model.malachi.bugs.plan import (
+    FIX_ORDER,
+    OMISSIONS,
+    PLAN_RELEASE,
+    step_of,
+)
 from malachi_model.checker.model.malachi.cluster.search.model import scripted_model
 from malachi_model.checker.model.malachi.fixes import fix_check
 from malachi_model.checker.model.malachi.fixes.declared_fixes import NO_FIXES
 from malachi_model.checker.model.malachi.fixes.fix_check import (
     CASES,
-    TODAY,
     Comparison,
     harms_in,
-    harms_today,
+    planned_rules,
     script_named,
 )
 from malachi_model.checker.model.malachi.fixes.fix_options import cases_of, options_of
@@ -43,7 +47,7 @@ from malachi_model.checker.model.malachi.fixes.paired_runs import (
 )
 from malachi_model.checker.model.malachi.fixes.paired_search import prefixes_of
 from malachi_model.checker.model.malachi.guarantees.harm import INVARIANTS
-from malachi_model.checker.model.malachi.scopes.naming import settings_of
+from malachi_model.checker.model.malachi.scopes.naming import rules_of, settings_of
 from malachi_model.checker.model.scopes.fix_trial import FixTrial
 from malachi_model.checker.report.malachi.bugs.bug_reports import bug_report
 from malachi_model.checker.report.malachi.bugs.fix_reports import trials_in_words
@@ -56,20 +60,22 @@ from testbed.checkouts import ROOT
 from tests.support.outputs.schemas import validator
 
 RESULTS, HARMFUL_RUNS = recorded()
+UNFIXED = planned_rules(())
 WARNED = [bug for bug in BUGS.values() if bug.warning]
 SMALLER = [bug for bug in BUGS.values() if bug.instead and not bug.not_checked]
 PASSING = {
     frozenset(option.passing_entries): option.entry
-    for bug in FIRST
-    for option in options_of(BUGS[bug])
+    for bug in BUGS.values()
+    if bug.test_has_run
+    for option in options_of(bug)
     if option.passing_entries
 }
-"""The values of `fixed` that the reports of the leading bugs say will pass."""
+"""The values of `fixed` that the reports of the bugs with a tried test say will pass."""
 each_step = pytest.mark.parametrize("step", FIX_ORDER, ids=lambda step: step.name)
 
 
 def comparison_for(change, before=()):
-    return Comparison(todays_rules_with(before), todays_rules_with({*before, change}))
+    return Comparison(planned_rules(before), planned_rules({*before, change}))
 
 
 @pytest.mark.slow
@@ -79,7 +85,9 @@ def test_a_step_closes_its_bugs_and_does_in_the_stored_runs_what_the_record_says
     earlier_and_own = [bug for each in FIX_ORDER[: step.number] for bug in each.closes]
 
     assert fix_steps.replay_step(step, result, HARMFUL_RUNS) == result
-    assert {case for bug in earlier_and_own for case in cases_of(BUGS[bug])} <= set(result.closes)
+    assert {case for bug in earlier_and_own for case in cases_of(BUGS[bug], PLAN_RELEASE)} <= set(
+        result.closes
+    )
 
 
 @pytest.mark.slow
@@ -110,7 +118,7 @@ def test_an_edit_of_a_repair_outdates_only_the_steps_that_have_it(monkeypatch):
 
 @pytest.mark.slow
 def test_each_case_does_harm_without_a_fix():
-    assert [case for case, scope in CASES.items() if not harms_today(scope)] == []
+    assert [case for case, scope in CASES.items() if not harms_in(scope, rules_of(scope))] == []
 
 
 @pytest.mark.slow
@@ -127,7 +135,7 @@ def test_the_prefixes_of_a_case_show_the_harm_of_a_small_fix(change, before, cas
 
     comparison.try_prefixes([CASES[case]])
 
-    assert Harm.LOSS in harms_today(CASES[case])
+    assert Harm.LOSS in harms_in(CASES[case], UNFIXED)
     assert any(damage in run.added for run in comparison.worse)
 
 
@@ -139,13 +147,13 @@ def test_a_record_that_is_lost_anyway_does_not_mask_the_loss_of_another():
 
     comparison.try_script(script_named(masked))
 
-    assert Harm.LOSS in harms_today(masked)
+    assert Harm.LOSS in harms_in(masked, UNFIXED)
     assert Damage(Harm.LOSS, "the copies of rec-c0") in comparison.worse[0].added
 
 
 def test_the_prefixes_have_every_interleaving():
     """A roll takes three steps, so an atomic failover fits in at four places."""
-    runs = [run.steps for run in prefixes_of(script_named(CASES["F8"]), TODAY)]
+    runs = [run.steps for run in prefixes_of(script_named(CASES["F8"]), UNFIXED)]
 
     assert sum("the consumer reads" in steps[-1] for steps in runs) == 4
     assert all(steps[:-1] in runs for steps in runs if steps[:-1])
@@ -166,7 +174,7 @@ def test_the_short_search_finds_the_harm_of_a_half_done_sweep(monkeypatch):
 @pytest.mark.long
 def test_guided_runs_go_back_to_the_steps_that_a_fix_changes():
     trial = Trial(0, arranged=list(CASES).index("F83"))
-    unchanged = Comparison(TODAY, TODAY)
+    unchanged = Comparison(UNFIXED, UNFIXED)
 
     places = FixWatcher(comparison_for("low-horizon")).watch(trial).places
     try_guided_runs(unchanged, 3)
@@ -213,7 +221,7 @@ def test_each_part_of_the_third_step_that_closes_a_leading_bug_makes_a_run_worse
         runs = [OMISSIONS[change].run for change in step.changes if change not in part]
         assert set(runs) <= set(HARMFUL_RUNS), "`check` has to try them"
         if not any(fix_steps.forbids_part(step, part, name) for name in runs):
-            assert not fix_check.closed_cases(todays_rules_with(step.before | part), cases), part
+            assert not fix_check.closed_cases(planned_rules(step.before | part), cases), part
 
 
 @pytest.mark.slow
@@ -240,7 +248,7 @@ def test_a_script_that_the_comparison_never_sees_confirms_the_place_of_open_at_e
     script = settings_of("half-sweep", table["half-sweep"]["world"], {}).script
 
     def is_harmful(changes):
-        return bool(search(scripted_model("sweep", script, 0, todays_rules_with(changes))).trace)
+        return bool(search(scripted_model("sweep", script, 0, planned_rules(changes))).trace)
 
     assert not is_harmful(())
     assert is_harmful({"fetch-topic", "open-at-edge"})
@@ -255,7 +263,7 @@ def test_the_fix_of_counter_off_edge_needs_and_states_its_guard_for_a_range_with
         "run:callers=today,brokers=2,vnodes=2,leaders=alternating,"
         "steps=1: f1 produces a0 at once; 2: f2 rolls at once; 3: f2 produces c0 at once"
     )
-    rules = todays_rules_with({"counter-off-edge", "expired-range"})
+    rules = planned_rules({"counter-off-edge", "expired-range"})
     guarded = harms_in(blind_roll, rules)
 
     monkeypatch.setattr(local_fixes, "sealed_edge", lambda *given: sealed_edge(*given) or 0)
@@ -275,14 +283,14 @@ def test_a_refusal_is_an_outage_only_in_the_audit():
 @pytest.mark.long_except("refused-command", "stale-end")
 @pytest.mark.parametrize("bug", SMALLER, ids=lambda bug: bug.name)
 def test_option_a_closes_the_cases_that_it_claims_and_has_a_warning_if_a_stored_run_fails(bug):
-    fixed = NO_FIXES.with_entries([options_of(bug)[0].entry])
+    fixed = NO_FIXES.on(PLAN_RELEASE).with_entries([options_of(bug)[0].entry])
     trial = FixTrial(fixed)
 
     for name in [bug.warning_run] if bug.warning else HARMFUL_RUNS:
         trial.try_script(script_named(name))
 
-    assert fix_check.closed_cases(trial.after, cases_of(bug)) == tuple(fixed.cases)
-    assert (bug.name in fixed.bugs) == (fixed.cases.keys() == cases_of(bug).keys())
+    assert fix_check.closed_cases(trial.after, cases_of(bug, PLAN_RELEASE)) == tuple(fixed.cases)
+    assert (bug.name in fixed.bugs) == (fixed.cases.keys() == cases_of(bug, PLAN_RELEASE).keys())
     assert bool(trial.counterexample) == bool(bug.warning)
 
 
@@ -290,7 +298,7 @@ def test_option_a_closes_the_cases_that_it_claims_and_has_a_warning_if_a_stored_
 @pytest.mark.parametrize("entries", PASSING, ids=PASSING.get)
 def test_no_stored_run_fails_a_line_of_fixed_that_is_said_to_pass(entries):
     """A new stored run can make that claim false, and only long tests run the whole `check`."""
-    fixed = NO_FIXES.with_entries(sorted(entries))
+    fixed = NO_FIXES.on(PLAN_RELEASE).with_entries(sorted(entries))
     finished = (RESULTS[changes] for changes in RESULTS if changes <= fixed.covered)
     excused = {name for result in finished for name in result.harms.values()}
     trial = FixTrial(fixed)
@@ -315,7 +323,7 @@ def test_option_a_makes_the_run_of_its_warning_worse_and_the_advised_fix_does_no
     if step and bug.warning_run in RESULTS[step.after].harms.values():
         assert "Our step does that too" in bug.warning
     elif step:
-        assert not harms_in(bug.warning_run, todays_rules_with(step.after)) & UNSAFE
+        assert not harms_in(bug.warning_run, planned_rules(step.after)) & UNSAFE
 
 
 @pytest.mark.parametrize("bug", BUGS.values(), ids=lambda bug: bug.name)
