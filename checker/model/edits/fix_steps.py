@@ -67,7 +67,7 @@ def compare_step(step: FixStep, stored_runs: Sequence[str]) -> FixResult:
                 shortest = min(runs, key=lambda run: len(run.player.played))
                 harms[harm] = name_of_run(comparison.shrink(shortest), ())
     return FixResult(
-        closed_cases(comparison.after),
+        _closed_by(comparison),
         harms,
         tuple(harm for harm in Harm if harm in comparison.costs),
         RANDOM_RUNS,
@@ -77,6 +77,11 @@ def compare_step(step: FixStep, stored_runs: Sequence[str]) -> FixResult:
         seed,
         rules_hash(step),
     )
+
+
+def _closed_by(comparison: Comparison) -> tuple[str, ...]:
+    """Return the closed cases in an order that does not depend on the ranks of their bugs."""
+    return tuple(sorted(closed_cases(comparison.after)))
 
 
 def _makes_worse(step: FixStep, run: str, harm: Harm) -> bool:
@@ -99,9 +104,7 @@ def replay_step(step: FixStep, result: FixResult, stored_runs: Sequence[str]) ->
         found.setdefault(run.harm, name_of_run(script_of(run.player), ()))
     harms = {harm: found[harm] for harm in Harm if harm in found}
     worse_runs = max(result.worse_runs, len(harms))
-    return replace(
-        result, closes=closed_cases(comparison.after), harms=harms, worse_runs=worse_runs
-    )
+    return replace(result, closes=_closed_by(comparison), harms=harms, worse_runs=worse_runs)
 
 
 def step_that_ends(step: FixStep, run: str) -> FixStep | None:

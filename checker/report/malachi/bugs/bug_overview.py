@@ -100,7 +100,7 @@ def bug_count_sentence() -> str:
     unrepaired = sum(bool(bug.unrepaired) for bug in OPEN_BUGS.values())
     said = (
         f"Malachi {NEWEST.version} has {len(OPEN_BUGS)} known bugs, of which {hiding} can lose"
-        f" or hide records. We know no complete fix for {unrepaired}."
+        f" or hide records. We know no complete fix for {unrepaired} of them."
     )
     return f"{said} Our model has all but {outside}." if outside else said
 
@@ -289,7 +289,7 @@ def summary_lines(bug: Bug) -> Iterator[str]:
         facts["Fix A"] = f"It is smaller, and not in our order. {outcome}"
     else:
         facts |= {heading: whole[heading] for heading in ("Fix A", "Fix B") if heading in whole}
-    for heading in ("What we tried", "With a purge"):
+    for heading in ("What we tried",) if bug.fixed_in else ("What we tried", "With a purge"):
         if heading in whole:
             facts[heading] = whole[heading]
     facts["Evidence"] = f"{EVIDENCE[bug.evidence].capitalize()}."

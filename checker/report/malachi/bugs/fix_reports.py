@@ -43,7 +43,6 @@ def advice(bug: Bug, results: Results) -> str:
     if option is None or step is None:
         return "None. No step of our order of fixes closes this bug."
     said = f"Option {option.letter}, as step {step.number} of the {len(FIX_ORDER)} in our order"
-    said += f" for {PLAN_RELEASE.version}"
     said += ", and only after the earlier steps." if step.before else "."
     if len(step.changes) > 1:
         said += f" Release {', '.join(f'`{name}`' for name in step.changes)} together."
@@ -77,7 +76,7 @@ def trials_in_words(result: FixResult) -> str:
     """Return how a step was compared with the one before it, and what came of that."""
     guided = f" and {result.guided_runs} guided" if result.guided_runs else ""
     said = (
-        f"We compared our model of {PLAN_RELEASE.version} before and after this step in"
+        f"We compared our model of {PLAN_RELEASE.version} around this step in"
         f" {result.prefixes} prefixes of stored scripts, in short searches, and in"
         f" {result.random_runs} random{guided} runs."
     )
