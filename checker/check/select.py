@@ -146,8 +146,9 @@ def _with_fixes(plan: Plan) -> tuple[Plan, DeclaredFixes | None]:
     )
     plan, fixed = replace(plan, untested=[*unrun, *plan.untested]), fixed.without_frontend
     todays = protocol_of_release(fixed.release).scopes_among(plan.scopes, are_named=False)
-    for note in () if fixed and todays else fixed.notes():  # or else the trial begins with them
+    for note in fixed.notes():
         complain(printable(note))
+    fixed = replace(fixed, closed=())
     if fixed and not todays:
         left = Untested("`fixed`", "it needs today's protocol", is_optional=True)
         return replace(plan, untested=[left, *plan.untested]), None

@@ -117,7 +117,7 @@ def findings(
     forbid_mixing(modes, has_others=any((is_account, are_closed, is_whole, folder)))
     forbid_json(modes, form)
     declared = configured_fixes(config)
-    fixed = declared or NO_FIXES
+    fixed = NO_FIXES if declared is None else declared
     if fixed and tests is None:
         ignoring = (is_issue, checks_fixes, are_closed, is_account, is_plan and form != "text")
         show_fixes(fixed, config, form, is_ignored=any(ignoring))

@@ -53,7 +53,7 @@ def outcome_of_option_a(bug: Bug, *, is_brief: bool = False) -> str:
     """Return when `check` fails for a smaller fix, and what that fix leaves of its bug."""
     sentences = []
     if bug.warning:
-        sentences.append(f"Alone, this option fails `check` on {PLAN_RELEASE.version}.")
+        sentences.append(f"Alone, it fails `check` on {PLAN_RELEASE.version}.")
     if bug.passes_after:
         others = f", with {listed(bug.passes_with)}" if bug.passes_with else ""
         sentences.append(f"It passes after step {bug.passes_after}{others}.")
@@ -76,7 +76,7 @@ def trials_in_words(result: FixResult) -> str:
     """Return how a step was compared with the one before it, and what came of that."""
     guided = f" and {result.guided_runs} guided" if result.guided_runs else ""
     said = (
-        f"We compared our model of {PLAN_RELEASE.version} around this step in"
+        f"We compared our model of {PLAN_RELEASE.version} before and after this step in"
         f" {result.prefixes} prefixes of stored scripts, in short searches, and in"
         f" {result.random_runs} random{guided} runs."
     )

@@ -72,8 +72,8 @@ def test_the_descriptions_have_each_bug_once_and_name_every_counterexample():
     assert places == sorted(places)
     assert all(text.count(bug.way) == 1 for bug in PROTOCOL_BUGS)
     assert {each.name for each in COUNTEREXAMPLES} <= set(text.split())
-    assert all(f"{name} [fixed," in text for name in ("F62", "F65"))
-    assert all(f"{name} [impossible," in text for name in ("F25", "F22", "F29"))
+    assert all(f"{name} [fixed," in text for name in ("F62", "F65", "F29", "F60"))
+    assert all(f"{name} [impossible," in text for name in ("F25", "F22"))
 
 
 @pytest.mark.slow
