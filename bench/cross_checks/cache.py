@@ -28,6 +28,7 @@ SCOPES = (
 )
 FILES = (
     "reference/*.py",
+    "reference/releases/**/*.py",
     "spec/vocabulary.py",
     "extensions/archive/mechanisms/variables.py",
     "extensions/archive/mechanisms/control_plane.py",

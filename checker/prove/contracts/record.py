@@ -30,7 +30,7 @@ from malachi_model.checker.versions.definitions import (
 FOLDER = GENERATED / "contracts"
 OF_INVARIANTS = "laws."
 """How the name of a definition in `spec/laws` begins. One in `reference` is `rolling.owe_roll`."""
-TABLES = ("variants", "repair_table", "today_table", "releases")
+TABLES = ("variants", "repair_table", "today_table", "releases/__init__")
 """The modules that put a protocol together, before any obligation runs."""
 _UNUSED = {
     "documented": ("local_fixes", "repairs", "today", *TABLES),
@@ -61,9 +61,15 @@ def _hash_of_prover() -> str:
 
 
 def module_named(name: str) -> ModuleType | None:
-    """Return a module such as `rolling` or `laws.rolling`, if it is loaded."""
+    """Return a module such as `rolling`, `laws.rolling` or `releases/v0_30_0/topics`, if loaded."""
     package = "spec" if name.startswith(OF_INVARIANTS) else "reference"
-    return sys.modules.get(f"malachi_model.{package}.{name}")
+    dotted = name.removesuffix("/__init__").replace("/", ".")
+    return sys.modules.get(f"malachi_model.{package}.{dotted}")
+
+
+def name_of_module(module: ModuleType) -> str:
+    """Return the name that `module_named` takes for a module of `reference`."""
+    return module.__name__.removeprefix("malachi_model.reference.").replace(".", "/")
 
 
 class Record:
@@ -72,6 +78,9 @@ class Record:
     def __init__(self, claims: Claims) -> None:
         self.claims, self._path = claims, FOLDER / f"{claims.protocol}.json"
         files = {it.stem: it for it in INSTALLED.glob("reference/[!.]*.py")}
+        if claims.protocol == "today":
+            for file in INSTALLED.glob("reference/releases/**/[!.]*.py"):
+                files[file.relative_to(INSTALLED / "reference").with_suffix("").as_posix()] = file
         files |= {OF_INVARIANTS + it.stem: it for it in INSTALLED.glob("spec/laws/[!._]*.py")}
         self.modules = sorted(files.keys() - {*_UNUSED[claims.protocol], "laws.harm"})
         self.definitions: dict[str, Definition] = {

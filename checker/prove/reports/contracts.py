@@ -198,7 +198,7 @@ def report_contracts(
         )
     wanted = {each for name in chosen.names for each in _invariants_named(claims, name)}
     wanted = wanted or {*claims.invariants}
-    snapshot = Snapshot(["reference/*.py", "spec/laws/*.py", *PROVER_FILES])
+    snapshot = Snapshot(["reference/**/*.py", "spec/laws/*.py", *PROVER_FILES])
     record = Record(claims)
     every = list(obligations(claims.premises))
     names = _to_prove(record, every, wanted, chosen)
