@@ -43,6 +43,7 @@ from malachi_model.checker.prove.contracts.judging import (
 )
 from malachi_model.checker.prove.contracts.services import Services
 from malachi_model.reference.frontend import Frontend, Options, no_policy
+from malachi_model.reference.releases.v0_30_0.opening import LOST_RACE, OutdatedView
 from malachi_model.reference.vnodes import View
 from malachi_model.spec import commands, replies
 from malachi_model.spec.laws import contracts, producing, refreshing, rolling
@@ -72,8 +73,9 @@ _ELSEWHERE = "a call for another range"
 class _Answers:
     """Gives any answer to each request of one call."""
 
-    def __init__(self, bounds: Bounds) -> None:
+    def __init__(self, bounds: Bounds, *, may_try_again: bool = False) -> None:
         self.bounds, self.count = bounds, 0
+        self._may_try_again = may_try_again
         self.policy = no_policy
 
     def command(self, view: View, request: commands.Command) -> tuple[View, Drawn]:
@@ -81,6 +83,9 @@ class _Answers:
         self.count += 1
         name = f"reply {self.count}"
         reply = self.bounds.any_value(OWN_REPLIES.get(type(request), replies.Ok) | ANY_REPLY, name)
+        if self._may_try_again and isinstance(reply, LOST_RACE):
+            # Each further try would multiply the paths, so `claims.toml` assumes none.
+            return OutdatedView(view.ring, view.vnodes, view.ring_bits), reply
         if is_unanswered(reply) or pick(f"{name} keeps the view", False, True):
             return view, reply
         return self.bounds.any_view(name), reply
@@ -118,7 +123,8 @@ def _make_call(
 
 def any_call(name: str, bounds: Bounds, rules: Rules, claimed: Collection[str]) -> Scene:
     """Any frontend makes the named call."""
-    event = _make_call(name, bounds.any_frontend("f"), _Answers(bounds), rules)
+    answers = _Answers(bounds, may_try_again=name in PRODUCING and bool(rules.release))
+    event = _make_call(name, bounds.any_frontend("f"), answers, rules)
     checks = checks_of(claimed, set(), [event], NOWHERE, NOWHERE)
     checks += [
         partial(_with_subject, check, event, it) for it in bounds.ranges for check in _CHECKS
@@ -161,7 +167,8 @@ def produce_to_two_ranges(name: str, rules: Rules, claimed: Collection[str]) -> 
         Map(heads),
     )
     records = tuple(replace(any_records(key.decode()), key=key) for key in positions)
-    event = _make_call(name, front, _Answers(bounds), rules, records=records)
+    answers = _Answers(bounds, may_try_again=bool(rules.release))
+    event = _make_call(name, front, answers, rules, records=records)
     return Scene(
         checks_of(claimed, set(), [event], NOWHERE, NOWHERE),
         partial(story_of, event, _answers_in(event)),

@@ -24,6 +24,8 @@ class Claims:
     """The premises under which reading is proved: see `streams`. None if it is not proved."""
     reading_bugs: tuple[str, ...]
     """The known bugs that refute the theorem on reading."""
+    assumptions: tuple[str, ...] = ()
+    """What only this protocol's proof assumes."""
 
     def invariants_of(self, name: str) -> list[str]:
         """Return the claimed invariants of a property."""
@@ -54,6 +56,7 @@ CLAIMS = {
         _DATA["lacks"] | own["lacks"],
         frozenset(own["premises"]) if "premises" in own else None,
         tuple(own["reading_bugs"]),
+        tuple(own.get("assumptions", ())),
     )
     for protocol, own in _DATA["protocols"].items()
 }

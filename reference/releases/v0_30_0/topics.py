@@ -125,7 +125,7 @@ def journal_the_root(
 ) -> tuple[Frontend, CommandReply]:
     """[TDY-34] Create a topic, and note in its journal entry which range id it has got."""
     after, reply = create_topic(front, topic, bits, command_fun)
-    if not isinstance(reply, Created) or after.journal == front.journal:
+    if not isinstance(reply, Created) or not reply.range_ids or after.journal == front.journal:
         return after, reply
     if root := reply.range_ids[0].seq:
         after = replace(after, journal=(*(front.journal or ()), CreatedAt(topic, bits, root)))
