@@ -46,5 +46,7 @@ class Usage:
     """Whether it does harm in every protocol, as a stated limit. Walks leave it out."""
     sends: tuple[Function, ...] = ()
     """The module's messages that it leads to."""
+    bug: str = ""
+    """The known bug of its feature. Its module finds that name in `state.rules.code_bugs`."""
     steers: tuple[Function, ...] = ()
     """The actions that it performs with other inputs. A file's version has to take `original`."""

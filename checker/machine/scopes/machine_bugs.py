@@ -22,6 +22,9 @@ from malachi_model.reference.machine.state import State
 from malachi_model.reference.today_table import CODE_BUGS
 from malachi_model.reference.variants import CHANGES
 
+SMALLEST = -2
+"""The size of a fix that only takes a mistake out of the code."""
+
 
 def known_bugs_in(settings: MachineSettings, model: Model, trace: Trace) -> dict[str, int]:
     """Return the known bug that causes a violation, if one does, with the step that triggers it.
@@ -83,7 +86,7 @@ def _twins_of(bug: str) -> list[str]:
 
 def size_of_local_fix(bug: str) -> int:
     """Return less than any repair has: least for a mistake of the code, most for two bugs' fix."""
-    return -2 if bug in CODE_BUGS else 0 if _twins_of(bug) else -1
+    return SMALLEST if bug in CODE_BUGS else 0 if _twins_of(bug) else -1
 
 
 def _fixes_in(settings: MachineSettings) -> Iterator[Fix]:
@@ -97,6 +100,9 @@ def _fixes_in(settings: MachineSettings) -> Iterator[Fix]:
     for left in remainders_in(rules.release):
         if not rules.repairs.issuperset(left.repairs):
             unrepaired.setdefault(left.owner, left.repairs)
+    for name in sorted(settings.feature_bugs):
+        fixed = replace(settings, fixed_features=settings.fixed_features | {name})
+        yield Fix(name, SMALLEST, partial(start_of, fixed))
     for name in dict.fromkeys((*BUGS, *unrepaired)):
         # Today's code has a part of some repairs, so its bugs may be open all the same.
         if (name in absent_bugs(rules.release)) if is_today else (name not in unrepaired):

@@ -93,7 +93,7 @@ def parse_machine(name: str, experiment: Experiment = NO_EXPERIMENT) -> MachineS
         word, _, value = setting.partition("=")
         if word in given:
             return f"{word} is given twice"
-        if mistake := _mistake_in(word, value, experiment.new_actions):
+        if word != "fixes" and (mistake := _mistake_in(word, value, experiment.new_actions)):
             return mistake
         given[word] = value
     if is_any_size := given.get("segment_records") == "any":
@@ -103,6 +103,7 @@ def parse_machine(name: str, experiment: Experiment = NO_EXPERIMENT) -> MachineS
         return f"-repaired and callers={callers} are two protocols: leave out one"
     defects = defects_named(given.pop("defects")) if "defects" in given else {}
     assert not isinstance(defects, str), "`_mistake_in` has accepted them"
+    fixed_features = frozenset(given.pop("fixes").split("+") if "fixes" in given else ())
     listed = scope_entries().get(parsed.base, {}).get("budget", {})
     budget = {action: times_of(times) for action, times in {**listed, **given}.items()}
     constants = {word: budget.pop(word) for word in CONSTANTS if word in budget}
@@ -115,7 +116,14 @@ def parse_machine(name: str, experiment: Experiment = NO_EXPERIMENT) -> MachineS
     settings = replace(settings, own_actions=own_actions, is_any_size=is_any_size)
     if unchecked := scope_entries().get(name, {}).get("unchecked"):
         settings = replace(settings, unchecked=tuple(unchecked))
-    return _mistake_in_cluster(settings) or settings
+    mistake = _mistake_in_fixes(settings, fixed_features) or _mistake_in_cluster(settings)
+    return mistake or replace(settings, fixed_features=fixed_features)
+
+
+def _mistake_in_fixes(settings: MachineSettings, fixed: frozenset[str]) -> str:
+    """Return why the fixes that `parse_name` has left are not those of a budget's modules."""
+    absent = fixed - settings.feature_bugs
+    return f"fixes={min(absent)} does not fit: this budget has no such bug" if absent else ""
 
 
 @cache
@@ -271,6 +279,8 @@ def with_action_property(model: Model, invariant: Function) -> Model:
 def start_of(settings: MachineSettings, rules: Rules | None = None) -> State:
     """Return a scope's initial state, which has `rules` if they are given."""
     rules = Seeded(settings.defects).put_into(rules or rules_of(settings))
+    if bugs := settings.feature_bugs:
+        rules = rules.with_changes({"code_bugs": rules.code_bugs | bugs})
     # A frozen class fits no protocol with attributes, so a test compares the two classes instead.
     chosen = cast("machine_rules.Rules", rules)
     constants = {**settings.constants}

@@ -113,12 +113,19 @@ class Replay:
         name = step.action.__name__
         if name not in REPLAYED:
             raise DriftError(f"the cluster model has no {name}")
+        if name in {"produce", "retry"} and _is_redirected(after):
+            self._open_stream(step)
+        else:
+            self._take(before, after)
+        self._compare(after)
+
+    def _take(self, before: State, after: State) -> None:
+        step = after.step
+        name = step.action.__name__
         if name in LINES:
             self._begin(step, LINES[name], after)
         elif name == "fence":
             self._deliver_fence(step, after)
-        elif name in {"produce", "retry"} and _is_redirected(after):
-            self._open_stream(step)
         elif name in TASKS:
             self._deliver(step, after)
         elif name == "produce":
@@ -133,9 +140,8 @@ class Replay:
                 self._cluster.set_callers(cursors=Map())
             self._cluster.switch_to(step.frontend)
             consuming.consume_here(self._cluster, PAGE)
-        if name in {"produce", "retry"} and not _is_redirected(after):
+        if name in {"produce", "retry"}:
             self._perform(Task("send_fences", step.frontend, ()))
-        self._compare(after)
 
     def _open_stream(self, step: Step) -> None:
         """Take only the first hop of a produce. The cluster's client would follow the redirect."""
