@@ -32,10 +32,11 @@ from testbed.checkouts import COMMAND
 BUDGETS = (
     "machine-repaired:produce=2,roll=1",
     "machine-repaired:produce=1,split=1,merge=1,expire=1,consume=1",
+    "machine-repaired:produce=1,roll=1,fail_over=1,trim=1",
     "machine:produce=2,roll=1",
     "machine:produce=1,fail_over=1,expire=1",
 )
-"""What is compared by default. Two hold, one loses a record, and one fails at rest."""
+"""What is compared by default. Three hold, one loses a record, and one fails at rest."""
 RULES_HASH = "ad0d610e4a48"
 """That of the rules with which Machine.tla was last compared."""
 RULES = (

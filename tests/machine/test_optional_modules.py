@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from malachi_model.checker.commands.main import run
+from malachi_model.checker.machine.bug_files import last_release_with
 from malachi_model.checker.machine.moves import start_in
 from malachi_model.checker.machine.optional_modules import built_in_invariants, optional_modules
 from malachi_model.checker.machine.scopes.machine_scopes import model_of, rules_of
@@ -31,9 +32,11 @@ pytestmark = pytest.mark.slow
 
 SHOWN = {
     entry["shows"]["bug"]: name
-    for name, entry in listed_entries().items()
-    if "shows" in entry and "callers=today" in name
+    for name, entry in reversed(listed_entries().items())
+    if "shows" in entry and "callers=" in name
+    if scope_named(name).machine.release == last_release_with(entry["shows"]["bug"])
 }
+"""Each bug's first budget in the last release that has it."""
 GAPS = "machine:write=3,close=1,drop=1,audit=1,frontends=1,batch=2"
 GROUP = "machine:write=1,commit=2,bind=1,refresh=1,lose_command=1,look_up=1,frontends=1"
 

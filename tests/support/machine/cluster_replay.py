@@ -158,7 +158,12 @@ class Replay:
         # A timer of the machine sends a fence again at once, since no time passes there.
         setup = self._cluster.setup
         self._cluster.setup = replace(setup, window=actions.NO_DELAY)
+        earlier = len(self._under_way)
         self._perform(parse_task(line.removesuffix(" from None"), is_atomic=False))
+        if step.action is actions.seal_orphans:  # the machine fences a first copy in this step
+            for task in [it for it in self._under_way[earlier:] if it.name == "next_copy"]:
+                self._under_way.pop()
+                self._perform(task)
         self._cluster.setup = setup
 
     def _deliver_fence(self, step: Step, after: State) -> None:

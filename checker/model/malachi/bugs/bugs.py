@@ -49,6 +49,7 @@ class Bug:
     hides: bool = False
     instead: str = ""
     doubt: str = ""
+    ran_on: str = ""
     upstream: int | None = None
     scenarios: Sequence[str] = ()
     scripts: Sequence[str] = ()

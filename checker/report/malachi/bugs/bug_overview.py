@@ -135,8 +135,8 @@ def evidence_sentences() -> str:
     """Return how many of the bugs have each kind of evidence."""
     counts = Counter(bug.evidence for bug in OPEN_BUGS.values())
     return (
-        f"A language model ranked them. Of the open bugs, {counts['run']} were reproduced on a"
-        f" shortened copy of Malachi's modules, {counts['read']} were read in its source, and"
+        f"A language model ranked them. Of the open bugs, {counts['run']} were reproduced on"
+        f" Malachi's modules or a copy, {counts['read']} were read in its source, and"
         f" {counts['modelled']} show only in our model."
     )
 

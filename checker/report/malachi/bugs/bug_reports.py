@@ -132,7 +132,7 @@ def _evidence_sentences(bug: Bug) -> Iterator[str]:
         yield "We ran the test below, without and with fix A, on a shortened copy of older code."
     # That test did run the code that triggers it.
     if not bug.test_has_run or bug.evidence == "run":
-        yield WHAT_RAN[bug.evidence]
+        yield f"We reproduced the bug on {bug.ran_on}." if bug.ran_on else WHAT_RAN[bug.evidence]
     if bug.on_nodes:
         yield f"We tried it on running nodes of v0.7.8, with a few lines changed. {bug.on_nodes}"
 

@@ -54,6 +54,7 @@ from malachi_model.checker.report.malachi.bugs.bug_tests import reach_of_test, s
 from malachi_model.checker.report.malachi.bugs.expectations import RecordResults
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.tools.known_bugs import findings_reports as command
+from malachi_model.checker.tools.known_bugs.budgets import budget_showing
 from malachi_model.extensions.tools.site.evidence import known_bugs_page
 from malachi_model.reference.repair_table import REPAIRS
 from tests.support.outputs.schemas import validator
@@ -90,9 +91,9 @@ def test_the_bugs_are_the_reachable_protocol_bugs_and_the_deviations_that_are_no
     }
     assert sorted(deviations) == sorted(each.name for each in known_deviations().kinds)
     assert scenarios <= {each.id for each in shipped_scenarios()}
-    assert all(
-        it.protocol_bug or it.scenarios or model_commands(it) or it.no_run for it in BUGS.values()
-    )
+    for bug in BUGS.values():
+        is_shown = bug.protocol_bug or bug.scenarios or model_commands(bug)
+        assert is_shown or budget_showing(bug.name) or bug.no_run, bug.name
     assert all(sum(map(bool, (it.repairs, it.fix, it.unrepaired))) == 1 for it in BUGS.values())
 
 
