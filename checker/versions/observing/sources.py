@@ -11,6 +11,7 @@ from random import Random
 from types import BuiltinFunctionType, FrameType, ModuleType
 from typing import Any
 
+from malachi_model.checker.support.rule_errors import PACKAGE
 from malachi_model.checker.versions.tracing import tracing_builtins
 
 CLOCK = "reads the clock: make the timer an action, which may then happen at any moment"
@@ -24,8 +25,9 @@ PURE = frozenset(
     }
 )
 """The packages whose calls need no profiler."""
-UNSEEN = frozenset({"importlib", "logging", "warnings"})
-"""These read the clock, but not for their results."""
+UNSEEN = ("importlib.", "logging.", "warnings.", "_py_warnings.", "weakref.", f"{PACKAGE}checker.")
+"""These read the clock, but not for the call's result. The checker's timer may interrupt any call,
+and so may the garbage collector."""
 OF_SYSTEM = {"urandom": CHANCE, "getrandom": CHANCE, "getpid": CHANCE, "times": CLOCK}
 OF_DATES = frozenset({"now", "utcnow", "today"})
 SEEDING = frozenset({"__init__", "seed", "getstate", "setstate"})
@@ -79,7 +81,8 @@ def profiled(function: Callable[..., Any], refuse: Callable[[str], None]) -> Cal
 
 def _is_unseen(frame: FrameType | None, top: FrameType) -> bool:
     while frame is not None and frame is not top:
-        if str(frame.f_globals.get("__name__")).partition(".")[0] in UNSEEN:
+        module = f"{frame.f_globals.get('__name__')}."
+        if module.startswith(UNSEEN) or frame.f_code.co_name == "__del__":
             return True
         frame = frame.f_back
     return False
