@@ -80,7 +80,9 @@ def name_the_replicas_seen(
     listed = ranges.metadata(front).segments
 
     def named(command: Command) -> Command:
-        if type(command) is not SetSegmentReplicas or command.segment_id not in listed:
+        if isinstance(command, ReplaceSegmentReplicas):
+            return command
+        if not isinstance(command, SetSegmentReplicas) or command.segment_id not in listed:
             return command
         seen = listed[command.segment_id].replica_set
         return ReplaceSegmentReplicas(command.segment_id, command.replica_set, seen, moves=0)
