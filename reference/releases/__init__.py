@@ -31,6 +31,10 @@ class Release:
         """Whether it has the changes of a version: it is that version, or a later one."""
         return _numbers(self.version) >= _numbers(version)
 
+    def __reduce__(self) -> tuple[object, ...]:
+        """Go to another process by name, since its wrapped rules cannot be pickled."""
+        return release_named, (self.version,)
+
     @property
     def history(self) -> tuple["Release", ...]:
         """The releases whose changes it has, the oldest first and itself last."""
