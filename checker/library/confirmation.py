@@ -1,7 +1,8 @@
 """Confirms the search of a user's code by two plain walks of its smallest budget.
 
 One walk is taken here, and has to find the search's numbers of states and no violation. The other
-is taken by a new Python with another hash seed, and has to find the same steps as the first.
+is taken by a new Python with another hash seed, and has to find the same steps as the first. There
+the top level of each file also gets its sets in the opposite order.
 """
 
 import os
@@ -24,6 +25,7 @@ from malachi_model.checker.model.malachi.calls.rules import Rules
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.support.pool import NewPython, Serve
 from malachi_model.checker.support.verdicts import Untested
+from malachi_model.checker.versions.observing.observer import NOW
 
 KIND = "unconfirmed"
 Searched = Sequence[tuple[Scope, Report | None]]
@@ -118,7 +120,10 @@ def _against_walk(here: Walk, there: Walk | Exception) -> str:
     for ours, theirs in zip_longest(here.steps, there.steps):
         if ours != theirs:
             step = min(it[0] for it in (ours, theirs) if it)
-            return f"{step} does something else in another process, which has another hash seed"
+            return (
+                f"{step} does something else in another process, which has another hash seed:"
+                " if it depends on the order of a set, use `sorted`"
+            )
     return ""
 
 
@@ -131,6 +136,7 @@ def _walk_anew(
     serve: Serve,
 ) -> None:
     """Be the other process: load the user's code again, and walk."""
+    NOW.loads_in_reverse = True
     change = TriedChange([*map(Path, files)])
     try:
         asked, own = sending.unpacked(sent, change.files)

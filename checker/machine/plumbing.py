@@ -8,11 +8,11 @@ edit of one, each step gets the whole state, and the plain search runs all of th
 import ast
 import inspect
 from collections.abc import Iterator
+from dataclasses import fields
 from functools import cache
 from hashlib import sha256
-from types import ModuleType
+from types import FunctionType, GetSetDescriptorType, MemberDescriptorType, ModuleType
 
-from malachi_model.checker.support.rule_loader import plain_function
 from malachi_model.reference.machine import actions, invariants, state
 
 PLUMBING = {
@@ -75,16 +75,29 @@ def replaced_in(start: state.State) -> list[str]:
     """Return the definitions that a subclass of `State` or a user's file has replaced."""
     subclasses = [it for it in type(start).__mro__ if it not in state.State.__mro__]
     members = (pair for kind in subclasses for pair in vars(kind).items())
-    # A dataclass generates some special methods, and those do what the search expects.
-    names = [name for name, it in members if _counts(name) and _is_written(it)]
+    variables = {it.name for it in fields(start)}
+    names = [
+        name
+        for name, member in members
+        if name in OF_STATE
+        or (_counts(name) and _is_written(member))
+        or (name in variables and _intercepts(member))
+    ]
     return names + ["lose"] * (actions.lose in start.constants.added.replacements)
 
 
 def _is_written(member: object) -> bool:
-    function = plain_function(member)
-    if function is None or function.__module__ == "dataclasses":
-        return False
-    return not function.__code__.co_filename.startswith("<")
+    """Whether a special member is a method, in any form, that no dataclass has generated."""
+    if not isinstance(member, FunctionType):
+        return callable(member) or _intercepts(member)
+    is_generated = member.__code__.co_qualname.startswith("__create_fn__")
+    return not is_generated and member.__module__ != "dataclasses"
+
+
+def _intercepts(member: object) -> bool:
+    """Whether a member of a class runs code when it is read or assigned, as a property does."""
+    is_descriptor = hasattr(type(member), "__get__") or hasattr(type(member), "__set__")
+    return is_descriptor and not isinstance(member, MemberDescriptorType | GetSetDescriptorType)
 
 
 def _statements_of(module: ModuleType) -> list[ast.stmt]:

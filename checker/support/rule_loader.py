@@ -82,10 +82,10 @@ def guard_reference() -> None:
 def _redirect_print(module: ModuleType) -> None:
     """Give a module that prints its own `print`."""
     if b"print(" in Path(str(module.__file__)).read_bytes():
-        vars(module)["print"] = _print_to_stderr
+        vars(module)["print"] = print_to_stderr
 
 
-def _print_to_stderr(*values: object, **options: Any) -> None:  # noqa: ANN401 - those of print
+def print_to_stderr(*values: object, **options: Any) -> None:  # noqa: ANN401 - those of print
     """Print at once, and by default to standard error."""
     print(*values, **{"file": sys.stderr, "flush": True, **options})  # noqa: T201 - a rule's own
 

@@ -15,7 +15,15 @@ from typing import NamedTuple
 
 RESULT = "return"
 """Stands for the variable that holds what a function returns or yields."""
-_GIVE_A_SENTENCE = ("str", "repr", "Harm", "format", "join", "strip", "min", "max", "pop")
+_GIVE_A_SENTENCE = {
+    *("str", "repr", "ascii", "Harm", "min", "max", "pop"),
+    *("capitalize", "casefold", "center", "decode", "expandtabs", "format", "format_map", "join"),
+    *("ljust", "lower", "lstrip", "removeprefix", "removesuffix", "replace", "rjust", "rstrip"),
+    *("strip", "title", "upper"),
+    *("cleandoc", "dedent", "dump", "dumps", "escape", "fill", "getvalue", "indent", "pformat"),
+    *("safe_dump", "safe_substitute", "shorten", "substitute", "tabulate", "render"),
+}
+"""Built-in functions, the methods of a text, and the functions of libraries that word one."""
 
 
 class Condition(NamedTuple):

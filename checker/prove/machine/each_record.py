@@ -16,6 +16,8 @@ function may assign to nothing, and may use records only in such loops, one at a
 import ast
 from collections.abc import Iterable, Sequence
 
+from malachi_model.checker.versions.observing.output import output_call_in
+
 LOOPED = ("acknowledged", "withheld", "records")
 """The attributes over which an invariant may loop."""
 ASKED = ("delivered", "expired")
@@ -55,6 +57,8 @@ class _Reader:
         match statement:
             case ast.Expr(ast.Constant()) | ast.Continue() | ast.Pass():
                 pass
+            case ast.Expr() if output_call_in(statement):
+                pass  # if it does run, the records that it reads are doubted in its own line
             case ast.For(target, source, body, []):
                 self.read_block(body, self._read_loop(statement, target, source, record))
             case ast.If(test, body, orelse):
@@ -90,7 +94,9 @@ class _Reader:
     ) -> str | None:
         """Return the variable that holds a record within a loop."""
         match source:
-            case ast.Attribute(owner, name) if name in LOOPED:
+            case ast.Attribute(owner, name) | ast.Call(
+                ast.Name("sorted"), [ast.Attribute(owner, name)], []
+            ) if name in LOOPED:
                 parts = [owner]
             case ast.Call(ast.Attribute(owner, "listed_records"), arguments, []):
                 parts = [owner, *arguments]
@@ -137,5 +143,7 @@ def _is_harm(result: ast.expr | None) -> bool:
             return value is False or (isinstance(value, str) and bool(value))
         case ast.JoinedStr(parts):
             return any(map(_is_harm, parts))
+        case ast.Call(ast.Attribute(ast.Name("json"), "dumps")):
+            return True
         case _:
             return False

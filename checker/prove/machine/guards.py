@@ -109,7 +109,8 @@ class Guards:
             raise NotSymbolicError("an unknown number lacks this member of `int`")
 
         yield Patch(NotSymbolicError, "__init__", refused)
-        for name in vars(int).keys() - dir(Number) - {"__getnewargs__"}:
+        yield Patch(Number, "__divmod__", lambda number, by: (number // by, number % by))
+        for name in vars(int).keys() - dir(Number) - {"__getnewargs__", "__divmod__"}:
             yield Patch(Number, name, lacking if name.startswith("__") else property(lacking))
         for name in OPERATORS:
             yield Patch(Number, f"__{name}__", self._watching(getattr(Number, f"__{name}__")))

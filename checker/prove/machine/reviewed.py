@@ -243,7 +243,7 @@ def judges_each_record(frame: FrameType, invariants: Collection[str]) -> bool:
     file, name = _function_of(frame)
     if name not in invariants or frame.f_lineno not in _lines_for_each_record(file, name):
         return False
-    if frame.f_globals.keys() & {"all", "any"}:  # the file has given them another meaning
+    if frame.f_globals.keys() & {"all", "any", "sorted"}:  # the file has given them another meaning
         return False
     # Another function of the user's could negate its result, or combine it with others.
     outer = frame.f_back

@@ -11,6 +11,8 @@ import sys
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from functools import partial
+from io import IOBase
+from logging import Logger, LoggerAdapter
 from types import ModuleType
 from typing import Any
 
@@ -19,6 +21,7 @@ from malachi_model.checker.prove.machine.askers import line_of
 from malachi_model.checker.prove.machine.plain_keys import UNRESOLVED, doubt_of_key, taken_apart
 from malachi_model.checker.prove.machine.subject import Subject, is_own
 from malachi_model.checker.support.values import values_in
+from malachi_model.checker.versions.observing.output import is_output, output_call_in
 
 BUILTINS = {
     *("abs", "all", "any", "bin", "bool", "bytearray", "bytes", "callable", "chr", "classmethod"),
@@ -30,7 +33,7 @@ BUILTINS = {
 LIBRARIES = {
     *("abc", "bisect", "collections", "contextlib", "copy", "dataclasses", "enum", "functools"),
     *("hashlib", "heapq", "itertools", "math", "operator", "re", "struct", "typing"),
-    *("zlib", "types"),
+    *("json", "logging", "pprint", "string", "textwrap", "types", "zlib"),
 }
 OURS = ("malachi_model.reference.", "malachi_model.spec.", "malachi_model.checker.prove.machine.")
 """The last has the functions that count records in the place of `len` and `enumerate`."""
@@ -43,6 +46,7 @@ OF_STAND_INS = (TypeError, AttributeError)
 
 
 _FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda)
+_NAMESPACES = (ModuleType, type, Logger, LoggerAdapter, IOBase)
 
 
 def doubts_in(subject: Subject, *, is_start_unknown: bool) -> dict[str, str]:
@@ -70,6 +74,8 @@ class _Reader:
         self, node: ast.AST, local: dict[str, object], *, is_inside: bool
     ) -> Iterator[tuple[ast.AST, str]]:
         """Yield the doubts of a node and its parts. `is_inside` is true within a function."""
+        if self._is_output(node, local):
+            return
         if isinstance(node, _FUNCTIONS):
             local, is_inside = {**local, **_locals_of(node)}, True
         self._harmless.update(self._harmless_parts(node, local, is_inside=is_inside))
@@ -84,6 +90,11 @@ class _Reader:
         for part in _parts_that_run(node):
             yield from self.doubts_in(part, local, is_inside=is_inside)
 
+    def _is_output(self, node: ast.AST, local: dict[str, object]) -> bool:
+        """Whether a node is a statement that only prints or logs. The cases leave those out."""
+        call = output_call_in(node)
+        return call is not None and is_output(self._value_of(call.func, local))
+
     def _value_of(self, node: ast.AST | None, local: dict[str, object]) -> Any:  # noqa: ANN401 - any value
         """Return what a constant, a global name, or a member of a module or a class stands for."""
         match node:
@@ -93,7 +104,7 @@ class _Reader:
                 return local.get(name, self._globals.get(name, UNRESOLVED))
             case ast.Attribute(owner, name):
                 holder = self._value_of(owner, local)
-                is_namespace = isinstance(holder, ModuleType | type)
+                is_namespace = isinstance(holder, _NAMESPACES)
                 return getattr(holder, name, UNRESOLVED) if is_namespace else UNRESOLVED
             case _:
                 return UNRESOLVED
@@ -137,6 +148,10 @@ class _Reader:
     def _doubt_of_catching(self, node: ast.AST, local: dict[str, object]) -> str:
         caught: Iterable[ast.expr | None]
         match node:
+            case ast.ExceptHandler(body=[*before, ast.Raise(None)]) if all(
+                self._is_output(it, local) for it in before
+            ):
+                return ""
             case ast.ExceptHandler(ast.Tuple(kinds)):
                 caught = kinds
             case ast.ExceptHandler(kind):
@@ -220,6 +235,8 @@ def _imported(name: str) -> object:
 def _is_understood(value: Any) -> bool:  # noqa: ANN401 - any value
     """Whether a global, and each value in it, reaches a stand-in only through its methods."""
     if value is UNRESOLVED or isinstance(value, int | float | str | bytes | range | None):
+        return True
+    if isinstance(value, IOBase) or is_output(value):
         return True
     if isinstance(value, partial):
         return _is_understood((value.func, value.args, value.keywords))

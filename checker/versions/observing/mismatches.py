@@ -1,7 +1,8 @@
 """Finds comparisons of two values that look alike, and are never equal.
 
 A trace shows `rec-1`, `active` and `t/r0`, which are bytes, an enum and an id. An invariant that
-compares them with a `str` would hold for no reason. So would one that compares a tuple with a list.
+compares them with a `str` would hold for no reason. So would one that compares the key of
+`produce(key=0)` with the number 0, or a tuple with a list.
 """
 
 import re
@@ -14,34 +15,47 @@ from typing import Any
 
 from malachi_model.spec.maps import Map
 from malachi_model.spec.typed import Typed
-from malachi_model.spec.vocabulary import RangeId, SegmentId
+from malachi_model.spec.vocabulary import RangeId, Record, SegmentId
 
 _MAPS: list[Any] = [{}, Map()]
 _VIEWS = [type(view) for it in _MAPS for view in (it.keys(), it.values(), it.items())]
 SEQUENCES = frozenset({tuple, list, Typed})
+IDS = frozenset({RangeId, SegmentId})
 COLLECTIONS = frozenset({set, frozenset, dict, Counter, defaultdict, Map, *_VIEWS})
 FAMILIES: dict[type, str] = {list: "list", set: "set", frozenset: "set", dict: "dict", Map: "Map"}
 """Two collections can be equal only within one of these, or if both are tuples."""
 NOTATION = re.compile(r"^b'|'$|^State\.")
+NUMBERED = re.compile(r"[bf]?\d+")
+"""The name of a broker or a frontend, or a number as text."""
 MEMBERS = 8
 """So many members of a collection are looked at."""
 
 
 def mismatch(first: Any, second: Any) -> str:  # noqa: ANN401 - any values
     """Return what to write instead, if two values differ by their types alone; or else ""."""
-    kinds = type(first), type(second)
+    kinds = _kind_of(first), _kind_of(second)
     if kinds == (str, str):
         return _misspelling(first, second)
-    if str in kinds:
-        return _advice(second if kinds[0] is str else first)
+    for kind, against in ((int, _against_number), (str, _against_text), (bytes, _against_bytes)):
+        if kind in kinds:
+            return against(second if kinds[0] is kind else first)
     one, other = _family_of(first), _family_of(second)
     if one and other and one != other:
         return f"a {one} with a {other}, which are never equal: convert one of them"
     if _is_sequence(first) and _is_sequence(second):
-        pairs = map(mismatch, first, second) if len(first) == len(second) else ()
-        return next(filter(None, islice(pairs, MEMBERS)), "")
+        return _mismatch_in_order(first, second) if len(first) == len(second) else ""
     if all(kind in COLLECTIONS for kind in kinds):
         return mismatch_of_members(first, second)
+    return ""
+
+
+def _mismatch_in_order(first: Iterable[object], second: Iterable[object]) -> str:
+    for one, other in islice(zip(first, second, strict=False), MEMBERS):
+        if said := mismatch(one, other):
+            return said
+        # After another tag, such as the action of a message, the fields may well be others.
+        if type(one) is type(other) and isinstance(one, str | FunctionType | Enum) and one != other:
+            break
     return ""
 
 
@@ -73,7 +87,7 @@ def _is_sequence(value: object) -> bool:
 
 
 def _members_of(collection: Any) -> Iterable[object]:  # noqa: ANN401 - any value
-    if type(collection) in COLLECTIONS or _is_sequence(collection):
+    if type(collection) in {range, *COLLECTIONS} or _is_sequence(collection):
         return (it for it in islice(collection, MEMBERS) if it is not None)
     return ()
 
@@ -86,7 +100,7 @@ def _misspelling(first: str, second: str) -> str:
     return f"text with another spelling of it, {first!r} with {second!r}: spell both alike"
 
 
-def _advice(value: Any) -> str:  # noqa: ANN401 - any value
+def _against_text(value: Any) -> str:  # noqa: ANN401 - any value
     kind = type(value)
     if kind is bytes:
         return f"text with bytes, which never equal it: write {value!r}, or decode them"
@@ -94,6 +108,37 @@ def _advice(value: Any) -> str:  # noqa: ANN401 - any value
         return f"text with the enum {kind.__name__}, which never equals it: compare its `.value`"
     if kind is FunctionType:
         return "text with a function, which never equals it: compare its `.__name__`"
-    if kind in {RangeId, SegmentId}:
+    if kind in IDS:
         return f"text with a {kind.__name__}, which never equals it: compare its fields"
+    return ""
+
+
+def is_number(value: object) -> bool:
+    """Return whether a value is a whole number, which may be an unknown one, and no bool."""
+    return _kind_of(value) is int
+
+
+def _kind_of(value: object) -> type:
+    return int if getattr(type(value), "stands_for", None) is int else type(value)
+
+
+def _against_number(value: Any) -> str:  # noqa: ANN401 - any value
+    kind = type(value)
+    if kind is bytes or (kind is str and NUMBERED.fullmatch(value)):
+        what, advice = "bytes" if kind is bytes else "text", f"write {value!r}"
+    elif kind in IDS:
+        what, advice = f"a {kind.__name__}", "compare its `.seq`"
+    elif issubclass(kind, Enum) and not issubclass(kind, int | float):
+        what, advice = f"the enum {kind.__name__}", "compare its `.value`"
+    elif kind in {tuple, *FAMILIES}:
+        what, advice = f"a {_family_of(value)}", "compare its `len`"
+    else:
+        return ""
+    return f"a number with {what}, and the two are never equal: {advice}"
+
+
+def _against_bytes(value: object) -> str:
+    kind = type(value)
+    if kind in {Record, *IDS} or kind.__name__ == "Ack":
+        return f"bytes with the whole {kind.__name__}, which never equals them: compare a field"
     return ""

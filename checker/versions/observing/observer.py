@@ -4,7 +4,7 @@ import ast
 import linecache
 import sys
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from functools import partial
@@ -19,11 +19,20 @@ from malachi_model.checker.versions.observing import mismatches, sources
 from malachi_model.checker.versions.observing.orders import (
     UNORDERED,
     Order,
+    by_text,
     other_orders,
     rearranged,
 )
+from malachi_model.checker.versions.observing.output import is_output
 from malachi_model.checker.versions.observing.rewriting import with_hooks
-from malachi_model.checker.versions.observing.snapshots import Snapshot, Variable, is_users
+from malachi_model.checker.versions.observing.snapshots import (
+    REMEDY,
+    Snapshot,
+    Variable,
+    is_cache,
+    is_users,
+    resolve_lazy_imports,
+)
 from malachi_model.checker.versions.patching import OBSERVER, assign
 from malachi_model.checker.versions.probed_invariants import written_function
 from malachi_model.spec.maps import Map
@@ -41,8 +50,14 @@ KEEPING = frozenset(
 )
 """The functions of libraries that only store or copy a collection."""
 SEARCHING = frozenset({"count", "discard", "get", "index", "remove", "__contains__"})
+GOING_THROUGH = frozenset({"builtins", "itertools"})
+"""The packages whose functions go through a set that they get, apart from those of `KEEPING`."""
+WRITING = frozenset(
+    {"dump", "flush", "isatty", "pprint", "print", "print_to_stderr", "write", "writelines"}
+)
+"""The functions and methods that learn nothing from a stream."""
 VIEWS = frozenset({"keys", "values", "items"})
-SCALARS = frozenset({int, bool, float, type(None)})
+SCALARS = frozenset({bool, float, type(None)})
 INVARIANTS = tuple(f"malachi_model.reference.machine.{it}" for it in ("invariants", "optional"))
 COMMAND = "<string>"
 RESULTS_OF_CACHE = 64
@@ -72,6 +87,10 @@ class Now:
     looked_up: Place | None = None
     """Where the value that was last returned was looked up, if it is None."""
     is_paused: bool = False
+    is_silent: bool = False
+    """Whether the statements that only print or log are left out."""
+    loads_in_reverse: bool = False
+    """Whether the top level of a file gets the members of each set in descending order."""
 
     def forget_look_up(self) -> None:
         """Begin the call of a function that may have no hooks."""
@@ -162,20 +181,20 @@ _STAND_INS: dict[int, Callable[..., Any]] = {
 }
 
 
-class _Text:
-    """The text of a `case`, which checks what it is compared with."""
+class _Case:
+    """The text or number of a `case`, which checks what it is compared with."""
 
-    def __init__(self, text: object = None) -> None:
-        self._text = text
+    def __init__(self, value: object = None) -> None:
+        self._value = value
 
-    def __getattr__(self, literal: str) -> _Text:
+    def __getattr__(self, literal: str) -> _Case:
         if literal.isidentifier():
             raise AttributeError(literal)
-        return _Text(ast.literal_eval(literal))
+        return _Case(ast.literal_eval(literal))
 
     def __eq__(self, other: object) -> bool:
-        _require_comparable(mismatches.mismatch(self._text, other))
-        return other == self._text
+        _require_comparable(mismatches.mismatch(self._value, other))
+        return other == self._value
 
     __hash__ = None  # type: ignore[assignment] # it is only compared
 
@@ -183,8 +202,7 @@ class _Text:
 class Observer:
     """Watches the code of some modules or functions. `rewriting` inserts calls of its methods."""
 
-    texts = _Text()
-    iterated = staticmethod(_in_this_order)
+    cases = _Case()
     type_of = staticmethod(_type)
 
     def __init__(self, roots: Iterable[object]) -> None:
@@ -230,8 +248,29 @@ class Observer:
         """Take the object that gets an attribute."""
         if issubclass(type(owner), ModuleType | type | FunctionType) and not self.is_loading:
             title = getattr(owner, "__name__", "")
-            _refuse(f"changes the attribute {title}.{name}: make it a field of State")
+            _refuse(f"changes the attribute {title}.{name}: {REMEDY}")
+        if variable := self._snapshot and self._snapshot.unread.get(id(owner)):
+            _refuse(f"changes the {variable.kind} {variable.name}: {REMEDY}")
         return owner
+
+    def iterated(self, collection: Any) -> Any:  # noqa: ANN401 - any value
+        """Take what a loop goes through, and return it in the order that is being tried."""
+        self._require_visible(collection)
+        return _in_this_order(collection)
+
+    def _require_visible(self, value: object, use: str = "") -> None:
+        """Refuse a use of an object that outlives the step, if no snapshot shows its content."""
+        variable = self._snapshot and self._snapshot.opaque.get(id(value))
+        if variable and use not in WRITING:
+            _refuse(
+                f"uses the {variable.kind} {variable.name}, whose content outlives the step:"
+                f" keep that in a field of State, or make the {type(value).__name__} in the step"
+            )
+
+    @staticmethod
+    def leaves_out(function: object) -> bool:
+        """Take the function of a statement that may be mere output. Return whether to skip it."""
+        return NOW.is_silent and is_output(function)
 
     # Where a None comes from
 
@@ -279,6 +318,12 @@ class Observer:
             _require_comparable(mismatches.mismatch(first, value))
         return value
 
+    def identical(self, place: int, value: Value) -> Value:
+        """Take the second operand of `is`, by which code may tell a number from a marker."""
+        if mismatches.is_number(self._seen.get(place)) or mismatches.is_number(value):
+            return value
+        return self.right(place, value)
+
     def container(self, place: int, value: Any) -> Any:  # noqa: ANN401 - any value
         """Take the second operand of `in`."""
         first = self._seen.pop(place, None)
@@ -288,8 +333,9 @@ class Observer:
         return value
 
     def key(self, place: int, value: Value) -> Value:
-        """Take the text that is looked up in a mapping."""
-        _require_comparable(mismatches.mismatch_among(value, self._seen.pop(place, None)))
+        """Take the text or number between square brackets."""
+        if isinstance(collection := self._seen.pop(place, None), Mapping):
+            _require_comparable(mismatches.mismatch_among(value, collection))
         return value
 
     # Calls
@@ -302,11 +348,12 @@ class Observer:
             self._seen[place] = None  # it has its own hooks
             return function
         owner, name = getattr(function, "__self__", None), getattr(function, "__name__", "")
+        self._require_visible(owner, name)
         if type(owner) is set and name == "pop":
             return partial(_pop, owner)
         if type(owner) is Map and name in VIEWS and needs_order:
             return getattr(_in_this_order(owner), name)
-        if hasattr(function, "cache_clear"):
+        if is_cache(function):
             return partial(self._cached, function)
         return _watched(function)
 
@@ -316,6 +363,7 @@ class Observer:
         if function is None or type(value) in SCALARS:
             return value
         owner, name = getattr(function, "__self__", None), getattr(function, "__name__", "")
+        self._require_visible(value, name)
         if function is setattr:
             self.assigned(value, "...")
         if name in SEARCHING:
@@ -325,14 +373,21 @@ class Observer:
             if name not in {"add", "set", "union", "update"}:
                 _require_comparable(mismatches.mismatch_of_members(value, owner))
         elif type(value) in UNORDERED:
-            is_ours = sources.package_of(function).startswith("malachi_")
-            return value if is_ours or name in KEEPING else _in_this_order(value)
+            return _in_this_order(value) if self._goes_through(function, name) else value
         elif callable(value) and not isinstance(value, type):
             # A library may call it, as in `map(hash, keys)` or `default_factory=time.time`.
             return _watched(value) if _is_arbitrary(value) else value
         elif function is map and value is type:
             return _type
         return value
+
+    def _goes_through(self, function: object, name: str) -> bool:
+        """Whether a function that gets a set should get it in the order that is being tried."""
+        package = sources.package_of(function)
+        # What a file makes while it is loaded stays, and so must not hold our copy of the set.
+        if self.is_loading and (package not in GOING_THROUGH or function is dict):
+            return False
+        return not (package.startswith("malachi_") or name in KEEPING)
 
     def _cached(self, function: Any, /, *arguments: object, **named: object) -> object:  # noqa: ANN401 - any cache
         """Call a cached function. A result that the caller changes would be a hidden variable."""
@@ -419,14 +474,17 @@ def _differs(
 
 
 def observe_file(module: ModuleType, run: Callable[[], None]) -> None:
-    """Run a user's file, which is compiled within `run`, with hooks. Raises RuleError."""
+    """Run a user's file, which is compiled within `run`, with hooks. Raises RuleError.
+
+    To run it again in each order of its sets would repeat its side effects. So it gets one fixed
+    order, and the process that confirms the search loads it with the opposite one.
+    """
     observer = vars(module)[OBSERVER] = Observer([module])
     REWRITES[str(module.__file__)] = with_hooks
-    activity, observer.is_loading = Activity(), True
-    _during(activity, run)
+    observer.is_loading = True
+    _during(Activity(partial(by_text, is_reversed=NOW.loads_in_reverse)), run)
     observer.is_loading = False
-    for place in activity.unordered:  # to run a file again could repeat its side effects
-        raise error_at(place, ARBITRARY)
+    resolve_lazy_imports(vars(module), [*vars(module)])
 
 
 def observer_of(function: object) -> Observer | None:
@@ -525,3 +583,13 @@ def paused() -> Iterator[None]:
         yield
     finally:
         NOW.is_paused = False
+
+
+@contextmanager
+def silenced() -> Iterator[None]:
+    """Within the block, the statements that only print or log do not run."""
+    outer, NOW.is_silent = NOW.is_silent, True
+    try:
+        yield
+    finally:
+        NOW.is_silent = outer

@@ -26,6 +26,18 @@ def other_orders(collections: set[frozenset[Any]]) -> Iterator[Order]:
         yield from (partial(_reversed_alone, it) for it in collections)
 
 
+def by_text(members: Sequence[Any], *, is_reversed: bool) -> Sequence[Any]:
+    """Return some members in an order that is the same in each process."""
+    return sorted(members, key=_text_of, reverse=is_reversed)
+
+
+def _text_of(value: object) -> str:
+    if isinstance(value, tuple | frozenset):
+        parts = map(_text_of, value)
+        return repr(sorted(parts) if isinstance(value, frozenset) else list(parts))
+    return repr(value)
+
+
 def _reversed_alone(chosen: frozenset[Any], members: Sequence[Any]) -> Sequence[Any]:
     return members[::-1] if chosen == frozenset(members) else members
 

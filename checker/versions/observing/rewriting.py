@@ -15,12 +15,20 @@ from itertools import count
 from typing import Any
 
 from malachi_model.checker.versions.definitions import is_docstring
+from malachi_model.checker.versions.observing.output import helpers_in, is_hook, output_call_in
 from malachi_model.checker.versions.patching import OBSERVER
 
 BLIND_TO_ORDER = frozenset(
     {"all", "any", "bool", "frozenset", "len", "max", "min", "set", "sorted", "sum"}
 )
 """Without a `key` or a second argument, these give one result for every order of the members."""
+COMPARING: dict[type, str] = {
+    ast.In: "container",
+    ast.NotIn: "container",
+    ast.Is: "identical",
+    ast.IsNot: "identical",
+}
+"""The operators that have a hook of their own."""
 LOOK_UPS = frozenset({"get", "getattr", "pop"})
 PICKS = frozenset({"max", "min", "next"})
 """These return one of their arguments' members, not the result of the call that ran last."""
@@ -32,7 +40,7 @@ def with_hooks(tree: ast.Module) -> ast.Module:
     blind = {node for parent in ast.walk(tree) for node in _unordered_uses(parent)}
     # `_Origins` comes first, since it has to recognise a look-up as its author wrote it.
     places = count()
-    _Hooks(blind, places).visit(_Origins(places).visit(tree))
+    _Hooks(blind, places, helpers_in(tree)).visit(_Origins(places).visit(tree))
     return ast.fix_missing_locations(tree)
 
 
@@ -40,17 +48,6 @@ def _hook(name: str, place: ast.AST, *arguments: ast.expr | str | int) -> ast.ex
     function = ast.Attribute(ast.Name(OBSERVER, ast.Load()), name, ast.Load())
     values = [it if isinstance(it, ast.expr) else ast.Constant(it) for it in arguments]
     return ast.copy_location(ast.Call(function, values, []), place)
-
-
-def _is_hook(call: ast.Call) -> bool:
-    """Whether a call is to the observer, or is one of the `probes`."""
-    match call.func:
-        case ast.Attribute(ast.Name(name)):
-            return name == OBSERVER
-        case ast.Attribute(ast.Constant(), method):
-            return method in {"add", "decide", "watch"}
-        case _:
-            return False
 
 
 def _unordered_uses(node: ast.AST) -> Iterator[ast.AST]:
@@ -127,7 +124,7 @@ class _Origins(ast.NodeTransformer):
                 value.body, value.orelse = self._traced(value.body), self._traced(value.orelse)
             case ast.BoolOp():
                 value.values = [self._traced(it) for it in value.values]
-            case ast.Call() if _is_hook(value):
+            case ast.Call() if is_hook(value):
                 value.args[:1] = map(self._traced, value.args[:1])
             case ast.Name(name):
                 return _hook("recalled", value, name, value)
@@ -174,8 +171,8 @@ def _returned_names(function: ast.FunctionDef) -> set[str]:
 class _Hooks(ast.NodeTransformer):
     """Hooks into calls, iterations, comparisons and assignments to attributes."""
 
-    def __init__(self, blind: set[ast.AST], places: Iterator[int]) -> None:
-        self._blind, self._places = blind, places
+    def __init__(self, blind: set[ast.AST], places: Iterator[int], helpers: set[str]) -> None:
+        self._blind, self._places, self._helpers = blind, places, helpers
 
     def generic_visit(self, node: ast.AST) -> ast.AST:
         # An annotation may be turned back into text.
@@ -221,10 +218,19 @@ class _Hooks(ast.NodeTransformer):
         node.values = [it if key else _hook("iterated", it, it) for key, it in pairs]
         return node
 
+    def visit_Expr(self, node: ast.Expr) -> ast.AST:
+        """Give no hooks to what is only printed or logged, and let the observer leave it out."""
+        call = output_call_in(node, self._helpers)
+        if call is None or not _is_plain(call.func):
+            return self.generic_visit(node)
+        is_left_out = _hook("leaves_out", call, deepcopy(call.func))
+        node.value = ast.copy_location(ast.BoolOp(ast.Or(), [is_left_out, call]), call)
+        return node
+
     def visit_Call(self, node: ast.Call) -> ast.expr:
-        is_hook, is_blind = _is_hook(node), [it in self._blind for it in node.args]
+        is_ours, is_blind = is_hook(node), [it in self._blind for it in node.args]
         self.generic_visit(node)
-        if is_hook:
+        if is_ours:
             return node
         place = next(self._places)
         node.func = _hook("callee", node.func, place, node.func, node not in self._blind)
@@ -244,8 +250,8 @@ class _Hooks(ast.NodeTransformer):
         operands = [node.left, *node.comparators]
         for at, operator in enumerate(node.ops):
             pair = operands[at : at + 2]
-            if not any(map(_is_no_text, pair)):
-                hook = "container" if isinstance(operator, ast.In | ast.NotIn) else "right"
+            if not any(map(_fits_anything, pair)):
+                hook = COMPARING.get(type(operator), "right")
                 operands[at : at + 2] = self._paired(pair[0], pair[1], hook)
         node.left, *node.comparators = operands
         return node
@@ -253,21 +259,21 @@ class _Hooks(ast.NodeTransformer):
     def visit_BinOp(self, node: ast.BinOp) -> ast.expr:
         self.generic_visit(node)
         is_of_sets = isinstance(node.op, ast.BitAnd | ast.BitXor | ast.Sub)
-        if is_of_sets and not (_is_no_text(node.left) or _is_no_text(node.right)):
+        if is_of_sets and not any(isinstance(it, ast.Constant) for it in (node.left, node.right)):
             node.left, node.right = self._paired(node.left, node.right, "right")
         return node
 
     def visit_Subscript(self, node: ast.Subscript) -> ast.expr:
         self.generic_visit(node)
-        if isinstance(node.ctx, ast.Load) and _is_text(node.slice):
+        if isinstance(node.ctx, ast.Load) and _is_literal(node.slice):
             node.value, node.slice = self._paired(node.value, node.slice, "key")
         return node
 
     def visit_MatchValue(self, node: ast.MatchValue) -> ast.pattern:
         """Turn `case "a"` into a dotted name, since a pattern can contain no call."""
-        if _is_text(node.value):
-            texts = ast.Attribute(ast.Name(OBSERVER, ast.Load()), "texts", ast.Load())
-            literal = ast.Attribute(texts, ast.unparse(node.value), ast.Load())
+        if _is_literal(node.value):
+            cases = ast.Attribute(ast.Name(OBSERVER, ast.Load()), "cases", ast.Load())
+            literal = ast.Attribute(cases, ast.unparse(node.value), ast.Load())
             node.value = ast.copy_location(literal, node.value)
         return node
 
@@ -294,9 +300,14 @@ def _as_argument(place: int, value: ast.expr) -> ast.expr:
             return _hook("argument", value, place, value)
 
 
-def _is_text(node: ast.expr) -> bool:
-    return isinstance(node, ast.Constant) and isinstance(node.value, str | bytes)
+def _is_plain(function: ast.expr) -> bool:
+    """Whether an expression has no code of its own, of which a copy would make a second."""
+    return not any(isinstance(it, ast.Lambda | ast.GeneratorExp) for it in ast.walk(function))
 
 
-def _is_no_text(node: ast.expr) -> bool:
-    return isinstance(node, ast.Constant) and not _is_text(node)
+def _is_literal(node: ast.expr) -> bool:
+    return isinstance(node, ast.Constant) and type(node.value) in {str, bytes, int}
+
+
+def _fits_anything(node: ast.expr) -> bool:
+    return isinstance(node, ast.Constant) and not _is_literal(node)

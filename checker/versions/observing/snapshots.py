@@ -3,6 +3,9 @@
 A snapshot follows all that some code can reach: globals, closures, defaults, attributes of classes
 and functions, and whatever those contain. For each object that can change, it keeps what that holds
 now. To compare is then a test of identity, which costs some microseconds for a whole file.
+
+Some objects do not show what they hold, such as a stream or a database. A snapshot lists those as
+*opaque*, and the observer refuses their use.
 """
 
 import ast
@@ -10,15 +13,27 @@ import gc
 import linecache
 import sys
 import sysconfig
-from collections import deque
+import types
+from _thread import LockType, RLock
+from collections import defaultdict, deque
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from contextvars import ContextVar
 from dataclasses import is_dataclass
 from enum import Enum
-from functools import cached_property, partial
+from functools import cache, cached_property, partial
+from inspect import getattr_static
+from io import IOBase
 from operator import is_, length_hint
-from types import BuiltinFunctionType, CellType, FunctionType, MethodType, ModuleType, NoneType
+from types import (
+    BuiltinFunctionType,
+    CellType,
+    FunctionType,
+    MethodType,
+    ModuleType,
+    NoneType,
+    WrapperDescriptorType,
+)
 from typing import Any, NamedTuple
 
 from malachi_model.checker.support.checkouts import path_in_model
@@ -30,8 +45,13 @@ LIBRARIES = tuple(sysconfig.get_path(it) for it in ("stdlib", "purelib", "platli
 ATOMS = (NoneType, int, float, str, bytes, range, Enum)
 CONTAINERS = (dict, list, set, deque)
 KEPT_BY_PYTHON = frozenset({"_abc_impl", "_value2member_map_", "_member_map_"})
-UNREAD = ("logging", "typing", "dataclasses", "_io", "malachi_model.checker", "unittest")
+UNREAD = ("logging", "typing", "dataclasses", "malachi_model.checker", "unittest.case")
 """The modules whose objects keep nothing on which a result could depend."""
+SHOWN = frozenset({"builtins", "itertools", "_contextvars", "_struct", "_thread"})
+"""The modules whose objects cannot be pickled, although `_contents` sees all that can change."""
+LAZY_IMPORT = getattr(types, "LazyImportType", None)  # since Python 3.15
+CACHE = type(cache(int))
+REMEDY = "make it a field of State, or use `functools.cache` if it only saves work"
 MISSING = object()
 
 
@@ -77,6 +97,10 @@ class Snapshot:
         self._seen: dict[int, object] = {}
         self.functions: list[FunctionType] = []
         self.caches: list[Any] = []
+        self.opaque: dict[int, Variable] = {}
+        """The objects whose content cannot be seen, by their ids."""
+        self.unread: dict[int, Variable] = {}
+        """Those whose attributes are not watched: the opaque ones, and loggers and the like."""
         for root in roots:
             self.add(Variable("variable", getattr(root, "__name__", "self"), ""), root)
 
@@ -86,7 +110,7 @@ class Snapshot:
             now = read()
             if len(now) != len(held) or not all(map(is_, now, held)):
                 if owner is None:
-                    raise _error_about(variable)
+                    raise _error_about(variable, read)
                 if name := _changed_name(owner, held, now):
                     raise _error_about(_attribute(variable, owner, name))
                 held[:] = now
@@ -109,6 +133,8 @@ class Snapshot:
     ) -> Iterator[tuple[Variable, object]]:
         """Watch the attributes of an object, or only some of them, and yield their values."""
         space = owner if isinstance(owner, dict) else vars(owner)
+        if isinstance(owner, dict | ModuleType):
+            resolve_lazy_imports(space, [*space] if names is None else names)
 
         def read() -> list[Any]:
             if names is None:
@@ -130,7 +156,10 @@ class Snapshot:
             variable = variable._replace(file=getattr(home, "__file__", None) or variable.file)
             bases = [(variable, it) for it in getattr(value, "__bases__", ())]
             return [*self._namespace(variable, value), *bases]
-        if type(value).__module__.startswith(UNREAD):
+        if _is_opaque(value):
+            self.opaque[id(value)] = variable
+        if id(value) in self.opaque or type(value).__module__.startswith(UNREAD):
+            self.unread[id(value)] = variable
             return ()
         members = [(variable, it) for it in self._members_of(variable, value)]
         if hasattr(value, "__dict__") and not (
@@ -140,7 +169,7 @@ class Snapshot:
         return [*members, (variable, type(value))]
 
     def _members_of(self, variable: Variable, value: Any) -> Iterable[object]:  # noqa: ANN401 - any value
-        if hasattr(value, "cache_clear"):
+        if is_cache(value):
             self.caches.append(value)
             return [getattr(value, "__wrapped__", None)]
         if isinstance(value, Mapping):
@@ -184,6 +213,40 @@ class Snapshot:
                         yield found._replace(name=name), it
 
 
+def resolve_lazy_imports(space: dict[str, Any], names: Iterable[str]) -> None:
+    """Import now what some globals would import at their first use, and so would seem to change."""
+    for name in names:
+        if type(space.get(name)) is LAZY_IMPORT:
+            with suppress(ImportError):  # the code may never need it
+                space[name] = space[name].resolve()
+
+
+def is_cache(value: object) -> bool:
+    """Return whether a value is a function with `functools.cache` or `lru_cache`, or its method."""
+    return type(value.__func__ if type(value) is MethodType else value) is CACHE
+
+
+def _is_opaque(value: object) -> bool:
+    """Whether an object keeps something outside Python's view, and so cannot be pickled either."""
+    kind = type(value)
+    if issubclass(kind, IOBase):
+        return True
+    if kind.__module__ in SHOWN or hasattr(value, "__dict__") or _is_constant(value):
+        return False
+    if not _is_of_library(kind) or isinstance(value, (Mapping, *CONTAINERS)):
+        return False
+    try:
+        value.__reduce_ex__(2)
+    except TypeError:
+        return True
+    return False
+
+
+def _is_of_library(kind: type) -> bool:
+    names = getattr(sys.modules.get(kind.__module__), "__dict__", {})
+    return not (is_users(names) or kind.__module__.startswith("malachi_"))
+
+
 def _entries(mapping: Mapping[Any, Any]) -> list[Any]:
     if isinstance(mapping, dict | Map):
         return [*mapping, *mapping.values()]
@@ -200,7 +263,9 @@ def _is_constant(value: object) -> bool:
     is_own = is_dataclass(kind) or is_users(
         getattr(sys.modules.get(kind.__module__), "__dict__", {})
     )
-    return not is_own and kind.__hash__ not in {None, object.__hash__}
+    hashing = getattr_static(kind, "__hash__")  # that of a mock is no function, and notes its calls
+    is_of_content = isinstance(hashing, FunctionType | WrapperDescriptorType)
+    return not is_own and is_of_content and hashing is not object.__hash__
 
 
 def _contents(value: Any) -> list[Any]:  # noqa: ANN401 - any value
@@ -209,14 +274,17 @@ def _contents(value: Any) -> list[Any]:  # noqa: ANN401 - any value
     held = [it for it in gc.get_referents(value) if it is not own and not isinstance(it, type)]
     if isinstance(value, ContextVar):
         return [value.get(None)]
-    if own is not None and not hasattr(value, "getstate"):
+    has_state = hasattr(type(value), "getstate")
+    if own is not None and not has_state:
         return [getattr(value, name, None) for name in getattr(type(value), "__slots__", ())]
     marks: list[object] = [getattr(getattr(value, "gi_frame", None), "f_lasti", None)]
     with suppress(TypeError):
         marks.append(bytes(memoryview(value)))
     if isinstance(value, Iterator):
         marks += length_hint(value), repr(value)
-    if hasattr(value, "getstate"):
+    if isinstance(value, LockType | RLock):
+        marks.append(repr(value))
+    if has_state:
         marks.append(hash(value.getstate()))
     return [*held, sys.intern(repr(marks))]
 
@@ -250,12 +318,14 @@ def _attribute(variable: Variable, owner: object, name: str) -> Variable:
     return variable
 
 
-def _error_about(variable: Variable) -> HiddenStateError:
+def _error_about(variable: Variable, read: object = None) -> HiddenStateError:
     """Return an error at a line that uses a variable, if possible at one that changes it."""
     kind, name, file = variable
     uses = _uses_of(name.rpartition(".")[2], file)
     *_, line, function = min(uses, default=(None, "the code"))
-    said = f"{function} changes the {kind} {name}: make it a field of State"
+    said = f"{function} changes the {kind} {name}: {REMEDY}"
+    if any(isinstance(it, defaultdict) for it in getattr(read, "args", ())):
+        said += ". To look a key up without adding it, use `.get`"
     return HiddenStateError(said, path_in_model(file) or file, line, function)
 
 
