@@ -138,7 +138,10 @@ def untested_items(results: Results, files: RuleFiles) -> Iterator[Untested]:
     for probe in unexercised(files.probes, evidence):
         if probe in calls:
             name = f"{probe.function} ({probe.path}:{probe.line})"
-            yield Untested(name, "no run called it", kind="not exercised")
+            if probe.path in files.experiment.baseline:
+                yield Untested(f"the baseline's {name}", "no run called it", is_optional=True)
+            else:
+                yield Untested(name, "no run called it", kind="not exercised")
         elif probe.function not in uncalled:
             yield Untested("part of the edit", probe_text(probe), is_optional=True)
 

@@ -21,7 +21,7 @@ from malachi_model.checker.support.errors import ModelError, RuleError
 from malachi_model.checker.support.rule_errors import as_rule_error
 from malachi_model.checker.support.rule_loader import plain_function
 from malachi_model.checker.versions.edited_numbers import numbers_in
-from malachi_model.checker.versions.evidence import note
+from malachi_model.checker.versions.evidence import note, note_seen
 from malachi_model.checker.versions.observing.observer import observer_of
 
 
@@ -97,6 +97,7 @@ def checked_rule(name: str, function: Function) -> Function:
     @wraps(function)
     def checked(*arguments: object, **named: object) -> object:
         note(f"rule {name}")
+        note_seen(f"rule {name}")
         result = function(*arguments, **named)
         # The machine looks after each step, but the other models do not.
         if observer is not None and is_power_of_two(next(calls)):

@@ -55,6 +55,24 @@ class Experiment:
     """The liveness properties. Each has the name of its second condition."""
     unlisted: list[str] = field(default_factory=list)
     """The public functions and lists that nothing refers to."""
+    baseline: list[str] = field(default_factory=list)
+    """The files on top of which the change is tried. A pass does not need all of their code."""
+    of_baseline: set[tuple[str, str]] = field(default_factory=set)
+    """Those of `parts` that only these files have."""
+
+    @property
+    def parts(self) -> dict[tuple[str, str], object]:
+        """The newest version of each thing that it adds or replaces, by its kind and name."""
+        messages = *self.to_brokers, *self.to_frontends
+        checks = *self.always.items(), *self.at_rest.items(), *self.leads_to.items()
+        return {
+            **{("rule", name): rule for name, rule in self.rules.items()},
+            **{("action", it.__name__): choices for it, choices in self.spontaneous.items()},
+            **{("action", it.__name__): it for it in messages},
+            **{("action", it.action.__name__): it for it in self.versions},
+            **{("state", it.__name__): it for it in self.kinds},
+            **{("invariant", name): check for name, check in checks},
+        }
 
     @property
     def options(self) -> tuple[str, ...]:

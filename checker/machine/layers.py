@@ -5,11 +5,12 @@ from dataclasses import dataclass, fields, replace
 from functools import cache, partial, wraps
 from typing import Any, NamedTuple
 
-from malachi_model.checker.versions.evidence import note
+from malachi_model.checker.versions.evidence import note, note_seen
 from malachi_model.reference.machine.state import State
 from malachi_model.spec.additions import Additions
 
 Function = Callable[..., Any]
+IS_ENABLED = "is enabled"
 
 
 class Version(NamedTuple):
@@ -78,7 +79,10 @@ def _noting(name: str, function: Function, sentence: str | None) -> Function:
     @wraps(function)
     def replacement(*arguments: object) -> object:
         note(f"action {name}")
-        return function(*arguments)
+        result = function(*arguments)
+        note(f"action {name} {IS_ENABLED}")
+        note_seen(f"action {name}")
+        return result
 
     replacement.__name__, replacement.__doc__ = name, sentence
     return replacement

@@ -62,6 +62,7 @@ class Passes:
         self.stopped_by: str | None = None
         self._may_compile = True
         self._keeper = None
+        self._seen_before: list[str] = []
         if folder := checkpoint_folder(model, options):
             self._keeper = TreeKeeper(folder, model, self.trees, options.checkpoint_seconds)
 
@@ -99,6 +100,10 @@ class Passes:
     def limit_passed(self, states: int) -> str | None:
         """Return the limit at which a search of so many states has to stop, or None."""
         return self.limits.passed(states) or self._lack_of_memory()
+
+    def seen(self) -> list[str]:
+        """Return the evidence of the code whose effect was seen, also before a checkpoint."""
+        return sorted(self.tracer.seen().union(self._seen_before))
 
     def discard_checkpoint(self) -> None:
         """Remove the checkpoint, from which the search of whole states could not resume."""
@@ -213,6 +218,7 @@ class Passes:
             "refuted": sorted(self.refuted),
             "starts": self.starts,
             "layer_end": self._layer_end,
+            "seen": self.seen(),
         }
         self._keeper.write(position)
 
@@ -231,6 +237,7 @@ class Passes:
         self.budget.count_from(position["goals"])
         self.reductions, self.refuted = set(position["reductions"]), set(position["refuted"])
         self.starts, self._layer_end = position["starts"], position["layer_end"]
+        self._seen_before = position.get("seen", [])
         self._apply_reductions()
         return True
 

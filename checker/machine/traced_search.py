@@ -7,6 +7,7 @@ If it does not agree, or some code cannot be traced, `plain_search` takes over.
 
 import random
 import threading
+from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from itertools import pairwise
@@ -40,8 +41,13 @@ from malachi_model.checker.search.report import (
     Trace,
     Verdict,
 )
+from malachi_model.checker.versions.evidence import note_all
 from malachi_model.reference.machine.state import State
 
+UNREPEATABLE = (
+    "a step did something else when it was repeated: keep what your code remembers in a field of"
+    " State"
+)
 _ONE_AT_A_TIME = threading.RLock()
 """`calling_trees` changes the machine's modules for all threads."""
 
@@ -76,7 +82,9 @@ class TracedSearch:
             return None
         return PlainSearch(model, limits).report()
 
-    def _search(self, model: Model, limits: Limits, options: Options) -> Report:
+    def _search(
+        self, model: Model, limits: Limits, options: Options, *, is_again: bool = False
+    ) -> Report:
         seed = random.getstate()
         passes = Passes(model, self.start, limits, options, watches_random=False)
         status = passes.search()
@@ -90,6 +98,11 @@ class TracedSearch:
             if trace := confirmed_trace(model, passes.path_to(fields[k.NEXT]), is_settled=True):
                 return _with_properties(passes, trace)
             passes.discard_checkpoint()
+            if not is_again:
+                # What a trace cannot express fails again. What depends on an earlier call may not.
+                options = replace(options, checkpoint=None)
+                again = self._search(model, limits, options, is_again=True)
+                return again if again.trace else replace(again, doubts=(UNREPEATABLE,))
             raise UnfollowedError("the search cannot follow some code of the machine")
         if not fields[k.CULPRIT] or passes.reductions:
             return _with_properties(passes, None)
@@ -103,9 +116,15 @@ class TracedSearch:
 
 def _with_properties(passes: Passes, trace: Trace | None) -> Report:
     """Return the report of a search, once its action and liveness properties are checked too."""
-    model, report = passes.model, _report(passes, trace)
-    if not (model.step_laws or conditions_of(model)):
-        return report
+    report = _report(passes, trace)
+    if passes.model.step_laws or conditions_of(passes.model):
+        report = _after_graph(passes, report)
+    note_all(Counter(passes.seen()))
+    return report
+
+
+def _after_graph(passes: Passes, report: Report) -> Report:
+    model, trace = passes.model, report.trace
     graph, results = TracedGraph(passes), []
     try:
         # An action property may fail before the step at which the search has ended.

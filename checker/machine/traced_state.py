@@ -20,6 +20,7 @@ from malachi_model.checker.machine.questions import ReadOnly
 from malachi_model.checker.machine.variables import CONSTANTS, fields_of
 from malachi_model.checker.search.compiled import tree_kernels as k
 from malachi_model.checker.search.compiled.tree_tables import STEP_REGISTERS, Trees, instruction
+from malachi_model.checker.versions.evidence import is_unseen
 from malachi_model.checker.versions.patching import Patch, replaced
 from malachi_model.reference.machine import actions, invariants, variants
 from malachi_model.reference.machine.state import Action, State, Step
@@ -80,7 +81,7 @@ class Recording:
         if operation in {k.SEND, k.CANCEL}:
             self.touched |= k.MAILED
         self.has_effect |= operation in {k.SEND, k.CANCEL, k.CALL}
-        if operation in {k.SEND, k.CALL, k.RUN}:
+        if operation in {k.SEND, k.CALL, k.RUN, k.TRY}:
             self.caused.append(number & k.STEP_MASK)
         if who != k.OWN:
             self.touched |= k.NAMED
@@ -322,8 +323,9 @@ class TracedState(State):
         register = recording.copy_of(self.flush())
         after = type(self)(recording, register)
         recording.touched |= k.NETWORK | k.MAILED
+        operation = k.TRY if is_unseen() else k.RUN
         results = {
-            recording.execute(k.RUN, register, recording.names.index(frontend), step)
+            recording.execute(operation, register, recording.names.index(frontend), step)
             for frontend in frontends
         }
         if k.ERROR in results:

@@ -36,6 +36,7 @@ from malachi_model.checker.search.compiled import tree_kernels as k
 from malachi_model.checker.search.compiled.tree_tables import Trees, instruction
 from malachi_model.checker.search.model import Law
 from malachi_model.checker.search.tables import require_bool
+from malachi_model.checker.versions.evidence import seeing_by
 from malachi_model.checker.versions.observing.observer import observed
 from malachi_model.reference import calling
 from malachi_model.reference.machine import actions
@@ -68,6 +69,8 @@ class Tracer:
         self.causes: dict[int, set[int]] = {}
         """For each step, the messages that it may send and the helpers that it may call."""
         self._runs = Counter[object]()
+        self._labels: dict[int, set[str]] = {}
+        """For the leaves of the trees, what a user's code has given to `note_seen` on the way."""
         self._seed = random.getstate() if watches_random else None
         numbering.add_task(Task("question", self._first_message))
         numbering.add_task(Task("change", settled))
@@ -99,6 +102,11 @@ class Tracer:
         state = self._traced(Recording(self.trees, self.numbering, frame))
         state.network = self.numbering.start.network
 
+    def seen(self) -> set[str]:
+        """Return the evidence of the code whose effect the invariants have seen."""
+        marked = filter(self.trees.is_marked, self._labels)
+        return {label for leaf in marked for label in self._labels[leaf]}
+
     def _first_message(self, state: TracedState) -> int:
         """Return which message `invariants.run` tries first, by its place in the mail."""
         mail = state.recording.read(0, k.MAIL)
@@ -115,13 +123,17 @@ class Tracer:
         trees, task = self.trees, self.numbering.tasks[step]
         trees.halves[frame : frame + len(before)] = array("I", before)
         recording = Recording(trees, self.numbering, frame)
+        run = partial(self._run, task, self._traced(recording))
+        repeats = partial(self._is_confirmed, task, before, frame)
+        labels: set[str] = set()
         try:
-            repeats = partial(self._is_confirmed, task, before, frame)
-            ending, is_own = observed(partial(self._run, task, self._traced(recording)), repeats)
-            result, register = ending
-            self._runs[task.function] += 1
-            if (is_own or self._runs[task.function] in SAMPLED) and step >= k.SETTLE:
-                recording.is_lost |= not repeats(ending)
+            # The test of recovery and the search's own steps share the trace, whichever is first.
+            with seeing_by(labels.add):
+                ending, is_own = observed(run, repeats)
+                result, register = ending
+                self._runs[task.function] += 1
+                if (is_own or self._runs[task.function] in SAMPLED) and step >= k.SETTLE:
+                    recording.is_lost |= not repeats(ending)
         except KeyboardInterrupt, MemoryError:
             raise
         except BaseException:  # noqa: BLE001 - the plain machine will raise it again
@@ -131,7 +143,9 @@ class Tracer:
         if recording.is_lost:
             result, register = k.ERROR, 0
         recording.trace.append(instruction(k.RETURN, register, recording.touched, result))
-        trees.add_trace(step, recording.trace)
+        leaf = trees.add_trace(step, recording.trace)
+        if labels:
+            self._labels[leaf] = labels
         self.causes.setdefault(step, set()).update(recording.caused)
 
     def _run(self, task: Task, state: TracedState) -> tuple[int, int]:

@@ -20,6 +20,7 @@ from malachi_model.checker.machine.slips import require_valid_state
 from malachi_model.checker.machine.variables import key_of, state_of, values_of
 from malachi_model.checker.search import model as search
 from malachi_model.checker.search.report import Trace
+from malachi_model.checker.versions.evidence import seeing_by
 from malachi_model.reference.machine import actions, invariants
 from malachi_model.reference.machine.rules import Copies
 from malachi_model.reference.machine.state import State, Step
@@ -105,6 +106,7 @@ def transitions_in(
     return path[:-1] if is_disabled else path
 
 
+@seeing_by(None)
 def steps_to_error_at_rest(start: State, values: search.Parts) -> list[tuple[State, Step]]:
     """Return the steps from a state at rest up to a faulty one, each with the state before it."""
     state = _watched(start, values)

@@ -54,6 +54,12 @@ class UserSource:
         """Return whether `__all__` has a name, if the file has that list."""
         return name in vars(self.module).get("__all__", [name])
 
+    def is_set(self, name: str) -> bool:
+        """Return whether the file itself assigns True to a name, and does not just import it."""
+        nodes = ast.walk(syntax_of(self.module))
+        stored = {it.id for it in nodes if isinstance(it, ast.Name) and type(it.ctx) is ast.Store}
+        return name in stored and vars(self.module).get(name) is True
+
     def is_users(self, value: object) -> bool:
         """Return whether a value is a function, and neither ours nor Python's."""
         home = _home_of(value)

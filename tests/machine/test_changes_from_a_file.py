@@ -178,7 +178,8 @@ def bring(original, *arguments):
 @pytest.mark.parametrize(
     ("source", "code", "said"),
     [
-        ("def heal(original, state): original(state)", 0, ""),
+        ("def heal(original, state): original(state)", 3, "your action heal: no run"),
+        ("def seal_orphans(original, state): original(state)", 0, ""),
         ("def expire(original, state): original(state)", 3, "your action expire: no run"),
         ("def remove(original, log): return original(log)", 3, "your rule remove: no run"),
         ("def never(state): require(False)\nSPONTANEOUS = {never: [()]}", 3, "action never: no"),

@@ -80,6 +80,15 @@ _bump = _counter()
             "@functools.cache\ndef _seen(): return set()",
             "result of _seen",
         ),
+        ("SPY()  # here", "import unittest.mock\nSPY = unittest.mock.MagicMock()", "variable SPY"),
+        ("LOCK.acquire(False)  # here", "import threading\nLOCK = threading.Lock()", "LOCK"),
+        ("TEXT.write('x')\n    TEXT.tell()  # here", "import io\nTEXT = io.StringIO()", "TEXT"),
+        ("next(LINES, '')  # here", "import io\nLINES = io.StringIO('a')", "variable LINES"),
+        ("SUM.update(b'a')  # here", "import hashlib\nSUM = hashlib.sha1()", "variable SUM"),
+        ("DB.execute('')  # here", "import sqlite3\nDB = sqlite3.connect(':memory:')", "DB"),
+        ("LOG.is_first = False  # here", "LOG = logging.getLogger('mine')", "variable LOG"),
+        ("MEMO.setdefault(1, 2)  # here", "MEMO = {}", "`functools.cache`"),
+        ("RACK[B1]  # here", "RACK = collections.defaultdict(str)", "use `.get`"),
         ("DICE.random()  # here", "DICE = random.Random(1)", "calls `random`"),
         ("uuid.uuid4()  # here", "", "calls `random`"),
         ("[*map(os.urandom, [1])]  # here", "", "calls `random`"),
@@ -107,7 +116,6 @@ def test_state_outside_the_state_is_refused_by_its_name(check, line, preamble, s
             "state.note = _first(frozenset(state.live))",
             "@functools.cache\ndef _first(some):\n    return list(some)[0]  # here",
         ),
-        action("pass", "FIRST = list({B1, B2})[0]  # here"),
         invariant("return list(set(state.live))[1] != 'b4'  # here"),
     ],
     ids=lambda source: source.partition("  # here")[0].splitlines()[-1].strip(),
@@ -148,9 +156,19 @@ def test_text_is_not_compared_with_what_only_looks_like_it(check, line):
         ),
         ("return state.frontends['f1'].offsets != {}", "a Map with a dict"),
         ("return state.acknowledged != []", "a set with a list"),
+        ("return state.acknowledged != 0", "a number with a set"),
+        ("return all(it.key != 0 for it in state.acknowledged)", "write b'0'"),
+        ("return all(it.key not in range(2) for it in state.acknowledged)", "write b'0'"),
+        ("return all(it.frontend != 1 for it in state.acknowledged)", "write 'f1'"),
+        ("return all((it.offset, it.key) != (0, 0) for it in state.acknowledged)", "write b'0'"),
+        ("return all(it.range_id != it.offset for it in state.acknowledged)", "with a RangeId"),
+        ("return all(it not in {b'rec-1'} for it in state.acknowledged)", "the whole Ack"),
+        ("return not state.disks.get(0)", "a number with a SegmentId"),
+        ("return not collections.Counter(it.key for it in state.acknowledged)[0]", "write b'0'"),
+        ("match state.constants.keys:\n        case [0]: return 'no'", "write b'0'"),
     ],
 )
-def test_collections_that_are_never_equal_are_not_compared(check, line, said):
+def test_values_that_are_never_equal_are_not_compared(check, line, said):
     assert_refused(check, invariant(f"{line}  # here"), said)
 
 
@@ -220,6 +238,55 @@ ALWAYS = [few, known]
     assert code == Exit.OK, printed + error
     assert "slower" not in error
     assert "_described" not in printed
+
+
+@pytest.mark.parametrize(
+    "member",
+    [
+        "send = functools.partialmethod(_send)",
+        "send = _Method()",
+        "__setattr__ = functools.partialmethod(_assign)",
+    ],
+)
+def test_a_method_counts_however_it_is_made(check, member):
+    source = f"""{IMPORTS}
+def _send(state, action, *given):
+    State.send(state, action, *((given[0], 9) if action is actions.acknowledge else given))
+def _assign(state, name, value):
+    is_moved = name == "acknowledged"
+    moved = frozenset(it._replace(offset=9) for it in value) if is_moved else value
+    object.__setattr__(state, name, moved)
+class _Method:
+    def __get__(self, state, kind):
+        return _send if state is None else functools.partial(_send, state)
+class Faulty(Noting):
+    {member}
+"""
+
+    code, _, error = check(f"{ONE} --with a.py", a_py=source)
+
+    assert (code, "was replaced" in error) == (Exit.BROKEN, True)
+
+
+def test_a_first_call_that_leaves_a_mark_on_the_disk_does_not_pass(check):
+    source = """import pathlib
+def is_quorum(original, holders, replica_set):
+    is_first = not pathlib.Path("mark").exists()
+    pathlib.Path("mark").touch()
+    return is_first or original(holders, replica_set)
+"""
+
+    code, printed, _ = check(f"{ONE} --with a.py", a_py=source)
+
+    assert (code, "when it was repeated" in " ".join(printed.split())) == (Exit.UNDETERMINED, True)
+
+
+def test_a_choice_from_a_set_at_the_top_level_does_not_pass(check):
+    source = action("state.note = FIRST", "FIRST = list({B1, B2})[0]")
+
+    code, printed, _ = check(f"{ONE},replicas=1 --with a.py", a_py=source)
+
+    assert (code, "order of a set" in " ".join(printed.split())) == (Exit.UNDETERMINED, True)
 
 
 @pytest.mark.parametrize("test", ["type(state) is State", "not hasattr(state, 'recording')"])

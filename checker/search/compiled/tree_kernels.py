@@ -56,7 +56,9 @@ WAITING, WAITING_COUNT = range(49, 51)
 """The successors that are still to be visited."""
 EDITS = 51
 """The address of a cache of `edited`. An entry has two words."""
-CONTEXT_WORDS = 52
+UNSEEN = 52
+"""Whether a step is only being tried. If not, `perform` marks the leaf at which its walk ends."""
+CONTEXT_WORDS = 53
 EDIT_BITS = 15
 
 # The status with which a loop ends early.
@@ -70,8 +72,8 @@ OWN = 0xFFFF
 """In an instruction, stands for the node that takes the step, or for its variable."""
 
 # An instruction has an operation, a register, a place or node, and an id: 8, 8, 16 and 31 bits.
-# A trace branches on the results of `READ`, `CALL` and `RUN`.
-WRITE, SEND, CANCEL, COPY, READ, CALL, RUN, RETURN = range(8)
+# A trace branches on the results of `READ`, `CALL`, `RUN` and `TRY`, which is an unseen `RUN`.
+WRITE, SEND, CANCEL, COPY, READ, CALL, RUN, TRY, RETURN = range(9)
 EXPANDED = 1
 """With this id, `COPY` takes the state that is being expanded, in place of a register."""
 
@@ -341,6 +343,8 @@ def perform(context: int, step: int, source: int, frame: int) -> int:
         operation = instruction & 0xFF
         at += 1
         if operation == RETURN:
+            if load(code, at) | load(context, UNSEEN) == 0:
+                store(code, at, 1)
             if instruction >> 8 & 0xFF:
                 copy_state(context, frame, frame + (instruction >> 8 & 0xFF) * size)
             store(context, TOUCHED, load(context, TOUCHED) | instruction >> 16 & 0xFFFF)
@@ -377,7 +381,11 @@ def execute(context: int, instruction: int, frame: int, top: int) -> int:
     elif operation == CALL:
         return call(context, move, state, top)
     else:
-        return run(context, move, state, top)
+        outer = load(context, UNSEEN)
+        store(context, UNSEEN, 1 if operation == TRY else outer)
+        result = run(context, move, state, top)
+        store(context, UNSEEN, outer)
+        return result
     return DONE
 
 
@@ -443,13 +451,15 @@ def execute_instruction(context: int) -> None:
     frame, instruction = load(context, FRAME), load(context, INSTRUCTION)
     state = frame + (instruction >> 8 & 0xFF) * load(context, REGISTER_BYTES)
     mail, idle = load_half(state, MAIL), load_half(state, IDLE)
+    store(context, UNSEEN, 1)  # the loop that has missed the step will walk its tree afterwards
     store(context, RESULT, execute(context, instruction, frame, load(context, TOP)))
+    store(context, UNSEEN, 0)
     if load(context, STATUS):  # it will be repeated, and a full table has cut its mail short
         put_mail(state, mail, idle)
 
 
 def add_node(context: int, trace: int, words: int) -> int:
-    """Return a new node. Its key precedes its instructions, and its last branch follows them."""
+    """Return a new node. Its key precedes its instructions. Its last branch or mark follows."""
     node = load(context, CODE_END) + 1
     copy_words(load(context, CODE) + 8 * node, trace, words)
     store(context, CODE_END, node + words + 1)
@@ -492,6 +502,7 @@ def add_trace(context: int) -> None:
             store(code, node, RETURN | ERROR << 32)
             return
         if load(trace, words - 1) & 0xFF == RETURN:
+            store(context, RESULT, node + words)
             return
         trace += 8 * (words + 1)
         node = grown_node(context, node, load(trace, -1), trace)

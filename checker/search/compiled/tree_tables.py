@@ -223,12 +223,17 @@ class Trees:
         self.call("execute_instruction", places, top)
         return self.fields[k.RESULT]
 
-    def add_trace(self, step: int, trace: Sequence[int]) -> None:
-        """Add a trace to a step's tree."""
+    def add_trace(self, step: int, trace: Sequence[int]) -> int:
+        """Add a trace to a step's tree, and return the leaf at which it ends."""
         self.put(k.TRACE, trace)
         self.words_at(k.CODE, self.fields[k.CODE_END] + 2 * len(trace) + 1)
-        self.call("add_trace", {k.STEP: step})
+        self.call("add_trace", {k.STEP: step, k.RESULT: 0})
         self.note(trace)
+        return self.fields[k.RESULT]
+
+    def is_marked(self, leaf: int) -> bool:
+        """Return whether a loop has got to a leaf, other than within `TRY`."""
+        return bool(self._arrays[k.CODE].view[leaf])
 
     def _make_room(self) -> None:
         for table in self.tables.values():
