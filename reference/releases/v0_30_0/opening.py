@@ -10,7 +10,7 @@ registration.
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, fields
-from functools import partial
+from functools import partial, reduce
 from typing import Any, ClassVar, TypeVar
 
 from malachi_model.reference import placing, producing, rolling, vnodes
@@ -52,7 +52,7 @@ _Try = Callable[[Frontend, CommandFun, PolicyFun], _Called]
 
 @dataclass(frozen=True, slots=True)
 class OutdatedView(View):
-    """The unchanged view of a frontend that has lost a race, and what the refusal has named."""
+    """The view that the refusal of a lost race brings, with the segments that it has named."""
 
     ahead: Listing = ()
 
@@ -103,7 +103,9 @@ def name_missed_segments(
         return bring(newest, held, request, reply)
     if not isinstance(reply, LOST_RACE):
         return held
-    return OutdatedView(held.ring, held.vnodes, held.ring_bits, segments_ahead(newest, request))
+    ahead = segments_ahead(newest, request)
+    view = reduce(learn_segment, _entries_of(ahead), held)
+    return OutdatedView(view.ring, view.vnodes, view.ring_bits, ahead)
 
 
 def heal_without_learning(
@@ -130,14 +132,17 @@ def learn_segment(view: View, entry: LearnSegment) -> View:
     return replace(view, vnodes=view.vnodes.set(owner, learned))
 
 
-def _learn(front: Frontend, view: View, ahead: Listing) -> Frontend:
-    """[TDY-26] Take the view of a refusal with the named segments. Journal them if that is news."""
-    entries = tuple(
+def _entries_of(ahead: Listing) -> tuple[LearnSegment, ...]:
+    return tuple(
         LearnSegment(segment.range_id, name, segment.replica_set, segment.start_offset, segment)
         for name, segment in ahead
     )
-    for entry in entries:
-        view = learn_segment(view, entry)
+
+
+def _learn(front: Frontend, view: View, ahead: Listing) -> Frontend:
+    """[TDY-26] Take the view of a refusal with the named segments. Journal them if that is news."""
+    entries = _entries_of(ahead)
+    view = reduce(learn_segment, entries, view)
     if view == front.view:
         return front
     journal = None if front.journal is None else (*front.journal, *entries)
