@@ -4,7 +4,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from malachi_model.checker.support.report_files import applied_configuration
-from malachi_model.reference.releases import NAMED, NEWEST
+from malachi_model.reference.releases import NEWEST
 
 if TYPE_CHECKING:
     from malachi_model.checker.model.malachi.fixes.declared_fixes import DeclaredFixes
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 def configured_fixes(config: Path | None) -> DeclaredFixes | None:
     """Return the setting of the named or the default file, if it has one. Raises CommandError.
 
-    It is for the release that `protocol` names. With that key, a missing list is an empty one.
+    It is for the release that the file names. With today's protocol, a missing list is empty.
     """
     path = config or applied_configuration()
     if path is None:
@@ -23,6 +23,6 @@ def configured_fixes(config: Path | None) -> DeclaredFixes | None:
 
     # The whole file is checked, so that a mistyped key cannot mean that nothing is fixed.
     settings = read_configuration(path)
-    default = NO_FIXES if settings.get("protocol") in NAMED else None
+    default = NO_FIXES if settings.get("protocol") == "today" else None
     fixed: DeclaredFixes | None = settings.get("fixed", default)
-    return fixed if fixed is None else fixed.on(NAMED.get(settings.get("protocol", ""), NEWEST))
+    return fixed if fixed is None else fixed.on(settings.get("release", NEWEST))
