@@ -16,6 +16,7 @@ from malachi_model.checker.conform.frontend.runner.configuration import AdapterS
 from malachi_model.checker.conform.frontend.runner.known_failures import KnownFailure, read_known
 from malachi_model.checker.conform.frontend.scenarios.defensive import DEFENSIVE, realistic_scenario
 from malachi_model.checker.conform.frontend.scenarios.probes import probes
+from malachi_model.checker.conform.frontend.scenarios.release_scenarios import replays_for
 from malachi_model.checker.conform.frontend.scenarios.scenarios import (
     Scenario,
     read_scenarios,
@@ -39,7 +40,7 @@ from malachi_model.checker.model.malachi.calls.calls import PROFILES
 from malachi_model.checker.model.malachi.calls.rules import Profile
 from malachi_model.checker.model.malachi.fixes.declared_fixes import NO_FIXES, DeclaredFixes
 from malachi_model.checker.support.exits import CommandError, unknown_name
-from malachi_model.reference.releases import Release
+from malachi_model.reference.releases import NEWEST, Release
 
 WALK = re.compile(r"walk-([a-z]+)-([0-9]{1,9})")
 FOUNDATION: frozenset[Profile] = frozenset({"core", "plan"})
@@ -110,7 +111,8 @@ class ConformSettings:
             )
             stored = selected_walk_names() if self.walks else ()
             selected = (selected_walk(name) for name in stored if name_matches(name, self.only))
-            todays = todays_scenarios().values() if self.adapter.today else ()
+            today = self.adapter.today
+            todays = (*todays_scenarios().values(), *replays_for(today.release)) if today else ()
             scenarios = [*repair_probes, *todays, *map(shipped_scenario, wanted), *drawn, *selected]
         names = {scenario.id for scenario in scenarios}
         # `--only` may name a random scenario whose seed is not among those of this run.
@@ -203,6 +205,7 @@ def check_known_names(known: Iterable[KnownFailure], scenarios: Sequence[Scenari
         *(one.id for one in scenarios),
         *shipped_names(),
         *todays_scenarios(),
+        *(one.id for one in replays_for(NEWEST)),
         *(probe.scenario.id for probe in probes()),
     }
     for one in known:

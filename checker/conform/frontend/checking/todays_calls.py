@@ -21,8 +21,8 @@ from malachi_model.checker.model.malachi.calls.serving_calls import (
 )
 from malachi_model.reference import local_fixes, repairs, today
 from malachi_model.reference.releases import OLDEST, Release
+from malachi_model.reference.releases.v0_30_0 import frontend as v0_30_0
 from malachi_model.reference.releases.v0_30_0 import opening
-from malachi_model.reference.releases.v0_30_0.frontend import request_rolls_unchecked, send_commands
 from malachi_model.reference.repair_table import READS, Changes
 from malachi_model.reference.variants import with_todays_behaviour
 
@@ -34,6 +34,9 @@ WRAPPERS_OF_RULE: Mapping[str, tuple[Function, ...]] = {
     "TDY-14": (today.keep_view_if_refused,),
     "TDY-22": (today.treat_guess_as_end,),
     "TDY-23": (today.set_counter_after_refusal, today.set_counter_after_heal),
+    "TDY-28": (opening.keep_the_floor,),
+    "TDY-31": (v0_30_0.journal_each_commit,),
+    "TDY-32": (v0_30_0.count_by_policy, v0_30_0.count_by_policy_over),
     "REP-9": (read_believing_empty_answers,),
     "REP-14": (forms.move_heads_if_accepted,),
 }
@@ -42,7 +45,7 @@ MALACHIS_FORM: Mapping[Function, Function] = {
     repairs.read_from_any_replica: read_believing_empty_answers,
     repairs.heal_to_the_listed_replicas: forms.move_heads_if_accepted,
     # Malachi notes a deleted root in `delete_topic`, which no adapter calls, and not in a heal.
-    send_commands: opening.heal_without_learning,
+    v0_30_0.send_commands: opening.heal_without_learning,
     opening.produce_with_retries: partial(opening.produce_with_retries, route=forms.route_in_order),
     opening.plan_with_retries: partial(opening.plan_with_retries, route=forms.route_in_order),
 }
@@ -50,7 +53,7 @@ OF_CALLERS = frozenset({repairs.heal_naming_the_old_set})
 """The parts of repairs that our plan puts into the frontend's callers."""
 FREE_READINGS = frozenset(
     {
-        request_rolls_unchecked,
+        v0_30_0.request_rolls_unchecked,
         freedoms.roll_head_even_if_sealed,
         freedoms.keep_roll_if_head_lacks_replicas,
         freedoms.read_whole_pages,
@@ -112,7 +115,7 @@ class Today:
         left_out = {wrapper for name in self.lacking for wrapper in WRAPPERS_OF_RULE[name]}
         # `_read_forms` extends the first to all reads, and the others are free readings.
         left_out |= {today.stop_at_gap_before_empty, local_fixes.wait_for_ancestors}
-        left_out.add(request_rolls_unchecked)
+        left_out.add(v0_30_0.request_rolls_unchecked)
         outer = [MALACHIS_FORM.get(change, change) for name, change in built.around if name == rule]
         if rule == "seed_range_state":
             outer.append(forms.recover_end_and_mark)

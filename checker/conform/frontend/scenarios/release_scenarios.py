@@ -1,6 +1,6 @@
 """The scenarios that reach the rules which the frontend of Malachi v0.30.0 has changed.
 
-They state no results, so a frontend of an earlier release plays them too, by its own rules.
+They state no results, so a frontend of an earlier release plays most of them too, by its own rules.
 """
 
 from collections.abc import Iterator, Mapping
@@ -37,20 +37,27 @@ from malachi_model.checker.conform.frontend.scenarios.probes import (
 )
 from malachi_model.checker.conform.frontend.scenarios.scenarios import Scenario
 from malachi_model.checker.model.malachi.calls.environment import Injected, new_backend
+from malachi_model.reference.releases import Release
+from malachi_model.reference.releases.v0_30_0.opening import LearnSegment
+from malachi_model.reference.releases.v0_30_0.topics import CreatedAt, DeletedAt
 from malachi_model.spec import commands
 from malachi_model.spec.clauses import sentence_of
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Failed, Sealed
 from malachi_model.spec.vocabulary import (
     Broker,
+    ByteSize,
+    Count,
     Cursor,
     Group,
+    Millis,
     Offset,
     PolicyName,
     RangeId,
     Segment,
     SegmentId,
     Sequence,
+    State,
     TopicName,
     TopicPolicy,
 )
@@ -208,9 +215,43 @@ def _of_deleted_topics() -> Iterator[Scenario]:
 
 
 def of_v0_30_0() -> Iterator[Scenario]:
-    """Yield the scenarios, whose names begin with `today-v030-`."""
+    """Yield the scenarios that every release can play. Their names begin with `today-v030-`."""
     yield from _of_lost_races()
     yield from _of_replicas()
     yield from _of_domains()
     yield from _of_views()
     yield from _of_deleted_topics()
+
+
+def replays_for(release: Release) -> Iterator[Scenario]:
+    """Yield the scenarios that replay journal entries, which an earlier adapter could not read."""
+    if not release.has("v0.30.0"):
+        return
+    first = Segment(ROOT, (B2,), Offset(0), State.SEALED, Count(1), ByteSize(41), None, Millis(0))
+    second = Segment(ROOT, (B2,), Offset(1))
+    learned = _replay(
+        *(
+            LearnSegment(ROOT, name, segment.replica_set, segment.start_offset, segment)
+            for name, segment in ((FIRST, first), (SECOND, second))
+        )
+    )
+    reads: Mapping[str, tuple[Step, ...]] = {
+        "no-range": (DELETED,),
+        "no-segment": (),
+        "an-active-segment": (register_step((B1,)),),
+        "later-seals": (*SEALED, OTHERS_SECOND, foreign_step(seal_command(SECOND, 1))),
+    }
+    for name, steps in reads.items():
+        yield _scenario(f"learned-segments-meet-{name}", "TDY-26", *steps, OPEN, learned, LISTED)
+
+    created, deleted = CreatedAt(TOPIC, 2, Sequence(1)), DeletedAt(TOPIC, Sequence(0))
+    reads = {
+        "the-old-topic": (),
+        "no-topic": (DELETED,),
+        "the-new-topic": (DELETED, CREATED),
+        "two-deletions": (DELETED, CREATED, DELETED),
+    }
+    for name, steps in reads.items():
+        for kind, entry in {"creation": created, "deletion": deleted}.items():
+            replayed = (*steps, OPEN, _replay(entry), LISTED)
+            yield _scenario(f"a-replayed-{kind}-meets-{name}", "TDY-34", *replayed)
