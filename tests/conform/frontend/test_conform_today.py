@@ -428,3 +428,20 @@ def test_an_unknown_protocol_is_refused(conform):
 
     assert code == Exit.USAGE
     assert "has to be documented or today" in report
+
+
+def test_an_own_fix_may_keep_any_refused_command_out_of_the_view(conform):
+    """Malachi did so for `migrating` before v0.30.0. Only the search can judge such a fix."""
+    frontend = replace(malachi(), brings=todays_adapter(Today(release=NEWEST)).brings)
+    asked = {"only": ["today-a-move-is-refused"], "protocol": "v0.28.3"}
+
+    assert conform(frontend, **asked)[0] == Exit.BROKEN
+    assert conform(frontend, **asked, fixed=["refused-command:own"])[0] == Exit.UNDETERMINED
+
+
+def test_each_release_passes_the_scenarios_of_v0_30_0_only_by_its_own_rules(conform):
+    new, only = todays_adapter(Today(release=NEWEST)), ["today-v030-*"]
+
+    assert conform(new, only=only, protocol="v0.30.0")[0] == Exit.OK
+    assert conform(new, "-x", only=only, protocol="v0.28.3")[0] == Exit.BROKEN
+    assert conform(malachi(), "-x", only=only, protocol="v0.30.0")[0] == Exit.BROKEN

@@ -23,7 +23,7 @@ from malachi_model.checker.conform.frontend.checking.mismatches import CallMisma
 from malachi_model.checker.conform.frontend.checking.oracles import UnaskedError
 from malachi_model.checker.conform.frontend.checking.variants import Repairs
 from malachi_model.checker.conform.transport.messages import Level
-from malachi_model.checker.model.malachi.calls.environment import Backend
+from malachi_model.checker.model.malachi.calls.environment import Backend, CommandAnswer
 from malachi_model.checker.model.malachi.calls.freedoms import entry_of
 from malachi_model.checker.model.malachi.calls.serving_calls import WIRE_OPERATIONS
 from malachi_model.checker.model.malachi.fixes.declared_fixes import DeclaredFix
@@ -31,6 +31,7 @@ from malachi_model.reference import ranges, today
 from malachi_model.reference.controlplane import active_segment, sealed_edge
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.repair_table import READS
+from malachi_model.spec.replies import Refusal
 from malachi_model.spec.vocabulary import RangeId
 
 OF_MARKS = frozenset({*READS, "has_mark", "unrecovered", "consume_start", "is_consume_ready"})
@@ -104,6 +105,7 @@ class Circumstances:
         """Decide on a call that is about to be made. `usual` is what our frontend does in it."""
         self.is_met = any(
             _is_in_danger(fix, call, (state.front, usual.front))
+            or (fix.bug.name == "refused-command" and _believes_a_refusal(state.front, usual))
             or self._is_changed_by(fix, call, state, backend, usual)
             for fix in self.fixes
         )
@@ -139,6 +141,13 @@ class Circumstances:
             toggled = next(allowed_behaviours(call, state, backend, predict_once, other))
             return behaviours_differ(usual, toggled)
         return False
+
+
+def _believes_a_refusal(before: Frontend, usual: Behaviour) -> bool:
+    """Whether a call changes the view although it is refused. Our fix covers only registrations."""
+    answers = [it.answer for it in usual.exchanges if isinstance(it.answer, CommandAnswer)]
+    is_applied = any(isinstance(it.reply, Refusal) and it.view == "apply" for it in answers)
+    return is_applied and usual.front.view != before.view
 
 
 def _is_in_danger(fix: DeclaredFix, call: CallInput, fronts: Iterable[Frontend]) -> bool:
