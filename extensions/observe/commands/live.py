@@ -20,8 +20,8 @@ from malachi_model.checker.support.exits import Exit
 EXISTING = click.Path(exists=True, dir_okay=False, path_type=Path)
 generation_option = click.option(
     "--generation",
-    type=click.Choice(["G1", "G3"], case_sensitive=False),
-    metavar="G1|G3",
+    type=click.Choice(["G1", "G3", "G4"], case_sensitive=False),
+    metavar="G1|G3|G4",
     help="The version of Malachi's client protocol that the demo cluster uses. The default is G3.",
 )
 wrong_option = click.option(

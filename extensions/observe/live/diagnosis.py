@@ -114,7 +114,8 @@ class Diagnosis:
             if call:
                 self._note_end(line["line"], call, line)
             elif "format" in line:
-                self._hides_expiry = line.get("generation") != "G3" and "retention" not in line
+                reports_expiry = line.get("generation") in {"G3", "G4"}
+                self._hides_expiry = not reports_expiry and "retention" not in line
                 self._has_program = line.get("generation") == "program"
             elif "invoke" in line and line["client"].startswith((MARKER, AUDITOR)):
                 self._ending = self._ending or line["line"]

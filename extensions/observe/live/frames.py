@@ -54,10 +54,12 @@ class ApiKey(IntEnum):
     JOIN_GROUP = 32
     GROUP_HEARTBEAT = 33
     COMMIT_OFFSETS = 34
+    OPEN_CONSUME_STORED = 39
+    FETCH_STORED = 40
 
 
 class Push(IntEnum):
-    """The kinds of frames that a server pushes on a stream, in protocol generation G3."""
+    """The kinds of frames that a server pushes on a stream, from protocol generation G3 on."""
 
     APPEND_ACK = 0
     MOVED = 1
@@ -65,7 +67,7 @@ class Push(IntEnum):
 
 
 class Start(IntEnum):
-    """The kinds of start position for a read, in protocol generation G3."""
+    """The kinds of start position for a read, from protocol generation G3 on."""
 
     EARLIEST = 0
     LATEST = 1
@@ -267,7 +269,44 @@ POS = RowLayout(source=U16, offset=U64)
 START = Kinds(RowLayout(), RowLayout(), RowLayout(token=TOKEN), RowLayout(group=STR))
 SEG = Maybe(RowLayout(segment_number=U32, primary=STR))
 ENTRIES = BatchLayout(RowLayout(pos=POS, flags=FLAG, record=RECORD))
-PAGE = RowLayout(next=TOKEN, ack=POS, skip=U32, backlog=U64, expired=U64, exact=FLAG, batch=ENTRIES)
+APPENDED = BatchLayout(RowLayout(flags=FLAG, record=RECORD))
+PAGE_HEAD = RowLayout(next=TOKEN, ack=POS, skip=U32, backlog=U64, expired=U64, exact=FLAG)
+PAGE = RowLayout(**PAGE_HEAD.fields, batch=ENTRIES)
+
+
+class StoredPageLayout:
+    """The layout of a page in generation G4. Its value has the same fields as that of `PAGE`.
+
+    Such a page has several batches. Either they come as their producers appended them, each after
+    its first offset, or each of their entries has its own position.
+    """
+
+    AS_APPENDED, POSITIONED = range(2)
+    BATCHES = Kinds(
+        RowLayout(batches=List(RowLayout(base=U64, entries=APPENDED))),
+        RowLayout(batches=List(RowLayout(entries=ENTRIES))),
+    )
+
+    def write(self, value: Fields) -> bytes:
+        """Encode a page with one batch of positioned entries, or with none if it is empty."""
+        batches = [{"entries": value["batch"]}] if value["batch"] else []
+        body = self.BATCHES.write({"kind": self.POSITIONED, "batches": batches})
+        return PAGE_HEAD.write(value) + U16.write(value["ack"]["source"]) + body
+
+    def read(self, cursor: Cursor) -> Fields:
+        """Decode a page, and join its batches into one in which each entry has its position."""
+        head, source = PAGE_HEAD.read(cursor), U16.read(cursor)
+        body, entries = self.BATCHES.read(cursor), []
+        for batch in body["batches"]:
+            if body["kind"] == self.POSITIONED:
+                entries += batch["entries"]
+                continue
+            for offset, entry in enumerate(batch["entries"], batch["base"]):
+                entries.append({"pos": {"source": source, "offset": offset}, **entry})
+        return {**head, "batch": entries}
+
+
+STORED_PAGE = StoredPageLayout()
 MEMBER: Mapping[str, WireLayout] = {"topic": STR, "group": STR, "member": STR}
 ROUTED: Mapping[str, WireLayout] = {"topic": STR, "range": U32, "routes_version": U64}
 FETCHED = RowLayout(records=RECORDS, cursor=STR)
@@ -275,15 +314,20 @@ ASSIGNED = RowLayout(generation=U64, session_ms=U32, ranges=List(U32))
 BROKER = RowLayout(id=STR, host=STR, port=U16, status=U8)
 RANGE = RowLayout(range=U32, key_start=U64, key_end=U64, state=U8, seg=SEG)
 NOTHING, ERROR = RowLayout(), RowLayout(reason=STR)
-PUSH = Kinds(
-    RowLayout(
-        stream=U32, n=U64, appends=U32, bytes=U32, errors=List(RowLayout(sequence=U64, reason=STR))
-    ),
-    RowLayout(
-        stream=U32, reason=STR, routes_version=U64, targets=List(RowLayout(range=U32, seg=SEG))
-    ),
-    RowLayout(stream=U32, page=PAGE),
+APPEND_ACK = RowLayout(
+    stream=U32, n=U64, appends=U32, bytes=U32, errors=List(RowLayout(sequence=U64, reason=STR))
 )
+MOVED = RowLayout(
+    stream=U32, reason=STR, routes_version=U64, targets=List(RowLayout(range=U32, seg=SEG))
+)
+PUSH = Kinds(APPEND_ACK, MOVED, RowLayout(stream=U32, page=PAGE))
+STORED_PUSH = Kinds(APPEND_ACK, MOVED, RowLayout(stream=U32, page=STORED_PAGE))
+"""The pushes of generation G4, which differ from those of G3 only in their pages."""
+OPEN_CONSUME = (
+    RowLayout(**ROUTED, start=START, window=POSITIVE, max=U32, max_bytes=U32, accept=U8),
+    RowLayout(stream=U32, token=TOKEN),
+)
+RANGE_FETCH = RowLayout(**ROUTED, start=START, max=U32, max_bytes=U32, wait_ms=U32, accept=U8)
 LAYOUTS: Mapping[int, tuple[RowLayout, RowLayout]] = {
     ApiKey.AUTH: (RowLayout(user=STR, password=STR), RowLayout(token=STR)),
     ApiKey.CREATE_TOPIC: (RowLayout(topic=STR, bits=U8), NOTHING),
@@ -316,28 +360,19 @@ LAYOUTS: Mapping[int, tuple[RowLayout, RowLayout]] = {
         ),
         RowLayout(stream=U32, segment=U32, appends=U32, bytes=U32, routes_version=U64),
     ),
-    ApiKey.APPEND: (
-        RowLayout(
-            stream=U32, sequence=U64, batch=BatchLayout(RowLayout(flags=FLAG, record=RECORD))
-        ),
-        NOTHING,
-    ),
+    ApiKey.APPEND: (RowLayout(stream=U32, sequence=U64, batch=APPENDED), NOTHING),
     ApiKey.CLOSE_STREAM: (RowLayout(stream=U32), NOTHING),
-    ApiKey.OPEN_CONSUME: (
-        RowLayout(**ROUTED, start=START, window=POSITIVE, max=U32, max_bytes=U32, accept=U8),
-        RowLayout(stream=U32, token=TOKEN),
-    ),
+    ApiKey.OPEN_CONSUME: OPEN_CONSUME,
     ApiKey.CONSUME_ACK: (RowLayout(stream=U32, pos=POS, window=U32), NOTHING),
-    ApiKey.FETCH_RANGE: (
-        RowLayout(**ROUTED, start=START, max=U32, max_bytes=U32, wait_ms=U32, accept=U8),
-        RowLayout(page=PAGE),
-    ),
+    ApiKey.FETCH_RANGE: (RANGE_FETCH, RowLayout(page=PAGE)),
     ApiKey.JOIN_GROUP: (RowLayout(**MEMBER), ASSIGNED),
     ApiKey.GROUP_HEARTBEAT: (RowLayout(**MEMBER, generation=U64), ASSIGNED),
     ApiKey.COMMIT_OFFSETS: (
         RowLayout(**MEMBER, generation=U64, positions=List(RowLayout(range=U32, token=TOKEN))),
         NOTHING,
     ),
+    ApiKey.OPEN_CONSUME_STORED: OPEN_CONSUME,
+    ApiKey.FETCH_STORED: (RANGE_FETCH, RowLayout(page=STORED_PAGE)),
 }
 """For each API key, the payload layouts of its request and of its successful response."""
 

@@ -1,6 +1,6 @@
-"""The client for generation G3 of Malachi's client protocol.
+"""The clients for the generations G3 and G4 of Malachi's client protocol.
 
-It routes each key to a range, and talks to that range's primary.
+A client routes each key to a range, and talks to that range's primary.
 
 The routing table is cached. After any error it is dropped and loaded again, which is how the client
 follows a failover or a split. A *token* is the server's opaque form of a read position. A node is
@@ -75,6 +75,7 @@ class G3(clients.TopicClient):
     """The client for protocol generation G3, which uses the API keys 24 to 34."""
 
     names_primaries = True
+    fetch_key, open_consume_key = ApiKey.FETCH_RANGE, ApiKey.OPEN_CONSUME
 
     def __init__(self, nodes: connections.Nodes, recorder: HistoryRecorder) -> None:
         super().__init__(nodes, recorder)
@@ -206,7 +207,7 @@ class G3(clients.TopicClient):
         with self._drop_routes_on_error(routes):
             async with self.recorder.record(name, "consume", node, asked, None) as answer:
                 routed = self._route_fields(routes, route)
-                response = await node.ask(ApiKey.FETCH_RANGE, **routed, start=start, **limits)
+                response = await node.ask(self.fetch_key, **routed, start=start, **limits)
                 page: Fields = response["page"]
                 page["records"] = history_records(
                     each["record"] for each in page["batch"][page["skip"] :]
@@ -276,7 +277,7 @@ class G3(clients.TopicClient):
         with self._drop_routes_on_error(routes):
             async with self.recorder.record(name, "committed", node, about, None) as answer:
                 routed = self._route_fields(routes, route)
-                opened = await node.ask(ApiKey.OPEN_CONSUME, **routed, start=start, **limits)
+                opened = await node.ask(self.open_consume_key, **routed, start=start, **limits)
                 _, position = decode_token(opened["token"], self.topic) or (0, None)
                 # The beginning also means "no commit", which is right for a node that heard none.
                 has_commit = position != BEGINNING or (node, route.number) in self._committed
@@ -284,6 +285,12 @@ class G3(clients.TopicClient):
         with suppress(RefusedError):  # it may have moved meanwhile
             await self.ask(node, ApiKey.CLOSE_STREAM, stream=opened["stream"])
         return opened["token"], position
+
+
+class G4(G3):
+    """The client for protocol generation G4, which reads with the API keys 39 and 40."""
+
+    fetch_key, open_consume_key = ApiKey.FETCH_STORED, ApiKey.OPEN_CONSUME_STORED
 
 
 class IntervalProgress(NamedTuple):

@@ -33,7 +33,7 @@ from malachi_model.checker.tools.explain.meanings import look_up
 from malachi_model.extensions.archive.assumptions.listed import ASSUMPTIONS
 from malachi_model.extensions.archive.prove.obligations import invariant_names
 from malachi_model.extensions.observe.histories import anomalies
-from malachi_model.extensions.observe.live.live_run import Generation
+from malachi_model.extensions.observe.live.generations import Generation
 from malachi_model.extensions.observe.logs.formats.log_format import KIND_OF
 from malachi_model.extensions.observe.logs.results.log_report import INVARIANTS
 from malachi_model.extensions.target.model.invariants.retired_invariants import RETIRED_INVARIANTS

@@ -1,4 +1,4 @@
-"""A demo node for generation G3 of the client protocol, in which clients talk to primaries.
+"""A demo node for the generations G3 and G4, in which clients talk to primaries.
 
 It serves routing tables, streams to and from a range's primary, and members of consumer groups.
 
@@ -70,6 +70,9 @@ def with_version(key: ApiKey, fields: Fields) -> Fields:
 class G3Session(DemoSession):
     """A client connection that is served in protocol generation G3: API keys 1, 7 and 24 to 34."""
 
+    fetch_key, open_consume_key = ApiKey.FETCH_RANGE, ApiKey.OPEN_CONSUME
+    push_layout = frames.PUSH
+
     def __init__(self, shared: sessions.Shared, front: str, writer: asyncio.StreamWriter) -> None:
         super().__init__(shared, front, writer)
         self._streams: dict[int, Producer | ConsumerStream] = {}
@@ -83,9 +86,9 @@ class G3Session(DemoSession):
             ApiKey.OPEN_STREAM: self._open_stream,
             ApiKey.APPEND: self._append,
             ApiKey.CLOSE_STREAM: self._close_stream,
-            ApiKey.OPEN_CONSUME: self._open_consume,
+            self.open_consume_key: self._open_consume,
             ApiKey.CONSUME_ACK: self._on_consume_ack,
-            ApiKey.FETCH_RANGE: self._fetch_range,
+            self.fetch_key: self._fetch_range,
             ApiKey.JOIN_GROUP: self._join_group,
             ApiKey.GROUP_HEARTBEAT: self._heartbeat,
             ApiKey.COMMIT_OFFSETS: self._commit,
@@ -157,7 +160,7 @@ class G3Session(DemoSession):
     async def _push(self, correlation: int, kind: Push, number: int, **fields: object) -> None:
         """Push a frame to the client on a stream."""
         push = {"kind": kind, "stream": number, **fields}
-        await self.send(frames.success_frame(frames.PUSH, correlation, push))
+        await self.send(frames.success_frame(self.push_layout, correlation, push))
 
     async def _end_if_moved(self, number: int) -> None:
         """End a stream if this node no longer serves its range, or a producer's segment rolled."""
@@ -409,3 +412,10 @@ class G3Session(DemoSession):
         self.cluster.commit(self.front, topic, Group(request["group"] or ""), Map(positions))
         group.join(member, active)
         return {}
+
+
+class G4Session(G3Session):
+    """A connection in generation G4, in which the API keys 39 and 40 replace 29 and 31."""
+
+    fetch_key, open_consume_key = ApiKey.FETCH_STORED, ApiKey.OPEN_CONSUME_STORED
+    push_layout = frames.STORED_PUSH

@@ -17,7 +17,7 @@ from malachi_model.checker.model.malachi.defects.defects import DEFECTS, defect_
 from malachi_model.checker.support.exits import CommandError, unknown_name
 from malachi_model.extensions.observe.live.connections import Address, describe_error
 from malachi_model.extensions.observe.live.demo.g1 import G1Session
-from malachi_model.extensions.observe.live.demo.g3 import G3Session
+from malachi_model.extensions.observe.live.demo.g3 import G3Session, G4Session
 from malachi_model.extensions.observe.live.demo.real_time import BROKERS, RunningCluster
 from malachi_model.extensions.observe.live.demo.sessions import DemoSession, Shared
 from malachi_model.extensions.observe.live.demo.today import TodaysCluster
@@ -28,7 +28,7 @@ from malachi_model.reference.variants import add_repairs, with_todays_behaviour
 from malachi_model.spec.vocabulary import RangeId, Sequence, TopicName
 
 HOST = "127.0.0.1"
-SESSIONS: Mapping[str, type[DemoSession]] = {"G1": G1Session, "G3": G3Session}
+SESSIONS: Mapping[str, type[DemoSession]] = {"G1": G1Session, "G3": G3Session, "G4": G4Session}
 FAULTS = 14
 """The approximate number of faults in a demo run, however long it is.
 

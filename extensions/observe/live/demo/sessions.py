@@ -1,6 +1,6 @@
 """One client's connection to a demo node: framing, login, and the basic requests.
 
-These are the requests that the protocol generations G1 and G3 have in common.
+These are the requests that all protocol generations have in common.
 """
 
 import asyncio
