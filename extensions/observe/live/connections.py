@@ -141,6 +141,7 @@ class Connection:
         """For each pending request by correlation id: its API key, its reply, its push callback."""
         self._streams: dict[int, OnPush] = {}
         self._frame_limit = LOGIN_BYTES
+        self.is_logged_in = False
         self.ended = ""
         """Why the connection was closed; empty while it is open."""
         self._listener = asyncio.create_task(self._listen(reader))
@@ -285,6 +286,12 @@ class LiveNode:
         are_all_open = not any(each.ended for each in self._connections.values())
         return not are_all_open and (self._lock.locked() or self.next_login_at > monotonic())
 
+    @property
+    def open_connection(self) -> Connection | None:
+        """The connection for reads, if it is open and logged in."""
+        found = self._connections.get("reads")
+        return found if found and found.is_logged_in and not found.ended else None
+
     def back_off(self, seconds: float, why: str) -> None:
         """Block new connections to this node for at least `seconds`, and keep the reason `why`."""
         self._backoff_until = max(self._backoff_until, monotonic() + seconds)
@@ -338,6 +345,7 @@ class LiveNode:
             elif isinstance(error, RefusedError):
                 self.end_run(self._explain_failure(error))
             raise UnsentError(connection.ended) from error
+        connection.is_logged_in = True
 
     async def check_login(self, advice: str = "check the address, and that the node runs") -> None:
         """Check that the node accepts a login. Raises CommandError with advice if it does not."""

@@ -31,6 +31,7 @@ from malachi_model.extensions.observe.live.clients import TopicClient
 from malachi_model.extensions.observe.live.clock import wait_for_event
 from malachi_model.extensions.observe.live.connections import PASSWORD, CallError
 from malachi_model.extensions.observe.live.history_recorder import safe_text
+from malachi_model.extensions.observe.live.node_probes import NodeProbes
 from malachi_model.extensions.target.roles.durability.sampling import in_turns
 
 TIMES: Mapping[str, float] = {"every": 10, "lasts": 5, "timeout": 120}
@@ -405,12 +406,15 @@ class Faults:
                 self._failed[fault.name] = f"the cluster names {len(ranges)} active ranges"
                 return self._failed[fault.name]
             variables["RANGE"] = str(ranges[0])
+        needs_evidence = fault.undo and not (fault.verify or self._plan.witness)
+        probes = await NodeProbes.before_fault(self._client.nodes.in_use if needs_evidence else ())
         error = ""
         try:
             if not (error := await self.begin(fault, variables)):
+                probes.send()
                 await self._let_last(turn, stop, patience)
         finally:  # also after a failure, since a command may fail when half of its work is done
-            await self.end(fault, variables, error)
+            await self.end(fault, variables, error, probes.stopped_nodes())
         return error
 
     async def _let_last(self, turn: ScheduledFault, stop: asyncio.Event, patience: float) -> None:
@@ -453,9 +457,20 @@ class Faults:
             self.done[fault.name] += 1
         return error
 
-    async def end(self, fault: LiveFault, variables: Mapping[str, str], error: str = "") -> None:
-        """Undo a fault, and note its end in the history. `error` is what `begin` returned."""
+    async def end(
+        self,
+        fault: LiveFault,
+        variables: Mapping[str, str],
+        error: str = "",
+        stopped: Sequence[str] = (),
+    ) -> None:
+        """Undo a fault, and note its end in the history.
+
+        `error` is what `begin` returned, and `stopped` are the nodes that stopped answering.
+        """
         fields = _history_fields(fault, variables)
+        if stopped:
+            fields["stopped"] = list(stopped)
         self.now = f"{fault.name} {variables['NODE']}"
         done_at = self._done_at.pop((fault.name, variables["NODE"]), None)
         if done_at is not None:

@@ -1,7 +1,8 @@
 """Finds the evidence in a history that its faults really happened, and put records at risk.
 
-A fault's command can succeed and do nothing, for example if it kills the wrong process. So either
-the clients must have noticed the fault (`disturbances`), or something else must have confirmed it.
+A fault's command can succeed and do nothing, for example if it kills the wrong process. So the
+clients must have noticed the fault, by their calls (`disturbances`) or by a probe of the nodes
+(`node_probes`), or something else must have confirmed it.
 """
 
 from bisect import bisect_left
@@ -165,7 +166,8 @@ def find_evidence(
             continue
         evidence = found[fault.name]
         until = effect_ends(fault, faults[at + 1].began if at + 1 < len(faults) else inf)
-        is_confirmed = bool(evidence.witness) or is_noticed(fault, until, nodes, tries[fault.name])
+        is_certain = bool(evidence.witness) or fault.has_stopped_node
+        is_confirmed = is_certain or is_noticed(fault, until, nodes, tries[fault.name])
         evidence.injections.append(traffic.injection(fault, until, is_confirmed=is_confirmed))
         at_risk = evidence.injections[-1].at_risk
         # A one-time action, such as a change of leader, may disturb too few calls to stand out.

@@ -31,6 +31,8 @@ class FaultSpan(NamedTuple):
     undo_began: float | None = None
     """When the command `undo` was started; None for a one-time action."""
     do_ended: float | None = None
+    has_stopped_node: bool = False
+    """Whether a node that answered a probe just before the fault answered none during it."""
 
     @property
     def in_effect(self) -> float:
@@ -74,7 +76,11 @@ def note_fault(spans: list[FaultSpan], line: Fields) -> None:
         undo_began = line["undo_time"] / 1000 if "undo_time" in line else None
         do_ended = line["done_time"] / 1000 if "done_time" in line else None
         spans[at] = spans[at]._replace(
-            ended=seconds, error=line.get("error", ""), undo_began=undo_began, do_ended=do_ended
+            ended=seconds,
+            error=line.get("error", ""),
+            undo_began=undo_began,
+            do_ended=do_ended,
+            has_stopped_node="stopped" in line,
         )
 
 

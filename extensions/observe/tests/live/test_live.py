@@ -1,6 +1,6 @@
 """`conform live` against servers that behave and servers that do not, and the user's faults.
 
-`demo` runs a simulated cluster on the loopback, and G1 to G3 are generations of its client
+`demo` runs a simulated cluster on the loopback, and G1 to G4 are generations of its client
 protocol. `live` runs the command, and returns its exit code, output and error output. Exit code 0
 is a pass, 1 a failure, 2 bad input, and 3 undecided.
 """
@@ -77,7 +77,7 @@ def spy(monkeypatch, kind, name):
 
 
 @pytest.mark.slow_except(every=3)
-@pytest.mark.parametrize("generation", ["G1", "G2", "G3"])
+@pytest.mark.parametrize("generation", ["G1", "G2", "G3", "G4"])
 def test_a_calm_run_detects_the_protocol_uses_every_node_and_can_be_judged_again(
     generation, against, tmp_path, capsys, monkeypatch
 ):
@@ -90,7 +90,7 @@ def test_a_calm_run_detects_the_protocol_uses_every_node_and_can_be_judged_again
 
         monkeypatch.setattr(G1Session, "handlers", lambda self: served(self) | {24: state})
     logins = spy(monkeypatch, DemoSession, "_log_in")
-    with demo("G3" if generation == "G3" else "G1") as cluster:
+    with demo("G1" if generation == "G2" else generation) as cluster:
         code, out, _ = against(cluster, "--format", "json")
         topics = [name for each in cluster.cluster.control.vnodes.values() for name in each.topics]
     report, (header, *lines) = json.loads(out), history_in(tmp_path)
@@ -415,7 +415,8 @@ def test_a_topic_forgotten_at_a_restart_is_reported_as_the_likeliest_cause(
     assert cause.startswith("likeliest cause: the topic was forgotten by ")
     number = re.search(r"line (\d+)\) to the end; the last fault before that is kill", cause)[1]
     assert lines[int(number) - 1]["error"] == "no_such_topic"
-    assert 0 <= lines[int(number) - 1]["time"] - restart["time"] < 100
+    # A client rests after a failed call, so a node may get its next call only a round later.
+    assert 0 <= lines[int(number) - 1]["time"] - restart["time"] < 200
     assert re.search(r" 0 skipped by a reader, [1-9]\d* gone after it was read", out)
 
 

@@ -21,7 +21,7 @@ from extensions.observe.tests.support.simulated_programs import (
     Broker,
     serving,
 )
-from malachi_model.extensions.observe.live import fault_commands
+from malachi_model.extensions.observe.live import fault_commands, fault_evidence
 from malachi_model.extensions.observe.live.clock import monotonic
 from malachi_model.extensions.observe.live.disturbances import Call, NodeCalls, is_noticed
 from malachi_model.extensions.observe.live.timeline import FaultSpan
@@ -174,8 +174,21 @@ def test_malachis_clients_write_to_the_end_of_a_pause(generation, on_malachi, tm
     assert report["evidence"]["it"]["injections"][0]["writes_acknowledged"] > 30
 
 
+@pytest.mark.parametrize(("do", "undo"), [("pause", "resume"), ("kill", "restart")])
+def test_a_probe_confirms_a_fault_that_no_call_has_noticed(
+    do, undo, on_malachi, tmp_path, monkeypatch
+):
+    monkeypatch.setattr(fault_evidence, "is_noticed", lambda *_: False)
+
+    _, report = on_malachi("G4", do, undo, 2)
+
+    (ended,) = (line for line in history_in(tmp_path) if line.get("phase") == "end")
+    assert ended["stopped"] == [ended["node"]]
+    assert "the fault it" not in report["conclusion"]["lines"][0]
+
+
 def test_an_idle_fault_passes_on_malachi_and_the_verdict_names_it(on_malachi):
-    code, report = on_malachi("G1", "true", "true", 1)
+    code, report = on_malachi("G1", "true", "true", 2)
 
     assert code == 0
     assert "Not tested: the fault it" in report["conclusion"]["lines"][0]

@@ -11,7 +11,10 @@ from malachi_model.extensions.observe.live import frames, positions
 from malachi_model.extensions.observe.live.frames import ApiKey
 
 CONVERSATIONS = sorted(each.name.split(".")[0] for each in WIRE.glob("0*"))
-LAYOUTS = [frames.PUSH, frames.ERROR, *(each for pair in frames.LAYOUTS.values() for each in pair)]
+STORED = frames.LAYOUTS[ApiKey.FETCH_STORED][1]
+"""A page of generation G4 has several encodings, so it has its own round trip."""
+OF_REQUESTS = [each for pair in frames.LAYOUTS.values() for each in pair if each is not STORED]
+LAYOUTS = [frames.PUSH, frames.ERROR, *OF_REQUESTS]
 
 
 def in_vectors(layout, value):  # noqa: PLR0911 - one for each kind of layout
@@ -182,6 +185,21 @@ def test_payloads_round_trip_and_damaged_ones_are_refused_or_round_trip_too(draw
     damaged = payload[:at] + bytes([byte]) + payload[at + 1 :]
     with suppress(frames.FrameError):
         assert layout.write(frames.decode_payload(layout, damaged)) == damaged
+
+
+@pytest.mark.slow
+@given(values_of(frames.PAGE), st.integers(0, 1 << 16), st.integers(0, 255))
+def test_stored_pages_round_trip_and_damaged_ones_are_refused_or_are_pages_too(page, at, byte):
+    payload = STORED.write({"page": page})
+
+    assert frames.decode_payload(STORED, payload) == {"page": page}
+    at %= len(payload)
+    for wrong in (payload + bytes([byte]), payload[:at]):
+        with pytest.raises(frames.FrameError):
+            frames.decode_payload(STORED, wrong)
+    with suppress(frames.FrameError):
+        other = frames.decode_payload(STORED, payload[:at] + bytes([byte]) + payload[at + 1 :])
+        assert frames.decode_payload(STORED, STORED.write(other)) == other
 
 
 NUMBERS = st.integers(0, (1 << 31) - 1)
