@@ -151,6 +151,8 @@ class G3Session(DemoSession):
         if request["routes_version"] != self._routing_table(request)["version"]:
             raise RequestError("stale_routes")
         range_id = RangeId(sessions.topic_of(request), Sequence(request["range"]))
+        if not self.cluster.can_serve(self.front, range_id):
+            raise RequestError("no_such_range")
         if not self._serves_range(range_id):
             raise RequestError("moved")
         return range_id

@@ -227,6 +227,10 @@ class RunningCluster(Cluster):
         self.switch_to(front)
         return self.rules.active_range_ids(self.front, topic)
 
+    def can_serve(self, _front: str, _range_id: RangeId) -> bool:
+        """Return whether a node opens streams to a range that the control plane lists."""
+        return True
+
     def create_topic(self, front: str, topic: TopicName) -> None:
         """Create a topic through the frontend `front`. Raises RequestError if it is refused."""
         self._switch_to(front)

@@ -18,10 +18,12 @@ from malachi_model.checker.model.malachi.cluster.acts.leading import serving_fro
 from malachi_model.checker.model.malachi.cluster.state import Request, rank_of
 from malachi_model.extensions.observe.live.demo.real_time import (
     BROKERS,
+    DELAY,
     SETUP,
     RequestError,
     RunningCluster,
 )
+from malachi_model.reference.vnodes import metadata_of
 from malachi_model.spec import values, vocabulary
 from malachi_model.spec.vocabulary import ByteSize, RangeId
 
@@ -55,7 +57,17 @@ class TodaysCluster(RunningCluster):
             if tick % REFRESHES_PER_PASS == 0 and front == min(BROKERS.keys() - self.halted):
                 self.coordinate(front)
 
+    def can_serve(self, front: str, range_id: RangeId) -> bool:
+        """Return whether a node's own view has a range. Only its routes are always up to date."""
+        self.switch_to(front)
+        return range_id in metadata_of(self.front.view, range_id.topic).ranges
+
     def begin_produce(self, front: str, request: Request) -> None:
+        """Queue a produce for the frontend, which may split the range before it gets to it."""
+        delay = self._random.random() * DELAY
+        asyncio.get_running_loop().call_later(delay, self._take_produce, front, request)
+
+    def _take_produce(self, front: str, request: Request) -> None:
         """Pass a produce, whose records have one key, to the node that leads its range."""
         self.start_act(producing.plan_at_the_leader, front, request)
         for each in sorted(BROKERS.keys() - self.halted):

@@ -21,6 +21,7 @@ from malachi_model.extensions.observe.live.scenarios import steps
 from malachi_model.extensions.observe.live.scenarios.readers import with_final_reader
 from malachi_model.extensions.observe.live.scenarios.steps import (
     FOLLOWER,
+    OTHER,
     PRIMARY,
     AnyStep,
     FaultStep,
@@ -42,7 +43,7 @@ KINDS: Mapping[str, type[AnyStep]] = {
     "expired": steps.ExpiredStep,
 }
 """Each kind of step, by the key that names it."""
-ROLE = re.compile(rf"{PRIMARY}|{FOLLOWER}[1-9][0-9]?")
+ROLE = re.compile(rf"{PRIMARY}|{OTHER}|{FOLLOWER}[1-9][0-9]?")
 LONGEST_SECONDS, MOST, LARGEST_PADDING, LARGEST_RANGE = 86_400, 100, 1 << 16, 1 << 31
 
 
@@ -77,16 +78,16 @@ SECONDS = Shape(
 COUNT = _integer(1, MOST)
 SHAPES: Mapping[str, Shape] = {
     **dict.fromkeys(("title", "setup", "fix", "key", "read", "fault", "undo"), STRING),
-    **dict.fromkeys(("unacknowledged", "stops", "shows"), FLAG),
+    **dict.fromkeys(("unacknowledged", "stops", "shows", "waits"), FLAG),
     **dict.fromkeys(("quiet", "within"), SECONDS),
     **dict.fromkeys(("nodes", "tries"), COUNT),
     "steps": _list_of(Shape("a table", lambda it: type(it) is dict)),
     "node": Shape(
-        'a number from 1, "primary", or such as "follower 1"',
+        'a number from 1, "primary", "another node", or such as "follower 1"',
         lambda it: COUNT.accepts(it) or (type(it) is str and bool(ROLE.fullmatch(it))),
     ),
     "only": Shape('"trial" or "control"', lambda it: it in get_args(Variant)),
-    "produce": _list_of(STRING),
+    **dict.fromkeys(("produce", "load"), _list_of(STRING)),
     "padding": _integer(0, LARGEST_PADDING),
     "range": _integer(0, LARGEST_RANGE),
     "ranges": _list_of(_integer(0, LARGEST_RANGE)),
@@ -208,7 +209,7 @@ def _nodes_needed(target: Target) -> int:
     """Return how many nodes a cluster needs to have this target."""
     if isinstance(target, int):
         return target
-    return 1 if target == PRIMARY else 1 + int(target.removeprefix(FOLLOWER))
+    return 1 if target == PRIMARY else 1 + steps.rank_among_others(target)
 
 
 def check_fit(scenario: Scenario, plan: FaultPlan | None, addresses: int, source: str) -> None:
@@ -218,7 +219,7 @@ def check_fit(scenario: Scenario, plan: FaultPlan | None, addresses: int, source
     """
     needs = f"the scenario {scenario.name} needs"
     # With more nodes than that, a node other than the primary might not be a follower.
-    is_exact = bool(scenario.roles - {PRIMARY})
+    is_exact = bool(scenario.roles - {PRIMARY, OTHER})
     if addresses < scenario.nodes or (is_exact and addresses > scenario.nodes):
         wanted = f"{'exactly' if is_exact else 'at least'} {counted(scenario.nodes, 'node')}"
         raise CommandError(f"{needs} {wanted}, and has {addresses}. Set-up: {scenario.setup}")

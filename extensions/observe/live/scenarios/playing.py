@@ -7,15 +7,16 @@ effect. If the time runs out, the last complaint is reported.
 
 import asyncio
 from collections import Counter
-from collections.abc import Awaitable, Callable, Coroutine, Sequence
-from contextlib import suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from io import BytesIO
+from itertools import count
 from time import time
 from typing import Any, NamedTuple
 
 from malachi_model.extensions.observe.live.clients import TopicClient, TopicReader
-from malachi_model.extensions.observe.live.clock import monotonic
+from malachi_model.extensions.observe.live.clock import monotonic, wait_for_event
 from malachi_model.extensions.observe.live.connections import (
     BUSY,
     RETRY_SECONDS,
@@ -40,6 +41,8 @@ from malachi_model.extensions.observe.live.workload import LARGEST_PAGE
 
 PAUSE = 0.1
 """The seconds between two attempts of a step."""
+PRODUCERS_PER_KEY = 12
+"""So many producers make up the load on a key, so that some append is always under way."""
 
 
 class StepError(Exception):
@@ -109,6 +112,9 @@ class Player:
         self._primary: int | None = None
         """The index of the primary's node, as it was when a step first named a role."""
         self._active: list[ActiveFault] = []
+        self._starting: list[LiveNode] = []
+        """The nodes whose fault is undone, and for whose answer no step has waited yet."""
+        self._load_numbers = count(1)
         self._command: asyncio.Task[None] | None = None
         """The latest command of a fault. An interrupt lets it end, so that it can be undone."""
 
@@ -209,7 +215,7 @@ class Player:
         if target == steps.PRIMARY:
             return self._primary
         followers = [at for at in range(len(self._nodes)) if at != self._primary]
-        return followers[int(target.removeprefix(steps.FOLLOWER)) - 1]
+        return followers[steps.rank_among_others(target) - 1]
 
     async def _find_primary(self) -> str:
         """Ask the user's command, or else the cluster, for the first active range's primary."""
@@ -265,6 +271,42 @@ class Player:
             return ""
 
         await self._retry(send)
+
+    @asynccontextmanager
+    async def _under_load(self, keys: Sequence[str]) -> AsyncIterator[None]:
+        """Keep appends with these keys under way during a block. Raises StepError.
+
+        The block begins once a record is acknowledged, so the producers have open streams.
+        """
+        begun, stop = asyncio.Event(), asyncio.Event()
+        producers = [
+            asyncio.create_task(self._keep_producing(f"load {number}", key, begun, stop))
+            for number, key in enumerate([*keys] * PRODUCERS_PER_KEY, 1)
+        ]
+        try:
+            if keys and not await wait_for_event(begun, self._settings.patience):
+                raise StepError("has no load, since none of its records is acknowledged")
+            yield
+            stop.set()
+            await asyncio.gather(*producers)
+        finally:
+            for producer in producers:
+                producer.cancel()
+
+    async def _keep_producing(
+        self, name: str, key: str, begun: asyncio.Event, stop: asyncio.Event
+    ) -> None:
+        """Send one new record after the other, each of them once, until `stop` is set."""
+        common = {"key": key.encode(), "timestamp": int(time() * 1000), "headers": []}
+        while not stop.is_set():
+            value = f"load record {next(self._load_numbers)}"
+            try:
+                await self._client.produce(name, [{"value": value.encode(), **common}])
+            except CallError:
+                await asyncio.sleep(PAUSE)
+            else:
+                self._expected_values.add(value)
+                begun.set()
 
     async def _read(self, name: str) -> None:
         """Let a reader catch up. Its last read is final: what it lacks by then is lost."""
@@ -365,14 +407,15 @@ class Player:
             if error:
                 raise StepError(f"fails: its command did not succeed ({error})")
 
-        await self._run_command(begin())
+        async with self._under_load(step.load):
+            await self._run_command(begin())
         if connection is not None:
             await self._retry(lambda: _complaint_if_open(connection))
         elif not (fault.verify or fault.name in NEW_RANGES or self._plan.witness):
             self.course.unconfirmed.add(fault.name)
 
     async def _undo(self, step: steps.UndoStep, node: LiveNode) -> None:
-        """End a fault, and wait until its node answers. Raises StepError."""
+        """End a fault, and wait for its node unless the step says not to. Raises StepError."""
         active = next(
             it for it in self._active if (it.fault.name, it.target) == (step.undo, step.node)
         )
@@ -380,7 +423,9 @@ class Player:
         await self._run_command(self.faults.end(active.fault, active.variables))
         if self.faults.left:
             raise StepError("fails: its command did not succeed")
-        await self._connect(node)
+        self._starting.append(node)
+        while step.waits and self._starting:
+            await self._connect(self._starting.pop())
 
     async def _connect(self, node: LiveNode) -> Connection:
         """Return a connection on which the node has just answered. Raises StepError."""

@@ -49,6 +49,8 @@ def skips_expired_records(scenario: Scenario) -> bool:
         for _, step in scenario.steps_of(variant):
             if isinstance(step, steps.ProduceStep):
                 produced += len(step.produce)
+            elif isinstance(step, steps.FaultStep):
+                produced += len(step.load)
             elif isinstance(step, steps.ExpiredStep):
                 expired = produced
             elif isinstance(step, steps.ReadStep):

@@ -4,9 +4,12 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Literal
 
-PRIMARY, FOLLOWER = "primary", "follower "
+PRIMARY, FOLLOWER, OTHER = "primary", "follower ", "another node"
 Target = int | str
-"""A node: its number among the given addresses, from 1, or `primary`, or such as `follower 1`."""
+"""A node: its number among the given addresses, from 1, or a role.
+
+The roles are `primary`, such as `follower 1`, and `another node`, which is any but the primary.
+"""
 Variant = Literal["control", "trial"]
 """The trial tries to provoke the bug. The control lacks the decisive step, and has to pass."""
 
@@ -60,6 +63,8 @@ class FaultStep(Step):
     range: int | None = None
     stops: bool = False
     """Whether the node has to close its connections, which shows that the fault took effect."""
+    load: tuple[str, ...] = ()
+    """The keys with which several producers keep sending records while the command runs."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -67,6 +72,11 @@ class UndoStep(Step):
     """Runs the command `undo` of a fault that is on, and waits until its node answers."""
 
     undo: str
+    waits: bool = True
+    """If false, the next step begins at once, and the next `undo` that waits does so for both.
+
+    A node may be unable to start until a majority of its cluster does.
+    """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -118,6 +128,11 @@ class Scenario:
         return {each.node for each in self.steps if isinstance(each.node, str)}
 
 
+def rank_among_others(role: str) -> int:
+    """Return which of the nodes besides the primary has a role, counted from 1."""
+    return 1 if role == OTHER else int(role.removeprefix(FOLLOWER))
+
+
 def describe_step(step: AnyStep) -> str:
     """Return a step as a phrase, such as `kill at the primary`."""
     where = f"node {step.node}" if isinstance(step.node, int) else step.node
@@ -131,6 +146,7 @@ def describe_step(step: AnyStep) -> str:
             return f"quiet for {step.quiet:g} s"
         case FaultStep():
             what = step.fault if step.range is None else f"{step.fault} of range {step.range}"
+            what += " under load" if step.load else ""
         case UndoStep():
             what = f"undo {step.undo}"
         case RangesStep():

@@ -118,8 +118,8 @@ def test_the_report_explains_a_step_that_only_the_control_has(capsys, tmp_path):
         _, out, _ = live(capsys, tmp_path, "--demo", "--scenario", "split-ids")
 
     numbers = re.findall(r"^.{9}  ([ \d]\d)\. ", out, re.MULTILINE)
-    assert list(map(int, numbers)) == list(range(1, 16))
-    assert "  skipped   5. only in the control: " in out
+    assert list(map(int, numbers)) == list(range(1, 17))
+    assert "  skipped   7. only in the control: " in out
 
 
 @pytest.mark.long_except(every=5)
@@ -161,6 +161,17 @@ def test_a_scenario_says_truly_whether_it_can_confirm_the_recommended_fix(
     ability = "can" if report["result"] == "not shown" else "cannot"
     assert report["fix"].startswith(f"This scenario {ability} confirm"), report["reason"]
     assert ("ends undecided" in report["fix"]) == (report["result"] == "undecided")
+
+
+@pytest.mark.slow
+def test_the_demo_opens_no_stream_to_a_range_that_its_node_has_misnamed(written, on_demo):
+    steps = (
+        *('fault = "split", range = 0', "quiet = 2.5", 'fault = "split", range = 1, node = 2'),
+        *('quiet = 2.5, only = "control"', 'fault = "split", range = 2', 'produce = ["late"]'),
+        *("quiet = 2.5", 'fault = "split", range = 3', 'fault = "split", range = 4', "quiet = 2.5"),
+    )
+
+    assert on_demo(written(*steps, top="tries = 2"), "--generation", "G4")[0] == Exit.OK
 
 
 @pytest.mark.slow
