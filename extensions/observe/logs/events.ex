@@ -99,12 +99,26 @@ defmodule Malachi.Recorder.Call do
     |> Map.take([:node, :index, :time, :until, :incarnation, :reply, :effects])
     |> Map.put_new(:until, System.os_time(:millisecond))
     |> Map.put(:args, args)
+    |> Map.update!(:reply, &if(function == :take_journal, do: Term.journal(&1), else: &1))
+    |> Map.update!(:effects, &Enum.map(&1, fn effect -> with_learned(effect) end))
     |> Map.merge(Stamp.both(data, args))
     |> Map.put(:event, String.trim_trailing("#{function}", "?"))
     |> Term.of(options)
     |> Map.update!(:args, &Map.new/1)
     |> Map.merge(placing(data))
+    |> Map.merge(high_water_mark(data))
   end
+
+  # Since v0.30.0, the refusal of a registration names the segments that its sender may lack.
+  defp with_learned(%{reply: {:error, {:range_ahead, _reason, segments}}} = effect),
+    do: Map.put(effect, :learned, Term.learned(segments))
+
+  defp with_learned(effect), do: effect
+
+  defp high_water_mark(%{function: :read_consume, args: [range | _], before: %{durable: marks}}),
+    do: %{durable: Map.get(marks, range, 0)}
+
+  defp high_water_mark(_data), do: %{}
 
   # A produce that registers a segment or fails tells the options of placement. The checker can
   # rank only brokers whose names are atoms.
@@ -120,6 +134,7 @@ defmodule Malachi.Recorder.Call do
   defp argument("segments", listed),
     do: Enum.map(listed, &Map.take(&1, [:id, :range_id, :replica_set, :start_offset, :state]))
 
+  defp argument("commands", entries), do: Term.journal(entries)
   defp argument("byte_size", %{logical: bytes}), do: bytes
   defp argument("roll", roll), do: Map.put_new(roll, :fence_sent_at, nil)
   defp argument(_name, value), do: value
@@ -177,7 +192,7 @@ defmodule Malachi.Recorder.Stamp do
         %{
           ranges: for({range, ids} <- shown, do: range(broker, view, range, ids)),
           topics: for(name <- topics, do: topic(view, name, positions?)),
-          journal: broker.journal && length(broker.journal)
+          journal: broker.journal && length(Malachi.Recorder.Term.journal(broker.journal))
         }
       end
 
@@ -302,23 +317,54 @@ end
 defmodule Malachi.Recorder.Term do
   @moduledoc "Elixir's terms in the shapes of the format."
 
+  @doc "The version of Malachi that runs, or nil."
+  def version, do: with([_ | _] = chars <- Application.spec(:malachi, :vsn), do: "#{chars}")
+
+  @doc "The entries of a journal. Since v0.30.0, not all of them are commands."
+  def journal(entries) do
+    Enum.flat_map(entries, fn
+      {:created, command, {_topic, 0}} -> [command]
+      {:created, {_, topic, bits}, {_topic, root}} -> [{:created_at, topic, bits, root}]
+      {:learned, _topic, segments} -> learned(segments)
+      other -> [other]
+    end)
+  end
+
+  @doc "A journal entry for each segment that a refusal has named."
+  def learned(segments) do
+    for one <- segments do
+      fields = Map.take(one, [:state, :start_offset, :length, :replica_set])
+      fields = Map.merge(fields, %{byte_size: nil, sealed_at: nil})
+      {:learn_segment, one.range_id, one.id, one.replica_set, one.start_offset, fields}
+    end
+  end
+
   def of(%Malachi.Log.Record{} = record, options) do
     hash = :erlang.phash2(record.key, 4_294_967_296)
     known = %{hash: hash, size: Malachi.Log.Record.encoded_size(record), offset: record.offset}
     if options[:values], do: Map.merge(known, Map.take(record, [:key, :value])), else: known
   end
 
+  def of({:range_ahead, reason, _segments}, options), do: of(reason, options)
+
   def of({word, one}, options) when word in [:ok, :error], do: %{word => of(one, options)}
 
-  # The format has no generations, formats of segments, stored sizes or expected replicas.
+  # These commands have gained fields that no check needs, such as formats and stored sizes.
   def of({:commit_offset, group, topic, positions, _generation}, options),
     do: of({:commit_offset, group, topic, positions}, options)
 
-  def of({:register_segment, range, id, replicas, start, _format}, options),
-    do: of({:register_segment, range, id, replicas, start}, options)
+  def of(long, options) when elem(long, 0) == :register_segment and tuple_size(long) > 5,
+    do: of(Enum.take(Tuple.to_list(long), 5), options)
 
-  def of({:seal_segment, id, length, bytes, _stored, at}, options),
-    do: of({:seal_segment, id, length, bytes, at}, options)
+  def of(long, options) when elem(long, 0) == :seal_segment and tuple_size(long) > 5 do
+    [_, id, length, bytes, _stored, at | _] = Tuple.to_list(long)
+    of({:seal_segment, id, length, bytes, at}, options)
+  end
+
+  def of({:delete_segment, id, _cause}, options), do: of({:delete_segment, id}, options)
+
+  def of({:bind_topic_policy, topic, name, _binding}, options),
+    do: of({:bind_topic_policy, topic, name}, options)
 
   def of({:set_segment_replicas, id, replicas, _expected}, options),
     do: of({:set_segment_replicas, id, replicas}, options)

@@ -89,7 +89,8 @@ defmodule Malachi.Recorder do
       :telemetry.attach_many(__MODULE__, Map.keys(@table), &__MODULE__.handle_event/4, options)
 
     since = System.os_time(:millisecond)
-    write(file, Map.merge(Term.of(header, []), %{format: "malachi-events/1", since: since}))
+    own = %{format: "malachi-events/1", version: Term.version(), since: since}
+    write(file, Map.merge(Term.of(header, []), own))
     {:ok, %{file: file, since: since, numbers: %{}, events: 0}}
   end
 

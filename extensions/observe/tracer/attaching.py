@@ -16,6 +16,7 @@ from typing import IO, NamedTuple, get_args
 
 from malachi_model.checker.support.exits import CommandError
 from malachi_model.checker.support.processes import REQUEST
+from malachi_model.reference.releases.v0_30_0.frontend import JOURNAL_ENTRIES
 from malachi_model.spec.commands import Command
 from malachi_model.spec.replies import Refusal
 
@@ -58,12 +59,13 @@ def tracer_program(settings: TracerSettings) -> bytes:
     shared = SHARED.read_bytes().replace(b"Malachi.Recorder", b"MalachiModel.Tracer")
     own = ((HERE / each).read_bytes() for each in ("calls.ex", "session.ex"))
     source = b"\n".join([shared, *own])
+    entries = (*get_args(Command), *JOURNAL_ENTRIES)
     options = {
         "queue_bytes": settings.queue_bytes,
         "delay_ms": DELAY_SECONDS * 1000,
         "skew_ms": settings.skew_ms,
         "values": str(settings.has_values).lower(),
-        "commands": f"~w({' '.join(each.tag for each in get_args(Command))})a",
+        "commands": f"~w({' '.join(each.tag for each in entries)})a",
         "refusals": f"~w({' '.join(_documented_refusals())})a",
     }
     bindings = (

@@ -2,6 +2,7 @@ defmodule MalachiModel.Tracer.Calls do
   @moduledoc "Chooses the functions to trace, and turns their trace messages into events."
 
   alias Malachi.Broker
+  alias Malachi.Broker.{ConsumePage, StoredRead}
   alias Malachi.Cluster.{DSRSM, MetadataMachine, ReplicatedMetadata, ReplicationServer}
   alias MalachiModel.Tracer.{Call, Stamp, Term}
 
@@ -10,15 +11,22 @@ defmodule MalachiModel.Tracer.Calls do
   # These read from a snapshot of the frontend, in any process. They are logged as `read_consume`.
   @readers [:read_consume_view, :read_consume_positioned]
 
-  # These open segments and have no event. When one changes a frontend, a new incarnation begins.
-  @openers [:stream_segment, :produce_primaries]
+  # These have no event, and make changes that no unlogged call of the specification explains. When
+  # one changes a frontend, a new incarnation begins.
+  @unspecified [:stream_segment, :produce_primaries, :delete_topic]
+
+  # Since v0.30.0, a connection reads its pages with the first, and not through `@readers`.
+  @logged [{ConsumePage, [:read]}, {MetadataMachine, [:apply]}]
 
   # The functions that a frontend is given for its effects end in these.
   @effects [
     {ReplicationServer, [:replicate, :append, :read]},
+    {StoredRead, [:read_segment]},
     {ReplicatedMetadata, [:apply_command]},
     {DSRSM, [:command]}
   ]
+
+  @replayed [:topics, :ranges, :segments, :migrating]
 
   @returns [{:exception_trace}]
   @always [{:_, [], @returns}]
@@ -30,10 +38,10 @@ defmodule MalachiModel.Tracer.Calls do
 
   @doc "Sets the trace patterns. Returns the kinds of which every event will be seen."
   def attach(session, broker) do
-    frontend = {Broker, Call.functions() ++ @readers ++ @openers}
+    frontend = {Broker, Call.functions() ++ @readers ++ @unspecified}
     quiet = quiet_ranges(broker)
 
-    for {module, names} <- [frontend, {MetadataMachine, [:apply]} | @effects],
+    for {module, names} <- [frontend | @logged] ++ @effects,
         Code.ensure_loaded?(module),
         {name, arity} <- module.module_info(:exports),
         name in names,
@@ -100,6 +108,7 @@ defmodule MalachiModel.Tracer.Calls do
 
     header = %{
       format: "malachi-events/1",
+      version: Term.version(),
       kinds: kinds,
       since: since,
       skew_ms: options.skew_ms,
@@ -124,7 +133,9 @@ defmodule MalachiModel.Tracer.Calls do
         returned(stacked(state, pid, []), pid, Map.put(call, :until, ms(at)), result)
 
       {[call, outer | more], :return_from} ->
-        outer = %{outer | effects: effects(call, result) ++ call.effects ++ outer.effects}
+        # A read of stored batches is one effect, whichever requests it has needed.
+        inner = if call.module == StoredRead, do: [], else: call.effects
+        outer = %{outer | effects: effects(call, result) ++ inner ++ outer.effects}
         {[], stacked(state, pid, [outer | more])}
 
       {[_call | outer], :exception_from} ->
@@ -136,6 +147,20 @@ defmodule MalachiModel.Tracer.Calls do
   defp stacked(state, pid, stack), do: put_in(state.stacks[pid], stack)
 
   defp ms(at), do: div(at, 1_000_000) + System.time_offset(:millisecond)
+
+  defp effects(%{module: StoredRead}, {:stored, []}), do: []
+
+  defp effects(%{module: StoredRead, args: [_key, offer, copy, offset, max, _limits]}, answer) do
+    reply =
+      case answer do
+        {:stored, batches} -> {:ok, Enum.drop_while(records_in(batches), &(&1.offset < offset))}
+        {:inflated, _why, records} -> {:ok, records}
+        other -> other
+      end
+
+    request = %{primary: copy, segment: offer.segment.id, offset: offset, max: fitting(max, reply)}
+    [%{kind: :read, request: request, reply: reply}]
+  end
 
   defp effects(%{module: ReplicationServer, function: :read, args: args}, reply) do
     request = Map.new(Enum.zip([:primary, :segment, :offset, :max], args))
@@ -153,16 +178,42 @@ defmodule MalachiModel.Tracer.Calls do
 
   defp effects(_call, _result), do: []
 
+  defp records_in(batches) do
+    Enum.flat_map(batches, fn batch ->
+      {:ok, records} = Malachi.Log.BatchFrame.records(batch)
+      records
+    end)
+  end
+
+  # A stored batch is served whole, even if it has more records than were asked for.
+  defp fitting(max, {:ok, records}), do: max(max, length(records))
+  defp fitting(max, _failure), do: max
+
   defp returned(state, pid, %{module: Broker, function: function} = call, result) do
     cond do
       function in @readers -> read(state, call, result)
-      function in @openers -> opened(state, pid, call, result)
+      function in @unspecified -> changed(state, pid, call, result)
       true -> called(state, pid, call, result)
     end
   end
 
+  # These answer no consumer. The connection reads the page again, once it has the room for it.
+  defp returned(state, _pid, %{module: ConsumePage}, {:error, {word, _size}})
+       when word in [:credit, :large_batch],
+       do: {[], state}
+
+  defp returned(state, _pid, %{module: ConsumePage} = call, {:ok, page}) do
+    [view, range, cursor, max | _] = call.args
+    records = page.records ++ Enum.drop(records_in(page.batches), page.skip)
+    args = [view, range, cursor, fitting(max, {:ok, records})]
+    call = Map.merge(call, %{args: args, has_dropped?: page.dropped != []})
+    read(state, call, {:ok, records, page.next, page.skips})
+  end
+
+  defp returned(state, _pid, %{module: ConsumePage} = call, error), do: read(state, call, error)
+
   defp returned(state, pid, %{module: MetadataMachine} = call, result) do
-    {[%{index: index}, command, view], reply} = {call.args, elem(result, 1)}
+    {[%{index: index}, command, view], later, reply} = {call.args, elem(result, 0), elem(result, 1)}
     {name, state} = name(state, pid)
     {applied, logged} = state.indexes[name] || {nil, nil}
 
@@ -173,14 +224,26 @@ defmodule MalachiModel.Tracer.Calls do
         {[], logged}
       else
         time = if applied, do: call.time, else: state.since
-        {[%{event: :snapshot, time: time, index: index - 1, state: Stamp.whole(view)}], index - 1}
+        {[snapshot(view, time, index - 1)], index - 1}
       end
 
     entry = %{event: :command, time: call.time, index: index, previous: previous}
-    known? = known?(command, state.options) and known_reply?(reply, state.options)
-    entries = if known?, do: [Map.merge(entry, %{command: command, reply: reply})], else: []
+
+    # If a command that the specification lacks changes what `judge` replays, a snapshot shows how.
+    entries =
+      cond do
+        known?(command, state.options) and known_reply?(reply, state.options) ->
+          [Map.merge(entry, %{command: command, reply: reply})]
+
+        Map.take(later, @replayed) != Map.take(view, @replayed) ->
+          [snapshot(later, call.time, index)]
+
+        true ->
+          []
+      end
+
     events = for each <- snapshots ++ entries, do: Map.put(each, :vnode, vnode(state, name))
-    state = put_in(state.indexes[name], {index, if(known?, do: index, else: previous)})
+    state = put_in(state.indexes[name], {index, if(entries == [], do: previous, else: index)})
     numbered(state, Term.of(events, []), {:log, labelled(name)}, pid)
   end
 
@@ -193,6 +256,9 @@ defmodule MalachiModel.Tracer.Calls do
   end
 
   defp returned(state, _pid, _effect_outside_a_call, _result), do: {[], state}
+
+  defp snapshot(view, time, index),
+    do: %{event: :snapshot, time: time, index: index, state: Stamp.whole(view)}
 
   defp stored([{:replicate, id, _, _, records, _} | _], {:reply, reply, _}),
     do: [%{event: :append, segment: id, count: length(records), reply: reply}]
@@ -217,6 +283,7 @@ defmodule MalachiModel.Tracer.Calls do
   # Later versions have commands and refusals that the specification lacks. They are left out.
   defp known?(command, options), do: is_tuple(command) and elem(command, 0) in options.commands
 
+  defp known_reply?({:error, {:range_ahead, _reason, _segments}}, _options), do: true
   defp known_reply?({:error, {word, _}}, options), do: word in options.refusals
   defp known_reply?({:error, word}, options), do: word in options.refusals
   defp known_reply?(_reply, _options), do: true
@@ -237,7 +304,7 @@ defmodule MalachiModel.Tracer.Calls do
     numbered(state, [event(data, state.options)], {:frontend, labelled(name)}, pid)
   end
 
-  defp opened(state, pid, %{args: [before | _]}, result) do
+  defp changed(state, pid, %{args: [before | _]}, result) do
     {name, state} = name(state, pid)
     changed = if match?({^before, _}, result), do: [], else: [{:frontend, labelled(name)}]
     {[], %{state | lives: Map.drop(state.lives, changed)}}
@@ -288,12 +355,17 @@ defmodule MalachiModel.Tracer.Calls do
     |> Map.put(:unrecovered?, &(recovers? and Broker.unrecovered?(broker, &1)))
   end
 
-  defp journaled(commands, options), do: Enum.filter(commands, &known?(&1, options))
+  defp journaled(commands, options), do: Enum.filter(Term.journal(commands), &known?(&1, options))
 
   defp event(data, options) do
-    data = specified(%{data | effects: Enum.reverse(data.effects)}, options)
-    event = Call.event(data, values: options.values)
-    if unspecified?(data), do: Map.drop(event, [:before, :after]), else: event
+    call = specified(%{data | effects: Enum.reverse(data.effects)}, options)
+    event = Call.event(call, values: options.values)
+
+    cond do
+      data[:has_dropped?] -> Map.drop(event, [:args, :before, :after])
+      unspecified?(data, options) -> Map.drop(event, [:before, :after])
+      true -> event
+    end
   end
 
   # Returns a call with the signature that the specification has.
@@ -311,14 +383,21 @@ defmodule MalachiModel.Tracer.Calls do
 
   defp specified(data, _options), do: data
 
-  # The specification has no purges and no horizons. Without stamps such a read is not judged.
-  defp unspecified?(%{function: :read_consume, reply: {:ok, _, _, skips}}),
-    do: Enum.any?(skips, &match?(%{cause: :purged}, &1))
+  # The specification has no purges, lost offsets, pending horizons or retired topics. Without
+  # stamps such a call is not judged. Without arguments, the records that a TTL has taken out of a
+  # page do not count as omitted either.
+  defp unspecified?(%{function: :read_consume, reply: {:ok, _, _, skips}}, _options),
+    do: Enum.any?(skips, &(Map.get(&1, :cause, :expired) != :expired))
 
-  defp unspecified?(%{function: :read_consume, args: [range | _], before: before}),
-    do: Enum.any?(before.horizon_pending, &(&1 in [range, {range, true}]))
+  defp unspecified?(%{function: :read_consume, reply: {:error, _}} = data, _options),
+    do: Enum.any?(data.before.horizon_pending, &(&1 in [hd(data.args), {hd(data.args), true}]))
 
-  defp unspecified?(_data), do: false
+  defp unspecified?(%{function: :replay_journal, args: [entries]}, options) do
+    of_groups? = &(elem(&1, 0) in [:open_group, :opened])
+    not Enum.all?(Term.journal(entries), &(known?(&1, options) or of_groups?.(&1)))
+  end
+
+  defp unspecified?(_data, _options), do: false
 
   defp name(state, pid) do
     case state.names[pid] || Process.info(pid, :registered_name) do

@@ -5,8 +5,17 @@ These requests (commands, batches and reads) are the call's effects.
 
 from typing import Any
 
+from malachi_model.checker.conform.frontend.checking.todays_calls import Today
 from malachi_model.checker.conform.frontend.checking.variants import Repairs
-from malachi_model.checker.model.common.terms import Term, field, fields, text, whole, wrong_value
+from malachi_model.checker.model.common.terms import (
+    Term,
+    field,
+    fields,
+    items,
+    text,
+    whole,
+    wrong_value,
+)
 from malachi_model.checker.model.malachi.calls import environment, recorded_calls
 from malachi_model.checker.model.malachi.calls.environment import (
     CommandAnswer,
@@ -18,12 +27,14 @@ from malachi_model.extensions.observe.logs.calls.logged_calls import UNSAID, Log
 from malachi_model.extensions.observe.logs.formats import log_format
 from malachi_model.extensions.observe.logs.formats.log_format import Line, LogEvent, parse_records
 from malachi_model.extensions.observe.logs.formats.stamps import (
+    ONE_VNODE,
     UNKNOWN_OPTIONS,
     Stamp,
     parse_stamp,
     view_of,
 )
 from malachi_model.reference.frontend import Options
+from malachi_model.reference.releases.v0_30_0.opening import LearnSegment, OutdatedView
 from malachi_model.spec import vocabulary
 from malachi_model.spec.commands import RegisterSegment
 from malachi_model.spec.replies import Failed, Records, Sealed, Unexpected
@@ -48,8 +59,9 @@ def parse_call(event: LogEvent) -> LoggedCall:
     args = log_format.parse_arguments(op, line.get("args", {}))
     effects: list[tuple[Effect, object]] = []
     logged = LoggedCall(op, args, effects, line.get("reply", UNSAID), event.header.mode)
-    if event.header.repairs:
-        logged.repairs = Repairs(demanded=event.header.repairs)
+    repairs, release = event.header.repairs, event.header.release
+    if repairs or release:
+        logged.repairs = Repairs(demanded=repairs, today=release and Today(release=release))
     if "effects" in line:
         for effect in log_format.effects_in(line):
             if effect.get("kind") == "policy":
@@ -68,11 +80,7 @@ def parse_effect(term: Line) -> tuple[Effect, object]:
     kind, request, reply = term.get("kind"), term.get("request"), field(term, "reply", "effects")
     if kind == "command":
         effect = CommandEffect(log_format.parse_command(request, "effects.request"))
-        answer = parse_answer(reply, "effects.reply")
-        if term.get("view") is not None:
-            view = view_of(parse_stamp(term["view"], "effects.view"))
-            return effect, CommandAnswer(answer.reply, environment.Installed(view))
-        return effect, answer
+        return effect, with_logged_view(parse_answer(reply, "effects.reply"), term)
     if not isinstance(kind, str) or kind not in REQUESTS:
         raise wrong_value("effects.kind", "command, replicate, read or policy", kind)
     given, name = fields(request, "effects.request"), "effects.request"
@@ -90,6 +98,30 @@ def parse_effect(term: Line) -> tuple[Effect, object]:
     if isinstance(reply, dict) and "ok" in reply:
         return environment.ReadEffect(*parts), Records(parse_records(reply["ok"], "effects.reply"))
     return environment.ReadEffect(*parts), recorded_calls.ANSWERS["read"](reply, "effects.reply")
+
+
+def with_logged_view(answer: CommandAnswer, effect: Line) -> CommandAnswer:
+    """Return the answer to a command, with the view or the segments that came with it."""
+    if effect.get("view") is not None:
+        view = view_of(parse_stamp(effect["view"], "effects.view"))
+    elif effect.get("learned") is not None:
+        view = parse_learned(effect["learned"], "effects.learned")
+    else:
+        return answer
+    return CommandAnswer(answer.reply, environment.Installed(view))
+
+
+def parse_learned(term: Term, name: str) -> OutdatedView:
+    """[TDY-25] Parse the segments that a refusal names, as the reference passes them to a produce.
+
+    The produce keeps its own view, so this one needs no metadata.
+    """
+    ahead = []
+    for each in items(term, name):
+        if not isinstance(entry := log_format.parse_command(each, name), LearnSegment):
+            raise wrong_value(name, "a list of `learn_segment` entries", each)
+        ahead.append((entry.segment_id, entry.segment))
+    return OutdatedView(ONE_VNODE.ring, ONE_VNODE.vnodes, ahead=tuple(ahead))
 
 
 @log_format.with_cache

@@ -188,10 +188,13 @@ class Replay:
 
 
 def replay_on_reference(frontend: Frontend, logged: LoggedCall) -> Answered | None:
-    """Run a logged call on the reference with its repairs; return the frontend and the reply.
+    """Run a logged call by its release and its repairs; return the frontend and the reply.
 
     Returns None if the reference's effects differ from the logged ones.
     """
+    if logged.repairs.today:
+        usual = next(allowed_behaviours(frontend, logged))
+        return None if effects_mismatch(usual, logged) else (usual.front, usual.reply)
     replay, call = Replay(logged), CALLS[logged.op]
     try:
         if repairs := logged.repairs.demanded:

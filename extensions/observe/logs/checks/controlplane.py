@@ -41,6 +41,7 @@ from malachi_model.extensions.observe.logs.formats.stamps import (
 from malachi_model.extensions.observe.logs.results.log_report import LogReport, LogViolation
 from malachi_model.reference import controlplane, vnodes
 from malachi_model.reference.controlplane import Metadata
+from malachi_model.reference.releases.v0_30_0 import topics
 from malachi_model.reference.repair_table import REPAIRS
 from malachi_model.reference.vnodes import View
 from malachi_model.spec import commands, replies
@@ -196,13 +197,31 @@ class CommandLog:
             return None
         command, reply = parse_command(entry[0], "command"), command_reply_of(entry[1], "reply")
         self.index, self._repairs = index, event.header.repairs & OF_PLANE
-        if self._can_predict_reply(command, reply):
+        if self._creates_above_floor(event, command, reply):
+            self._report.tally["commands", ""] += 1
+        elif self._can_predict_reply(command, reply):
             self._check_reply(event, command, reply)
         else:
             self._report.tally["commands", MIDDLE] += 1
             self._apply_unchecked(command, reply)
         self._keep_version(event.place, entry)
         return command, reply
+
+    def _creates_above_floor(self, event: LogEvent, command: Command, reply: CommandReply) -> bool:
+        """[TDY-33] Apply the creation of a topic whose first range is not 0, if that is allowed.
+
+        No snapshot shows the floor for range ids, so the reply is the only source for it.
+        """
+        release = event.header.release
+        match command, reply:
+            case commands.CreateTopic(topic), replies.Created([root]) if root.seq:
+                if not (release and release.has("v0.30.0")) or topic in self._metadata.topics:
+                    return False
+                view = topics.follow_create(view_with(self._metadata), command, root.seq)
+                self._metadata = view.vnodes[vnodes.DEFAULT_VNODE]
+                return root in self._metadata.ranges
+            case _:
+                return False
 
     def _compare_replicas(self, event: LogEvent, index: int, entry: Term) -> None:
         """Report a violation if two control-plane replicas logged different entries at `index`."""
@@ -371,14 +390,15 @@ class CommandLog:
             self.versions.popitem(last=False)
 
 
+def view_with(metadata: Metadata) -> View:
+    """Return a view whose only vnode has this metadata."""
+    return replace(ONE_VNODE, vnodes=Map({vnodes.DEFAULT_VNODE: metadata}))
+
+
 def apply_repaired(
     repairs: frozenset[str], metadata: Metadata, command: Command
 ) -> tuple[Metadata, CommandReply]:
     """Apply a command, with these repairs; return the new metadata and the reply."""
-
-    def view_with(one: Metadata) -> View:
-        """Return a view whose only vnode has this metadata."""
-        return replace(ONE_VNODE, vnodes=Map({vnodes.DEFAULT_VNODE: one}))
 
     def apply_documented(view: View, request: Command) -> tuple[View, CommandReply]:
         """Apply a command as the documented control plane does."""

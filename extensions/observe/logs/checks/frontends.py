@@ -28,6 +28,7 @@ from malachi_model.checker.conform.frontend.checking.variants import (
     missing_repair,
     repair_wrappers,
 )
+from malachi_model.checker.model.common.terms import whole
 from malachi_model.checker.model.malachi.calls.calls import CALLS
 from malachi_model.extensions.observe.logs.calls import logged_calls, stamped
 from malachi_model.extensions.observe.logs.calls.continuity import (
@@ -62,7 +63,7 @@ from malachi_model.spec.freedoms import LEAST, is_documented
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Ok
 from malachi_model.spec.values import replace
-from malachi_model.spec.vocabulary import RangeId, VnodeId
+from malachi_model.spec.vocabulary import Offset, RangeId, VnodeId
 
 STATES = 64
 """The most candidate states that are tracked for a frontend that does not log its state."""
@@ -164,9 +165,7 @@ class FrontendLog:
         call = prepared if type(prepared) is StampedCall else parse_stamped_call(event, logged)
         op, before = logged.op, call.before
         if logged.repairs:
-            call.front = replace(
-                call.front, **{name: getattr(self._memory, name) for name in MEMORY}
-            )
+            call.front = self._with_memory(event, logged, call.front)
         if change := self._last.compare_stamp(event, before, self._learned):
             mismatch, earlier = change
             part = {**FIELDS, "journal": "journal"}.get(mismatch.rule_id, "view")
@@ -208,6 +207,13 @@ class FrontendLog:
         self._last.remember(call.after, event.place, is_new_view=is_new_view)
         if not CALLS[op].is_query:
             self._states = []
+
+    def _with_memory(self, event: LogEvent, logged: LoggedCall, frontend: Frontend) -> Frontend:
+        """Add the fields of `MEMORY` to the frontend that a stamp shows."""
+        frontend = replace(frontend, **{name: getattr(self._memory, name) for name in MEMORY})
+        if event.header.release and logged.op == "read_consume":
+            return with_logged_mark(event, logged.args["range"], frontend)
+        return frontend
 
     def _run_stamped(self, event: LogEvent, call: StampedCall, read: Read | None) -> Outcome:
         """Replay a call from the state that its event logs, and return the `Outcome`."""
@@ -262,7 +268,7 @@ class FrontendLog:
         if not unshown or not logged_calls.replay_exactly(frontend, logged, check):
             return
         for name in unshown:
-            without = replace(logged, repairs=Repairs(demanded=demanded - {name}))
+            without = replace(logged, repairs=replace(logged.repairs, demanded=demanded - {name}))
             if not logged_calls.replay_exactly(frontend, without, check):
                 shown.add(name)
 
@@ -389,6 +395,13 @@ class FrontendLog:
         )
 
 
+def with_logged_mark(event: LogEvent, range_id: RangeId, frontend: Frontend) -> Frontend:
+    """[TDY-5] Give a frontend the high-water mark of a logged read, by default its counter."""
+    mark = event.fields.get("durable")
+    mark = frontend.offsets.get(range_id, 0) if mark is None else whole(mark, "durable")
+    return replace(frontend, durable=frontend.durable.set(range_id, Offset(mark)))
+
+
 def judge_take_journal(
     frontend: Frontend, logged: LoggedCall, before: Stamp, after: Stamp, known: tuple[Command, ...]
 ) -> Outcome:
@@ -450,6 +463,8 @@ def why_event_incomplete(event: LogEvent, logged: LoggedCall, frontend: Frontend
         return "a command does not show the view that came with its answer"
     match logged.reply:
         case {"error": ["insufficient_domains", *_]} if frontend.options.min_domains is None:
+            return "the options of the frontend are not known"
+        case {"error": "insufficient_replicas"} if not frontend.options.brokers[1:]:
             return "the options of the frontend are not known"
         case _:
             return why_reply_missing(logged) if logged.op in stamped.PRODUCES else ""

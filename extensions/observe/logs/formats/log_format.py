@@ -29,9 +29,11 @@ from malachi_model.checker.support.wording import unknown
 from malachi_model.extensions.observe.logs.formats.times import UNITS, parse_time
 from malachi_model.reference import hashing, vnodes
 from malachi_model.reference.producing import encoded_size
+from malachi_model.reference.releases import Release, release_for
+from malachi_model.reference.releases.v0_30_0.opening import LearnSegment
 from malachi_model.reference.vnodes import View
 from malachi_model.spec import vocabulary
-from malachi_model.spec.commands import Command, RegisterSegment
+from malachi_model.spec.commands import Command, RegisterSegment, SealSegment
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Broker, Offset, RangeId, Roll, Segment, SegmentId, VnodeId
 
@@ -74,6 +76,10 @@ MODES: tuple[Mode, ...] = ("raft", "authoritative")
 KEPT = 1024
 """The most decoded values that each decoder of JSON values keeps in its cache."""
 
+VERSION = re.compile(r"v?(\d{1,9})\.(\d{1,9})\.(\d{1,9})([-+][\w.+-]{1,50})?", re.ASCII)
+FIRST_MODELLED = "0.27.0"
+"""The version that a node reports if it is built from the commit of the oldest modelled release."""
+
 ZEROS = bytes.maketrans(b"-123456789", b"0" * 10)
 LONG = b"0" * 20
 """A run of 20 zeros, used to find numbers that may not fit into 64 bits.
@@ -103,6 +109,8 @@ class LogHeader:
     is_placement_own: bool = False
     repairs: frozenset[str] = frozenset()
     """The repairs that the nodes in this file have to follow."""
+    release: Release | None = None
+    """The release whose rules they have to follow; None for the documented protocol."""
     is_ended: bool = False
     """Whether the file's footer has been read."""
     has_gap: bool = False
@@ -135,6 +143,7 @@ def parse_header(line: Line) -> LogHeader:
     header = LogHeader(frozenset(kinds), line.get("mode", "raft"), repairs=repairs_in_header(line))
     header.is_placement_own = line.get("placement") == "own"
     header.time_unit = line.get("time_unit")
+    header.release = parse_release(line.get("version"))
     if "skew_ms" in line:
         header.skew = min(count(line["skew_ms"], "skew_ms"), 1 << 64)  # it is added to floats
     if "since" in line:
@@ -145,6 +154,20 @@ def parse_header(line: Line) -> LogHeader:
         tokens = codec_for(tuple[tuple[VnodeId, int], ...]).decode(line["vnodes"], "vnodes")
         header.ring = vnodes.sharded(tokens)
     return header
+
+
+def parse_release(version: terms.Term) -> Release | None:
+    """Return the release by which a version of Malachi is judged. Raises MalformedError.
+
+    Versions before `FIRST_MODELLED` lack features of every release. They, and a log that gives no
+    version, are judged by the documented protocol.
+    """
+    if version is None:
+        return None
+    if not (isinstance(version, str) and (found := VERSION.fullmatch(version))):
+        raise terms.wrong_value("version", 'a version of Malachi, such as "0.30.0"', version)
+    numbers = ".".join(found.groups()[:3])
+    return release_for(numbers) if Release(numbers, "").has(FIRST_MODELLED) else None
 
 
 def parse_json(raw: bytes) -> Any:  # noqa: ANN401 # any value of JSON
@@ -311,10 +334,16 @@ def parse_segment_id(term: terms.Term, name: str) -> SegmentId:
 def parse_command(term: terms.Term, name: str) -> Command:
     """Parse a command, accepting a negative start offset in a registration.
 
-    A bug in the protocol lets correct frontends register such offsets.
+    A bug in the protocol lets correct frontends register such offsets. Since v0.30.0, registrations
+    and seals have more fields, which no check needs.
     """
     match term:
-        case [RegisterSegment.tag, range_id, segment_id, replicas, start]:
+        case [SealSegment.tag, segment_id, length, size, _stored_size, sealed_at, *_]:
+            return parse_command([SealSegment.tag, segment_id, length, size, sealed_at], name)
+        case [LearnSegment.tag, *_]:
+            entry: LearnSegment = codec_for(Command).decode(term, name)
+            return replace(entry, segment=replace(entry.segment, range_id=entry.range_id))
+        case [RegisterSegment.tag, range_id, segment_id, replicas, start, *_]:
             ids = range_id_of(range_id, name), parse_segment_id(segment_id, name)
             return RegisterSegment(*ids, brokers_of(replicas, name), Offset(whole(start, name)))
         case _:

@@ -24,6 +24,9 @@ HEADER = open_record(
     kinds=json_schemas.with_description(
         "The kinds of which the nodes log every event.", array({"enum": list(KINDS)})
     ),
+    version=json_schemas.with_description(
+        "The version of Malachi that the nodes run.", json_schemas.or_null(WORD)
+    ),
     mode={"enum": list(MODES)},
     repairs=json_schemas.with_description("The repairs that the nodes have.", array(WORD)),
     skew_ms=json_schemas.with_description("By how much a clock is off at most.", COUNT),
@@ -43,6 +46,10 @@ EFFECT = open_record(
         "Of a command: its entry in the replicated log.", json_schemas.or_null(COUNT)
     ),
     view=json_schemas.ref("stamp"),
+    learned=json_schemas.with_description(
+        "Of a refused registration: a `learn_segment` for each segment that the refusal names.",
+        array(json_schemas.ref("command")),
+    ),
 )
 RECORD = json_schemas.any_of(
     open_record(
@@ -110,6 +117,9 @@ def events_schema() -> Schema:
         ),
         unlogged=json_schemas.with_description(
             "By kind, the calls so far that have no event.", json_schemas.string_map(COUNT)
+        ),
+        durable=json_schemas.with_description(
+            "Of a `read_consume`: the range's high-water mark, if it is not the counter.", COUNT
         ),
         before=json_schemas.ref("stamp"),
         after=json_schemas.ref("stamp"),

@@ -15,6 +15,7 @@ from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.values import json_scalars
 from malachi_model.extensions.observe.logs.formats.log_format import KIND_OF, STORE_KINDS, Line
 from malachi_model.extensions.observe.logs.results.log_report import LogReport
+from malachi_model.reference.releases.v0_30_0.opening import LearnSegment
 from malachi_model.spec.commands import RegisterSegment, SetSegmentReplicas
 
 KEPT = 4096
@@ -22,7 +23,7 @@ KEPT = 4096
 
 Further brokers keep their full names.
 """
-REPLICAS_AT = {RegisterSegment.tag: 3, SetSegmentReplicas.tag: 2}
+REPLICAS_AT = {RegisterSegment.tag: 3, LearnSegment.tag: 3, SetSegmentReplicas.tag: 2}
 """The index of the replica list in an encoded command, by the command's tag."""
 FIELDS = ("args", "options", "command", "reply")
 """The fields of an event that may name brokers, apart from its effects and logged states."""
@@ -66,6 +67,7 @@ class BrokerNames:
         for effect in as_list(line.get("effects")):
             if type(effect) is dict:
                 self._rename_in_term(effect.get("request"))
+                self._rename_in_term(effect.get("learned"))
                 self._rename_in_stamp(effect.get("view"))
         return self._found_structured_name
 

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from malachi_model.checker.model.malachi.calls.repairs import protocol_adjective
+from malachi_model.checker.report.malachi.runs.protocol_titles import release_title
 from malachi_model.checker.support.exits import Exit
 from malachi_model.checker.support.verdicts import (
     Checklist,
@@ -34,6 +35,7 @@ from malachi_model.extensions.observe.logs.results.repair_coverage import (
     RepairCoverage,
     repair_coverage,
 )
+from malachi_model.reference.releases import RELEASES, Release
 from malachi_model.spec.clauses import sentence_of
 from malachi_model.spec.vocabulary import RangeId, SegmentId
 
@@ -178,6 +180,8 @@ class LogReport:
     """The kinds of events that are logged completely, according to at least one header."""
     repairs: frozenset[str] = frozenset()
     """The repairs that the user says every node has, beside those that its header names."""
+    releases: set[Release] = field(default_factory=set)
+    """The releases by whose rules some file is judged."""
     claimed_repairs: set[str] = field(default_factory=set)
     """The repairs that the user or any header names."""
     shown_repairs: set[str] = field(default_factory=set)
@@ -211,6 +215,7 @@ class LogReport:
         """Note a header's clock skew and logged kinds, and add the user's repairs to the header."""
         header.repairs |= self.repairs
         self.claimed_repairs |= header.repairs
+        self.releases.update(filter(None, [header.release]))
         self.kinds |= header.kinds
         self.margin = max(self.margin, 2 * (header.skew or 0))
 
@@ -332,8 +337,16 @@ class LogReport:
             items.append(Passed("the events", self.events, "event"))
             items += self._items_of_checks(required)
             items += self.repair_coverage().unchecked_items()
-        protocol = protocol_title(protocol_adjective(self.claimed_repairs | self.repairs))
-        return Checklist(protocol, claim, items, limits)
+        return Checklist(self._protocol, claim, items, limits)
+
+    @property
+    def _protocol(self) -> str:
+        """The title of the rules by which the log is judged."""
+        repairs = self.claimed_repairs | self.repairs
+        if not self.releases:
+            return protocol_title(protocol_adjective(repairs))
+        titles = " and ".join(release_title(each) for each in RELEASES if each in self.releases)
+        return f"{titles} with {counted(len(repairs), 'repair')}" if repairs else titles
 
     def exit(self, required: Collection[str] | None = None, *, allows_harm: bool = False) -> Exit:
         """Return the exit code that this log has by itself."""
