@@ -238,13 +238,13 @@ def test_the_manual_shows_what_a_defect_prints(capsys, tmp_path, monkeypatch):
 
 @pytest.mark.parametrize(
     ("page", "names"),
-    [("check-a-cluster.md", ["pause"]), ("live.md", ["kill", "split"])],
+    [("check-a-cluster.md", ["pause", "split"]), ("live.md", ["kill", "split"])],
 )
 def test_the_fault_files_of_the_manual_are_read_and_their_commands_are_valid_shell(
     page, names, tmp_path
 ):
     blocks = BLOCK.findall((ROOT / "extensions/observe/docs" / page).read_text("utf-8"))
-    (text,) = (text for _, kind, text in blocks if kind == "toml" and "\ndo = " in text)
+    text = "\n".join(text for _, kind, text in blocks if kind == "toml" and "\ndo = " in text)
     (tmp_path / "faults.toml").write_text(text)
 
     faults = read_plan(tmp_path / "faults.toml").faults
