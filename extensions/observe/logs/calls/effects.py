@@ -61,7 +61,8 @@ def parse_call(event: LogEvent) -> LoggedCall:
     logged = LoggedCall(op, args, effects, line.get("reply", UNSAID), event.header.mode)
     repairs, release = event.header.repairs, event.header.release
     if repairs or release:
-        logged.repairs = Repairs(demanded=repairs, today=release and Today(release=release))
+        today = None if release is None else Today(release=release)
+        logged.repairs = Repairs(demanded=repairs, today=today)
     if "effects" in line:
         for effect in log_format.effects_in(line):
             if effect.get("kind") == "policy":
