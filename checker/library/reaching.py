@@ -12,7 +12,7 @@ from malachi_model.checker.machine.questions import as_condition
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.machine.transitions import states_in
 from malachi_model.checker.model.cases.case_files import case_to_toml
-from malachi_model.checker.model.cases.case_types import ScopeCase, Setup
+from malachi_model.checker.model.cases.case_types import Found, ScopeCase, Setup
 from malachi_model.checker.model.cases.scope_runs import (
     budget_model,
     case_of,
@@ -60,7 +60,9 @@ class ReachResult:
             raise ValueError("there is no witness with a step, and so nothing to save")
         if self._case is None:
             raise ValueError("a case cannot hold your `rules`: print the witness instead")
-        return case_to_toml(with_built_in_violation(self._case, budget_model(self._case.setup)))
+        case = self._case
+        found = Found(case.invariant, case.heading.about, is_witness=True)
+        return case_to_toml(with_built_in_violation(case, budget_model(case.setup), found))
 
 
 def negated(model: Model, condition: Callable[[State], object]) -> Model:

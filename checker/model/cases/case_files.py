@@ -33,11 +33,23 @@ from malachi_model.spec.clauses import clauses
 
 STEPS = re.compile(r"^[ \t]*\[\[[ \t]*steps[ \t]*\]\]", re.MULTILINE)
 
-CASE = ("format", "name", "about", "clauses", "world", "plane", "target", "breaks", "steps")
+CASE = (
+    "format",
+    "name",
+    "about",
+    "clauses",
+    "world",
+    "plane",
+    "target",
+    "breaks",
+    "found",
+    "steps",
+)
 NAMES = ("scope", "defect", "finding", "remedy")
 SETUP_KEYS = (*NAMES, "all_repairs", "release", "with", "adapter", "excuses_open_bugs", "violated")
 PLANE = ("mode", "vnodes", "policies")
 BREAKS = ("law", "step", "loop")
+FOUND = ("name", "sentence", "harm", "loop", "witness")
 SCOPE_STEP_KEYS = ("step", "outcome", "state")
 BY_PATH = ("reply_at", "state", "plane", "store")
 EXPECTED = ("reply", "effects", *BY_PATH)
@@ -155,6 +167,8 @@ def case_of(term: dict[str, terms.Term]) -> Case:
             "a case has either a [plane], for calls, or a [world], for the steps of a scope:"
             ' to write down an incident, add [plane] with mode = "raft"'
         )
+    if "found" in term and "world" not in term:
+        raise terms.MalformedError("only a case with a [world] can have a [found]: remove it")
     heading = parse_heading(term)
     steps = [fields(each, "a step") for each in items(field(term, "steps", ""), "steps")]
     # A scope can violate an invariant in its initial state, and that counterexample has no step.
@@ -173,7 +187,8 @@ def case_of(term: dict[str, terms.Term]) -> Case:
         setup = parse_scope_table(table)
         violated = text(table["violated"], "world.violated") if "violated" in table else None
         taken = tuple(parse_scope_step(number, step) for number, step in enumerate(steps, 1))
-        case = ScopeCase(heading, setup, taken, breaks, violated)
+        found = parse_found(fields(term["found"], "found"), len(steps)) if "found" in term else None
+        case = ScopeCase(heading, setup, taken, breaks, violated, found=found)
         release = text(table["release"], "world.release") if "release" in table else None
         return on_its_release(with_inferred_fields(case), release)
     said = fields(term["plane"], "plane")
@@ -233,6 +248,21 @@ def parse_breaks(term: dict[str, terms.Term], steps: int) -> case_types.Breaks:
     if loop is not None and loop > steps:
         raise terms.MalformedError(f"breaks.loop is {loop}, and the last step is {steps}")
     return case_types.Breaks(text(field(term, "law", "breaks"), "breaks.law"), at, loop)
+
+
+def parse_found(term: dict[str, terms.Term], steps: int) -> case_types.Found:
+    """Parse the `[found]` table, which keeps what a search said of the case's last state."""
+    reject_unknown_keys(term, FOUND, "found")
+    loop = count(term["loop"], "found.loop") if "loop" in term else None
+    if loop is not None and loop > steps:
+        raise terms.MalformedError(f"found.loop is {loop}, and the last step is {steps}")
+    return case_types.Found(
+        text(field(term, "name", "found"), "found.name"),
+        text(term.get("sentence", ""), "found.sentence"),
+        text(term.get("harm", ""), "found.harm"),
+        loop,
+        terms.as_boolean(term.get("witness", False), "found.witness"),
+    )
 
 
 def parse_scope_step(number: int, term: dict[str, terms.Term]) -> case_types.ScopeStep:
@@ -374,6 +404,9 @@ def case_to_toml(case: Case) -> str:
     tables = _setup_tables(case)
     if breaks is not None:
         tables["breaks"] = {"law": breaks.invariant, **_given(step=breaks.step, loop=breaks.loop)}
+    if isinstance(case, ScopeCase) and (found := case.found):
+        texts = _given(name=found.name, sentence=found.sentence or None, harm=found.harm or None)
+        tables["found"] = texts | _given(loop=found.loop, witness=found.is_witness or None)
     blocks += (f"[{name}]\n{toml_lines(table)}" for name, table in tables.items())
     blocks += map(_step_block, case.steps)
     return "\n".join(blocks)

@@ -73,6 +73,20 @@ class Breaks:
 
 
 @dataclass(frozen=True, slots=True)
+class Found:
+    """What a search found at a run's end, if playing the case does not test that again."""
+
+    name: str
+    """The violated property, or the condition of `--reach`."""
+    sentence: str = ""
+    harm: str = ""
+    loop: int | None = None
+    """As in `Breaks`."""
+    is_witness: bool = False
+    """Whether the run reaches a condition, and so violates nothing."""
+
+
+@dataclass(frozen=True, slots=True)
 class ScopeStep:
     """One step of a case that runs in a scope."""
 
@@ -95,6 +109,7 @@ class ScopeCase:
     """The invariant that the run violated when its file was saved; empty if that is unknown."""
     migrations: tuple[str, ...] = field(default=(), compare=False)
     """How the case differs from its file, which an earlier version saved."""
+    found: Found | None = None
 
     @property
     def is_regression_test(self) -> bool:

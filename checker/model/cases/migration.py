@@ -4,10 +4,11 @@ A case records in `[world]` what its run was played with. Version 0.9.0 had no s
 its files we infer them. Each inference that matters adds a sentence to `ScopeCase.migrations`.
 """
 
+import re
 from dataclasses import replace
 
 from malachi_model.checker.machine.moves import FAILED, SETTLING
-from malachi_model.checker.model.cases.case_types import ScopeCase
+from malachi_model.checker.model.cases.case_types import Found, ScopeCase
 from malachi_model.checker.model.common.scopes_file import listed_entries
 from malachi_model.checker.model.common.terms import MalformedError, require_known
 from malachi_model.checker.model.malachi.scopes.name_parts import (
@@ -21,6 +22,7 @@ from malachi_model.reference.releases import NAMED, NEWEST, OLDEST, RELEASES
 from malachi_model.reference.repair_table import REPAIRS
 
 OLD_ADAPTER_RUN = "A run of your frontend. Give it to `check` or `explore`, with --adapter"
+OLD_FOUND = re.compile(r"This run was found for (\w+), which is not checked when it is played\.")
 OLD_EXCUSE = ". Open bugs do not fail it"
 
 
@@ -30,6 +32,9 @@ def with_inferred_fields(case: ScopeCase) -> ScopeCase:
     if not setup.is_of_adapter and case.heading.about == OLD_ADAPTER_RUN + OLD_EXCUSE:
         case = replace(case, setup=replace(setup, excuses_open_bugs=True))
         notes.append("with --adapter, open bugs do not fail it, as its description says")
+    if case.found is None and (said := OLD_FOUND.fullmatch(case.heading.about)):
+        # Only a witness is named after its condition.
+        case = replace(case, found=Found(said[1], is_witness=said[1] == case.heading.name))
     # This step exists only where an invariant fails at rest, so the run was a counterexample.
     if case.breaks is None and case.violated is None and case.steps[-1].step == SETTLING:
         case = replace(case, violated=str(case.steps[-1].state.get(f"{FAILED}[0]", "")))

@@ -270,19 +270,28 @@ def budget_model(setup: Setup) -> CaseModel:
     return CaseModel(with_users_code(scope, setup.experiment).build(), scope.show)
 
 
-def with_built_in_violation(case: case_types.ScopeCase, stage: CaseModel) -> case_types.ScopeCase:
+def with_built_in_violation(
+    case: case_types.ScopeCase, stage: CaseModel, found: case_types.Found
+) -> case_types.ScopeCase:
     """Return a case that plays without the user's functions, since a case never loads code.
 
-    It expects the first violation of its scope's own invariants, if its run has one.
+    It expects the first violation of its scope's own properties, if its run has one. If that is not
+    what the search has `found`, the case keeps that result as well.
     """
-    plain = replace(case, breaks=None)
-    broken = ScopeRun(plain, stage).result().broken
-    if case.breaks and case.invariant not in {it.invariant for it in broken}:
-        about = f"This run was found for {case.invariant}, which is not checked when it is played."
-        plain = replace(plain, heading=replace(case.heading, about=about))
-    if not broken:
-        return plain
-    return replace(plain, breaks=case_types.Breaks(broken[0].invariant, broken[0].step))
+    broken = ScopeRun(case, stage).result().broken
+    if any(it.invariant == case.invariant and it.step == len(case.steps) for it in broken):
+        return case
+    breaks = case_types.Breaks(broken[0].invariant, broken[0].step) if broken else None
+    if found.name in {it.invariant for it in broken}:
+        return replace(case, breaks=breaks)
+    heading = replace(case.heading, about=f"{found_text(found)} `judge` does not test that again.")
+    return replace(case, heading=heading, breaks=breaks, found=found)
+
+
+def found_text(found: case_types.Found) -> str:
+    """Say what a search has found in a saved run."""
+    verb = "reached" if found.is_witness else "violated"
+    return f"When it was saved, this run {verb} {found.name}."
 
 
 def new_values(before: Parts, after: Parts) -> dict[str, Term]:

@@ -34,14 +34,18 @@ from malachi_model.checker.support.wording import counted
 from malachi_model.extensions.observe.explorer.excerpts import unpack_excerpt
 from malachi_model.extensions.tools.explorer.stepping import open_run, subjects
 from malachi_model.extensions.tools.explorer.stepping.case_stepping import CASE, NEXT, Stepper
-from malachi_model.extensions.tools.explorer.stepping.causes import cause_in_machine, cause_of
+from malachi_model.extensions.tools.explorer.stepping.causes import (
+    cause_in_machine,
+    cause_of,
+    named_cause,
+)
 from malachi_model.extensions.tools.explorer.stepping.harms import Harm, harm_of
 from malachi_model.extensions.tools.explorer.stepping.lessons import all_lessons, lessons
 from malachi_model.extensions.tools.explorer.stepping.machine_stepping import (
     ARRIVALS,
     MachineStepper,
 )
-from malachi_model.extensions.tools.explorer.stepping.open_run import Walk, violations_of_run
+from malachi_model.extensions.tools.explorer.stepping.open_run import Walk
 from malachi_model.extensions.tools.explorer.stepping.screen_types import (
     Guide,
     Panel,
@@ -58,6 +62,7 @@ from malachi_model.extensions.tools.explorer.stepping.stages import (
     Path,
     readable,
     trace_of,
+    violations_of_run,
 )
 from malachi_model.extensions.tools.explorer.stepping.subjects import (
     REMEDY,
@@ -109,13 +114,16 @@ def _apply_request(walk: Walk, request: ScreenRequest) -> Screen:
     if request.swap and walk.beside:
         walk.swap_rules()
     screen, opened = screen_of(walk), walk.left_run()
-    way_back = opened.as_branch() if opened else None
+    way_back, about = opened.as_branch() if opened else None, screen.about
+    if opened:
+        about = f"{about.removesuffix('.')}. {LEFT_IT}" if about else LEFT_IT
     return replace(
         screen,
-        about=f"{screen.about} {LEFT_IT}".strip() if opened else screen.about,
+        about=about,
         left=before if last.token and last not in walk.path else way_back,
         searched=walk.search(request.search) if request.search else None,
         saved=walk.as_case() if request.save else "",
+        saved_remark=walk.remark_on_case() if request.save else "",
         diagram=diagram_of(walk) if request.draw else "",
     )
 
@@ -123,9 +131,8 @@ def _apply_request(walk: Walk, request: ScreenRequest) -> Screen:
 def shown_steps(walk: Walk) -> tuple[ShownStep, ...]:
     """Return a run's steps for display, with marks for its defect and the bugs that matter."""
     steps = walk.path[-1].shown or (ShownStep(each.label) for each in walk.path[1:])
-    kept = keep_relevant_bugs(
-        steps, protocol_bug_of(walk.rule), violations_of_run(walk.path).keys()
-    )
+    bug = walk.subject.bug.protocol_bug if walk.subject.bug else protocol_bug_of(walk.rule)
+    kept = keep_relevant_bugs(steps, bug, violations_of_run(walk.path).keys())
     stage = walk.stage
     if not (isinstance(stage, ModelStepper) and isinstance(evidence_named(walk.rule), Defect)):
         return kept
@@ -157,6 +164,8 @@ def screen_of(walk: Walk) -> Screen:
     for last, visit in enumerate(walk.path):
         for loop in visit.loops.values():
             opened |= dict.fromkeys(range(loop + 1, last + 1), "↺ may repeat for ever")
+        if visit.found and visit.found.is_witness:
+            opened[last] = f"● reaches {visit.found.name}"
     planned = subject.recorded if guide is not None and guide.back is None else walk.tokens
 
     def sort_key(choice: Choice) -> tuple[bool, bool, bool, str]:
@@ -185,12 +194,12 @@ def screen_of(walk: Walk) -> Screen:
         scope=walk.scope if walk.rule == subject.rule else subject.scope,
         notices=walk.notices,
         at=walk.at,
-        labels=[readable(each.label) for each in steps],
+        labels=[_step_text(each.label, at) for at, each in enumerate(steps)],
         breaking=sorted({each.step for each in violations_of_run(walk.path).values()}),
         noted=[at for at, each in enumerate(walk.path) if each.notes],
         flags=opened | {each.step: f"✗ {each.verb}" for each in saved_failure(walk, walk.path)},
         sides=panels_of(walk),
-        choices=[each._replace(label=readable(each.label)) for each in choices],
+        choices=[each._replace(label=_step_text(each.label, walk.at + 1)) for each in choices],
         ahead=ahead,
         beside=walk.beside,
         switches=[
@@ -200,6 +209,11 @@ def screen_of(walk: Walk) -> Screen:
         messages=messages,
         meaning=meaning,
     )
+
+
+def _step_text(label: str, number: int) -> str:
+    """Return a label for people. A script's own number is left out where the step has the same."""
+    return readable(label).removeprefix(f"{number}: ")
 
 
 def screen_of_log(link: links.Link, request: ScreenRequest) -> Screen:
@@ -293,7 +307,12 @@ def panel_of(walk: Walk, rule: str, path: Path, picture: list[Box], notes: list[
         shown_violations(stage, path, rule, case.breaks.invariant if case and case.breaks else "")
     )
     verdict = f"{counted(len(broken), 'invariant')} violated"
-    if excuses := sorted({each.excuse for each in violations_of_run(path).values()} - {""}):
+    excuses = sorted({each.excuse for each in violations_of_run(path).values()} - {""})
+    bug, recorded = walk.subject.bug, walk.subject.recorded
+    if bug and rule == walk.subject.rule and tuple(it.token for it in path[1:]) == recorded:
+        # The run may trigger other bugs on its way, and an excuse names the first of them.
+        broken, excuses = [replace(it, cause=named_cause(bug.name)) for it in broken], [bug.name]
+    if excuses:
         verdict += f"; known cause: {causes_text(excuses)}"
     if not broken:
         judged = len(stage.invariants)
@@ -306,10 +325,15 @@ def panel_of(walk: Walk, rule: str, path: Path, picture: list[Box], notes: list[
         picture,
         verdict + " in the reference, which the picture shows" * bool(failed),
         failed + broken,
-        [*map(readable, notes), *path[-1].notes],
+        [*map(readable, notes), *path[-1].notes, *_witness_notes(path)],
         _printed_values(stage, path),
         _invariant_lines(stage),
     )
+
+
+def _witness_notes(path: Path) -> Iterator[str]:
+    if (found := path[-1].found) and found.is_witness:
+        yield f"This state meets the condition {found.name}. {found.sentence}".rstrip()
 
 
 def _invariant_lines(stage: Stepper) -> list[str]:
@@ -373,7 +397,7 @@ def shown_violations(stage: Stepper, path: Path, rule: str, first: str) -> Itera
         )
         plain = spec_rule_violation(each.step, said, each.rule_id)
         if isinstance(stage, MachineStepper):
-            named = f"{each.invariant}: {each.sentence.removesuffix('.')}"
+            named = ": ".join(dict.fromkeys((each.invariant, each.sentence.removesuffix("."))))
             yield replace(
                 plain, rule_id="", invariant=named, cause=cause_in_machine(stage, each, path)
             )

@@ -2,9 +2,9 @@
 
 import json
 from contextlib import suppress
+from hashlib import blake2b
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler
-from secrets import token_urlsafe
 from socketserver import ThreadingTCPServer
 from threading import Lock
 
@@ -19,6 +19,7 @@ FILES = {"/": "index.html", "/engine.js": "engine-server.js"} | {f"/{it}": it fo
 LONGEST = 200
 """The longest link that is printed in full; a longer one gets a short address that redirects."""
 FORWARD = '<!doctype html><link rel="icon" href="data:,"><script>location.replace({})</script>'
+UNKNOWN = "A short address opens only while `malachi-model explore` runs with the same file"
 JSON = "application/json"
 ONE_AT_A_TIME = Lock()
 """The lock that serialises requests, as all browser tabs share the cache of visited states."""
@@ -37,11 +38,12 @@ class ExplorerServer(ThreadingTCPServer):
     def register_url(self, link: str) -> str:
         """Return the URL of a link; for a long link, register and return a short redirect.
 
-        A shortened URL cannot be guessed, because a link may contain records.
+        A link may contain records, so only who has the link can guess its short URL. That stays the
+        same when the explorer is started again.
         """
         if len(link) <= LONGEST:
             return f"{self.address}#{link}".removesuffix("#")
-        name = token_urlsafe(12)
+        name = blake2b(link.encode(), digest_size=12).hexdigest()
         self.links[f"/{name}"] = link
         return self.address + name
 
@@ -71,7 +73,7 @@ class Handler(BaseHTTPRequestHandler):
             # A header could not hold every link. Links are quoted, and so have no markup.
             self.send(FORWARD.format(json.dumps(f"/#{link}")).encode(), "text/html")
         elif found is None:
-            self.send_error(HTTPStatus.NOT_FOUND)
+            self.send_error(HTTPStatus.NOT_FOUND, explain=UNKNOWN)
         else:
             self.send((WEB / found).read_bytes(), TYPES[found.rpartition(".")[2]])
 

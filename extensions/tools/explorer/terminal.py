@@ -10,7 +10,6 @@ from shutil import get_terminal_size
 from malachi_model.checker.support.output import flush_stdout, is_terminal, say
 from malachi_model.checker.support.wording import printable, wrapped
 from malachi_model.extensions.tools.explorer import screens
-from malachi_model.extensions.tools.explorer.stepping.open_run import SECONDS
 from malachi_model.extensions.tools.explorer.stepping.screen_types import (
     Film,
     Guide,
@@ -19,6 +18,7 @@ from malachi_model.extensions.tools.explorer.stepping.screen_types import (
     ScreenRequest,
     ShownViolation,
 )
+from malachi_model.extensions.tools.explorer.stepping.searching import SECONDS
 from malachi_model.extensions.tools.explorer.stepping.subjects import MenuEntry, catalog
 from malachi_model.extensions.tools.explorer.views.links import ExplorerError
 from malachi_model.extensions.tools.explorer.views.picture import Box
@@ -292,10 +292,10 @@ class Terminal:
                 self.perform(ScreenRequest(rest))
                 return self.opening_lines()
             case "s" if rest:
-                text = screens.handle_request(replace(here, save=True)).saved
+                saved = screens.handle_request(replace(here, save=True))
                 steps = len(screen.labels) - 1
                 cut = f"It ends here, at step {screen.at} of {steps}." * (screen.at < steps)
-                return [save_case(Path(rest), text), cut]
+                return [save_case(Path(rest), saved.saved), f"{cut} {saved.saved_remark}".strip()]
             case "a" if screen.guide and (answers := screen.guide.answers):
                 chosen = answers[parse_number(rest, 1, len(answers)) - 1]
                 return [f"{'Right.' if chosen.is_right else 'No.'} {chosen.why}"]

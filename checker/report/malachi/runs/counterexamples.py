@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from malachi_model.checker.machine.scopes.scope_types import Scope
+from malachi_model.checker.machine.transitions import harm_at_end
 from malachi_model.checker.report.common.narrators import narrator_of
 from malachi_model.checker.report.malachi.runs.malachi_stories import (
     RunStory,
@@ -34,7 +35,7 @@ from malachi_model.checker.versions.edits import edited_definitions
 from malachi_model.spec.clauses import clauses
 
 if TYPE_CHECKING:
-    from malachi_model.checker.model.cases.case_types import Setup
+    from malachi_model.checker.model.cases.case_types import Found, Setup
     from malachi_model.checker.model.cases.scope_runs import CaseModel
     from malachi_model.checker.model.cases.state_traces import ExportedRun
 
@@ -129,7 +130,9 @@ def save_trace(
         if not trace.moves:
             complain(f"{stem} is not saved: the initial state violates your invariant")
             return
-        case = with_built_in_violation(case, _model_of_case(case.setup, scope))
+        case = with_built_in_violation(
+            case, _model_of_case(case.setup, scope), _found(scope, trace)
+        )
     replace_file(folder / f"{stem}.toml", case_to_toml(case))
     exported = _exported(scope, trace, name, about)
     save_exported(folder, stem, exported, has_defect=setup.defect is not None)
@@ -140,6 +143,13 @@ def save_trace(
             complain(f"{stem} is not drawn: the checker could not explain it", [repr(error)])
         else:
             save_diagram(folder, stem, story, is_violation=True)
+
+
+def _found(scope: Scope, trace: Trace) -> Found:
+    from malachi_model.checker.model.cases.case_types import Found  # noqa: PLC0415 - slow to import
+
+    harm = harm_at_end(scope.build(), trace) if scope.machine else None
+    return Found(trace.law.name, trace.law.sentence, harm or "", trace.loop)
 
 
 def _model_of_case(setup: Setup, scope: Scope) -> CaseModel:

@@ -19,6 +19,7 @@ from malachi_model.checker.machine.lists import is_to_broker
 from malachi_model.checker.machine.moves import SETTLING, move_text
 from malachi_model.checker.machine.transitions import Transition, transitions_in
 from malachi_model.checker.machine.variables import values_of
+from malachi_model.checker.model.malachi.calls.errors import error_of
 from malachi_model.checker.report.malachi.runs.shown_steps import (
     CLIENT,
     PLANE,
@@ -34,6 +35,7 @@ from malachi_model.checker.report.malachi.runs.state_texts import (
     copy_text,
     machine_text,
 )
+from malachi_model.checker.report.malachi.runs.step_failures import Replay
 from malachi_model.checker.search.model import Model, Parts
 from malachi_model.checker.search.model import Step as ModelStep
 from malachi_model.checker.search.report import Move, Trace
@@ -200,8 +202,20 @@ def _answers(transition: Transition) -> Iterator[Message]:
     if acks := after.acknowledged - before.acknowledged:
         yield _arrow("answers", actor, CLIENT, f"ok: {OF_MACHINE['acknowledged'](acks)}")
     values = [value.decode() for value in after.delivered if value not in before.delivered]
-    if values or after.step.action is actions.consume:
+    error = _error_in(transition)
+    if values or (after.step.action is actions.consume and not error):
         yield _arrow("answers", actor, CLIENT, " ".join(shortened(values)) or "no new record")
+    if error:
+        yield _arrow("answers", actor, CLIENT, f"error: {error}")
+
+
+def _error_in(transition: Transition) -> str:
+    """Return the error that a client gets in a step, or an empty string."""
+    before, after = transition
+    replay = Replay(before, after.step)
+    if replay.failed_request not in {"produce", "read"}:
+        return ""
+    return replay.rejection or (error_of(replay.refusal) if replay.refusal else "failed")
 
 
 def _notes_on_sending(transition: Transition) -> Iterator[Message]:

@@ -36,7 +36,7 @@ from malachi_model.reference.repair_table import REPAIRS
 
 def cause_of(violation: Violated, rule: str, path: Path) -> Cause | None:
     """Return why a run under the rules named `rule` has a violation, or None if that is unknown."""
-    if named := _named_cause(violation.excuse):
+    if named := named_cause(violation.excuse):
         return named
     known = counterexample_named((violation.counterexample or violation.excuse).partition(" ")[0])
     match known or evidence_named(rule):
@@ -57,10 +57,10 @@ def cause_in_machine(stage: MachineStepper, violation: Violated, path: Path) -> 
     """Return the known bug behind a violation in a run of the machine, if there is one."""
     # Under other rules, a run repeats its state for each step that cannot happen there.
     taken = list(dict.fromkeys(path[: violation.step + 1]))
-    return next(map(_named_cause, stage.known_bugs(taken, violation.invariant)), None)
+    return next(map(named_cause, stage.known_bugs(taken, violation.invariant)), None)
 
 
-def _named_cause(name: str) -> Cause | None:
+def named_cause(name: str) -> Cause | None:
     """Return the known bug with this name as a cause; None if there is no such bug."""
     for bug in PROTOCOL_BUGS:
         if bug.name == name:

@@ -14,14 +14,14 @@ from typing import Any
 from malachi_model import reference
 from malachi_model.checker.machine import transitions
 from malachi_model.checker.machine.budgets import MachineSettings
-from malachi_model.checker.machine.labels import actor_of, call_text, format_state
-from malachi_model.checker.machine.lists import code_of, is_to_broker, messages_of
+from malachi_model.checker.machine.labels import call_text, format_state
+from malachi_model.checker.machine.lists import code_of, messages_of
 from malachi_model.checker.machine.moves import SETTLING, Acting, Settling, changes_nothing
 from malachi_model.checker.machine.scopes.machine_bugs import known_bugs_in
 from malachi_model.checker.machine.variables import state_of
 from malachi_model.checker.model.cases.scope_runs import NO_INVARIANT
 from malachi_model.checker.model.scopes import added_invariants
-from malachi_model.checker.report.malachi.runs.state_texts import command_text
+from malachi_model.checker.search.chosen_invariants import invariant_names_of
 from malachi_model.checker.search.model import Model, Parts, Step
 from malachi_model.checker.search.report import Trace
 from malachi_model.extensions.tools.explorer.stepping.stages import (
@@ -32,6 +32,7 @@ from malachi_model.extensions.tools.explorer.stepping.stages import (
     Visit,
     trace_of,
 )
+from malachi_model.extensions.tools.explorer.stepping.step_reasons import reasons_for
 from malachi_model.extensions.tools.explorer.views.machine_snapshots import cluster_of_machine
 from malachi_model.extensions.tools.explorer.views.marks import Mark
 from malachi_model.extensions.tools.explorer.views.snapshots import (
@@ -41,12 +42,13 @@ from malachi_model.extensions.tools.explorer.views.snapshots import (
     HarmedRecord,
 )
 from malachi_model.reference.machine.state import Ack, Action, State
-from malachi_model.reference.machine.state import Step as MachineStep
-from malachi_model.spec.replies import Refusal
 
 ARRIVALS = "A message arrives"
 RECOVERY = "The test of recovery"
-FAULTY_ACTIONS = ("restart", "stop", "lose", "fail_fence")
+FAULTY_ACTIONS = frozenset(
+    {"restart", "stop", "lose", "fail_fence", "pause", "wipe", "crash", "lose_followers"}
+    | {"lose_command", "delay_command", "miss"}
+)
 AT_REST = (
     "No message can arrive, so the checker runs the periodic jobs, and then tries what a client"
     " would do. The picture shows the result."
@@ -132,15 +134,11 @@ class MachineStepper(ModelStepper):
         step = self._steps[path[-1].step]
         if not isinstance(step.rule, Acting):
             return AT_REST
-        before, after = transitions.transitions_in(step, path[-2].variables, path[-1].variables)[0]
-        refusals = [
-            f"The control plane refuses {command_text(command)}."
-            for command, reply in after.watched_commands
-            if isinstance(reply, Refusal)
-        ]
-        if changes_nothing(state_of(self._start, path[-2].variables), after):
-            return " ".join((*refusals, _why_without_effect(before, after.step)))
-        return " ".join((*refusals, self._summary_of(step.rule.action))).strip()
+        transition = transitions.transitions_in(step, path[-2].variables, path[-1].variables)[0]
+        reasons = [*reasons_for(transition, self._start)]
+        if not changes_nothing(state_of(self._start, path[-2].variables), transition.after):
+            reasons.append(self._summary_of(step.rule.action))
+        return " ".join(reasons).strip()
 
     def _summary_of(self, action: Action) -> str:
         code = code_of(self._start, action)
@@ -160,6 +158,8 @@ class MachineStepper(ModelStepper):
 
     def harm_at_end(self, path: Path, invariant: str) -> str:
         """Return what an invariant says of a run's last state; "" if it holds."""
+        if (found := path[-1].found) and found.name == invariant:
+            return found.harm
         trace = _trace_to(path, invariant)
         said = transitions.harm_at_end(self.model, trace)
         return said or added_invariants.harm_at_end(trace, self._own_invariants)
@@ -186,19 +186,9 @@ class MachineStepper(ModelStepper):
 
     def known_bugs(self, path: Path, invariant: str) -> list[str]:
         """Return the known bugs that cause the violation at a run's end."""
-        if self._settings is None:
+        if self._settings is None or invariant not in invariant_names_of(self.model):
             return []
         return list(known_bugs_in(self._settings, self.model, _trace_to(path, invariant)))
-
-
-def _why_without_effect(before: State, step: MachineStep) -> str:
-    """Say why a step has at most taken its message out of the network."""
-    receiver = actor_of(before, step)
-    if receiver in before.constants.brokers and receiver not in before.live:
-        return f"{receiver} is down, so the message is dropped."
-    if step.restarts < before.restarts[step.frontend] and not is_to_broker(before, step.action):
-        return f"{step.frontend} has restarted since it asked, so the answer is dropped."
-    return f"In this state, {step.action.__name__} has no effect."
 
 
 def _trace_to(path: Path, invariant: str) -> Trace:

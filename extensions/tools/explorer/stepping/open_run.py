@@ -1,31 +1,22 @@
-"""A run that is open in the explorer: taking steps, searching, comparing rules and saving."""
+"""A run that is open in the explorer: taking steps, comparing rules and saving."""
 
-import sys
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from difflib import SequenceMatcher
 
-from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.cases import scope_cases, scope_runs
 from malachi_model.checker.model.cases.case_files import case_to_toml
-from malachi_model.checker.model.cases.case_types import Breaks, Heading, ScopeCase, Violated
+from malachi_model.checker.model.cases.case_types import Breaks, Heading, ScopeCase
 from malachi_model.checker.model.cases.old_labels import in_old_wording, with_old_records
 from malachi_model.checker.model.common.terms import MalformedError
-from malachi_model.checker.model.malachi.counterexamples.catalogue import COUNTEREXAMPLES
-from malachi_model.checker.report.malachi.runs.known_causes import causes_text
-from malachi_model.checker.report.searches.search_verdicts import judge_search
-from malachi_model.checker.search.chosen_invariants import judged_by
-from malachi_model.checker.search.explore import Options, search
-from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
-from malachi_model.checker.support.verdicts import Untested
 from malachi_model.checker.support.wording import counted
 from malachi_model.extensions.tools.explorer.stepping import stages
 from malachi_model.extensions.tools.explorer.stepping.case_stepping import CallStepper
-from malachi_model.extensions.tools.explorer.stepping.harms import harm_of
-from malachi_model.extensions.tools.explorer.stepping.known_violations import without_excuses
 from malachi_model.extensions.tools.explorer.stepping.liveness import mark_endless_run
 from malachi_model.extensions.tools.explorer.stepping.machine_stepping import MachineStepper
+from malachi_model.extensions.tools.explorer.stepping.searching import ViolationSearch, search_from
+from malachi_model.extensions.tools.explorer.stepping.stages import violations_of_run
 from malachi_model.extensions.tools.explorer.stepping.subjects import (
     refuse_long_run,
     setup_for,
@@ -37,45 +28,6 @@ from malachi_model.extensions.tools.explorer.views.links import (
     checksum,
     version,
 )
-
-SECONDS, MOST_SECONDS = 5, 80
-"""The time limit of the first search, and the highest limit of repeated searches, in seconds."""
-
-
-@dataclass(frozen=True, slots=True)
-class ViolationSearch:
-    """The result of searching for a violation from the current state."""
-
-    words: str
-    way: tuple[str, ...] = ()
-    """The ids of the steps on the shortest path to the violation."""
-    labels: tuple[str, ...] = ()
-    longer: int = 0
-    """The time limit in seconds to offer next, if the search did not finish."""
-
-
-def violations_of_run(path: stages.Path) -> dict[str, Violated]:
-    """Return the invariants that a run breaks, each with the first step that breaks it.
-
-    A violation that no known bug excuses takes the place of an earlier one that has an excuse.
-    """
-    found: dict[str, Violated] = {}
-    for number, visit in enumerate(path):
-        for each in visit.broken:
-            if each.invariant in found and found[each.invariant].excuse and not each.excuse:
-                del found[each.invariant]
-            found.setdefault(each.invariant, replace(each, step=number))
-    return found
-
-
-def _known_causes(model: Model, last: stages.Visit, invariant: str) -> list[str]:
-    """Return why a scope tolerates the violation or the missed liveness goal at a run's end."""
-    for goal in model.progress:
-        if goal.name == invariant:
-            values = [last.variables[name] for name in goal.reads]
-            return [cause for cause, occurs in goal.but_for if occurs(*values)]
-    excuses = [each.excuse for each in last.broken if each.invariant == invariant]
-    return excuses if all(excuses) else []
 
 
 def replays_as_trace(case: ScopeCase, trace: Trace) -> bool:
@@ -111,7 +63,8 @@ class Walk:
             failures = (
                 [subject.failure] if subject.failure else violations_of_run(self.path).values()
             )
-            begun = max((each.step for each in failures), default=0)
+            ends = (at for at, visit in enumerate(self.path) if visit.found)
+            begun = max((*(each.step for each in failures), *ends), default=0)
         # Show the step that the link names, or else its last step. Without steps, show where the
         # lesson begins or the run goes wrong.
         wanted = link.at if link.at is not None else len(link.steps) if link.steps else begun
@@ -255,99 +208,45 @@ class Walk:
         self.stage, self.at = self.subject.stepper_for(self.rule), len(self.path) - 1
 
     def search(self, seconds: float) -> ViolationSearch:
-        """Search for the nearest new violation. In a case of calls, only follow its own steps."""
-        if not isinstance(self.stage, stages.ModelStepper):
-            return self._next_violation()
-        broken = violations_of_run(self.past)
-        names = {*self.stage.invariants}
-        if isinstance(self.stage, MachineStepper):
-            names.update(goal.name for goal in self.stage.model.progress)
-        model = judged_by(self.stage.model, names - broken.keys())
-        from_here = replace(
-            # The machine excuses nothing, and its fast search knows its invariants as they are.
-            model if isinstance(self.stage, MachineStepper) else without_excuses(model),
-            initial=self.path[self.at].variables,
-            accepting=None,
-            symmetries=(),
-        )
-        options = Options(engine="plain" if sys.platform == "emscripten" else "auto")
-        report = search(from_here, max_seconds=min(seconds, MOST_SECONDS), options=options)
-        if report.trace is not None:
-            moves, invariant = report.trace.moves, report.trace.law
-            way = self.stage.replay(self.path[self.at], moves)
-            failure = self._failure(way, invariant.name, invariant.sentence, invariant.clause)
-            if causes := _known_causes(model, way[-1], invariant.name):
-                failure += f" The cause is known: {causes_text(causes)}."
-            return ViolationSearch(
-                f"Yes, in {counted(len(moves), 'step')}. {failure}",
-                tuple(each.token for each in way[1:]),
-                tuple(stages.readable(each.text) for each in way[1:]),
-            )
-        states, other = counted(report.states, "state"), " other" * bool(broken)
-        if report.stopped_by is not None:
-            said = f"Not known. The search stopped after {states}, and no{other} invariant broke."
-            return ViolationSearch(
-                said, longer=int(max(SECONDS, seconds * 4)) * (seconds < MOST_SECONDS)
-            )
-        scope = Scope(from_here.name, "", lambda: from_here)
-        # Where a run has ended, nothing is left to search, and that is no doubt.
-        if report.states > 1 and isinstance(item := judge_search("", scope, report), Untested):
-            return ViolationSearch(f"Not known after {states}: {item.reason}.")
-        said = (
-            f"No. Every{other} invariant holds in the {states} that this scope reaches from here."
-        )
-        known = [
-            e.name for e in COUNTEREXAMPLES if e.scope == self.subject.scope and e.name != self.rule
-        ]
-        see = (
-            " Known counterexamples in this scope, which have their own invariant or mode:"
-            f" {', '.join(known)}."
-        )
-        return ViolationSearch(said + see * bool(known))
+        """Search for the nearest new violation."""
+        return search_from(self.subject, self.rule, self.path, self.at, seconds)
 
-    def _failure(self, way: stages.Path, invariant: str, sentence: str, rule_id: str) -> str:
-        """Say what goes wrong at the end of some steps, and then which property that violates."""
-        harm = harm_of(self.stage, way, invariant)
-        source = invariant if isinstance(self.stage, MachineStepper) else rule_id
-        violated = f"That violates the property “{sentence.removesuffix('.')}” ({source})."
-        return f"{harm.text} {violated}" if harm else violated
+    def _breaks(self) -> Breaks | None:
+        """Return the violation that `judge` will find in the run so far."""
+        # A case is judged with the excuses of its scope.
+        for each in violations_of_run(self.past).values():
+            if each.invariant in self.stage.invariants and not each.excuse:
+                return Breaks(each.invariant, each.step)
+        # What never comes about is said of a whole run, so only the last state counts.
+        last = self.past[-1]
+        for each in last.broken:
+            if not (each.excuse or (last.found and last.found.name == each.invariant)):
+                return Breaks(each.invariant, self.at, last.loops.get(each.invariant))
+        return None
 
-    def _next_violation(self) -> ViolationSearch:
-        """Look for a violation in the remaining steps of a case file that lists frontend calls.
-
-        Unlike a scope, such a case has no bounds, so other runs cannot be searched.
-        """
-        for each in violations_of_run(self.path).values():
-            if each.step > self.at:
-                way = self.path[: each.step + 1]
-                failure = self._failure(way, each.invariant, each.sentence, each.rule_id)
-                return ViolationSearch(
-                    f"Yes, at step {each.step} of this run. {failure}",
-                    self.tokens[self.at : each.step],
-                    tuple(one.label for one in self.path[self.at + 1 : each.step + 1]),
-                )
-        return ViolationSearch(
-            "Not known. No step ahead in this run breaks an invariant that has held so far. Other"
-            " runs are not searched: a case of calls has no bounds, as a scope has."
+    def remark_on_case(self) -> str:
+        """Say which of the run's violations its case expects, and which it does not."""
+        breaks, found = self._breaks(), self.past[-1].found
+        said = [f"It expects step {breaks.step} to violate {breaks.invariant}."] if breaks else []
+        kept = {breaks and breaks.invariant, found and found.name}
+        said += (
+            f"It does not name the violation of {each.invariant} at step {each.step}."
+            for each in violations_of_run(self.past).values()
+            if each.invariant not in kept
         )
+        return " ".join(said)
 
     def as_case(self) -> str:
         """Return the text of a case file that replays the run so far. Raises ExplorerError."""
         if not self.at:
             raise ExplorerError("a case has at least one step: take one first")
-        heading, own = Heading(self.subject.title, "Saved from the explorer."), self.subject.case
-        # A case is judged with the excuses of its scope.
-        first = next((it for it in violations_of_run(self.past).values() if not it.excuse), None)
-        breaks = None if first is None else Breaks(first.invariant, first.step)
+        heading, breaks = Heading(self.subject.title, "Saved from the explorer."), self._breaks()
         if isinstance(self.stage, CallStepper):
             pairs = zip(self.stage.steps(self.past), self.past[1:], strict=True)
             steps = tuple(replace(one, expected={}) if at.notes else one for one, at in pairs)
             return case_to_toml(
                 replace(self.stage.case, heading=heading, steps=steps, breaks=breaks)
             )
-        if breaks is not None and breaks.invariant not in self.stage.invariants:
-            # What never comes about is said of a whole run.
-            breaks = own.breaks if own is not None and breaks.step == self.at else None
         trace = stages.trace_of(self.past)
         setup = setup_for(self.subject.scope, self.rule)
         case = scope_runs.case_of(trace, setup, self.stage.show, heading.name, heading.about)
@@ -358,4 +257,4 @@ class Walk:
                 f"step {twins[0]} has the same words as another outcome, which a case would take"
                 " instead: keep this run as a link"
             )
-        return case_to_toml(replace(case, breaks=breaks))
+        return case_to_toml(replace(case, breaks=breaks, found=self.past[-1].found))

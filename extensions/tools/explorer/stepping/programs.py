@@ -9,6 +9,7 @@ import sys
 from collections.abc import Collection, Sequence
 from contextlib import ExitStack, redirect_stdout, suppress
 from dataclasses import replace
+from functools import cache
 from io import StringIO
 from pathlib import Path
 from traceback import extract_tb
@@ -23,14 +24,17 @@ from malachi_model.checker.check.run import judged
 from malachi_model.checker.check.searching import Searcher
 from malachi_model.checker.library.confirmation import Confirmation
 from malachi_model.checker.library.experimenting import TriedChange
-from malachi_model.checker.machine.scopes.machine_scopes import MACHINE, is_of_machine, with_change
+from malachi_model.checker.machine.scopes.machine_scopes import MACHINE, is_of_machine
 from malachi_model.checker.machine.scopes.scope_types import Scope
+from malachi_model.checker.model.cases.case_types import ScopeCase
 from malachi_model.checker.model.malachi.scopes.name_parts import parse_name
+from malachi_model.checker.model.scopes.users_code import with_users_code
 from malachi_model.checker.report.searches.search_verdicts import judge_search
 from malachi_model.checker.search.report import Report
+from malachi_model.checker.support.exits import PROGRAM
 from malachi_model.checker.support.inputs import UnreadableError, read_python
 from malachi_model.checker.support.verdicts import Failed, Item, Untested
-from malachi_model.checker.support.wording import counted
+from malachi_model.checker.support.wording import counted, listed
 from malachi_model.extensions.tools.explorer.stepping.machine_stepping import MachineStepper
 from malachi_model.extensions.tools.explorer.stepping.subjects import (
     PROGRAMS,
@@ -47,15 +51,21 @@ MOST_STATES = 2_000_000
 
 def link_to_program(path: Path) -> Link:
     """Run a program, and open its first counterexample of the machine, or else its first scope."""
-    checks = [check for check in _checks_in(path) if check.scope.machine]
+    checks = [(check, result) for check, result in _checks_in(path) if check.scope.machine]
     if not checks:
         raise ExplorerError(
-            f'{path} checks no scope of the machine: let it call check("machine:produce=1", ...)'
+            f"{path} checks no scope of the machine: if it is a change of the design, run"
+            f" `{PROGRAM} explore machine --with {path}`, and else let it call `check`"
         )
-    scope, report, invariants = next((it for it in checks if it.report.trace), checks[0])
+    (scope, report, invariants), result = next(
+        (it for it in checks if it[0].report.trace), checks[0]
+    )
+    items = [judge_search(scope.name, scope, report)]
+    if result.verdict == "undecided" and result.not_tested:
+        items.append(Untested(scope.name, f"`check` could not test {listed(result.not_tested)}"))
     stage = MachineStepper(scope.build(), None, invariants)
     visits = stage.replay(stage.first, report.trace.moves if report.trace else ())
-    found = _result_text(report, [judge_search(scope.name, scope, report)])
+    found = _result_text(report, items)
     if invariants:
         found += " Other rules beside it are checked without your invariants."
     PROGRAMS[path.name] = ExplorerSubject(
@@ -65,6 +75,7 @@ def link_to_program(path: Path) -> Link:
         rule=path.name,
         recorded=tuple(visit.token for visit in visits[1:]),
         stages={path.name: stage},
+        doubt=lambda _: _doubt_in(report, items),
     )
     return Link(path.name)
 
@@ -74,10 +85,22 @@ def link_to_change(link: Link, change: TriedChange) -> Link:
     subject = None if link.log else subject_of(link, change.experiment)
     if subject is None or not is_of_machine(subject.scope):
         raise ExplorerError("--with needs the machine: open a budget such as machine:produce=1")
-    scope = with_change(require_scope(subject.scope, change.experiment), change.experiment)
-    stage, recorded, found = MachineStepper(scope.build(), None), subject.recorded, ""
-    if not (recorded or link.steps is not None or is_whole_machine(link.open)):
-        report, found = _checked(scope, change)
+    scope = with_users_code(require_scope(subject.scope, change.experiment), change.experiment)
+    # A case has been played with the change already, and its states have what it says of them.
+    stage = subject.stages[subject.rule] if subject.case else MachineStepper(scope.build(), None)
+    assert isinstance(stage, MachineStepper), "it is a scope of the machine"
+    recorded, found = subject.recorded, ""
+    checked_in = cache(lambda seconds: _checked(scope, change, seconds))
+    if isinstance(subject.case, ScopeCase) and subject.case.found:
+        found = subject.about
+    is_searched = not (recorded or link.steps is not None or is_whole_machine(link.open))
+
+    def doubt(seconds: float) -> str:
+        return subject.doubt(seconds) or _doubt_in(*checked_in(None if is_searched else seconds))
+
+    if is_searched:
+        report, items = checked_in(None)
+        found = _result_text(report, items)
         visits = stage.replay(stage.first, report.trace.moves if report.trace else ())
         recorded = tuple(visit.token for visit in visits[1:])
     name = "+".join(Path(it).name for it in change.experiment.files)
@@ -91,6 +114,7 @@ def link_to_change(link: Link, change: TriedChange) -> Link:
         recorded=recorded,
         stages={name: stage},
         own_budget=subject.scope,
+        doubt=doubt,
     )
     return replace(link, open=name, case="")
 
@@ -104,27 +128,39 @@ def link_for_files(link: Link, files: Collection[str]) -> Link:
     return link
 
 
-def _checked(scope: Scope, change: TriedChange) -> tuple[Report, str]:
-    """Search and judge a budget as `check --with` does, and word the result."""
+def _checked(
+    scope: Scope, change: TriedChange, seconds: float | None
+) -> tuple[Report, Sequence[Item]]:
+    """Search and judge a budget as `check --with` does."""
     request = Request(names=(scope.name,), max_states=MOST_STATES, is_fresh=True, form="json")
+    request = replace(request, max_seconds=seconds)
     with ExitStack() as resources, change.watch({}) as code:
         plan = Plan(request, Searcher(request, resources), scopes=[scope])
         plan = replace(plan, own_code=code, blaming=change.blaming, confirm=Confirmation(change))
         results, conclusion = judged(plan)
     if not results.reports:
         raise KeyboardInterrupt  # nothing else ends a check before its first search
-    report = results.reports[0][1]
-    return report, _result_text(report, conclusion.items)
+    return results.reports[0][1], conclusion.items
+
+
+def _doubt_in(report: Report, items: Sequence[Item]) -> str:
+    """Return what keeps a whole search without a violation from passing, or an empty string."""
+    return "" if report.trace or report.stopped_by else _why_undecided(report, items)
+
+
+def _why_undecided(report: Report, items: Sequence[Item]) -> str:
+    for item in items:
+        if isinstance(item, Untested) and not item.is_optional:
+            return item.reason if item.name == report.model else f"{item.name}: {item.reason}"
+    return ""
 
 
 def _result_text(report: Report, items: Sequence[Item]) -> str:
     states = counted(report.states, "state")
     if any(isinstance(item, Failed) for item in items):
         return "It opens with its shortest counterexample."
-    for item in items:
-        if isinstance(item, Untested) and not item.is_optional:
-            why = item.reason if item.name == report.model else f"{item.name}: {item.reason}"
-            return f"Whether it has a counterexample is not known after {states}: {why}."
+    if why := _why_undecided(report, items):
+        return f"Whether it has a counterexample is not known after {states}: {why}."
     return f"No counterexample was found in {states}."
 
 
@@ -137,7 +173,7 @@ def _without_actions(scope: str, actions: Collection[str]) -> str:
     return f"{base}:{','.join(kept)}".removesuffix(":")
 
 
-def _checks_in(path: Path) -> list[FinishedCheck]:
+def _checks_in(path: Path) -> list[tuple[FinishedCheck, CheckResult]]:
     """Run a program as `python` would, but without its output. Raises ExplorerError."""
     if not path.is_file():
         raise ExplorerError(f"{path} is not a file: name a Python program that calls check")
@@ -145,11 +181,11 @@ def _checks_in(path: Path) -> list[FinishedCheck]:
         read_python(path)
     except UnreadableError as error:
         raise ExplorerError(error.with_location(path)) from None
-    checks: list[FinishedCheck] = []
+    checks: list[tuple[FinishedCheck, CheckResult]] = []
 
     def check(*given: Any, **named: Any) -> CheckResult:  # noqa: ANN401 - those of `checked`
         result, searches = checked(*given, **named)
-        checks.extend(searches)
+        checks.extend((search, result) for search in searches)
         return result
 
     arguments = sys.argv
@@ -160,7 +196,7 @@ def _checks_in(path: Path) -> list[FinishedCheck]:
             runpy.run_path(str(path), run_name="__main__")
     except Exception as error:  # noqa: BLE001 - it is the user's code
         # `assert check(...)` fails on the very counterexample that the user wants to see.
-        if not (isinstance(error, AssertionError) and checks and checks[-1].report.trace):
+        if not (isinstance(error, AssertionError) and checks and checks[-1][0].report.trace):
             raise ExplorerError(_error_line(path, error)) from None
     finally:
         sys.argv = arguments

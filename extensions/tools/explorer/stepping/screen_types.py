@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from malachi_model.extensions.tools.explorer.stepping import subjects
 from malachi_model.extensions.tools.explorer.stepping.lessons import Lesson, LessonAnswer
-from malachi_model.extensions.tools.explorer.stepping.open_run import ViolationSearch
+from malachi_model.extensions.tools.explorer.stepping.searching import ViolationSearch
 from malachi_model.extensions.tools.explorer.stepping.stages import Choice
 from malachi_model.extensions.tools.explorer.views.costs import user_impact
 from malachi_model.extensions.tools.explorer.views.picture import FRONTEND_ROWS, Box
@@ -186,6 +186,8 @@ class Screen:
     """The link and description of a run that the user has left: just now, or else the first."""
     searched: ViolationSearch | None = None
     saved: str = ""
+    saved_remark: str = ""
+    """Which violations the case in `saved` expects."""
     is_log: bool = False
     messages: list[str] = field(default_factory=list)
     """The messages of the current step, and the mark of a bug that opens in it."""

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 from malachi_model.checker.model.cases import scope_runs
-from malachi_model.checker.model.cases.case_types import Heading, ScopeCase, Setup, Violated
+from malachi_model.checker.model.cases.case_types import Found, Heading, ScopeCase, Setup, Violated
 from malachi_model.checker.model.cases.old_labels import in_old_wording, with_old_records
 from malachi_model.checker.model.malachi.cluster.state import Surroundings, Task
 from malachi_model.checker.report.malachi.runs.messages import replay_step, shown_label
@@ -68,6 +68,8 @@ class Visit:
     """The steps up to here with their messages; empty in a case of calls."""
     loops: dict[str, int] = field(default_factory=dict)
     """For each liveness property among `broken`, the number of steps before its loop."""
+    found: Found | None = None
+    """What a saved case says of its last state, about a property that the explorer lacks."""
 
     @property
     def text(self) -> str:
@@ -83,6 +85,20 @@ def trace_of(path: Path) -> Trace:
     """Return a run of a model as a trace, which names no violated invariant."""
     moves = tuple(Move(each.step, each.label, each.variables) for each in path[1:])
     return Trace(path[0].variables, moves, scope_runs.NO_INVARIANT)
+
+
+def violations_of_run(path: Path) -> dict[str, Violated]:
+    """Return the invariants that a run breaks, each with the first step that breaks it.
+
+    A violation that no known bug excuses takes the place of an earlier one that has an excuse.
+    """
+    found: dict[str, Violated] = {}
+    for number, visit in enumerate(path):
+        for each in visit.broken:
+            if each.invariant in found and found[each.invariant].excuse and not each.excuse:
+                del found[each.invariant]
+            found.setdefault(each.invariant, replace(each, step=number))
+    return found
 
 
 def slug(words: str) -> str:

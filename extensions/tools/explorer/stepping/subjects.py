@@ -4,7 +4,8 @@ They are scopes, lessons, defects, bugs, known counterexamples, assumptions and 
 """
 
 import re
-from collections.abc import Collection, Iterable, Iterator
+import sys
+from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
@@ -12,17 +13,21 @@ from importlib.resources import files
 from typing import NamedTuple
 
 from malachi_model.checker.machine.budgets import BUDGETED, SETTINGS
+from malachi_model.checker.machine.bug_files import where_shown
 from malachi_model.checker.machine.experiments import NO_EXPERIMENT, Experiment
-from malachi_model.checker.machine.scopes.machine_scopes import MACHINE, is_of_machine, with_change
+from malachi_model.checker.machine.scopes.lookup import OF_A_VARIANT
+from malachi_model.checker.machine.scopes.machine_scopes import MACHINE, is_of_machine
 from malachi_model.checker.machine.scopes.scope_types import Scope
 from malachi_model.checker.model.cases import scope_cases, scope_runs
 from malachi_model.checker.model.cases.case_files import case_to_toml, parse
 from malachi_model.checker.model.cases.case_types import (
     CallCase,
     Case,
+    Found,
     ScopeCase,
     Setup,
     TargetCase,
+    Violated,
 )
 from malachi_model.checker.model.cases.scope_cases import fits_scope
 from malachi_model.checker.model.common.terms import MalformedError
@@ -46,11 +51,15 @@ from malachi_model.checker.model.scopes.scopes import (
     repaired_scope,
     scope_named,
 )
-from malachi_model.checker.search.explore import search
+from malachi_model.checker.model.scopes.users_code import with_users_code
+from malachi_model.checker.report.malachi.exunit import todays_runs
+from malachi_model.checker.search.chosen_invariants import invariant_names_of
+from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.support.exits import PROGRAM
 from malachi_model.checker.support.wording import unknown
+from malachi_model.checker.tools.known_bugs.budgets import budget_showing
 from malachi_model.extensions.archive.assumptions.listed import ASSUMPTIONS
 from malachi_model.extensions.tools.explorer.stepping.case_stepping import (
     NEXT,
@@ -61,6 +70,7 @@ from malachi_model.extensions.tools.explorer.stepping.lessons import Lesson, les
 from malachi_model.extensions.tools.explorer.stepping.machine_stepping import MachineStepper
 from malachi_model.extensions.tools.explorer.stepping.stages import (
     ModelStepper,
+    Path,
     outcome_id,
     readable,
     slug,
@@ -71,6 +81,8 @@ from malachi_model.extensions.tools.explorer.views.links import (
     Link,
     unpack,
 )
+from malachi_model.extensions.tools.explorer.views.marks import as_sentence
+from malachi_model.reference.releases import NEWEST
 from malachi_model.reference.repair_table import REPAIRS
 
 SPECIFIED, REMEDY = "specified", "-remedy"
@@ -139,6 +151,10 @@ class ExplorerSubject:
     stages: dict[str, Stepper] = field(default_factory=dict)
     own_budget: str = ""
     """With `--with`, the budget that was opened. `scope` lacks the actions that the files add."""
+    bug: Bug | None = None
+    """The known bug that the recorded run shows."""
+    doubt: Callable[[float], str] = lambda _: ""
+    """Given some seconds, returns why a search without a violation is no pass, or else ""."""
 
     def stepper_for(self, rule: str) -> Stepper:
         """Return the object that executes the opened scope or case under the named rules."""
@@ -255,8 +271,16 @@ def rule_in_words(rule: str, scope: str = "") -> str:
         case None if rule != SPECIFIED:
             return f"With the rules of {rule}" if rule in PROGRAMS else f"Mode {rule}"
         case _:
-            is_today = machine and machine.release is not None
-            return ("As in today's Malachi" if is_today else "As specified") + seeded
+            return _callers_in_words(scope) + seeded
+
+
+def _callers_in_words(scope: str) -> str:
+    found = scope_named(scope) if "callers=" in scope else None
+    settings = found and (found.machine or found.script)
+    if not (settings and settings.release):
+        return "As specified"
+    is_newest = settings.release == NEWEST
+    return "As in today's Malachi" if is_newest else f"As in Malachi {settings.release.version}"
 
 
 @lru_cache(maxsize=32)
@@ -310,7 +334,10 @@ def catalog() -> Iterator[MenuEntry]:
     yield from (MenuEntry("The machine", each.name, each.sentence) for each in MACHINE_SCOPES)
     yield from (MenuEntry("Lessons", name, each.title) for name, each in lessons().items())
     yield from (MenuEntry("Scopes", each.name, each.sentence) for each in SCOPES)
-    yield from (MenuEntry("Bugs", it.name, it.title) for it in BUGS.values() if not it.no_run)
+    for bug in sorted(BUGS.values(), key=lambda it: it.fixed_in is not None):
+        if not bug.no_run or budget_showing(bug.name):
+            fixed = f" (fixed in {bug.fixed_in.release})" if bug.fixed_in else ""
+            yield MenuEntry("Bugs", bug.name, bug.title + fixed)
     yield from (
         MenuEntry("Counterexamples", each.name, each.seen_as or each.meaning)
         for each in COUNTEREXAMPLES
@@ -340,7 +367,20 @@ def subject_of(link: Link, experiment: Experiment = NO_EXPERIMENT) -> ExplorerSu
     """Return what a link opens. Its budget or its run may have the actions of a user's change."""
     if link.open in lessons() and link.scope not in {"", lessons()[link.open].scope}:
         return open_subject(link.scope)  # a lesson of an earlier version, in a small model
+    if link.scope and is_of_machine(link.open) and is_whole_machine(link.open):
+        return _whole_machine(link.scope)  # an earlier version had fewer actions
+    if link.open in BUGS and link.version and (earlier := _earlier_subject(link.open, link.scope)):
+        return earlier
     return PROGRAMS.get(link.open) or open_subject(link.open or link.scope, link.case, experiment)
+
+
+@lru_cache(maxsize=16)
+def _earlier_subject(name: str, scope: str) -> ExplorerSubject | None:
+    """Return the subject of a link to a bug, if it names the scope that an earlier version used."""
+    bug = BUGS[name]
+    if (counterexample := _counterexample_of(bug)) and counterexample.scope == scope:
+        return counterexample_subject(bug, counterexample)
+    return scenario_subject(bug) if bug.scenarios and not scope else None
 
 
 @lru_cache(maxsize=16)
@@ -405,7 +445,12 @@ def machine_subject(name: str, experiment: Experiment) -> ExplorerSubject:
         return ExplorerSubject(f"Scope {name}", ANY_ACTION, require_scope(name, experiment).name)
     settings += (f"{action}={OFTEN.get(action, 1)}" for action in dict.fromkeys(BUDGETED))
     scope = scope_named(f"{base}:{','.join(settings)}") or require_scope(name)
-    return ExplorerSubject("The machine", ANY_ACTION, scope.name)
+    return _whole_machine(scope.name)
+
+
+@lru_cache(maxsize=16)
+def _whole_machine(scope: str) -> ExplorerSubject:
+    return ExplorerSubject("The machine", ANY_ACTION, require_scope(scope).name)
 
 
 def lesson_subject(name: str, lesson: Lesson) -> ExplorerSubject:
@@ -431,45 +476,60 @@ def with_steps(subject: ExplorerSubject, labels: Iterable[str], source: str) -> 
 
 
 def bug_subject(bug: Bug) -> ExplorerSubject:
-    """Open the run that shows one of Malachi's bugs. Raises ExplorerError if there is none."""
-    if bug.no_run:
-        raise ExplorerError(
-            f"{bug.name} has no run, because {bug.no_run}:"
-            f" `{PROGRAM} findings {bug.name}` gives its steps in words"
-        )
-    counterexample = counterexample_named(
-        status_of(bug.protocol_bug).counterexample if bug.protocol_bug else bug.finding
-    )
-    if counterexample is not None:
+    """Open a run in which a bug harms a client, in the last release that has the bug.
+
+    A script comes first, since it was written for the harm that the bug's heading tells. A budget
+    ends at whatever goes wrong first. Raises ExplorerError if the bug has no run.
+    """
+    for scope, trace in _searches_for(bug):
+        if trace is not None:
+            return _bug_in(bug, scope, trace)
+    if counterexample := _counterexample_of(bug):
         return counterexample_subject(bug, counterexample)
-    return scenario_subject(bug) if bug.scenarios else script_subject(bug)
+    if bug.scenarios:
+        return scenario_subject(bug)
+    raise ExplorerError(
+        f"{bug.name} has no run, because {bug.no_run or 'these rules do not show it'}:"
+        f" `{PROGRAM} findings {bug.name}` gives its steps in words"
+    )
+
+
+def _searches_for(bug: Bug) -> Iterator[tuple[str, Trace | None]]:
+    """Yield each scope that is listed for a bug, with its shortest harmful run."""
+    if bug.protocol_bug and (status := status_of(bug.protocol_bug)).scope:
+        run = todays_runs.find_harmful_run(status.scope, is_for_test=bool(status.promise))
+        yield status.scope, run.trace if run else None
+    scripts = (f"{script}:callers=today" for script in bug.scripts)
+    options = Options(engine="plain" if sys.platform == "emscripten" else "auto")
+    for name in filter(None, (*scripts, budget_showing(bug.name), bug.model_run)):
+        scope = require_scope(where_shown(name, bug.name))
+        yield scope.name, search(model_of(scope, SPECIFIED), options=options).trace
+
+
+def _bug_in(bug: Bug, scope: str, trace: Trace) -> ExplorerSubject:
+    about = bug.seen_as
+    if bug.fixed_in:
+        about += f" Malachi {bug.fixed_in.release} has fixed this bug, so the run is one of"
+        about += f" {bug.last_release.version}."
+    subject = ExplorerSubject(f"{bug.name}: {bug.title}", about, scope, bug=bug)
+    case = scope_runs.case_of(trace, Setup(scope), require_scope(scope).show, bug.name)
+    # The search may have kept other notes on the known bugs than the scope does.
+    steps = tuple(replace(step, state={}) for step in case.steps)
+    return with_recorded_run(subject, replace(case, steps=steps))
+
+
+def _counterexample_of(bug: Bug) -> KnownCounterexample | None:
+    name = status_of(bug.protocol_bug).counterexample if bug.protocol_bug else bug.finding
+    return counterexample_named(name)
 
 
 def counterexample_subject(bug: Bug, counterexample: KnownCounterexample) -> ExplorerSubject:
-    """Open the run of a bug's known counterexample under the bug's name,
-    and say which run that is.
-    """
+    """Open the run of a bug's known counterexample under the bug's name."""
     about = (
         f"{bug.seen_as} This is the bug's shortest counterexample, {counterexample.name}:"
         f" {counterexample.meaning}."
     )
-    if bug.protocol_bug:
-        about += (
-            f" The command “{PROGRAM} findings {bug.name}” prints a run with the calls of today's"
-            " Malachi, whose cluster and steps may differ."
-        )
     return replace(evidence_subject(counterexample), title=f"{bug.name}: {bug.title}", about=about)
-
-
-def script_subject(bug: Bug) -> ExplorerSubject:
-    """Open the script of a bug, with its shortest run that breaks a promise, if it has one."""
-    scope = require_scope(bug.model_run or f"{bug.scripts[0]}:callers=today")
-    subject = ExplorerSubject(f"{bug.name}: {bug.title}", bug.seen_as, scope.name)
-    trace = search(model_of(scope, SPECIFIED)).trace
-    if trace is None:
-        return subject
-    case = scope_runs.case_of(trace, Setup(scope.name), scope.show, bug.name)
-    return with_recorded_run(subject, case)
 
 
 def scenario_subject(bug: Bug) -> ExplorerSubject:
@@ -524,12 +584,18 @@ def case_subject(case: Case, experiment: Experiment = NO_EXPERIMENT) -> Explorer
         return replace(subject, recorded=(NEXT,) * len(case.steps))
     setup = case.setup
     rule = setup.defect or setup.finding or (setup.remedy + REMEDY if setup.remedy else SPECIFIED)
+    doubt = ""
+    if case.found is not None:
+        about = scope_runs.found_text(case.found)
+    elif about == OF_A_VARIANT:
+        about = "A run that `check` has saved."
     if setup.is_of_adapter or (setup.files and not experiment.files):
         options = ["--adapter"] * setup.is_of_adapter + [f"--with {it}" for it in setup.files]
-        about = f"This is not the code that the run was saved with: add {' '.join(options)}."
-    subject = ExplorerSubject(name, about, setup.scope, rule)
+        doubt = f"this is not the code that the run was saved with: add {' '.join(options)}"
+        about = as_sentence(doubt)
+    subject = ExplorerSubject(name, about, setup.scope, rule, doubt=lambda _: doubt)
     if experiment.files and is_of_machine(setup.scope):
-        changed = with_change(require_scope(setup.scope, experiment), experiment)
+        changed = with_users_code(require_scope(setup.scope, experiment), experiment)
         subject.stages[rule] = MachineStepper(changed.build(), None)
     return with_recorded_run(subject, case)
 
@@ -582,9 +648,32 @@ def with_recorded_run(subject: ExplorerSubject, case: ScopeCase) -> ExplorerSubj
         is_round = loop is not None and loop < len(run.moves)
         how = f"The steps after step {loop} can repeat" if is_round else "It can stay like this"
         path[-1].broken += run.broken
-        path[-1].notes += (f"{how} for ever, and the required progress never happens.",)
+        if loop is not None:
+            path[-1].loops[case.invariant] = loop
+        if not isinstance(stage, MachineStepper):  # its harm says so
+            path[-1].notes += (f"{how} for ever, and the required progress never happens.",)
+    if case.found and len(run.moves) == len(case.steps) and not run.mismatches:
+        subject = _with_saved_result(subject, stage, path, case.found)
     rest = (
         outcome_id(each.step, each.outcome) if each.outcome else slug(each.step)
         for each in case.steps[len(run.moves) :]
     )
     return replace(subject, case=case, recorded=(*(each.token for each in path[1:]), *rest))
+
+
+def _with_saved_result(
+    subject: ExplorerSubject, stage: ModelStepper, path: Path, found: Found
+) -> ExplorerSubject:
+    """Mark a saved run's last state with the result of a property that the explorer lacks."""
+    if found.name in invariant_names_of(stage.model) and not found.is_witness:
+        return subject
+    last = path[-1]
+    last.found = found
+    if found.is_witness:
+        return subject
+    last.broken += (Violated(len(path) - 1, found.name, "", found.sentence or found.name),)
+    if found.loop is not None:
+        last.loops[found.name] = found.loop
+    lacks = f"the explorer has only the saved result of {found.name}, and cannot test other runs"
+    about = f"{subject.about} {as_sentence(lacks)}"
+    return replace(subject, about=about, doubt=lambda seconds: subject.doubt(seconds) or lacks)

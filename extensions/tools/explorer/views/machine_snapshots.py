@@ -9,6 +9,7 @@ from malachi_model.checker.machine.lists import is_to_broker
 from malachi_model.checker.machine.variables import fields_of
 from malachi_model.checker.report.malachi.runs.notation import range_text
 from malachi_model.checker.report.malachi.runs.state_texts import UNTOLD
+from malachi_model.checker.report.malachi.runs.step_failures import abandoned_records
 from malachi_model.checker.support.differences import shown
 from malachi_model.extensions.tools.explorer.views.snapshots import (
     CONSUMERS,
@@ -70,6 +71,8 @@ def _add_clients(cluster: DrawnCluster, state: State) -> None:
     held = ((it.value, frontend) for frontend, batch in state.held for it in batch.records)
     for value, frontend in sorted(held):
         cluster.facts[PRODUCERS][record_name(value)] = f"held by {frontend} until the seal"
+    for value in abandoned_records(state):
+        cluster.facts[PRODUCERS][record_name(value)] = "✗ failed, or never answered"
     for range_id, cursor in sorted(state.cursors.items()):
         cluster.cursors.append(("consumer", range_id, cursor))
     if state.delivered:

@@ -42,7 +42,14 @@ FRONTEND_ROWS = {
     "places on": "The brokers among which a frontend chooses the replicas of a new segment.",
 }
 """What each row of a frontend's box means."""
-GONE = {"fact": ("fact", "none"), "listed": ("nothing", "not listed")}
+NO_COPY = "no copy"
+GONE = {
+    "fact": ("fact", "none"),
+    "listed": ("nothing", "not listed"),
+    "latch": ("nothing", "none"),
+    "copy": ("nothing", "no copy"),
+    "record": ("nothing", "none"),
+}
 """The placeholder to draw where an element of the picture has disappeared.
 
 It maps each kind of box to the placeholder's kind and text.
@@ -78,11 +85,20 @@ def mark_changes(now: list[Box], before: list[Box]) -> None:
             box.is_changed, box.was = True, old.text if box.kind == "fact" else ""
         titles = {each.title for each in box.boxes}
         for each in () if old is None else old.boxes:
-            if each.kind in GONE and each.title not in titles:
+            if each.kind in GONE and each.title not in titles and _is_gone(each, box):
                 kind, text = GONE[each.kind]
-                box.boxes.append(Box(kind, each.title, text))
+                title = f"offset {each.title}" if each.kind == "record" else each.title
+                box.boxes.append(Box(kind, title, text))
         if old is not None or not box.is_changed:
             mark_changes(box.boxes, [] if old is None else old.boxes)
+
+
+def _is_gone(box: Box, parent: Box) -> bool:
+    """Whether a box that is no longer drawn stood for something. A long log only hides records."""
+    if box.kind == "record":
+        is_cut = any("earlier record" in each.text for each in parent.boxes)
+        return box.style != "missing" and not is_cut
+    return box.title != NO_COPY
 
 
 def _with_keys(boxes: list[Box]) -> Iterator[tuple[object, Box]]:
@@ -131,7 +147,7 @@ class Detail:
     def describe_command(self, command: Command) -> str:
         """Describe a command in a frontend's journal."""
         segment_id = getattr(command, "segment_id", None)
-        verb = command.tag.replace("_segment", "").replace("_", " ")
+        verb = command.tag.replace("_segment", "").replace("ed_at", "ed_topic").replace("_", " ")
         return verb if segment_id is None else f"{verb} {self.segment_name(segment_id)}"
 
 
@@ -188,7 +204,7 @@ class ClusterDrawing:
             for value in sorted(gone)
         ]
         if cells:
-            yield Box("segment", "on no broker", boxes=[Box("copy", "no copy", boxes=cells)])
+            yield Box("segment", "on no broker", boxes=[Box("copy", NO_COPY, boxes=cells)])
 
     def metadata_boxes(self, listed: Metadata) -> Iterator[Box]:
         """Yield boxes for the metadata: ranges, segments, topic policies and committed offsets."""
@@ -322,7 +338,7 @@ class ClusterDrawing:
                 cells = list(self.record_boxes(segment_id, Log(listed.start_offset), edge))
             if all(each.kind == "nothing" for each in cells):
                 cells = [Box("nothing", text="no broker stores this segment")]
-            rows = [Box("copy", "no copy", boxes=cells[-MOST_RECORDS:])]
+            rows = [Box("copy", NO_COPY, boxes=cells[-MOST_RECORDS:])]
         note = "not listed by the control plane" if listed is None and held else ""
         title = f"segment {self.detail.segment_name(segment_id)}"
         return Box("segment", title, boxes=rows, note=note)

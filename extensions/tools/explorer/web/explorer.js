@@ -7,7 +7,7 @@ const SECONDS = 5;
 const GROUPS = {
   "The machine": "budgets, which say how often each of its actions may happen",
   Scopes: "small clusters that run the protocol as specified",
-  Bugs: "the known bugs of today's Malachi that have a counterexample, the worst first",
+  Bugs: "the known bugs of Malachi that have a run, the worst first and the fixed ones last",
   Counterexamples: "runs in which the documented protocol violates a property",
   Defects: "bugs that we inject on purpose, to test the invariants",
   Assumptions: "what breaks when a disk, a network or a person fails",
@@ -25,7 +25,8 @@ let answered = null; // the reply to the chosen answer, for as long as its quest
 let addressTimer;
 let typed = "", typingTimer; // the digits of a choice's number, while more may follow
 let queue = Promise.resolve();
-const branches = new Map();
+let branches = new Map(), branchesOf = ""; // the other ways by their links, and the subject they belong to
+let clicked = null; // the button on which the last click began
 
 // An element from "tag class class". Strings become text, never markup.
 function make(name, ...children) {
@@ -104,11 +105,12 @@ function openAddress() {
   const address = location.hash.slice(1);
   pause();
   ask(() => {
+    // The browser's Back leaves a run just as another choice does.
+    if (shown && !shown.film) keepBranch(shown.link, `At step ${shown.at}: ${shown.labels[shown.at]}`);
     shown = null;
     held.clear();
     places.clear();
     document.querySelector("dialog[open]")?.close();
-    branches.clear();
     showPage("Opening…", "Loading the model can take a few seconds.", "");
     return { link: address };
   }, (screen) => {
@@ -118,6 +120,32 @@ function openAddress() {
     // A link with steps was shared for the state that it shows, so it stands still.
     if (screen.film?.has_workload && !address.includes("steps=") && !prefersStillness()) play(REST);
   });
+}
+
+// The other ways of each subject last as long as the browser's tab.
+function loadBranches(link) {
+  const subject = link.split("&").filter((each) => /^(open|scope|case)=/.test(each)).join("&");
+  if (subject === branchesOf) return;
+  branchesOf = subject;
+  branches = new Map();
+  try {
+    branches = new Map(JSON.parse(sessionStorage.getItem(subject)));
+  } catch { /* without storage, they last until the next subject */ }
+}
+
+function keepBranch(link, words) {
+  if (!branchesOf || [...branches.keys()].some((other) => isPartOf(link, other))) return;
+  branches = new Map([...branches].filter(([other]) => !isPartOf(other, link))).set(link, words);
+  try {
+    sessionStorage.setItem(branchesOf, JSON.stringify([...branches]));
+  } catch { /* as above */ }
+}
+
+// Whether one link's run is the beginning of another's. A saved case's own run has no `steps`.
+function isPartOf(link, other) {
+  const [own, longer] = [link, other].map((each) => new URLSearchParams(each));
+  const steps = own.get("steps");
+  return steps === "none" || own.get("rule") === longer.get("rule") && `${longer.get("steps")},`.startsWith(`${steps},`);
 }
 
 function showPage(title, about, part) {
@@ -166,9 +194,10 @@ function show(screen, milliseconds = 0) {
   updateAddress(screen.link, screen.film && shown?.film && !screen.left);
   shown = screen;
   typed = "";
-  if (screen.left) branches.set(...screen.left);
+  loadBranches(screen.link);
+  if (screen.left) keepBranch(...screen.left);
   const isNamed = screen.guide || screen.film || screen.title.endsWith(screen.scope);
-  showPage(screen.title, [screen.about, !isNamed && make("small", ` Scope: ${screen.scope}`)], "walk");
+  showPage(screen.title, [prose(screen.about), !isNamed && make("small", ` Scope: ${screen.scope}`)], "walk");
   notify(screen.notices);
   $("walk").classList.toggle("two", screen.sides.length > 1);
   $("walk").classList.toggle("failed", screen.sides.some((each) => each.violations.length));
@@ -309,7 +338,7 @@ function guide({ question, text, progress, back, answers, beside, what_if, follo
   ];
 }
 
-function showSteps({ labels, at, breaking, noted, flags }) {
+function showSteps({ link, labels, at, breaking, noted, flags }) {
   const rows = $("steps").children;
   labels.forEach((label, step) => {
     const own = flags[step] ? ` ${flags[step]}` : "";
@@ -324,10 +353,10 @@ function showSteps({ labels, at, breaking, noted, flags }) {
   });
   while (rows.length > labels.length) rows[labels.length].remove();
   $("steps").scrollTop = $("steps").children[at].offsetTop - $("steps").clientHeight / 2;
-  fill($("branches"), branches.size && make("h3", "Other ways that you took"), [...branches].map(([other, words]) =>
+  const others = [...branches].filter(([other]) => !isPartOf(other, link));
+  fill($("branches"), others.length && make("h3", "Other ways that you took"), others.map(([other, words]) =>
     button(words, () => {
-      branches.delete(other);
-      branches.set(shown.link, `At step ${at}: ${labels[at]}`);
+      keepBranch(shown.link, `At step ${at}: ${labels[at]}`);
       go({ link: other });
     }, "choice")));
 }
@@ -383,11 +412,11 @@ $("copy").onclick = async () => {
     fill($("done"), "Copy the address of this page: it is the link to this state.");
   }
 };
-$("save").onclick = () => ask(() => ({ save: true }), ({ saved, at, labels }) => {
+$("save").onclick = () => ask(() => ({ save: true }), ({ saved, saved_remark, at, labels }) => {
   const address = URL.createObjectURL(new Blob([saved], { type: "application/toml" }));
   Object.assign(link("", address), { download: "explored.toml" }).click();
   const cut = at < labels.length - 1 && `The case ends here, at step ${at} of ${labels.length - 1}. `;
-  fill($("done"), cut, prose("`malachi-model judge explored.toml` replays it."));
+  fill($("done"), cut, prose(`\`malachi-model judge explored.toml\` replays it. ${saved_remark}`));
 });
 $("file").onchange = () => {
   const [file] = $("file").files, reader = new FileReader();
@@ -404,6 +433,15 @@ addEventListener("keydown", (event) => {
   if (key === "ArrowRight") forward();
   if (/^[0-9]$/.test(key)) ask(() => typeDigit(key));
 });
+// A step moves other buttons under the pointer, which the rest of a double click must not press.
+addEventListener("click", (event) => {
+  const pressed = event.target.closest?.("button");
+  if (event.detail < 2) clicked = pressed;
+  else if (clicked && pressed !== clicked) {
+    event.stopPropagation();
+    event.preventDefault();
+  }
+}, { capture: true });
 addEventListener("hashchange", openAddress);
 if (engine.site) Object.assign($("site"), { href: `${engine.site}index.html`, hidden: false });
 connectFilm();

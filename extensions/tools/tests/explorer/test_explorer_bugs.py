@@ -12,16 +12,16 @@ from malachi_model.checker.conform.frontend.stand_ins.serving import reference_a
 from malachi_model.checker.conform.transport.channel import InProcess
 from malachi_model.checker.conform.transport.messages import Limits
 from malachi_model.checker.model.malachi.bugs.bugs import BUGS
-from malachi_model.checker.model.malachi.bugs.today import status_of
 from malachi_model.checker.model.malachi.calls.operations import OPERATIONS
+from malachi_model.checker.tools.known_bugs.budgets import budget_showing
 from malachi_model.extensions.tools.explorer.bundle import zip_sources
 from malachi_model.extensions.tools.explorer.screens import handle_request
 from malachi_model.extensions.tools.explorer.stepping.screen_types import ScreenRequest
 from malachi_model.extensions.tools.explorer.stepping.subjects import SCENARIOS, catalog
+from malachi_model.extensions.tools.explorer.views.links import version
 from tests.support.adapters.production_broker import newest
-from tests.support.searches.shared_searches import shared_with_the_explorer
 
-SHOWN = [each for each in BUGS.values() if not each.no_run]
+SHOWN = [each for each in BUGS.values() if not each.no_run or budget_showing(each.name)]
 IN_SCENARIOS = [each for each in BUGS.values() if each.scenarios]
 
 
@@ -31,36 +31,44 @@ def assert_opens_with_its_run(bug):
     end = handle_request(ScreenRequest(screen.link, at=len(screen.labels) - 1))
 
     assert screen.title == f"{bug.name}: {bug.title}"
-    if bug.protocol_bug:
-        assert (
-            f"the bug's shortest counterexample, {status_of(bug.protocol_bug).counterexample}:"
-            in screen.about
-        )
-        assert f"findings {bug.name}" in screen.about
+    assert screen.sides[0].violations
+    if bug.fixed_in:
+        assert bug.last_release.version in screen.about
+        assert f"callers={bug.last_release.version}" in screen.scope
     assert end.notices == []
     assert end.sides[0].violations
     assert handle_request(ScreenRequest(end.link)).sides == end.sides
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", [each.name for each in SHOWN if not each.protocol_bug])
-def test_a_bug_that_is_no_protocol_bug_opens_with_a_run_that_goes_wrong(name):
+@pytest.mark.long_except(every=3)
+@pytest.mark.parametrize("name", [each.name for each in SHOWN])
+def test_a_bug_opens_with_a_run_that_goes_wrong(name):
     assert_opens_with_its_run(BUGS[name])
 
 
 @pytest.mark.slow
-@pytest.mark.long_except(every=9)
-@pytest.mark.parametrize("name", [each.name for each in SHOWN if each.protocol_bug])
-def test_a_protocol_bug_opens_with_a_run_that_goes_wrong(name):
-    with shared_with_the_explorer(status_of(BUGS[name].protocol_bug).counterexample):
-        assert_opens_with_its_run(BUGS[name])
+def test_a_bug_ends_with_the_loss_that_its_heading_tells():
+    screen = handle_request(ScreenRequest("expired-range"))
+
+    violation = screen.sides[0].violations[0]
+    assert violation.sentence.startswith("A consumer does not get the acknowledged rec-b0")
+    assert "expired-range" in violation.cause.text
+
+
+@pytest.mark.slow
+def test_a_link_to_the_small_model_of_a_bug_keeps_opening():
+    small = handle_request(ScreenRequest("F15"))
+
+    screen = handle_request(ScreenRequest(small.link.replace("F15", "expired-range")))
+
+    assert (screen.labels, screen.notices) == (small.labels, [])
 
 
 def test_the_catalog_offers_each_bug_unless_it_says_why_it_has_no_run():
-    assert [each.name for each in catalog() if each.group == "Bugs"] == [it.name for it in SHOWN]
-    for bug in BUGS.values():
-        has_run = any((bug.protocol_bug, bug.finding, bug.model_run, bug.scripts, bug.scenarios))
-        assert has_run != bool(bug.no_run), bug.name
+    offered = [each.name for each in catalog() if each.group == "Bugs"]
+
+    assert sorted(offered) == sorted(it.name for it in SHOWN)
 
 
 def passing_unrecovered_ancestors():
@@ -85,7 +93,8 @@ def test_a_scenario_opens_at_the_step_that_a_frontend_with_the_bug_fails(bug):
     (scenario,) = (each for each in shipped_scenarios() if each.id == bug.scenarios[0])
     played = Bench(lambda: InProcess(adapter), Limits()).play(scenario, scenario.steps, "L3")
 
-    screen = handle_request(ScreenRequest(bug.name))
+    # A link without a scope opens the scenario, also for a bug that has a budget.
+    screen = handle_request(ScreenRequest(f"open={bug.name}&version={version()}"))
 
     (shown,) = screen.sides[0].violations
     assert screen.at == shown.step == played.mismatch.step + 1

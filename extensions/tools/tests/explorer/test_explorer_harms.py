@@ -40,7 +40,7 @@ def cited(violation):
 
 
 def test_the_headline_bug_tells_of_its_lost_record_before_the_property():
-    panel = end_of("refused-command")
+    panel = end_of("F60")
     first = panel.violations[0]
 
     assert first.sentence.startswith("The acknowledged record rec-b0 was lost.")
@@ -76,14 +76,15 @@ def test_lesson_four_cites_the_rule_whose_guard_is_off():
 @pytest.mark.parametrize(
     ("name", "record", "mark"),
     [
-        ("blank-primary", "f1.1.1", Mark.LOST),
+        ("F35", "f1.1.1", Mark.LOST),
+        ("expired-range", "rec-b0", Mark.SKIPPED),
         ("late-removal", "p0", Mark.LOST),
-        ("forgotten-fence", "f1.1.1", Mark.LOST),
-        ("expired-range", "“0”", Mark.OFFSET_REUSED),
+        ("F46", "f1.1.1", Mark.LOST),
+        ("F15", "“0”", Mark.OFFSET_REUSED),
         ("low-horizon", "rec-a0", Mark.UNREAD),
-        ("split-ids", "f2.1", Mark.MISPLACED),
-        ("stale-end", "“1”", Mark.SKIPPED),
-        ("uncommitted-read", "f1.1.1", Mark.TAKEN_BACK),
+        ("F11", "f2.1", Mark.MISPLACED),
+        ("F42", "“1”", Mark.SKIPPED),
+        ("F31", "f1.1.1", Mark.TAKEN_BACK),
         ("T03", "p1.1", Mark.UNREAD),
         ("T05", "p1.1", Mark.EXPOSED),
         ("T06", "p1.1", Mark.DUPLICATE),

@@ -4,7 +4,8 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.extensions.tools.explorer.screens import screen_of
-from malachi_model.extensions.tools.explorer.stepping.open_run import MOST_SECONDS, Walk
+from malachi_model.extensions.tools.explorer.stepping.open_run import Walk
+from malachi_model.extensions.tools.explorer.stepping.searching import MOST_SECONDS
 from malachi_model.extensions.tools.explorer.views.links import Link
 
 pytestmark = pytest.mark.slow

@@ -17,6 +17,7 @@ from malachi_model.checker.library.experimenting import TriedChange
 from malachi_model.checker.machine.labels import step_text
 from malachi_model.checker.machine.moves import SETTLING
 from malachi_model.checker.machine.scopes.machine_scopes import BUDGETED, start_of
+from malachi_model.checker.machine.usages import usages
 from malachi_model.checker.model.scopes.scopes import scope_named
 from malachi_model.checker.support.exits import CommandError, Exit
 from malachi_model.extensions.tools.commands.explore import link_to, link_to_model
@@ -132,7 +133,7 @@ def test_the_choices_are_the_enabled_actions(name):
 
 def test_the_names_that_get_a_mark_or_a_heading_exist():
     assert MARKS.keys() <= {it.__name__ for it in (*invariants.ALWAYS, *invariants.AT_REST)}
-    assert {*FAULTY_ACTIONS} <= {*BUDGETED}
+    assert {*FAULTY_ACTIONS} <= {*{*BUDGETED}, *usages()}
 
 
 @pytest.mark.slow
@@ -360,9 +361,13 @@ WRITTEN = "f1: produce, b1: append, b2: replicate"
         (
             "stop=1,split=1",
             "f1: produce, stop(broker=b1), f1: split",
-            "In this state, split has no",
+            "The seal fails. b1 is down",
         ),
-        ("split=2", "f1: split, f2: split", "The control plane refuses split_range"),
+        (
+            "split=2",
+            "f1: split, f2: split",
+            "In this state, split has no effect. The control",
+        ),
     ],
 )
 def test_a_step_that_fails_is_not_explained_as_one_that_succeeds(budget, steps, meaning):
@@ -446,7 +451,7 @@ def test_a_folder_opens_its_case_which_names_what_is_not_checked(explore, tmp_pa
     budget = "machine:produce=1,roll=1,lose=1,frontends=1"
     main(["check", budget, "--invariant=fenced_segment_is_sealed", "--out=runs", "--jobs=1"])
 
-    assert "fenced_segment_is_sealed, which is not checked" in look(link_to("runs")).about
+    assert "only the saved result of fenced_segment_is_sealed" in look(link_to("runs")).about
     Path("runs/other.toml").touch()
     assert "runs/other.toml" in explore("runs")[1]
 

@@ -38,7 +38,7 @@ def test_the_links_of_the_first_page_open_and_its_bug_offers_the_repairs():
     answers = {name: json.loads(answer(json.dumps({"link": name}))) for name in names}
 
     assert [name for name in names if not answers[name].get("screen")] == []
-    assert "repaired" in [name for _, name, _ in answers["refused-command"]["screen"]["switches"]]
+    assert "repaired" in [name for _, name, _ in answers["expired-range"]["screen"]["switches"]]
 
 
 @pytest.mark.long
@@ -48,7 +48,7 @@ def test_a_bug_opens_from_the_catalog_and_each_protocol_has_its_own_words(page, 
     page.click("#catalog >> text=gap-before-empty")
     page.wait_for_selector(".violation")
     page.click("text=Words and keys")
-    assert "Malachi answers eof" in text(page, ".violation")
+    assert "rec-3 was acknowledged, but cannot be read" in text(page, ".violation")
     assert "journal" in text(page, "#help")
     assert "p1.2" not in text(page, "#help")
 
@@ -261,3 +261,24 @@ def test_a_refused_log_opens_by_a_short_address_and_stays_text(page, server):
     assert "<i>b</i> closes t/r0/s0 at 3" in text(page, "#now")
     assert link.log in page.url
     assert not page.is_visible("#save")
+
+
+@pytest.mark.slow
+def test_a_double_click_takes_one_step_and_other_ways_outlast_a_reload(page, server):
+    page.goto(f"{server.address}#machine:produce=1")
+    page.wait_for_selector("#choices button")
+    page.hover("#choices >> text=f1: produce")
+    for count in (1, 2):  # the page has changed before the second click
+        page.mouse.down(click_count=count)
+        page.mouse.up(click_count=count)
+        assert text(page, "#now").endswith("f1: produce(key=0)")
+
+    page.click("#choices >> text=b1: append")
+    page.click("#choices >> text=b2: replicate")
+    page.click("#back")
+    page.click("#choices >> text=b3: replicate")
+    assert "b2: replicate" in text(page, "#branches")
+    page.reload()
+    assert "b2: replicate" in text(page, "#branches")
+    page.go_back()
+    page.wait_for_selector("#branches >> text=b3: replicate")
