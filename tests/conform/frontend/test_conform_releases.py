@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from malachi_model.checker.check.configured_fixes import configured_fixes
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.frontend.runner.configuration import AdapterSpec
 from malachi_model.checker.conform.frontend.stand_ins.serving import reference_adapter
@@ -148,6 +149,12 @@ def test_settings_for_a_bug_that_the_release_has_closed_only_get_a_note(configur
     assert f"You can take {CHANGED} off the known failures" in said
     configure(frontend(OLDEST, "0.28.3"))
     assert conform("--known=known.toml")[0] == Exit.BROKEN, "there, it has to occur"
+
+
+def test_check_reads_the_fixes_for_the_configured_release(configure):
+    configure(None, protocol=OLDEST.version, fixed=[f"{CLOSED}:own"])
+
+    assert configured_fixes(CONFIG).bugs == (CLOSED,)
 
 
 def test_a_new_port_gets_the_newest_release(tmp_path):
