@@ -158,7 +158,7 @@ def test_the_loops_give_the_same_report_interpreted_and_compiled(machine, budget
 def not_followed_late():
     sources = Sources()
     sources.append("actions", "from copy import deepcopy")
-    sources.begin_with("actions.install", "if state.produced > 1:\n    deepcopy(state)")
+    sources.begin_with("actions.install", "if state.produced > 2:\n    deepcopy(state)")
     return sources
 
 
